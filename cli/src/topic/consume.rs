@@ -87,6 +87,10 @@ pub struct Consume {
     /// Without a schema registry, the schemas are read from the topic _schemas.
     #[arg(long)]
     decode: bool,
+    /// The registry context of the schema ids, such as .eu, or . for the default context. It is
+    /// needed only if several contexts use an id.
+    #[arg(long, value_name = "CONTEXT", requires = "decode")]
+    schema_context: Option<String>,
     #[command(flatten)]
     registry: RegistryOption,
     #[command(flatten)]
@@ -108,11 +112,10 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> CliResult {
         null: arguments.null,
         json: arguments.json,
         decoder: match arguments.decode {
-            true => Some(RecordDecoder::new(SchemaSource::new(
-                &client,
-                &arguments.registry,
-                &arguments.connect,
-            )?)),
+            true => {
+                let source = SchemaSource::new(&client, &arguments.registry, &arguments.connect)?;
+                Some(RecordDecoder::new(source).in_context(arguments.schema_context.as_deref()))
+            }
             false => None,
         },
         reported_marks: Vec::new(),

@@ -3,12 +3,14 @@
 use std::time::{Duration, Instant};
 
 use milena_client::consumer::ConsumedRecord;
+use milena_schemas::context::Contexts;
 use milena_schemas::decoder::{Decoded, Decoder, Encoded};
 use milena_schemas::lookup::{Lookup, SchemaQuery};
 use milena_schemas::payload::{KEY_HEADER, VALUE_HEADER};
 
 use super::schema_source::SchemaSource;
 use crate::output::{CliError, CliResult, print_stderr};
+use crate::table::printable;
 
 /// The maximum size of the JSON for a key or value, in bytes.
 const MAX_JSON_BYTES: usize = 16 << 20;
@@ -29,6 +31,8 @@ pub struct DecodedRecord {
 /// Decodes records with the schemas of their registry.
 pub struct RecordDecoder {
     source: SchemaSource,
+    contexts: Contexts,
+    has_reported_contexts: bool,
     decoder: Decoder,
     /// When the decoder's first lookup ended; `None` while it has none.
     filled_at: Option<Instant>,
@@ -44,6 +48,8 @@ impl RecordDecoder {
     pub fn new(source: SchemaSource) -> Self {
         Self {
             source,
+            contexts: Contexts::default(),
+            has_reported_contexts: false,
             decoder: Decoder::default(),
             filled_at: None,
             has_read_registry: false,
@@ -51,6 +57,15 @@ impl RecordDecoder {
             has_warned: false,
             notices: 0,
         }
+    }
+
+    /// Looks up ids only in this context, which may be written as `eu`, `.eu` or `:.eu:`.
+    #[must_use]
+    pub fn in_context(mut self, name: Option<&str>) -> Self {
+        if let Some(name) = name.map(|name| name.trim_matches(':')) {
+            self.contexts = Contexts::Only(format!(".{}", name.strip_prefix('.').unwrap_or(name)));
+        }
+        self
     }
 
     /// Decodes the key and the value. A part that references no schema or does not match its schema
@@ -114,16 +129,37 @@ impl RecordDecoder {
 
     /// Passes the result of a lookup to the decoder, also if the registry cannot be read.
     async fn look_up(&mut self, query: SchemaQuery) -> Result<(), String> {
-        let (lookup, result) = match self.find(&query).await {
+        let scoped = query.within(self.contexts.clone());
+        let (lookup, result) = match self.find(&scoped).await {
             Ok(lookup) => (lookup, Ok(())),
             Err(why) => {
                 (Lookup::Unavailable(format!("Its schema cannot be read: {why}.")), Err(why))
             }
         };
+        if !self.has_reported_contexts {
+            self.report_shared_id(&scoped, &lookup).await;
+        }
         self.has_read_registry |= result.is_ok();
         self.filled_at.get_or_insert_with(Instant::now);
         self.decoder.insert(query, lookup);
         result
+    }
+
+    /// Warns if another context has a different schema with the same id.
+    async fn report_shared_id(&mut self, query: &SchemaQuery, lookup: &Lookup) {
+        let (among_all, outcome) = match query.relies_on_default_context(lookup) {
+            true => (
+                self.source.find(&query.within(Contexts::All)).await.ok(),
+                "decoded in the default context",
+            ),
+            false => (None, "not decoded"),
+        };
+        if let Some(reason) = among_all.as_ref().unwrap_or(lookup).ambiguity() {
+            self.has_reported_contexts = true;
+            print_stderr(printable(format!(
+                "warning: a record is {outcome}. {reason} Choose a context with --schema-context."
+            )));
+        }
     }
 
     /// A failure is reused for as long as it took, or each record could wait for a timeout.

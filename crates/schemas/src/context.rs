@@ -3,6 +3,20 @@
 
 /// The name of the default context.
 pub const DEFAULT: &str = ".";
+/// The end of the sentence that reports two subjects whose contexts share an id.
+pub(crate) const DISAGREEMENT: &str = "have different schemas with this id.";
+
+/// Where the id in a record is looked up. The topic's own subject always comes first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Contexts {
+    /// The default context, and then the others.
+    #[default]
+    DefaultFirst,
+    /// All contexts, which must agree.
+    All,
+    /// The context with this name, which starts with a dot.
+    Only(String),
+}
 
 /// Splits a subject into its context and its name within that context.
 pub fn split(subject: &str) -> (&str, &str) {

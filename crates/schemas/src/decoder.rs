@@ -2,7 +2,7 @@
 
 use milena_base::collections::OrdMap;
 
-use crate::context;
+use crate::context::{self, Contexts};
 use crate::lookup::{Lookup, MAX_CACHE_BYTES, SchemaQuery, SchemaVersion};
 use crate::payload::{Payload, SchemaId};
 
@@ -52,7 +52,10 @@ impl Decoder {
         let Some(payload) = Payload::of(bytes, header) else { return Decoded::Plain };
         let id = payload.schema;
         let found = match self.lookups.get(topic).and_then(|known| known.get(&(id, is_key))) {
-            None => return Decoded::Unready(SchemaQuery { id, topic: topic.to_owned(), is_key }),
+            None => {
+                let (topic, contexts) = (topic.to_owned(), Contexts::default());
+                return Decoded::Unready(SchemaQuery { id, topic, is_key, contexts });
+            }
             Some(Lookup::Found(found)) => found,
             Some(Lookup::Unavailable(_)) if !payload.is_certain() => return Decoded::Plain,
             Some(Lookup::Unavailable(reason)) => return Decoded::DecodeFailure(reason.clone()),

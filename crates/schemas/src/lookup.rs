@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::context::{self, Contexts};
 use crate::decode_failure::DecodeFailure;
 use crate::payload::SchemaId;
 use crate::schema::{Schema, SchemaType};
@@ -18,9 +19,25 @@ pub struct SchemaQuery {
     pub(crate) id: SchemaId,
     pub(crate) topic: String,
     pub(crate) is_key: bool,
+    pub(crate) contexts: Contexts,
 }
 
 impl SchemaQuery {
+    /// Returns the same query for other contexts.
+    #[must_use]
+    pub fn within(&self, contexts: Contexts) -> Self {
+        Self { contexts, ..self.clone() }
+    }
+
+    /// Returns whether a result may have been chosen only for being in the default context.
+    pub fn relies_on_default_context(&self, lookup: &Lookup) -> bool {
+        let Lookup::Found(found) = lookup else { return false };
+        let (context, name) = context::split(&found.version.subject);
+        self.contexts == Contexts::DefaultFirst
+            && context == context::DEFAULT
+            && name != self.subject()
+    }
+
     /// Returns the subject that serializers use by default.
     pub(crate) fn subject(&self) -> String {
         format!("{}-{}", self.topic, if self.is_key { "key" } else { "value" })
@@ -64,6 +81,12 @@ impl FoundSchema {
 }
 
 impl Lookup {
+    /// Returns the reason, if there is no schema because contexts disagree about the id.
+    pub fn ambiguity(&self) -> Option<&str> {
+        let Self::Unavailable(reason) = self else { return None };
+        reason.ends_with(context::DISAGREEMENT).then_some(reason)
+    }
+
     /// Returns the approximate memory use in a cache, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         let Self::Found(found) = self else { return ENTRY_BYTES };

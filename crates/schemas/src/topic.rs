@@ -119,7 +119,7 @@ impl TopicRegistry {
     ) -> Result<Lookup, L::Error> {
         let (root, indexed) = {
             let state = self.state();
-            let root = match state.index.find(query.id, &query.subject()) {
+            let root = match state.index.find(query.id, &query.subject(), &query.contexts) {
                 Ok(root) => root,
                 Err(reason) => return Ok(Lookup::Unavailable(reason)),
             };

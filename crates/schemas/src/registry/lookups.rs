@@ -32,7 +32,12 @@ impl Registry {
             is_deleted: it.is_deleted,
             guid: it.schema.guid,
         });
-        let root = match choose(query.id, &query.subject(), &candidates.collect::<Vec<_>>()) {
+        let root = match choose(
+            query.id,
+            &query.subject(),
+            &query.contexts,
+            &candidates.collect::<Vec<_>>(),
+        ) {
             Ok(index) => found[index],
             Err(reason) => return Lookup::Unavailable(reason),
         };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::choice::{self, Candidate};
 use super::record::{RecordKey, SchemaRecord, SubjectDeletion};
-use crate::context;
+use crate::context::{self, Contexts};
 use crate::payload::SchemaId;
 use crate::sources::MAX_SUBJECT_BYTES;
 
@@ -144,7 +144,12 @@ impl SchemaIndex {
     ///
     /// # Errors
     /// A sentence, if there is no such schema or contexts disagree about it.
-    pub fn find(&self, id: SchemaId, own: &str) -> Result<&IndexedVersion, String> {
+    pub fn find(
+        &self,
+        id: SchemaId,
+        own: &str,
+        contexts: &Contexts,
+    ) -> Result<&IndexedVersion, String> {
         let least = || (Arc::from(""), i32::MIN);
         let found: Vec<&VersionKey> = match id {
             SchemaId::Number(id) => {
@@ -164,9 +169,9 @@ impl SchemaIndex {
             guid: one.guid,
         });
         let candidates: Vec<_> = candidates.collect();
-        let chosen = choice::choose(id, own, &candidates).map(|index| found[index]);
+        let chosen = choice::choose(id, own, contexts, &candidates).map(|index| found[index]);
         let missing = |why: String| format!("Its schema {id} cannot be found, and {why}.");
-        let Some(best) = choice::best(own, &candidates) else {
+        let Some(best) = choice::best(own, contexts, &candidates) else {
             return self.incompleteness().map(missing).map_or(chosen, Err);
         };
         let (context, name) = context::split(&found[best].subject);

@@ -42,3 +42,19 @@ fn keys_and_protobuf_messages_are_encoded_and_can_be_copied() {
     let bytes = |topic: &str| shell.run(&format!("topic consume {topic} -e -Z -f %k%s"));
     assert_eq!(bytes("copy"), bytes("t"));
 }
+
+#[test]
+fn an_id_that_two_contexts_share_is_reported_until_one_is_chosen() {
+    let shell = start();
+    shell.run("topic create t other");
+    shell.run("schema register t-value order.avsc");
+    shell.run("schema register :.eu:t-value next.avsc");
+    for (topic, outcome) in [("t", "is not decoded"), ("other", "decoded in the default context")] {
+        let produce = format!("topic produce {topic} --value-subject :.eu:t-value");
+        shell.run_with_input(&produce, r#"{"item": "tea"}"#);
+        let consume = format!("topic consume {topic} -e --decode");
+        assert_exit(&shell.output(&consume), 0, &[outcome, ":.eu:t-value", "--schema-context"]);
+        let decoded = shell.run(&format!("{consume} --schema-context eu"));
+        assert_eq!(decoded, "{\"item\":\"tea\",\"count\":1}\n");
+    }
+}
