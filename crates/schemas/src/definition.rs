@@ -64,7 +64,7 @@ impl Definition {
     /// Returns the rules of the schema and its references that are ignored or cannot be enforced.
     pub fn warnings(&self) -> Vec<SchemaWarning> {
         match &self.0 {
-            Language::Avro(_) => Vec::new(),
+            Language::Avro(schema) => schema.warnings(),
             Language::Protobuf(_) => Vec::new(),
             Language::Json(_) => Vec::new(),
         }

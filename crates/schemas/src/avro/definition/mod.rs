@@ -7,6 +7,7 @@
 //! | `schema` | a parsed schema, and the limits of its size |
 //! | `printer`, `normalize` | its text |
 //! | `resolution`, `report` | whether one schema reads the data of another, and why not |
+//! | `warnings` | the logical types that have no effect |
 
 mod normalize;
 mod printer;
@@ -15,5 +16,6 @@ mod resolution;
 mod schema;
 #[cfg(test)]
 mod tests;
+mod warnings;
 
 pub use schema::AvroDefinition;

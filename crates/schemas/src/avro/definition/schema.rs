@@ -3,12 +3,15 @@
 use super::normalize::normalize;
 use super::printer::{References, print};
 use super::report::find_incompatibilities;
+use super::warnings::find_warnings;
 use crate::avro::syntax::name::validate_name;
 use crate::avro::syntax::parser::Parser;
 use crate::avro::syntax::tree::{Declaration, Shape, Tree};
 use crate::decode_failure::DecodeFailure;
 use crate::json::input::{MAX_VALUES, count_values};
-use crate::language::{Direction, Incompatibility, InvalidSchema, TooComplex, WorkBudget};
+use crate::language::{
+    Direction, Incompatibility, InvalidSchema, SchemaWarning, TooComplex, WorkBudget,
+};
 use crate::sources::{MAX_BYTES, MAX_REFERENCES, Source, dependency_order};
 
 #[derive(Debug)]
@@ -82,6 +85,10 @@ impl AvroDefinition {
     /// Checks that every default fits its type, and that namespaces and aliases consist of names.
     pub fn validate_new(&self) -> Result<(), InvalidSchema> {
         self.strict_fault.as_ref().map_or(Ok(()), |fault| Err(InvalidSchema(fault.to_string())))
+    }
+
+    pub fn warnings(&self) -> Vec<SchemaWarning> {
+        find_warnings(&self.tree)
     }
 
     pub fn text(&self) -> String {

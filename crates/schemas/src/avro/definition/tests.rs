@@ -355,3 +355,21 @@ fn a_mutated_schema_is_rejected_or_prints_to_a_fixed_point() {
     }
     assert!(valid > cases / 10, "only {valid} schemas were valid");
 }
+
+#[test]
+fn a_logical_type_that_falls_back_has_a_warning() {
+    for (kind, remedy) in [
+        (&*format!("['null',{}]", decimal("'10'", 2)), "without quotes"),
+        (&decimal("1", 2), "from 0 to the precision"),
+        ("{'type':'fixed','name':'F','size':2,'logicalType':'decimal','precision':5}", "the size"),
+        ("{'type':'int','logicalType':'timestamp-millis'}", "Use the type long."),
+        ("{'type':'long','logicalType':'timestamp_millis'}", "Did you mean timestamp-millis?"),
+        ("'int','logicalType':'date'", "Move it into the type"),
+    ] {
+        let found = parse(&with_field(kind)).warnings();
+        let is_expected = matches!(&*found, [it] if it.path == "R.f" && it.remedy.contains(remedy));
+        assert!(is_expected, "{kind}: {found:?}");
+    }
+    let valid = format!("['R',{},{{'type':'string','logicalType':'uuid'}}]", decimal("10", 2));
+    assert!(parse(&with_field(&valid)).warnings().is_empty());
+}
