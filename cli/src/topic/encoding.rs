@@ -50,6 +50,10 @@ pub struct Encoding {
     /// The Protobuf message of the keys; by default the schema's first.
     #[arg(long, value_name = "NAME")]
     key_message: Option<String>,
+    /// Reads Avro's bytes, fixed values and decimals as Avro's own tools print them, with one
+    /// character for each byte. By default, bytes are base64 and decimals are digits.
+    #[arg(long)]
+    avro_json: bool,
     #[command(flatten)]
     registry: RegistryOption,
 }
@@ -70,6 +74,11 @@ impl Encoding {
         self.key() != SchemaChoice::default()
     }
 
+    /// Returns whether values are encoded.
+    pub fn has_values(&self) -> bool {
+        self.value() != SchemaChoice::default()
+    }
+
     /// Looks up the schemas. It needs a registry only if an option asks for one.
     pub async fn encoder(
         &self,
@@ -77,12 +86,17 @@ impl Encoding {
         connect: &Connect,
         client: &Client,
     ) -> CliResult<RecordEncoder> {
-        if !self.has_keys() && self.value() == SchemaChoice::default() {
-            return Ok(RecordEncoder { key: None, value: None });
+        let is_avro_json = self.avro_json;
+        if !self.has_keys() && !self.has_values() {
+            if is_avro_json {
+                return Err(CliError::Usage("--avro-json needs --encode or --encode-keys".into()));
+            }
+            return Ok(RecordEncoder { key: None, value: None, is_avro_json });
         }
         let registry = Registry::open(&self.registry, connect, Some(client)).await?;
         let key = self.key().encoder(&registry, topic, "key").await?;
-        Ok(RecordEncoder { key, value: self.value().encoder(&registry, topic, "value").await? })
+        let value = self.value().encoder(&registry, topic, "value").await?;
+        Ok(RecordEncoder { key, value, is_avro_json })
     }
 
     fn key(&self) -> SchemaChoice<'_> {
@@ -143,6 +157,7 @@ impl SchemaChoice<'_> {
 pub struct RecordEncoder {
     key: Option<PartEncoder>,
     value: Option<PartEncoder>,
+    is_avro_json: bool,
 }
 
 struct PartEncoder {
@@ -190,8 +205,16 @@ impl RecordEncoder {
             let (Some(encoder), Some(bytes)) = (encoder, part) else { continue };
             let PartEncoder { codec, id, message, mismatch } = encoder;
             let json = str::from_utf8(bytes).map_err(|_| format!("{mismatch}: it is not UTF-8"))?;
-            let encoded = codec.encode(*id, message.as_deref(), json);
-            *bytes = encoded.map_err(|why| printable(format!("{mismatch}: {why}")))?.into();
+            let encode = |is_avro_json| match is_avro_json {
+                true => codec.encode_avro_json(*id, message.as_deref(), json),
+                false => codec.encode(*id, message.as_deref(), json),
+            };
+            let encoded = encode(self.is_avro_json).map_err(|why| {
+                let hint = "; if Avro's own tools have printed this JSON, add --avro-json";
+                let hint = if encode(true).is_ok() { hint } else { "" };
+                printable(format!("{mismatch}: {why}{hint}"))
+            });
+            *bytes = encoded?.into();
             // The header of a copied record would override the new id.
             record.headers.retain(|(name, _)| name != header);
         }

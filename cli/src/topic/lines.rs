@@ -14,7 +14,7 @@ use super::text_input::TextInput;
 /// Available records are passed on together, up to this many bytes.
 const CHUNK_BYTES: usize = 1 << 20;
 /// The minimum size that a record counts as, so that many empty records also fill a chunk.
-const LINE_BYTES: usize = 64;
+pub const LINE_BYTES: usize = 64;
 /// The maximum number of queued chunks.
 const CHUNKS: usize = 4;
 
@@ -27,6 +27,11 @@ pub enum InputLine {
     TooLong {
         /// Its length in bytes.
         bytes: u64,
+    },
+    /// The previous record had further lines.
+    Continued {
+        /// How many.
+        lines: u64,
     },
 }
 

@@ -19,6 +19,7 @@ pub mod lines;
 mod list;
 mod mirrors;
 mod position;
+mod pretty_values;
 mod produce;
 mod record_kinds;
 pub mod record_style;

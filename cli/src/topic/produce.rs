@@ -28,6 +28,7 @@ use super::encoding::{Encoding, RecordEncoder};
 use super::format::separator;
 use super::json_record;
 use super::lines::{self, InputLine, TextOptions};
+use super::pretty_values;
 use super::record_kinds::{AcceptedKinds, RecordKind};
 use super::tombstones::{self, KeyIndex};
 use crate::connect::{Connect, block_on};
@@ -270,6 +271,10 @@ async fn produce(arguments: &Produce, out: &mut impl Write) -> CliResult<Produce
     // Read input on a separate thread, so that sending continues while the user types.
     let (mut queue, reader) =
         lines::read(delimiter, MAX_RECORD_BYTES * expansion, arguments.text_options());
+    if arguments.encoding.has_values() && arguments.delimiter.is_none() {
+        let key_delimiter = arguments.key_delimiter.clone().map(|it| it.0);
+        queue = pretty_values::join(queue, key_delimiter, MAX_RECORD_BYTES * expansion);
+    }
     let mut writer = RecordWriter {
         arguments,
         encoder,
@@ -335,6 +340,10 @@ async fn read_batch(
             number += 1;
             let line = match line {
                 InputLine::Whole(line) if total_bytes + line.len() < MAX_RECORD_BYTES => line,
+                InputLine::Continued { lines } => {
+                    number = number - 1 + lines;
+                    continue;
+                }
                 _ => {
                     return Err(CliError::Cannot(format!(
                         "with --expect-offset, the input must fit into one batch of \
@@ -405,6 +414,10 @@ impl<W: Write> RecordWriter<'_, W> {
             self.number += 1;
             let line = match line {
                 InputLine::Whole(line) => line,
+                InputLine::Continued { lines } => {
+                    self.number = self.number - 1 + lines;
+                    continue;
+                }
                 InputLine::TooLong { bytes } => {
                     self.rejected(
                         self.number,

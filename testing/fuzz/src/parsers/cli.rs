@@ -103,6 +103,7 @@ pub fn lines() -> Harness {
             found.extend(chunk.into_iter().map(|line| match line {
                 InputLine::Whole(line) => Ok(line.to_vec()),
                 InputLine::TooLong { bytes } => Err(bytes as usize),
+                InputLine::Continued { .. } => unreachable!("the reader joins no lines"),
             }));
         }
         let expected = text.split_terminator(delimiter).map(|line| match line.len() {

@@ -58,3 +58,13 @@ fn an_id_that_two_contexts_share_is_reported_until_one_is_chosen() {
         assert_eq!(decoded, "{\"item\":\"tea\",\"count\":1}\n");
     }
 }
+
+#[test]
+fn a_value_may_have_several_lines_and_an_error_names_its_first() {
+    let shell = start();
+    shell.run("topic create t");
+    shell.run("schema register t-value order.avsc");
+    let input = "{\r\n  \"item\": \"tea\"\r\n}\n{\n  \"item\": 1\n}\n{\"item\": \"jam\"}";
+    let output = shell.output_with_input("topic produce t --encode", input);
+    assert_exit(&output, 1, &["line 4: the value does not match", "2 written, 1 rejected"]);
+}
