@@ -394,6 +394,7 @@ fn parse_duration(text: &str) -> Option<[u32; 3]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::json::JsonWriter;
 
     fn encode(schema: &str, json: &str) -> Result<Vec<u8>, String> {
         let schema = AvroSchema::parse(&[schema]).unwrap();
@@ -442,6 +443,54 @@ mod tests {
         {
             assert_eq!(encode(schema, json).unwrap()[0], 2 * position, "{json}");
         }
+    }
+
+    const EVENTS: &str = r#"[
+        {"type":"record","name":"shop.Created","fields":[{"name":"id","type":"int"},
+            {"name":"note","type":["null","string"],"default":null}]},
+        {"type":"record","name":"shop.Cancelled","fields":[{"name":"id","type":"int"}]}]"#;
+
+    #[test]
+    fn only_an_ambiguous_branch_is_printed_with_its_name() {
+        for (schema, json) in [
+            (EVENTS, r#"{"id":7,"note":"x"}"#),
+            (EVENTS, r#"{"shop.Cancelled":{"id":7}}"#),
+            (r#"["string","double"]"#, r#""x""#),
+            (r#"["string","double"]"#, r#"{"double":"NaN"}"#),
+            (r#"["int","long"]"#, r#"{"long":7}"#),
+        ] {
+            let (schema, mut out) = (AvroSchema::parse(&[schema]).unwrap(), JsonWriter::new(1_000));
+            schema.write(&schema.encode(json).unwrap(), &mut out).unwrap();
+            assert_eq!(out.finish(), json);
+        }
+    }
+
+    #[test]
+    fn a_tie_is_rejected() {
+        let error = encode(EVENTS, r#"{"id":7}"#).unwrap_err();
+        assert!(error.contains("fits both shop.Created and shop.Cancelled"), "{error}");
+    }
+
+    #[test]
+    fn other_spellings_have_the_same_bytes() {
+        let instant = r#"{"type":"long","logicalType":"timestamp-millis"}"#;
+        for (schema, json, printed) in [
+            (EVENTS, r#"{"Created":{"id":7,"note":{"string":"x"}}}"#, r#"{"id":7,"note":"x"}"#),
+            (instant, r#""1970-01-01T02:00:01+02:00""#, r#""1970-01-01T00:00:01Z""#),
+            (instant, r#""1969-12-31 23:30:01-0030""#, r#""1970-01-01T00:00:01Z""#),
+            (instant, "1000", r#""1970-01-01T00:00:01Z""#),
+            (r#"{"type":"int","logicalType":"date"}"#, "1", r#""1970-01-02""#),
+            (PRICE, "1.25E+1", r#""12.50""#),
+        ] {
+            assert_eq!(encode(schema, json), Ok(encode(schema, printed).unwrap()), "{json}");
+        }
+    }
+
+    #[test]
+    fn bytes_in_avros_own_form_are_not_taken_for_digits() {
+        let schema = AvroSchema::parse(&[&format!(r#"["null",{PRICE}]"#)]).unwrap();
+        assert_eq!(schema.encode_avro_json(r#"{"bytes":"2"}"#), Ok(vec![2, 2, b'2']));
+        assert!(schema.encode(r#"{"bytes":"2"}"#).is_err());
     }
 
     #[test]

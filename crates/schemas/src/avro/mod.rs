@@ -7,6 +7,8 @@ mod check;
 mod defaults;
 mod encoding;
 mod form;
+#[cfg(test)]
+mod properties;
 mod schema;
 mod syntax;
 mod union;

@@ -18,6 +18,8 @@ mod form;
 mod link;
 mod message;
 mod pool;
+#[cfg(test)]
+mod properties;
 mod scalar;
 mod scopes;
 mod syntax;
