@@ -28,6 +28,7 @@ import org.apache.kafka.streams.state.Stores;
  *
  * <pre>
  * clients ADDRESS FIRST_NUMBER STATE_DIRECTORY   a producer, two consumers and Streams
+ * streams ADDRESS STATE_DIRECTORY                only Streams
  * share ADDRESS COUNT                            prints and accepts records of a share group
  * elect ADDRESS PROPERTIES COUNT TOPIC...        swaps the leaders of three partitions per topic
  * </pre>
@@ -44,6 +45,7 @@ public final class MovingClients {
         settings.put("bootstrap.servers", arguments[1]);
         switch (arguments[0]) {
             case "clients" -> runClients(settings, Long.parseLong(arguments[2]), arguments[3]);
+            case "streams" -> runStreams(settings, arguments[2]);
             case "share" -> share(settings, Integer.parseInt(arguments[2]));
             case "elect" -> {
                 try (Reader file = new FileReader(arguments[2])) {
@@ -67,6 +69,10 @@ public final class MovingClients {
         new Thread(() -> produce(settings, first)).start();
         new Thread(() -> consume(settings, "read_committed")).start();
         new Thread(() -> consume(settings, "read_uncommitted")).start();
+        runStreams(settings, state);
+    }
+
+    private static void runStreams(Properties settings, String state) throws Exception {
         try (KafkaStreams streams = countingStreams(settings, state)) {
             streams.start();
             System.in.readAllBytes();

@@ -23,6 +23,8 @@ CLIENTS = ["java", "librdkafka", "franz-go"]
 ISOLATION_LEVELS = ["read_committed", "read_uncommitted"]
 STREAMS_OUTPUT = "counted"
 PARTITIONS = 3
+# How the ids of the groups begin with which the tests read topics.
+AUDIT_PREFIX = "audit-"
 
 
 def java_program(*arguments: str) -> list[str]:
@@ -80,7 +82,7 @@ def read_committed(cluster: Cluster, topic: str, partitions: int) -> list[tuple[
     consumer = Consumer(
         {
             "bootstrap.servers": cluster.address(),
-            "group.id": str(uuid.uuid4()),
+            "group.id": f"{AUDIT_PREFIX}{uuid.uuid4()}",
             "enable.auto.commit": False,
             "enable.partition.eof": True,
             "fetch.wait.max.ms": 20,

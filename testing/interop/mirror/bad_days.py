@@ -86,17 +86,32 @@ class BadDays:
         self.destination.run("topic delete recreated --yes")
         self.wait_until_equal("recreated")
 
-    def retention(self) -> None:
+    def overtake(self) -> None:
+        """Kafka's retention deletes records that the mirror lacks."""
         self.destination.run(f"mirror pause {LINK} --topic overtaken")
         self.write("overtaken", "missed")
+        end = self.source.read_log("overtaken")[1]
         self.source.run("topic alter overtaken --set retention.ms=1 --yes")
-        until("Kafka's retention has run", lambda: self.source.read_log("overtaken")[0] == 200)
+        until("Kafka's retention has run", lambda: self.source.read_log("overtaken")[0] == end)
         self.source.run("topic alter overtaken --unset retention.ms --yes")
         self.write("overtaken", "later")
         self.destination.run(f"mirror resume {LINK} --topic overtaken")
+
+    def retention(self) -> None:
+        self.overtake()
         self.wait_until_equal("overtaken")
-        status = self.destination.attempt(f"mirror status {LINK}").stdout
-        check("the gap is reported", True, "deleted offsets 100 to 199" in status)
+        report = " ".join(self.destination.attempt(f"mirror status {LINK}").stdout.split())
+        check("status reports the missed records", True, "deleted offsets 100 to 199" in report)
+
+    def retention_with_history(self) -> None:
+        copy = self.destination.read_log("overtaken")
+        self.destination.run(f"mirror alter {LINK} --keep-history")
+        self.overtake()
+        self.wait_for_stop("overtaken", "gap", "--skip")
+        check("the mirror ends before the gap", copy, self.destination.read_log("overtaken"))
+        self.destination.run(f"mirror resume {LINK} --topic overtaken --skip --yes")
+        batches = copy[2] + self.source.read_log("overtaken")[2]
+        until("it continues after it", lambda: self.destination.read_log("overtaken")[2] == batches)
 
     def revoked_permission(self) -> None:
         # Without DESCRIBE, the topic is also missing from the list of all topics.
@@ -158,6 +173,7 @@ def main() -> None:
         days.deleted_topic()
         days.recreated_topic()
         days.retention()
+        days.retention_with_history()
         days.revoked_permission()
         days.restart()
         days.unclean_election()
