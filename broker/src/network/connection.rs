@@ -11,8 +11,6 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::future::{Future, poll_fn};
-use std::io;
-use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,10 +22,10 @@ use milena_protocol::api::ApiKey;
 use milena_runtime::limits::ClientLimits;
 use milena_runtime::limits::connection_quotas::{ConnectionPermit, ConnectionPriority};
 use milena_runtime::limits::memory_budget::MemoryReservation;
-use milena_runtime::limits::response_budget::{EVICTED, MIN_COUNTED_BYTES};
+use milena_runtime::limits::response_budget::MIN_COUNTED_BYTES;
 use milena_runtime::request::{
-    ConnectionPeer, IncomingRequest, ListenerScope, RequestRejection, ResponseAccounting,
-    ResponseAction, StartedRequest,
+    ConnectionPeer, IncomingRequest, ListenerScope, ResponseAccounting, ResponseAction,
+    StartedRequest,
 };
 use milena_runtime::security::{SessionEnd, SessionWatch};
 use milena_runtime::system::deferred_wakes;
@@ -38,9 +36,10 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use super::admission::{self, AdmittedConnection};
-use super::authentication::{LoginError, LoginStep, SaslSession};
+use super::authentication::{LoginStep, SaslSession};
+use super::disconnect::{DisconnectReason, log_closed};
 use super::dispatch;
-use super::frame::{BadFrame, FrameBuffer, IDLE_BYTES};
+use super::frame::{FrameBuffer, IDLE_BYTES};
 use super::outbox::Outbox;
 use super::rejected_clients::RejectedClients;
 use crate::broker::Broker;
@@ -75,36 +74,6 @@ const MAX_BULK_BYTES: usize = 1024 * 1024;
 /// A frame whose bytes take longer is read as it arrives.
 const BULK_TIMEOUT: Duration = Duration::from_millis(100);
 
-#[derive(Debug)]
-pub enum DisconnectReason {
-    ByPeer,
-    /// No request came for `connections.max.idle.ms`.
-    Idle,
-    /// It was idle and was evicted for a new client.
-    Displaced,
-    /// The client stopped in the middle of a frame, or sent it too slowly.
-    PartialFrame,
-    /// The client did not read its responses, or read them too slowly.
-    UnreadResponses,
-    /// A frame had an invalid length.
-    BadFrame(BadFrame),
-    /// A request was rejected without a response.
-    BadRequest(RequestRejection),
-    /// The client did not re-authenticate in time.
-    SessionExpired,
-    /// The client's credential was revoked or has expired.
-    SessionEnded(SessionEnd),
-    /// Re-authentication failed.
-    BadLogin(LoginError),
-    /// The memory for requests is used up.
-    OutOfMemory,
-    /// The client did not read a response, and others needed its memory.
-    Evicted,
-    /// The client has to use another broker, because a disk of this one is degraded.
-    Redirected,
-    Failed(io::Error),
-}
-
 pub async fn serve(
     broker: Arc<Broker>,
     admitted: AdmittedConnection,
@@ -137,60 +106,6 @@ pub async fn serve(
         tasks::spawn(broker_liveness::fence_if_ended(controller, metadata, node, epoch));
     }
     log_closed(&closed, address, &listener, rejected);
-}
-
-/// Logs why a connection ended, so that the operator notices misconfigured clients.
-#[cold]
-fn log_closed(
-    closed: &DisconnectReason,
-    address: SocketAddr,
-    listener: &str,
-    rejected: &RejectedClients,
-) {
-    match closed {
-        DisconnectReason::ByPeer => {
-            debug!(%address, listener, "connection closed by the client")
-        }
-        DisconnectReason::Idle => debug!(%address, listener, "idle connection closed"),
-        DisconnectReason::Displaced => {
-            debug!(%address, listener, "idle connection closed for a new client");
-        }
-        DisconnectReason::PartialFrame => {
-            debug!(%address, listener, "connection closed: incomplete frame");
-        }
-        DisconnectReason::UnreadResponses => {
-            debug!(%address, listener, "connection closed: the client does not read its responses");
-        }
-        DisconnectReason::BadFrame(frame) if frame.is_tls() => {
-            rejected.log(address, listener, frame);
-        }
-        DisconnectReason::Evicted => rejected.log(address, listener, &EVICTED),
-        DisconnectReason::BadLogin(error) => rejected.log(address, listener, error),
-        DisconnectReason::BadRequest(error @ RequestRejection::TooLarge(_)) => {
-            rejected.log(address, listener, error);
-        }
-        DisconnectReason::BadFrame(frame) => {
-            debug!(%address, listener, %frame, "connection closed: invalid request length");
-        }
-        DisconnectReason::BadRequest(refusal) => {
-            debug!(%address, listener, %refusal, "connection closed: bad request");
-        }
-        DisconnectReason::SessionExpired => {
-            debug!(%address, listener, "connection closed: the session has expired");
-        }
-        DisconnectReason::SessionEnded(end) => {
-            debug!(%address, listener, "connection closed: {end}");
-        }
-        DisconnectReason::Redirected => {
-            debug!(%address, listener, "connection closed: a disk is degraded");
-        }
-        DisconnectReason::OutOfMemory => {
-            debug!(%address, listener, "connection closed: no memory for requests");
-        }
-        DisconnectReason::Failed(error) => {
-            debug!(%address, listener, %error, "connection failed");
-        }
-    }
 }
 
 type PendingResponse = Pin<Box<dyn Future<Output = ResponseAction> + Send>>;

@@ -5,6 +5,7 @@ pub mod admission;
 pub mod advertised_address;
 pub mod authentication;
 pub mod connection;
+mod disconnect;
 pub mod dispatch;
 pub mod frame;
 pub mod listener;

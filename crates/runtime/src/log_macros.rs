@@ -44,6 +44,7 @@ const MOVED: &[(&str, &str)] = &[
     ("diagnostics::stall_watch", "background::stall_watch"),
     ("membership::reachability", "background::reachability"),
     ("membership::registration", "registration"),
+    ("network::disconnect", "network::connection"),
     ("network::truststores", "background::truststores"),
     ("network::zookeeper", "network::zookeeper::listener"),
     ("node::audit_topic", "background::audit_topic"),
