@@ -1,5 +1,5 @@
 //! A second process, which is the parent of the command. It kills the command and its descendants
-//! if `milena lock` is killed or suspended, and so cannot.
+//! if `milena lock` is killed or suspended, and so cannot. `milena dev` uses it too.
 //!
 //! It reads orders from a pipe: `until MILLISECONDS` since boot, and `signal NUMBER` for the
 //! command. The command is killed when the pipe closes or the deadline passes. The guard exits with
@@ -23,7 +23,6 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{Instant, sleep};
 
 use super::processes::Descendants;
-use super::recipe::Holder;
 use super::signals::{Signals, signal_exit_code};
 use crate::connect::block_on;
 use crate::output::{CliResult, print_failure};
@@ -50,11 +49,11 @@ pub struct Guard(PipeWriter);
 
 impl Guard {
     /// Starts a guard, which runs the command once it has a deadline. To use a terminal, the
-    /// command has to stay in the shell's job.
+    /// command has to stay in the shell's job. `configure` sets what the command inherits.
     pub fn start(
         command: &[OsString],
-        holder: &Holder,
         has_terminal: bool,
+        configure: &dyn Fn(&mut Command),
     ) -> io::Result<(Self, Child)> {
         let (reader, writer) = io::pipe()?;
         fcntl_setfd(&reader, FdFlags::empty())?;
@@ -63,8 +62,7 @@ impl Guard {
         let mut guard = Command::new("/proc/self/exe");
         guard.arg0("milena").arg("lock-guard");
         guard.args([reader.as_raw_fd().to_string(), group.to_string()]).arg("--").args(command);
-        guard.env("MILENA_LOCK_TOKEN", holder.token.to_string());
-        guard.env("MILENA_LOCK_ZNODE", &holder.path);
+        configure(&mut guard);
         // In its own group, it misses the signals that stop or kill the shell's job.
         Ok((Self(writer), guard.process_group(0).spawn()?))
     }

@@ -4,6 +4,6 @@ pub mod guard;
 mod processes;
 mod recipe;
 mod run;
-mod signals;
+pub mod signals;
 
 pub use run::{Lock, run};

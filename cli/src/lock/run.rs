@@ -12,15 +12,14 @@ use std::time::Duration;
 
 use clap::Args;
 use milena_zookeeper::wire::Request;
-use rustix::process::{Pid, Signal, getpgrp, kill_process};
-use rustix::termios::tcgetpgrp;
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Child;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::guard::Guard;
 use super::processes::{Descendants, descendants_of};
 use super::recipe::{Contender, Holder};
-use super::signals::{Signals, signal_exit_code};
+use super::signals::{Signals, is_from_keyboard, signal_exit_code};
 use crate::connect::block_on;
 use crate::output::{CliError, CliResult, print_failure, print_stderr};
 use crate::time::{seconds, timeout_seconds};
@@ -132,7 +131,10 @@ impl Lock {
     ) -> CliResult<u8> {
         let terminal = File::open("/dev/tty").ok();
         let descendants = Descendants::adopt()?;
-        let (guard, mut child) = Guard::start(&self.command, holder, terminal.is_some())?;
+        let (guard, mut child) = Guard::start(&self.command, terminal.is_some(), &|command| {
+            command.env("MILENA_LOCK_TOKEN", holder.token.to_string());
+            command.env("MILENA_LOCK_ZNODE", &holder.path);
+        })?;
         let mut holding = pin!(hold(session, holder, &guard));
         let loss = {
             let mut ending = pin!(await_end(&mut child, &descendants));
@@ -210,10 +212,4 @@ async fn confirm(session: &mut Session, path: &str) -> Result<(), SessionError> 
             result => return result?.check(),
         }
     }
-}
-
-/// Returns whether the terminal has sent the signal to the whole job, which includes the command.
-fn is_from_keyboard(signal: Signal, terminal: Option<&File>) -> bool {
-    [Signal::INT, Signal::QUIT].contains(&signal)
-        && terminal.is_some_and(|terminal| tcgetpgrp(terminal) == Ok(getpgrp()))
 }

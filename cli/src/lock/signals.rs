@@ -1,10 +1,12 @@
-//! The signals that `milena lock` passes on to its command.
+//! The signals that `milena lock` and `milena dev` pass on to their command.
 
+use std::fs::File;
 use std::future::poll_fn;
 use std::io;
 use std::task::Poll;
 
-use rustix::process::Signal;
+use rustix::process::{Signal, getpgrp};
+use rustix::termios::tcgetpgrp;
 use tokio::signal::unix::{self, SignalKind};
 
 const FORWARDED: [Signal; 6] =
@@ -47,4 +49,10 @@ fn ignored_mask() -> u64 {
 /// Returns a shell's exit code for a process that a signal has ended.
 pub fn signal_exit_code(signal: i32) -> u8 {
     u8::try_from(128 + signal).unwrap_or(u8::MAX)
+}
+
+/// Returns whether the terminal has sent the signal to the whole job, which includes the command.
+pub fn is_from_keyboard(signal: Signal, terminal: Option<&File>) -> bool {
+    [Signal::INT, Signal::QUIT].contains(&signal)
+        && terminal.is_some_and(|terminal| tcgetpgrp(terminal) == Ok(getpgrp()))
 }
