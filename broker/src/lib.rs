@@ -31,6 +31,7 @@ pub mod embedded;
 
 /// Starting and running a node: [`server::Node`], its errors, and the setup of a secure node.
 pub mod server {
+    pub use crate::broker::fault_channel::FaultChannel;
     pub use crate::node::{
         BoundHttpListener, Node, SecureError, ServeError, StartError, StartupBanner, check_secure,
         make_secure, make_secure_by_token, restore_secure_files,

@@ -18,6 +18,7 @@ const CHECK_WAIT: Duration = Duration::from_millis(500);
 #[derive(Debug, Default)]
 pub struct Readiness {
     serves_clients: AtomicBool,
+    has_fast_path: AtomicBool,
     declared: Notify,
     /// When another broker last connected to this one's advertised address.
     reached_at: watch::Sender<Option<Instant>>,
@@ -34,6 +35,16 @@ impl Readiness {
 
     pub fn is_ready(&self) -> bool {
         self.serves_clients.load(Ordering::SeqCst)
+    }
+
+    pub fn open_fast_path(&self) {
+        self.has_fast_path.store(true, Ordering::SeqCst);
+    }
+
+    /// Whether the node is ready and is not subject to fault rules. One flag says both, so that
+    /// fault injection costs the requests of other nodes nothing.
+    pub fn has_fast_path(&self) -> bool {
+        self.has_fast_path.load(Ordering::SeqCst)
     }
 
     pub async fn ready(&self) {

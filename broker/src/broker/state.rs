@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 use std::net::IpAddr;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use milena_cluster::configs::ConfigResolver;
 use milena_cluster::metadata::image::MetadataImage;
@@ -25,6 +25,7 @@ use milena_runtime::system::clock::WallClock;
 use milena_runtime::telemetry::metrics::Metrics;
 
 use super::advertised_endpoints::AdvertisedEndpoints;
+use super::fault_channel::FaultChannel;
 use super::readiness::Readiness;
 use crate::controller::Controllers;
 use crate::coordinators::Coordinators;
@@ -88,6 +89,8 @@ pub struct Subsystems {
     /// The links that mirror other clusters.
     pub mirrors: Arc<Mirrors>,
     pub readiness: Readiness,
+    /// Set only by `milena dev`, before the node serves.
+    pub faults: OnceLock<Box<FaultChannel>>,
     pub clock: WallClock,
 }
 

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_protocol::api::ApiKey;
+use milena_reports::dev::node_channel::Verdict;
 use milena_runtime::limits::ClientLimits;
 use milena_runtime::limits::connection_quotas::{ConnectionPermit, ConnectionPriority};
 use milena_runtime::limits::memory_budget::MemoryReservation;
@@ -38,10 +39,10 @@ use tokio::time::{Instant, timeout};
 use super::admission::{self, AdmittedConnection};
 use super::authentication::{LoginStep, SaslSession};
 use super::disconnect::{DisconnectReason, log_closed};
-use super::dispatch;
 use super::frame::{FrameBuffer, IDLE_BYTES};
 use super::outbox::Outbox;
 use super::rejected_clients::RejectedClients;
+use super::{dispatch, faults};
 use crate::broker::Broker;
 use crate::broker::readiness::Readiness;
 use crate::client_stream::{ClientStream, is_temporary};
@@ -230,7 +231,7 @@ impl<'a> ClientConnection<'a> {
                 }
                 let request = self.read_header(frame)?;
                 let exclusive = match self.may_start(&request) {
-                    true => self.start(request)?,
+                    true => self.start(request, None)?,
                     false => rarely(|| self.start_in_turn(request)).await?,
                 };
                 if let Some(mut request) = exclusive {
@@ -338,7 +339,7 @@ impl<'a> ClientConnection<'a> {
 
     /// Whether [`Self::start_in_turn`] would do nothing but start the request.
     fn may_start(&self, request: &IncomingRequest) -> bool {
-        self.readiness.is_ready()
+        self.readiness.has_fast_path()
             && (self.pending.is_empty() || request.may_overlap())
             && self.revocation.end().is_none()
             && self.session.as_ref().is_none_or(|it| !is_login(request) && !it.is_over())
@@ -370,7 +371,8 @@ impl<'a> ClientConnection<'a> {
         if let Some(end) = end {
             return Err(DisconnectReason::SessionEnded(end));
         }
-        self.start(request)
+        let verdict = faults::query(self.broker, &request).await;
+        self.start(request, verdict)
     }
 
     /// Starts a request. Returns it if the caller has to drive it.
@@ -378,6 +380,7 @@ impl<'a> ClientConnection<'a> {
     fn start(
         &mut self,
         request: IncomingRequest,
+        verdict: Option<Box<Verdict>>,
     ) -> Result<Option<ExclusiveRequest>, DisconnectReason> {
         let ends_with_session = !request.may_revoke_sender();
         // With acks=0, a producer may disconnect as soon as it has sent its records.
@@ -389,7 +392,10 @@ impl<'a> ClientConnection<'a> {
         assert!(self.pending.len() < MAX_PENDING, "too many pending responses");
         let sequence = self.started;
         self.started += 1;
-        let begun = dispatch::start(self.broker, request);
+        let begun = match verdict {
+            None => dispatch::start(self.broker, request),
+            Some(verdict) => Ok(faults::start(self.broker, request, *verdict)),
+        };
         let response: PendingResponse = match begun.map_err(DisconnectReason::BadRequest)? {
             StartedRequest::Done(response) if self.pending.is_empty() => {
                 return self.queue_in_order(sequence, response).map(|()| None);

@@ -7,6 +7,7 @@ pub mod authentication;
 pub mod connection;
 mod disconnect;
 pub mod dispatch;
+mod faults;
 pub mod frame;
 pub mod listener;
 pub mod outbox;

@@ -134,6 +134,7 @@ pub(super) fn new_broker(
         balancer,
         mirrors,
         readiness: Readiness::default(),
+        faults: Default::default(),
         clock: WallClock,
         config: config.clone(),
     })

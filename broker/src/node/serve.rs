@@ -174,6 +174,9 @@ impl Node {
             return Err(ServeError::System(error));
         }
         broker.readiness.declare();
+        if broker.faults.get().is_none() {
+            broker.readiness.open_fast_path();
+        }
         tasks.spawn("metadata backup", backup::keep_metadata_saved(broker.clone()));
         if broker.tiering.store().is_some() {
             tasks.spawn("offsets backup", backup::keep_state_saved(broker.clone()));

@@ -7,6 +7,7 @@
 
 pub mod balance;
 pub mod command;
+pub mod dev;
 pub mod format;
 pub mod health;
 pub mod history;

@@ -54,7 +54,7 @@ pub const MAX_REPEATED_NAME_BYTES: usize = 16 << 20;
 pub const SPLICE_MIN_BYTES: usize = 2048;
 
 /// Reads values from a frame. Every read is bounds-checked.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Reader {
     frame: Bytes,
     memory_left: usize,

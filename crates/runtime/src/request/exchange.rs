@@ -195,6 +195,9 @@ pub enum RequestRejection {
     /// A segment became unreadable while its records were copied into the response.
     #[error("a segment became unreadable")]
     UnreadableRecords,
+    /// Only under `milena dev`.
+    #[error("a fault rule closes the connection")]
+    InjectedFault,
 }
 
 /// A request whose header was read.
