@@ -14,5 +14,7 @@ mod registry;
 mod rest;
 mod server;
 
+pub use context::dev_cluster::DevControl;
+pub use server::dev_control::serve_dev_control;
 pub use server::listener::serve;
 pub use server::startup::StartupServer;

@@ -39,7 +39,7 @@ pub fn url(name: &str) -> String {
     format!("/console/assets/{name}?{:x}", *VERSION)
 }
 
-pub struct FileName(String);
+pub struct FileName(pub String);
 
 impl Argument for FileName {
     fn take(request: &mut IncomingRequest) -> Result<Self, ArgumentError> {

@@ -6,6 +6,7 @@ mod assets;
 mod clients;
 mod cluster;
 mod dead_letters;
+pub mod faults;
 mod fields;
 mod groups;
 mod health;
@@ -29,6 +30,7 @@ use milena_broker::api::Broker;
 
 pub use self::cluster::submissions::Submissions;
 use self::cluster::{reassignment_forms, submissions};
+pub use self::ui::is_from_own_page;
 use crate::context::handler::erased;
 
 /// Returns the routes under `/console`. `/` redirects there.
@@ -128,6 +130,7 @@ pub fn router() -> Router<Arc<Broker>> {
         .route("/console/moves/limit", post(erased!(reassignment_forms::throttle)))
         .route("/console/migrations/stop", post(erased!(submissions::stop)))
         .route("/console/migrations/undo", post(erased!(submissions::revert)))
+        .route("/console/faults", get(erased!(faults::redirect_from_node)))
         .route("/console/clients", get(erased!(clients::show)))
         .route("/console/access", get(erased!(access::acls::show)))
         .route("/console/access/acls", post(erased!(access::grant::submit)))

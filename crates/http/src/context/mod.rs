@@ -3,6 +3,7 @@
 
 pub mod body;
 pub mod connection;
+pub mod dev_cluster;
 pub mod error;
 pub mod forwarding;
 pub mod handler;

@@ -58,6 +58,16 @@ pub async fn check_for_registry(
     }
 }
 
+/// Accepts only the names of a server that listens on 127.0.0.1.
+pub fn check_loopback(request: &Request) -> Result<(), Failure> {
+    let is_accepted = |name: &str| name == "127.0.0.1" || name.eq_ignore_ascii_case("localhost");
+    let foreign = |name: &str| {
+        let message = format!("this server does not accept the host name {name}; use 127.0.0.1");
+        Failure::plain(StatusCode::MISDIRECTED_REQUEST, message)
+    };
+    rejection(request, &is_accepted, foreign).map_or(Ok(()), Err)
+}
+
 fn rejection(
     request: &Request,
     is_accepted: &dyn Fn(&str) -> bool,

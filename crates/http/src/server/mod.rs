@@ -2,6 +2,7 @@
 
 mod authentication;
 mod claimed_identity;
+pub mod dev_control;
 mod documented_route;
 mod host;
 pub mod listener;

@@ -61,6 +61,11 @@ pub struct FormInput {
 }
 
 impl FormInput {
+    /// Parses a request whose origin the caller has checked.
+    pub fn of_request(head: &Parts, body: Bytes) -> Result<Self, Failure> {
+        parse(head, body).map(Self::from)
+    }
+
     /// Returns a field's value without surrounding whitespace; empty if the field is missing.
     pub fn text(&self, field: &str) -> &str {
         self.raw(field).unwrap_or_default().trim()

@@ -41,7 +41,7 @@ pub use button::{ButtonStyle, link_button};
 pub use chart::{Chart, Unit};
 pub use field::Field;
 pub use form::Form;
-pub use form_input::{FormError, FormInput, MAX_FORM_BYTES};
+pub use form_input::{FormError, FormInput, MAX_FORM_BYTES, is_from_own_page};
 pub use layout::{Stat, card, empty_state, grid, properties, section, stats};
 pub use navigation::{Section, is_folder, path_of};
 pub use page::{Page, PageFailure, PageResult, redirect};

@@ -20,6 +20,8 @@ pub enum Section {
     Cluster,
     Nodes,
     Access,
+    /// Only under `milena dev`, which serves it.
+    Faults,
 }
 
 impl Section {
@@ -53,17 +55,20 @@ impl Section {
             Self::Cluster => ("/console/cluster", "Cluster", icon::CLUSTER),
             Self::Nodes => ("/console/nodes", "Nodes", icon::NODES),
             Self::Access => ("/console/access", "Access", icon::ACCESS),
+            Self::Faults => ("/console/faults", "Faults", icon::WARNING),
         }
     }
 }
 
 /// Renders the sidebar. Error pages have neither a section nor a context.
 pub fn sidebar(current: Option<Section>, context: Option<&HttpRequestContext>) -> Markup {
+    let channel = context.and_then(|context| context.broker.faults.get());
+    let faults = (channel.is_some() || current == Some(Section::Faults)).then_some(Section::Faults);
     html! {
         header.sidebar {
             a.brand href="/console" { (icon(icon::LOGO)) "Milena" }
             nav aria-label="Sections" {
-                @for section in Section::ALL {
+                @for section in Section::ALL.into_iter().chain(faults) {
                     @let (path, name, symbol) = section.entry();
                     a href=(path) aria-current=[(current == Some(section)).then_some("page")] {
                         (icon(symbol)) (name)

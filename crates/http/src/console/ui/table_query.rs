@@ -1,6 +1,7 @@
 //! The query string of a page with tables.
 
 use axum::extract::Query;
+use axum::http::request::Parts;
 use maud::{Markup, html};
 
 use super::page::PageFailure;
@@ -17,6 +18,11 @@ pub struct TableQuery {
 }
 
 impl TableQuery {
+    pub fn of_request(head: &Parts) -> Result<Self, Failure> {
+        let query = Query::<Vec<(String, String)>>::try_from_uri(&head.uri);
+        Ok(query.map_err(Failure::bad_query)?.0.into())
+    }
+
     /// Returns the query for another table on the same page, whose parameters start with `prefix`.
     pub fn prefixed(&self, prefix: &'static str) -> Self {
         Self { pairs: self.pairs.clone(), prefix }
@@ -54,8 +60,7 @@ impl From<Vec<(String, String)>> for TableQuery {
 
 impl Argument for TableQuery {
     fn take(request: &mut IncomingRequest) -> Result<Self, ArgumentError> {
-        let query = Query::<Vec<(String, String)>>::try_from_uri(&request.head.uri);
-        Ok(query.map_err(Failure::bad_query).map_err(PageFailure::from)?.0.into())
+        Ok(Self::of_request(&request.head).map_err(PageFailure::from)?)
     }
 }
 
