@@ -1,7 +1,8 @@
 //! The `milena` binary: broker, controller, HTTP server and command line.
 //!
-//! Every command except `serve`, `debug`, `config explain`, `profile`, `quorum recover` and `log
-//! dump` is built on the `client` crate and works with any broker that speaks Kafka's protocol.
+//! Every command except `serve`, `dev`, `fault`, `debug`, `config explain`, `profile`, `quorum
+//! recover` and `log dump` is built on the `client` crate and works with any broker that speaks
+//! Kafka's protocol.
 
 #![forbid(unsafe_code)]
 
@@ -15,6 +16,8 @@ mod confirmation;
 mod connect;
 mod debug;
 mod denial;
+mod dev;
+mod fault;
 mod group;
 mod local_node;
 mod lock;
@@ -65,6 +68,9 @@ use crate::client::ClientCommand;
 use crate::cluster::ClusterCommand;
 use crate::config_explain::ConfigExplain;
 use crate::debug::Debug;
+use crate::dev::Dev;
+use crate::dev::node::LogOptions;
+use crate::fault::Fault;
 use crate::group::GroupCommand;
 use crate::lock::Lock;
 use crate::log_dump::LogCommand;
@@ -140,11 +146,31 @@ struct ServeLine {
     serve: Serve,
 }
 
+/// The arguments of `milena dev`, likewise. It reads none of the variables of [`Serve`].
+#[derive(Debug, Parser)]
+#[command(disable_help_flag = true)]
+struct DevLine {
+    #[arg(value_parser = ["dev"])]
+    _name: String,
+    #[command(flatten)]
+    dev: Dev,
+    #[arg(long, value_enum, default_value_t)]
+    log_format: LogFormat,
+    #[arg(long)]
+    log_level: Option<String>,
+}
+
 impl Line {
     /// Parses the process's arguments, or exits with help or an error. The full parser takes 0.7 MB
     /// of memory that a broker would never release, so it runs only if the arguments do not start a
     /// broker.
     fn of_process() -> Self {
+        if is_first_argument("dev")
+            && let Ok(DevLine { dev, log_format, log_level, .. }) = DevLine::try_parse()
+        {
+            let serve = Serve { log_format, log_level, ..Serve::default() };
+            return Self { command: Some(Command::Dev(dev)), serve, profile: None };
+        }
         match ServeLine::try_parse() {
             Ok(line) => Self { command: None, serve: line.serve, profile: None },
             Err(_) => Self::parse_command().unwrap_or_else(|error| usage_error::exit(&error)),
@@ -167,6 +193,19 @@ Examples:
   milena serve --secure
   milena serve --set log.dirs=/data --join kafka1")]
     Serve(Serve),
+    /// Run a temporary cluster for tests, on free ports of this machine.
+    #[command(after_help = "\
+Examples:
+  milena dev -- pytest
+  milena dev --nodes 3 --topic orders:6 --json
+  milena dev --port 9092 --data .milena --apply cluster.toml
+
+The command gets MILENA_BOOTSTRAP, KAFKA_BOOTSTRAP_SERVERS, SCHEMA_REGISTRY_URL and
+MILENA_CONTROL_URL, and its exit code is returned. The cluster also stops when the process that
+started it exits.")]
+    Dev(Dev),
+    /// Faults under `milena dev`: kill, freeze and restart nodes, fail or delay requests.
+    Fault(Fault),
     /// Run a broker in a child process, and restart it when it fails or hangs.
     #[command(after_help = "\
 Examples:
@@ -280,6 +319,8 @@ impl Command {
         !matches!(
             self,
             Self::Serve(_)
+                | Self::Dev(_)
+                | Self::Fault(_)
                 | Self::Debug(_)
                 | Self::Lock(_)
                 | Self::LockGuard(_)
@@ -366,6 +407,9 @@ impl From<LogFormat> for logging::LogFormat {
 /// Runs the command line of this process. This is not a stable API.
 pub fn main() -> ExitCode {
     let began = Instant::now();
+    if is_first_argument(dev::node::COMMAND) {
+        return dev::node::main();
+    }
     let line = Line::of_process();
     if let Some(profile) = &line.profile
         && !line.command.as_ref().is_some_and(Command::takes_profile)
@@ -390,6 +434,16 @@ pub fn main() -> ExitCode {
             return ExitCode::from(2);
         }
         Some(Command::Watch(watch)) => watch::run(&watch),
+        Some(Command::Dev(_)) if has_broker_option_before("dev") => {
+            print_failure("put the options after `dev`; `milena dev --help` lists them");
+            return ExitCode::from(2);
+        }
+        Some(Command::Dev(arguments)) => {
+            let is_json = matches!(line.serve.log_format, LogFormat::Json);
+            let log = LogOptions { is_json, filter: line.serve.log_level };
+            return exit_code_of_child(dev::run(&arguments, &log));
+        }
+        Some(Command::Fault(command)) => fault::run(command, &mut out()),
         Some(Command::Debug(debug)) => debug::run(&debug, &mut out()),
         Some(Command::Topic(command)) => topic::run(command, &mut out()),
         Some(Command::Schema(command)) => schema::run(command, &mut out()),
@@ -418,6 +472,10 @@ pub fn main() -> ExitCode {
         Some(Command::Quorum(command)) => quorum::run(command, &mut out()),
         Some(Command::Cluster(command)) => cluster::run(command, &mut out()),
     })
+}
+
+fn is_first_argument(word: &str) -> bool {
+    std::env::args_os().nth(1).is_some_and(|first| first == word)
 }
 
 /// Returns the exit code of a command that passes on that of another process.

@@ -107,5 +107,5 @@ pub use repair::offset_comparison::{DisputedBatch, OffsetComparison};
 pub use repair::scrub::{SegmentScrub, inspect_damage};
 pub use repair::{LogMerge, LogRepair, RepairError, RepairRules, SafeRepairRules, SkipPlan};
 pub use segment::batch_check::{DamageKind, DamagedRange};
-pub use space::{DirectorySpace, MetadataReserve, Shortage, SpaceState};
+pub use space::{DirectorySpace, MetadataReserve, Shortage, SpaceState, omit_reserve_files};
 pub use wait_timer::{TimedWait, WaitTimer};

@@ -20,5 +20,6 @@ pub use monitor::MetadataReserve;
 pub(crate) use monitor::SpaceMonitor;
 pub(crate) use reserve::Purpose;
 pub(crate) use reserve_files::ReserveFile;
+pub use reserve_files::omit_reserve_files;
 pub(crate) use runway::RunwayClaim;
 pub use state::{DirectorySpace, Shortage, SpaceState};

@@ -3,6 +3,7 @@
 //! and recreated once there is plenty.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::disk::{Disk, DiskSpace, OpenMode};
 
@@ -10,6 +11,14 @@ use crate::disk::{Disk, DiskSpace, OpenMode};
 const MAX_FILE_BYTES: u64 = 1 << 20;
 /// A file is only created if this multiple of its size is free.
 const FREE_SPACE_FACTOR: u64 = 8;
+
+static ARE_OMITTED: AtomicBool = AtomicBool::new(false);
+
+/// Keeps this process from creating reserve files, which saves 4 MiB in each data directory. Only
+/// for temporary data: without them, a node may not recover from a full disk.
+pub fn omit_reserve_files() {
+    ARE_OMITTED.store(true, Ordering::Relaxed);
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReserveFile {
@@ -46,6 +55,9 @@ impl ReserveFile {
     /// Creates the missing files while there is plenty of space. They are only a precaution, so a
     /// failure is left to the next call.
     pub(super) fn replenish_all(disk: &dyn Disk, root: &Path, total_bytes: u64) {
+        if ARE_OMITTED.load(Ordering::Relaxed) {
+            return;
+        }
         let bytes = Self::size_bytes(total_bytes);
         let is_plenty = |space: DiskSpace| space.usable_bytes >= FREE_SPACE_FACTOR * bytes;
         for path in Self::ALL.map(|file| file.path(root)) {

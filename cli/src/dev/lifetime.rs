@@ -1,0 +1,37 @@
+//! Notices that the program which started `milena dev` has ended, or is done with it.
+
+use std::os::unix::fs::FileTypeExt as _;
+use std::os::unix::process::parent_id;
+use std::time::Duration;
+use std::{fs, io, thread};
+
+use tokio::sync::oneshot;
+
+/// The signal for a parent's death would not do: it comes when the spawning thread ends.
+const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Completes when this process is no longer a child of `parent`.
+pub async fn parent_exit(parent: u32) {
+    while parent_id() == parent {
+        tokio::time::sleep(PARENT_CHECK_INTERVAL).await;
+    }
+}
+
+/// Completes when a pipe or socket at standard input closes. Other input, such as `/dev/null`,
+/// says nothing about the parent.
+pub async fn input_end() -> io::Result<()> {
+    let kind = fs::metadata("/proc/self/fd/0").map(|input| input.file_type());
+    if !kind.is_ok_and(|kind| kind.is_fifo() || kind.is_socket()) {
+        return std::future::pending().await;
+    }
+    let (sender, ended) = oneshot::channel();
+    thread::Builder::new().spawn(move || {
+        while io::copy(&mut io::stdin(), &mut io::sink())
+            .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+        {
+            thread::sleep(PARENT_CHECK_INTERVAL);
+        }
+        sender.send(())
+    })?;
+    ended.await.map_err(io::Error::other)
+}

@@ -1,0 +1,18 @@
+//! `milena dev`: a cluster for tests, whose nodes are child processes.
+//!
+//! Nothing outlives it, even after SIGKILL. Each node has a process at all times, which only waits
+//! while the node is stopped. When its standard input closes, that process removes the temporary
+//! data and exits. If all processes are killed at once, the next start removes the data.
+
+mod arguments;
+mod command;
+mod directory;
+mod lifetime;
+pub mod node;
+mod run;
+mod seeding;
+mod settings;
+mod supervisor;
+
+pub use arguments::Dev;
+pub use run::run;
