@@ -240,8 +240,10 @@ fn warn_of_open_metadata(resources: &NodeResources, image: &MetadataImage) {
 
 /// The records of the users that the configuration names for a new cluster.
 fn initial_users(config: &Config) -> Result<Vec<MetadataRecord>, StartError> {
-    let Some(path) = config.get(broker_keys::INITIAL_USERS_FILE) else { return Ok(Vec::new()) };
-    let users = initial_users::read(Path::new(&path)).map_err(StartError::Unsupported)?;
+    let mut users = config.initial_users.clone();
+    if let Some(path) = config.get(broker_keys::INITIAL_USERS_FILE) {
+        users.extend(initial_users::read(Path::new(&path)).map_err(StartError::Unsupported)?);
+    }
     initial_users::records(&users).map_err(|error| StartError::Unsupported(error.to_string()))
 }
 

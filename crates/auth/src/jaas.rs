@@ -1,4 +1,4 @@
-//! Parses `sasl.jaas.config`, which holds users and passwords in Kafka's configuration.
+//! Parses `sasl.jaas.config` and JAAS files, which hold users and passwords.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -49,10 +49,52 @@ impl JaasConfig {
     /// When the text is malformed, or its login module is not supported.
     pub fn read(text: &str) -> Result<Self, JaasError> {
         let mut tokens = Tokens { text: text.chars().peekable() };
-        let class = tokens.next()?;
+        let config = Self::read_module(tokens.next()?.as_ref(), &mut tokens)?;
+        match tokens.next()? {
+            None => Ok(config),
+            Some(_) => Err(JaasError("the text has more than one login module".into())),
+        }
+    }
+
+    /// Returns the login modules of the section `NAME { … };` in a JAAS file, if it has one.
+    ///
+    /// # Errors
+    /// When the file is malformed, or a login module of that section is not supported.
+    pub fn read_section(file: &str, name: &str) -> Result<Option<Vec<Self>>, JaasError> {
+        let malformed = || JaasError("a section does not have the form NAME { … };".into());
+        let mut tokens = Tokens { text: file.chars().peekable() };
+        let mut found = None;
+        loop {
+            let is_wanted = match (tokens.next()?, tokens.next()?) {
+                (None, _) => return Ok(found),
+                (Some(Token::Text(section)), Some(Token::Open)) => section == name,
+                _ => return Err(malformed()),
+            };
+            let mut modules = Vec::new();
+            loop {
+                match tokens.next()?.ok_or_else(malformed)? {
+                    Token::Close => break,
+                    Token::Open => return Err(malformed()),
+                    class if is_wanted => {
+                        modules.push(Self::read_module(Some(&class), &mut tokens)?)
+                    }
+                    _ => {}
+                }
+            }
+            if !matches!(tokens.next()?, Some(Token::End) | None) {
+                return Err(malformed());
+            }
+            if is_wanted && found.replace(modules).is_some() {
+                return Err(JaasError(format!("the file has two sections {name}")));
+            }
+        }
+    }
+
+    /// Parses the flag and the options that follow the class of a login module.
+    fn read_module(class: Option<&Token>, tokens: &mut Tokens<'_>) -> Result<Self, JaasError> {
         let known = MODULES
             .iter()
-            .find(|(name, _)| matches!(&class, Some(Token::Text(class)) if class == name));
+            .find(|(name, _)| matches!(class, Some(Token::Text(class)) if class == name));
         let Some((_, module)) = known else {
             let names = MODULES.map(|(name, _)| name).join(", ");
             return Err(JaasError(format!(
@@ -70,19 +112,22 @@ impl JaasConfig {
         loop {
             let key = match tokens.next()? {
                 Some(Token::Text(key)) => key,
-                Some(Token::End) => break,
-                Some(Token::Equals) => return Err(malformed_option(options.len())),
-                None => return Err(JaasError("the text does not end with \";\"".into())),
+                Some(Token::End) => return Ok(Self { module: *module, options }),
+                Some(Token::Equals | Token::Open) => return Err(malformed_option(options.len())),
+                None | Some(Token::Close) => {
+                    return Err(JaasError("the text does not end with \";\"".into()));
+                }
             };
             match (tokens.next()?, tokens.next()?) {
                 (Some(Token::Equals), Some(Token::Text(value))) => options.insert(key, value),
                 _ => return Err(malformed_option(options.len())),
             };
         }
-        match tokens.next()? {
-            None => Ok(Self { module: *module, options }),
-            Some(_) => Err(JaasError("the text has more than one login module".into())),
-        }
+    }
+
+    /// Returns all options with their values.
+    pub fn options(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.with_prefix("")
     }
 
     /// Returns the value of an option.
@@ -118,9 +163,14 @@ pub fn format<'a>(
     options: impl IntoIterator<Item = (impl fmt::Display, &'a str)>,
 ) -> String {
     let class = MODULES.iter().find(|(_, other)| *other == module).map_or("", |(class, _)| *class);
+    let quoted = |text: &str| {
+        let text = text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+        format!("\"{text}\"")
+    };
     let options = options.into_iter().map(|(key, value)| {
-        let value = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-        format!(" {key}=\"{value}\"")
+        let key = key.to_string();
+        let key = if key.chars().all(is_of_word) { key } else { quoted(&key) };
+        format!(" {key}={}", quoted(value))
     });
     format!("{class} required{};", options.collect::<String>())
 }
@@ -139,6 +189,10 @@ enum Token {
     Equals,
     /// `;`
     End,
+    /// `{`
+    Open,
+    /// `}`
+    Close,
 }
 
 struct Tokens<'a> {
@@ -151,6 +205,8 @@ impl Tokens<'_> {
         Ok(Some(match self.text.next() {
             None => return Ok(None),
             Some(';') => Token::End,
+            Some('{') => Token::Open,
+            Some('}') => Token::Close,
             Some('=') => Token::Equals,
             Some(quote @ ('"' | '\'')) => Token::Text(self.quoted(quote)?),
             Some(first) if is_of_word(first) => {

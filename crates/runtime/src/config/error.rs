@@ -32,6 +32,11 @@ pub enum ConfigProblem {
         /// The 1-based position of the `--set` argument.
         nth: usize,
     },
+    /// A variable of a container image that cannot be used.
+    Variable {
+        /// Which one, and why.
+        message: String,
+    },
     /// A value that is not valid for its key.
     Invalid {
         key: String,
@@ -94,6 +99,7 @@ impl fmt::Display for ConfigProblem {
             Self::Malformed { path, error } => {
                 write!(f, "malformed configuration file {}, {error}", path.display())
             }
+            Self::Variable { message } => f.write_str(message),
             Self::NotAssignment { nth } => {
                 write!(f, "--set option number {nth} does not have the form key=value")
             }
@@ -212,7 +218,7 @@ pub enum ConfigWarning {
     },
     /// A properties file without settings, for example after a failed copy.
     NothingSet { path: PathBuf },
-    /// An `OTEL_*` variable or an OTLP setting that is ignored.
+    /// A variable or an OTLP setting that is ignored.
     Variable {
         /// Which one, and why.
         message: String,

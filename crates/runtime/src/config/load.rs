@@ -12,12 +12,15 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
 
 use super::error::{ConfigError, ConfigProblem, ConfigWarning};
+use super::images::Translation;
 use super::reading::ConfigReader;
 use super::secure::{self, SecureConflict, SecureFiles};
 use super::settings::{ExplicitSettings, Setting, SettingSource, SettingValue};
 use super::sources::ConfigSources;
 use super::typed::{Config, metadata_log_dir, static_values};
-use super::{environment, listeners, protection, providers, secure_clients};
+use super::{
+    client_variables, environment, images, listeners, protection, providers, secure_clients,
+};
 
 /// The default of `listeners` in Kafka.
 const EVERYWHERE: &str = "PLAINTEXT://:9092";
@@ -53,13 +56,17 @@ impl Config {
     /// All configuration errors, each with its key, value, source and valid values.
     pub fn load(sources: &ConfigSources) -> Result<Self, ConfigError> {
         let mut gathered = ConfigLoader::default();
-        gathered.gather(sources);
-        let ConfigLoader { settings, problems, warnings } = gathered;
+        let Translation { initial_users, failures, .. } = gathered.gather(sources);
+        let ConfigLoader { settings, problems, mut warnings } = gathered;
         let mut reading = ConfigReader::new(&settings, problems);
         let mut config = Self::read(&mut reading, sources);
         if !reading.problems.is_empty() {
-            return Err(ConfigError::without_secrets(reading.problems, &settings));
+            let causes = failures.into_iter().map(|message| ConfigProblem::Variable { message });
+            let problems = causes.chain(reading.problems).collect();
+            return Err(ConfigError::without_secrets(problems, &settings));
         }
+        warnings.extend(failures.into_iter().map(|message| ConfigWarning::Variable { message }));
+        config.initial_users = initial_users;
         config.keep(settings, warnings);
         Ok(config)
     }
@@ -108,7 +115,7 @@ struct ConfigLoader {
 }
 
 impl ConfigLoader {
-    fn gather(&mut self, sources: &ConfigSources) {
+    fn gather(&mut self, sources: &ConfigSources) -> Translation {
         self.read_sources(sources);
         let files = self.secure_files(sources);
         if files.exist() {
@@ -118,11 +125,28 @@ impl ConfigLoader {
             self.problems.push(ConfigProblem::NoAuthority { directory });
         }
         self.listen_where_advertised();
+        let translation =
+            if files.exist() { Translation::default() } else { self.translate_image(sources) };
         self.check();
         self.check_rules();
         if self.problems.is_empty() {
             self.warnings.extend(protection::weak_settings(&self.settings));
         }
+        translation
+    }
+
+    /// Replaces the variables of container images with the settings that they stand for.
+    fn translate_image(&mut self, sources: &ConfigSources) -> Translation {
+        self.settings.retain(|_, setting| match &setting.source {
+            SettingSource::Environment { variable } => !images::is_translated(variable),
+            _ => true,
+        });
+        let reading = ConfigReader::new(&self.settings, Vec::new());
+        let mut translation = images::translate(reading, sources);
+        for (key, value, variable) in std::mem::take(&mut translation.settings) {
+            self.set(key, value, SettingSource::Environment { variable: variable.to_owned() });
+        }
+        translation
     }
 
     fn read_sources(&mut self, sources: &ConfigSources) {
@@ -135,6 +159,12 @@ impl ConfigLoader {
             .map(|(name, value)| (name.clone(), value.reveal().clone()))
             .collect();
         for (key, value, variable) in environment::settings_of(&variables) {
+            if !variable.starts_with("KAFKA_CFG_") && client_variables::is_for_clients(&key, &value)
+            {
+                let message = format!("{variable} is a setting of clients, and is ignored");
+                self.warnings.push(ConfigWarning::Variable { message });
+                continue;
+            }
             self.set(key, value, SettingSource::Environment { variable });
         }
         for (index, assignment) in sources.set.iter().enumerate() {

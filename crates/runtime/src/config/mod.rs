@@ -6,11 +6,13 @@
 //! and the error names the key, the value, its source and the valid values.
 
 mod client_ca;
+mod client_variables;
 mod cordoned;
 mod environment;
 mod error;
 mod groups;
 mod http;
+mod images;
 mod listener_security;
 mod listeners;
 mod listening;

@@ -30,6 +30,7 @@ use super::reading::ConfigReader;
 use super::secure::{NODE_LISTENER, SecureFiles};
 use super::settings::{ExplicitSettings, Setting, SettingSource, SettingValue, value_in};
 use super::sources::ConfigSources;
+use crate::security::initial_users::InitialUser;
 use crate::security::{NodeDirectory, Principal};
 use crate::telemetry::otlp::settings::OtlpSettings;
 
@@ -72,6 +73,8 @@ pub struct Config {
     pub cluster_id: Option<String>,
     /// `--join`: a server of the cluster to join.
     pub join: Option<HostPort>,
+    /// The SCRAM users that the variables of a container image give a new cluster.
+    pub initial_users: Vec<InitialUser>,
     /// `process.roles`.
     pub process_roles: ProcessRoles,
 

@@ -1,5 +1,6 @@
 //! Tests of the whole configuration: precedence, errors, secrets.
 
+mod images;
 mod security;
 
 use std::io::Write;
