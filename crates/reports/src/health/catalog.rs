@@ -25,7 +25,8 @@ pub(super) const SILENT_BROKERS: FindingKind = FindingKind {
     id: "brokers that do not answer",
     one: "1 broker does not respond",
     many: "brokers do not respond",
-    advice: "Start the brokers that are down. If a process is running, inspect it on its machine.",
+    advice: "Start the brokers that are down. If a process is running, check its \
+             advertised.listeners, and inspect it on its machine.",
     command: Some("milena debug"),
 };
 

@@ -10,7 +10,7 @@ use milena_client::metadata::Topic;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use serde::Serialize;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::catalog::{MISSING_BROKERS, MISSING_VOTERS};
 use super::check::ClusterHealthCheck;
@@ -21,6 +21,7 @@ use super::quorum::lagging_voters;
 use super::report::{BrokerReport, ObservationsQuery};
 use super::stop_check::{StopCheck, StopVerdict};
 use super::survey::{BrokerResponse, RESPONSE_TIMEOUT, Responsiveness, survey_brokers};
+use super::unavailable::CONCLUSIVE_SILENCE;
 use crate::status;
 
 const TOPICS_PER_REQUEST: usize = 500;
@@ -65,8 +66,17 @@ pub async fn check_cluster(admin: &Admin) -> Result<ClusterHealth, ClientError> 
     let separate = Admin::new(admin.client().apart());
     let survey =
         survey_brokers(&cluster.brokers, RESPONSE_TIMEOUT, |node| query_broker(&separate, node));
-    let (survey, controller) = tokio::join!(survey, query_controller(admin));
-    let (quorum, reassignments) = controller?;
+    let (mut survey, controller) = tokio::join!(survey, query_controller(admin));
+    let (mut quorum, mut reassignments) = controller?;
+    let silent = &mut survey.unavailable.silent;
+    // Only a later fetch distinguishes a wrong address from a node that has just died.
+    if silent.iter().any(|broker| broker.may_have_wrong_address(quorum.as_ref())) {
+        sleep(CONCLUSIVE_SILENCE).await;
+        (quorum, reassignments) = query_controller(admin).await?;
+        for broker in silent.iter_mut().filter(|it| it.may_have_wrong_address(quorum.as_ref())) {
+            broker.silent_for = Some(CONCLUSIVE_SILENCE);
+        }
+    }
     let voters = match &quorum {
         Some(quorum) => quorum.voters.len(),
         None => count_known_voters(admin).await,

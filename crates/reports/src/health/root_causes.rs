@@ -18,7 +18,7 @@ use super::finding::Finding;
 use super::partition_check::{PartitionCheck, PartitionProblem};
 use super::quorum::lagging_voters;
 use super::survey::{BrokerSurvey, RESPONSE_TIMEOUT};
-use super::unavailable::UnavailableBroker;
+use super::unavailable::{CONCLUSIVE_SILENCE, UnavailableBroker};
 use crate::format::counts::counted;
 use crate::format::duration::format_seconds;
 use crate::format::node_ids::join_ids;
@@ -29,6 +29,8 @@ const MAX_EXAMPLES: usize = 3;
 enum NodeFailure {
     /// Nothing accepts connections at its address.
     Down,
+    /// Nothing accepts connections at its address, but it keeps fetching the metadata log.
+    WrongAddress,
     /// It accepts connections but does not respond.
     Hung,
     /// It accepts connections, but the controller has fenced it.
@@ -59,7 +61,16 @@ impl<'a> RootCauses<'a> {
         let silent = survey.unavailable.silent.iter().map(|it| (it, NodeFailure::Hung));
         let mut unavailable = OrdMap::new();
         for (broker, if_running) in fenced.chain(silent) {
-            let failure = if broker.takes_connections { if_running } else { NodeFailure::Down };
+            let failure = if broker.takes_connections {
+                if_running
+            } else if broker.may_have_wrong_address(quorum)
+                && broker.silent_for >= Some(CONCLUSIVE_SILENCE)
+                && !survey.is_controller_pending
+            {
+                NodeFailure::WrongAddress
+            } else {
+                NodeFailure::Down
+            };
             let detail = describe_broker(&broker.with_last_contact(quorum), failure);
             unavailable.insert(broker.node_id, (failure, detail));
         }
@@ -150,6 +161,9 @@ impl<'a> RootCauses<'a> {
         let nodes: Vec<NodeId> = self.unavailable.keys().copied().collect();
         let state = match self.unavailable.values().collect::<Vec<_>>()[..] {
             [(NodeFailure::Down, _)] => "is down or unreachable",
+            [(NodeFailure::WrongAddress, _)] => {
+                "is running, but unreachable at its advertised address"
+            }
             [(NodeFailure::Fenced, _)] => "is running but fenced",
             [_] => "does not respond",
             _ => "are unavailable",
@@ -174,7 +188,9 @@ impl<'a> RootCauses<'a> {
     /// Describes what is left of the quorum, if it has lost a voter.
     fn remaining_voters(&self) -> Option<String> {
         let voters = &self.quorum?.voters;
-        let left = voters.iter().filter(|it| !self.unavailable.contains_key(&it.node_id)).count();
+        let failures = voters.iter().map(|it| self.unavailable.get(&it.node_id));
+        let left =
+            failures.filter(|it| matches!(it, None | Some((NodeFailure::WrongAddress, _)))).count();
         let risk = if left <= voters.len() / 2 + 1 { " and cannot lose another" } else { "" };
         (left < voters.len())
             .then(|| format!("The metadata quorum has {left} of {} voters{risk}", voters.len()))
@@ -199,9 +215,20 @@ impl<'a> RootCauses<'a> {
         };
         let start = format!("Start {}{exception}.", name_nodes(&stopped));
         let (step, command) = match stopped[..] {
+            [] if running.is_empty() => (
+                format!(
+                    "Set advertised.listeners of {} to an address that clients can reach, or open \
+                     the network path to the current one.",
+                    name_nodes(&with(&[NodeFailure::WrongAddress]))
+                ),
+                "milena config explain advertised.listeners".to_owned(),
+            ),
             [] => {
                 let nodes = name_nodes(&running);
-                let step = format!("Find out what is blocking {nodes}: run this on its machine.");
+                let step = format!(
+                    "Find out what is blocking {nodes}, unless advertised.listeners names another \
+                     process: run this on its machine."
+                );
                 (step, "milena debug".to_owned())
             }
             _ if has_lost_quorum => (
@@ -232,12 +259,15 @@ fn name_nodes(nodes: &[NodeId]) -> String {
 }
 
 fn describe_broker(broker: &UnavailableBroker, failure: NodeFailure) -> String {
+    let UnavailableBroker { node_id, address, silent_for, .. } = broker;
     let state = match failure {
+        NodeFailure::WrongAddress => {
+            return format!("Node {node_id} advertises {address}, which accepts no connections");
+        }
         NodeFailure::Hung => "accepts connections but does not respond",
         NodeFailure::Fenced => "is starting, hung, or cut off from the controller",
         NodeFailure::Down | NodeFailure::SilentVoter => "does not accept connections",
     };
-    let UnavailableBroker { node_id, address, silent_for, .. } = broker;
     format!("Node {node_id} at {address} {state}{}", last_contact(*silent_for))
 }
 

@@ -10,6 +10,11 @@ use super::catalog::{FENCED_BROKERS, SILENT_BROKERS};
 use super::finding::Finding;
 use crate::format::duration::format_seconds;
 
+/// A running node fetches the metadata log more often than this.
+const MAX_FETCH_INTERVAL: Duration = Duration::from_secs(1);
+/// After this long without a response, a recent fetch cannot be the last one of a dead node.
+pub(super) const CONCLUSIVE_SILENCE: Duration = Duration::from_millis(1500);
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnavailableBroker {
     pub node_id: NodeId,
@@ -22,6 +27,12 @@ pub struct UnavailableBroker {
 }
 
 impl UnavailableBroker {
+    /// Returns whether its address accepts no connections, although it was running a moment ago.
+    pub(super) fn may_have_wrong_address(&self, quorum: Option<&QuorumStatus>) -> bool {
+        let last_fetch = quorum.and_then(|quorum| quorum.silent_for(self.node_id));
+        !self.takes_connections && last_fetch.is_some_and(|time| time < MAX_FETCH_INTERVAL)
+    }
+
     /// Fills in how long the broker has been silent, if only the quorum leader knows it.
     pub(super) fn with_last_contact(&self, quorum: Option<&QuorumStatus>) -> Self {
         let silent_for = self.silent_for.or_else(|| quorum?.silent_for(self.node_id));

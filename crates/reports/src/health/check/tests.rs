@@ -183,6 +183,20 @@ fn a_hung_node_leads_no_partition_and_is_not_to_be_started() {
 }
 
 #[test]
+fn a_node_is_running_only_if_it_has_fetched_since_it_became_unreachable() {
+    for (silent_ms, fetched_ms, step) in
+        [(100, 200, "Start node 2"), (2000, 2100, "Start node 2"), (2000, 200, "Set advertised")]
+    {
+        let mut cluster =
+            Cluster::healthy().with_silent(2, false).with_voters([0, fetched_ms, 0], [0; 3]);
+        cluster.survey.unavailable.silent[0].silent_for =
+            Some(std::time::Duration::from_millis(silent_ms));
+        let cause = &cluster.diagnose(&[]).causes[0];
+        assert!(cause.next_step.starts_with(step), "{cause:?}");
+    }
+}
+
+#[test]
 fn a_lost_majority_follows_from_the_dead_nodes() {
     let cluster = Cluster::healthy().with_silent(2, false).with_silent(3, false);
     let diagnosis = Cluster { quorum: None, ..cluster }.diagnose(&[]);
