@@ -26,7 +26,7 @@ use tokio::time::{Instant, timeout};
 use crate::error::{BoxedResult, ClientError, Refused};
 use crate::interceptor::SharedInterceptor;
 use crate::retirement::Retirement;
-use crate::security::Security;
+use crate::security::{CLOSED_AFTER_HANDSHAKE, Security};
 use crate::tcp::{self, TcpStream};
 use crate::throttle::Throttle;
 use crate::wire::{FramedTransport, ResponseReceiver};
@@ -165,7 +165,15 @@ impl Connection {
             wire.close_when(trust.until_rejected(chain));
         }
         let mut connection = Self { retirement, certificate, ..Self::new(wire, options) };
-        connection.negotiate_versions().await?;
+        connection.negotiate_versions().await.map_err(|error| match error {
+            // A TLS alert has its own reason.
+            ClientError::Disconnected { address, why }
+                if transport.security.identity().is_some() && !why.contains("alert") =>
+            {
+                ClientError::Disconnected { address, why: CLOSED_AFTER_HANDSHAKE.to_owned() }
+            }
+            error => error,
+        })?;
         let lifetime = connection.log_in(&transport.security).await?;
         // Replace the connection before the broker closes it on session expiry (KIP-368).
         connection.renew_at = lifetime.map(|lifetime| Instant::now() + lifetime.mul_f32(0.85));

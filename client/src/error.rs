@@ -9,7 +9,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::message::Versions;
 
-use crate::security::HANDSHAKE_FAILED;
+use crate::security::{CLOSED_AFTER_HANDSHAKE, HANDSHAKE_FAILED};
 
 /// A future that is compiled in this crate. That of an `async fn` is compiled again in every crate
 /// that awaits it.
@@ -196,11 +196,15 @@ impl ClientError {
         }
     }
 
-    /// Returns whether every address accepted the connection, and then failed the TLS handshake.
+    /// Returns whether every address accepted the connection, and then failed the TLS handshake or
+    /// dropped the client after it.
     #[must_use]
     pub fn is_tls_failure(&self) -> bool {
         let Self::Unreachable { tried } = self else { return false };
-        !tried.is_empty() && tried.iter().all(|(_, why)| why.contains(HANDSHAKE_FAILED))
+        !tried.is_empty()
+            && tried.iter().all(|(_, why)| {
+                why.contains(HANDSHAKE_FAILED) || why.contains(CLOSED_AFTER_HANDSHAKE)
+            })
     }
 }
 
@@ -211,7 +215,13 @@ impl fmt::Display for ClientError {
                 write!(f, "{given:?} is not an address; use HOST:PORT, such as 127.0.0.1:9092")
             }
             Self::Unreachable { tried } => {
-                write!(f, "no broker can be reached")?;
+                let is_rejected = tried.iter().any(|(_, why)| why.contains(CLOSED_AFTER_HANDSHAKE));
+                let failure = if is_rejected {
+                    "no broker accepts this client"
+                } else {
+                    "no broker can be reached"
+                };
+                f.write_str(failure)?;
                 for (address, why) in tried {
                     write!(f, "; {address}: {why}")?;
                 }

@@ -184,6 +184,12 @@ impl Security {
 /// How the description of a failed TLS handshake begins.
 pub(crate) const HANDSHAKE_FAILED: &str = "the TLS handshake failed";
 
+/// Describes a connection with a client certificate that ends before its first response. Brokers
+/// send no reason.
+pub(crate) const CLOSED_AFTER_HANDSHAKE: &str = "the broker closed it after the TLS handshake, as \
+    it does if the client certificate matches none of its ssl.principal.mapping.rules; its log \
+    has the reason";
+
 fn describe_handshake_failure(error: &io::Error) -> String {
     if error.kind() == io::ErrorKind::UnexpectedEof {
         return format!(

@@ -131,6 +131,19 @@ fn client_certificates_name_users_and_never_a_node() {
 }
 
 #[test]
+fn a_certificate_that_no_rule_maps_is_not_reported_as_an_unreachable_broker() {
+    let mut machine = Machine::new();
+    let ca = machine.start_with_company_ca(&[
+        "ssl.principal.mapping.rules=RULE:^CN=(ops)$/$1/",
+        "ssl.client.auth=required",
+    ]);
+    assert!(!machine.certificate_may_create(&ca.issue("app", tomorrow()), "SSL", "company.pem"));
+    let error = machine.error("topic list --command-config client.properties");
+    assert!(error.contains("ssl.principal.mapping.rules"), "{error}");
+    assert!(!error.contains("reached") && !error.contains("start one"), "{error}");
+}
+
+#[test]
 fn bearer_tokens_name_users_and_never_a_node() {
     let (mut machine, key) = (Machine::new(), SigningKey::new("key"));
     machine.write("keys.json", json!({ "keys": [key.web_key()] }).to_string());
