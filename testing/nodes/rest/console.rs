@@ -79,7 +79,7 @@ async fn programs_are_named() {
     let rest = Rest::start();
     let address = rest.process.address.as_str();
     let client = Client::connect(ClientOptions::new(address)).await.unwrap();
-    assert_contains(&page(&rest, "/console/clients"), &["<bdi>milena"]);
+    assert_contains(&page(&rest, "/console/clients"), &[">milena</bdi>"]);
     drop(client);
 }
 

@@ -146,6 +146,18 @@ fn a_new_record_is_encoded_from_fields_or_json() {
 }
 
 #[test]
+fn a_topic_with_a_subject_gets_plain_text_only_after_a_confirmation() {
+    let rest = Rest::start_with(&[REGISTRY]);
+    rest.create("orders", 1);
+    add(&rest, "orders-value", ("AVRO", ORDER), "");
+    let records = "/console/topics/orders/records";
+    assert_contains(&rest.page(records), &["Produce record</a>"]);
+    assert_contains(&rest.page(&format!("{records}/new")), &["name=\"value.1\""]);
+    assert_response(&rest.submit(records, "value=tea"), 400, "not encoded with orders-value");
+    assert_eq!(rest.submit(records, "value=tea&confirm.value=tea").status, 303);
+}
+
+#[test]
 fn a_user_sees_and_changes_only_the_subjects_of_its_topics() {
     let rest = Rest::start_with(&[
         REGISTRY,

@@ -9,7 +9,8 @@ use milena_protocol::ids::NodeId;
 use super::cluster::header::{node_link, unresponsive_alert};
 use super::ui::format::{NONE, count, millis, number, percent};
 use super::ui::{
-    Page, PageResult, Section, Table, TableQuery, long_text, path_of, section, user_link, user_text,
+    Page, PageResult, Section, Table, TableQuery, long_text, path_of, section, unbroken_text,
+    user_link,
 };
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
@@ -136,10 +137,11 @@ fn clients(query: &TableQuery, clients: Vec<ClientSummary>) -> Markup {
                 },
                 html! {
                     @if client.software_name.is_empty() { span.quiet { "Unknown" } } @else {
-                        (user_text(&client.software_name)) " " (user_text(&client.software_version))
+                        (unbroken_text(&client.software_name)) " "
+                        (unbroken_text(&client.software_version))
                     }
                 },
-                user_text(&client.address),
+                unbroken_text(&client.address),
                 html! { (number(client.connections)) },
                 time(latency_ms(client)),
                 time(metrics.throttle_time_ms),

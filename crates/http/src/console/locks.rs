@@ -17,7 +17,8 @@ use tokio::time::timeout;
 
 use super::ui::format::{NONE, count, millis, number};
 use super::ui::{
-    Page, PageFailure, PageResult, Section, Table, TableQuery, Tone, alert, long_text, user_text,
+    Page, PageFailure, PageResult, Section, Table, TableQuery, Tone, alert, long_text,
+    unbroken_text, user_text,
 };
 use crate::context::error::Failure;
 use crate::context::permissions::DESCRIBE_CLUSTER;
@@ -169,7 +170,7 @@ fn session_id(session: &ZooKeeperSession) -> Markup {
 fn client(session: &ZooKeeperSession) -> Markup {
     html! {
         @match &session.address {
-            Some(address) => { (user_text(address)) }
+            Some(address) => { (unbroken_text(address)) }
             None => { span.quiet { "disconnected" } }
         }
         @for identity in &session.identities { div.quiet { (user_text(identity)) } }

@@ -11,7 +11,8 @@ use super::explain;
 use super::grant::{self, Preset};
 use super::header::{ACLS, page};
 use crate::console::ui::{
-    ButtonStyle, FormInput, PageResult, Table, TableQuery, Tone, badge, empty_state, user_text,
+    ButtonStyle, FormInput, PageResult, Table, TableQuery, Tone, badge, empty_state, unbroken_text,
+    user_text,
 };
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
@@ -81,7 +82,7 @@ fn table(context: &HttpRequestContext, query: &TableQuery, mut acls: Vec<Acl>) -
                     (user_text(&acl.resource_name))
                     @if is_prefixed { " " (badge(Tone::Info, "Prefix")) }
                 },
-                user_text(if acl.host == WILDCARD { "Any" } else { acl.host.as_str() }),
+                unbroken_text(if acl.host == WILDCARD { "Any" } else { acl.host.as_str() }),
                 acl_entry::form(context, Change::Remove, acl, &input)
                     .dialog("Remove", ButtonStyle::Small),
             ]

@@ -13,7 +13,8 @@ use super::header::node_link;
 use super::leaders::{NodeLoad, election_notice, loads};
 use crate::console::ui::format::{NONE, count, number};
 use crate::console::ui::{
-    Page, PageResult, Section, Table, TableQuery, Tone, alert, badge, section, usage, user_text,
+    Page, PageResult, Section, Table, TableQuery, Tone, alert, badge, section, unbroken_text,
+    usage, user_text,
 };
 use crate::context::error::Failure;
 use crate::context::permissions::DESCRIBE_CLUSTER;
@@ -119,7 +120,7 @@ pub fn broker_table(query: &TableQuery, brokers: Vec<BrokerRow>) -> Markup {
                     @if row.is_controller { " " (badge(Tone::Info, "Active controller")) }
                 },
                 row.state.clone(),
-                user_text(&row.address()),
+                unbroken_text(&row.address()),
                 user_text(row.broker.rack.as_deref().unwrap_or(NONE)),
                 html! { (number(row.load.leaders)) },
                 html! { (number(row.load.replicas)) },

@@ -145,11 +145,10 @@ pub async fn show(context: HttpRequestContext, topic: PathName, input: FormInput
     let from = if is_newest { &ranges.logs } else { &starts };
     let command =
         search_form::equivalent_command(&context, &topic, &selection, (from.as_slice(), PAGE_SIZE));
-    let blank = FormInput::default();
-    let produce = produce::blank_form(&context, &topic, &blank);
+    let produce = produce::button(&context, &topic).await;
     Ok(page
         .action(export::dialog(&topic, &input))
-        .action(produce.dialog("Produce record", ButtonStyle::Primary))
+        .action(produce)
         .command(command)
         .render(&context, &content))
 }

@@ -1,9 +1,12 @@
 //! The form that produces a record: a new one, or an edited copy of a stored one.
 
+use std::time::Duration;
+
 use axum::response::Response;
-use maud::html;
+use maud::{Markup, html};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_protocol::api::ApiKey;
+use tokio::time::timeout;
 
 use super::detail::read_record;
 use super::draft::{self, Draft};
@@ -17,20 +20,38 @@ use crate::console::topics::header::{TopicTab, topic_page};
 use crate::console::topics::lookup::find_topic;
 use crate::console::ui::format::size;
 use crate::console::ui::{
-    Field, Form, FormError, FormInput, MAX_FORM_BYTES, Page, PageResult, redirect,
+    ButtonStyle, Field, Form, FormError, FormInput, MAX_FORM_BYTES, Page, PageResult, link_button,
+    redirect,
 };
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 use crate::records::produce::{RecordContent, TopicProducer};
 
-/// Returns the form without schemas, and with a link to the page that offers them.
-pub fn blank_form<'a>(context: &HttpRequestContext, topic: &str, input: &'a FormInput) -> Form<'a> {
-    let form = form(context, topic, input, &SchemaChoice::default());
-    if Availability::of(context) == Availability::Off {
-        return form;
+/// How long the plain form waits for the subjects of its topic.
+const SUBJECT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Renders the button for a new record. It opens the plain form only if the topic has no subject.
+pub async fn button(context: &HttpRequestContext, topic: &str) -> Markup {
+    let path = format!("{}/new", records_path(topic));
+    if context.may(AclOperation::Write, AclResource::Topic(topic))
+        && subjects(context, topic).await.is_none_or(|found| found.pairs().next().is_some())
+    {
+        return link_button("Produce record", &path, ButtonStyle::Primary);
     }
-    let path = format!("{}/new?suggested=yes", records_path(topic));
-    form.markup(html! { p { a href=(path) { "Encode the record with a schema" } } })
+    let blank = FormInput::default();
+    let mut form = form(context, topic, &blank, &SchemaChoice::default());
+    if Availability::of(context) != Availability::Off {
+        form = form.markup(html! { p { a href=(path) { "Encode the record with a schema" } } });
+    }
+    form.dialog("Produce record", ButtonStyle::Primary)
+}
+
+/// Returns the fields that choose a topic's subjects; `None` if the registry does not respond.
+async fn subjects(context: &HttpRequestContext, topic: &str) -> Option<FormInput> {
+    if Availability::of(context) == Availability::Off {
+        return Some(FormInput::default());
+    }
+    timeout(SUBJECT_TIMEOUT, SchemaChoice::suggest(context, topic)).await.ok()
 }
 
 fn form<'a>(
@@ -83,8 +104,8 @@ fn page(topic: &str) -> Page {
 }
 
 /// Shows the form on a page, filled with the record that `partition` and `offset` name, if any.
-/// With `bytes`, a key or value with a schema is not decoded. A new record may get
-/// the schemas that the query names, or with `suggested` those of the topic.
+/// With `bytes`, a key or value with a schema is not decoded. A new record gets the schemas that
+/// the query names, or else those of the topic.
 pub async fn edit(context: HttpRequestContext, topic: PathName, query: FormInput) -> PageResult {
     find_topic(&context, &topic)?;
     if !query.has("offset") && Availability::of(&context) != Availability::Off {
@@ -110,7 +131,7 @@ pub async fn edit(context: HttpRequestContext, topic: PathName, query: FormInput
 
 /// Shows the form for a new record below the choice of its schemas.
 async fn with_schemas(context: &HttpRequestContext, topic: &str, mut query: FormInput) -> Response {
-    if query.has("suggested") {
+    if query.raw("key_subject").or(query.raw("value_subject")).is_none() {
         query = SchemaChoice::suggest(context, topic).await;
     }
     let (schemas, query) = match SchemaChoice::read(context, &query).await {
@@ -152,6 +173,8 @@ async fn produce(
     let mut draft = Draft::read(input, partition_count)?;
     schema_fields::encode(context, topic, input, &mut draft).await?;
     schemas.encode(input, &mut draft)?;
+    let subjects = subjects(context, topic).await.unwrap_or_default();
+    schema_fields::warn_of_plain_parts(topic, &subjects, input, &draft)?;
     let Draft { partition, key, value, headers } = draft;
     let mut partitions = Vec::from_iter(partition);
     if let (None, Some(key)) = (partition, &key) {

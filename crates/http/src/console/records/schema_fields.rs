@@ -11,7 +11,7 @@ use maud::html;
 use milena_base::collections::OrdMap;
 use milena_schemas::decoder::{Decoded, Encoded};
 use milena_schemas::json_tokens::indent;
-use milena_schemas::payload::{KEY_HEADER, VALUE_HEADER};
+use milena_schemas::payload::{KEY_HEADER, VALUE_HEADER, schema_id};
 
 use super::draft::{Draft, SCHEMA_FORMAT, format_hex, parse_hex};
 use crate::console::ui::{Form, FormError, FormInput, MAX_FORM_BYTES, Tone, alert, escape};
@@ -130,6 +130,25 @@ pub async fn encode(
         };
         let reason = reason.trim_end_matches('.');
         input.warn(part, format!("consumers may fail to deserialize this {part}. {reason}"))?;
+    }
+    Ok(())
+}
+
+/// Requires a confirmation for each part that has no schema id, but one of the topic's `subjects`.
+pub fn warn_of_plain_parts(
+    topic: &str,
+    subjects: &FormInput,
+    input: &FormInput,
+    draft: &Draft,
+) -> Result<(), FormError> {
+    for part in PARTS {
+        if let Some(subject) = subjects.raw(&format!("{part}_subject"))
+            && encoded(draft, topic, part)
+                .is_some_and(|it| schema_id(it.bytes, it.header).is_none())
+        {
+            let risk = "so consumers may fail to deserialize it";
+            input.warn(part, format!("this {part} is not encoded with {subject}, {risk}"))?;
+        }
     }
     Ok(())
 }

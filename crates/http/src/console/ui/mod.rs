@@ -48,4 +48,4 @@ pub use page::{Page, PageFailure, PageResult, redirect};
 pub use status::{Tone, alert, badge, progress, usage};
 pub use table::Table;
 pub use table_query::{TableQuery, segments};
-pub use text::{escape, long_text, prose, sentence, user_link, user_text};
+pub use text::{escape, long_text, prose, sentence, unbroken_text, user_link, user_text};

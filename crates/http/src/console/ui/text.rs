@@ -42,6 +42,11 @@ pub fn user_text(text: &str) -> Markup {
     html! { bdi { (escape(text)) } }
 }
 
+/// Renders an address or a version, which wraps only if it is too long for a table's column.
+pub fn unbroken_text(text: &str) -> Markup {
+    html! { bdi.unbroken { (escape(text)) } }
+}
+
 /// Renders a name as a link.
 pub fn user_link(path: &str, text: &str) -> Markup {
     html! {
