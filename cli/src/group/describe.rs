@@ -17,7 +17,7 @@ use serde_json::json;
 
 use super::tasks;
 use crate::connect::Connect;
-use crate::output::{CliResult, counted, format_count, write_json};
+use crate::output::{CliResult, counted, format_count, print_stderr, write_json};
 use crate::table::Table;
 
 /// The arguments of `milena group describe`.
@@ -39,7 +39,7 @@ pub struct Describe {
 type Readers<'a> = OrdMap<&'a TopicPartition, String>;
 
 pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
-    let (group, progress, held, application) = arguments.connect.run(async |admin| {
+    let (group, progress, held, application, metadata) = arguments.connect.run(async |admin| {
         let group = groups::describe(&admin, &arguments.group).await?.group;
         let isolation = match arguments.read_committed {
             true => Isolation::ReadCommitted,
@@ -51,7 +51,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
             STREAMS => Some(admin.describe_streams_group(&arguments.group).await?),
             _ => None,
         };
-        Ok((group, progress, held, application))
+        Ok((group, progress, held, application, admin.client().metadata()))
     })?;
     let readers = readers(&group);
     if arguments.json {
@@ -59,7 +59,10 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
         return Ok(write_json(&shown, out)?);
     }
     let lag = match lag::total(&progress) {
-        None if progress.iter().any(PartitionLag::has_offset) => "unknown".to_owned(),
+        Some(total) if lag::is_upper_bound(&progress) => {
+            format!("at most {}", counted(usize::try_from(total).unwrap_or(0), "record"))
+        }
+        None if progress.iter().any(PartitionLag::is_counted) => "unknown".to_owned(),
         total => counted(usize::try_from(total.unwrap_or(0)).unwrap_or(0), "record"),
     };
     let behind = lag::oldest(&progress).filter(|age| !age.is_zero());
@@ -111,13 +114,15 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
                 one.partition.1.to_string(),
                 shown(one.committed.map(|offset| offset.0)),
                 shown(one.range.map(|range| range.end.0)),
-                shown(one.offsets()),
+                lag::format_total(std::slice::from_ref(one)),
                 one.age.map_or("–".to_owned(), format_duration),
                 readers.get(&one.partition).cloned().unwrap_or_default(),
             ]);
         }
         table.write("", out)?;
     }
+    let partition_count = |name: &str| metadata.topic(name).map_or(0, |it| it.partitions.len());
+    lag::caveats(&progress, &partition_count).into_iter().for_each(print_stderr);
     Ok(())
 }
 
@@ -139,13 +144,9 @@ async fn progress(
     group: &DescribedGroup,
     isolation: Isolation,
 ) -> CliResult<Vec<PartitionLag>> {
-    let assigned = group.members.iter().flat_map(|member| &member.assigned);
-    let mut lags: OrdMap<TopicPartition, PartitionLag> =
-        assigned.map(|it| (it.clone(), PartitionLag::new(it.clone(), None))).collect();
-    let committed = lag::committed(admin, group).await?.into_iter();
-    let committed = committed.filter(PartitionLag::has_offset);
-    lags.extend(committed.map(|lag| (lag.partition.clone(), lag)));
-    let mut lags: Vec<PartitionLag> = lags.into_values().collect();
+    let mut lags = lag::progress(admin, group).await?;
+    let readers = readers(group);
+    lags.retain(|lag| lag.is_counted() || readers.contains_key(&lag.partition));
     lag::add_ranges(admin, &mut lags, isolation).await?;
     lag::add_ages(admin, lags.iter_mut().collect(), isolation, WallClock.now()).await;
     Ok(lags)

@@ -15,7 +15,7 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use crate::connect::Connect;
-use crate::output::{CliResult, ensure_complete, format_count, write_json};
+use crate::output::{CliResult, ensure_complete, write_json};
 use crate::table::Table;
 
 /// The maximum number of groups whose offsets are requested concurrently.
@@ -36,7 +36,7 @@ pub struct List {
 pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
     let (GroupListing { groups, missing }, lags) = arguments.connect.run(async |admin| {
         let listing = list_all(&admin).await?;
-        let lags = total_lags(&admin, &listing.groups).await;
+        let lags = lags(&admin, &listing.groups).await;
         Ok((listing, lags))
     })?;
     let whole = ensure_complete(&missing, "the groups that it coordinates are missing");
@@ -50,7 +50,8 @@ pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
                     "state": group.state,
                     "kind": group.kind,
                     "protocol_type": group.protocol_type,
-                    "lag": lag,
+                    "lag": lag::total(lag),
+                    "lag_is_upper_bound": lag::is_upper_bound(lag),
                 })
             })
             .collect();
@@ -63,7 +64,7 @@ pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
     }
     let mut table = Table::new(&["GROUP", "STATE", "KIND", ">LAG"]);
     for (group, lag) in groups.iter().zip(lags) {
-        let lag = lag.map_or_else(|| "–".to_owned(), format_count);
+        let lag = lag::format_total(&lag);
         table.row([group.group.clone(), group.state.clone(), group.kind.clone(), lag]);
     }
     if !groups.is_empty() {
@@ -72,11 +73,11 @@ pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
     whole
 }
 
-/// Returns the [total lag](lag::total) of each group.
-async fn total_lags(admin: &Admin, groups: &[ListedGroup]) -> Vec<Option<i64>> {
+/// Returns the lags of each group.
+async fn lags(admin: &Admin, groups: &[ListedGroup]) -> Vec<Vec<PartitionLag>> {
     let (mut partitions, mut counts) = (Vec::new(), Vec::new());
     for batch in groups.chunks(MAX_REQUESTS) {
-        let requests = batch.iter().map(|group| timeout(LAG_TIMEOUT, committed(admin, group)));
+        let requests = batch.iter().map(|group| timeout(LAG_TIMEOUT, progress(admin, group)));
         for response in join_all(requests).await {
             let found = response.ok().flatten().unwrap_or_default();
             counts.push(found.len());
@@ -91,17 +92,13 @@ async fn total_lags(admin: &Admin, groups: &[ListedGroup]) -> Vec<Option<i64>> {
     let ages = lag::add_ages(admin, small, Isolation::ReadUncommitted, WallClock.now());
     let _ = timeout(LAG_TIMEOUT, ages).await;
     let mut partitions = partitions.into_iter();
-    let totals = counts.into_iter().map(|count| {
-        let own: Vec<PartitionLag> = partitions.by_ref().take(count).collect();
-        lag::total(&own)
-    });
-    totals.collect()
+    counts.into_iter().map(|count| partitions.by_ref().take(count).collect()).collect()
 }
 
-/// Returns the partitions in which a group has an offset.
-async fn committed(admin: &Admin, group: &ListedGroup) -> Option<Vec<PartitionLag>> {
+/// Returns the partitions that count toward a group's lag.
+async fn progress(admin: &Admin, group: &ListedGroup) -> Option<Vec<PartitionLag>> {
     let described = groups::describe(admin, &group.group).await.ok()?.group;
-    let mut lags = lag::committed(admin, &described).await.ok()?;
-    lags.retain(PartitionLag::has_offset);
+    let mut lags = lag::progress(admin, &described).await.ok()?;
+    lags.retain(PartitionLag::is_counted);
     Some(lags)
 }

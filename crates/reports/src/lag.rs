@@ -5,6 +5,9 @@
 //! | offsets | the committed offset, or the log start offset if higher | the readable end |
 //! | time | the timestamp of the first record from there on | now |
 //!
+//! An assigned partition without a committed offset counts from the log start offset. That is an
+//! upper bound, because the consumer may have chosen to start later.
+//!
 //! As in other tools, lag counts offsets, including those of compacted records and transaction
 //! markers. The time lag is based on a record that the group would receive at its isolation level.
 //! If the search for that record finds none, the group has no lag of either kind.
@@ -45,6 +48,8 @@ pub struct PartitionLag {
     pub is_caught_up: bool,
     /// Whether an error hides the offset of a share group.
     pub is_unavailable: bool,
+    /// Whether a consumer is assigned the partition, and has not committed an offset in it.
+    pub counts_from_start: bool,
 }
 
 impl PartitionLag {
@@ -60,18 +65,24 @@ impl PartitionLag {
             unprocessed: None,
             is_caught_up: false,
             is_unavailable: false,
+            counts_from_start: false,
         }
     }
 
-    /// Returns whether the group has an offset, even if an error hides it.
-    pub fn has_offset(&self) -> bool {
-        self.committed.is_some() || self.is_unavailable
+    /// Returns whether the partition is part of the group's total, even if its lag is unknown.
+    pub fn is_counted(&self) -> bool {
+        self.committed.is_some() || self.is_unavailable || self.counts_from_start
     }
 
-    /// Returns the next offset that the group will read. Without a committed offset the consumer
-    /// decides that.
+    /// Returns whether the lag includes records that the consumer may have skipped.
+    pub fn is_upper_bound(&self) -> bool {
+        self.counts_from_start && self.offsets() > Some(0)
+    }
+
+    /// Returns the offset from which the lag counts.
     pub fn next(&self) -> Option<Offset> {
-        Some(self.committed?.max(self.range?.first))
+        let first = self.range?.first;
+        Some(self.committed.or(self.counts_from_start.then_some(first))?.max(first))
     }
 
     /// Returns the lag in offsets, which is never negative.

@@ -1,8 +1,9 @@
 //! Consumer lag in offsets and in seconds, over HTTP and in the metrics.
 
 use bytes::Bytes;
+use milena_harness::command::{assert_contains, milena_at, stdout_of};
 use milena_harness::group_client::{
-    commit_each, commit_without_membership, find, init_producer, join_classic,
+    commit_each, commit_without_membership, find, init_producer, join_classic, join_consumers,
     write_in_open_transaction,
 };
 use milena_harness::process::broker::{batch, batch_with, now_ms, produce};
@@ -14,7 +15,7 @@ use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::record::{BatchOptions, Compression};
 use serde_json::Value;
 
-use crate::rest::fixture::{HOUR_MS, resource, start};
+use crate::rest::fixture::{HOUR_MS, add_acl, resource, start, start_with_authorizer};
 
 /// Returns the group's lag in partition 0 of `t`.
 fn lag(rest: &Rest, query: &str) -> Value {
@@ -172,4 +173,56 @@ fn transactions_count_as_groups_see_them() {
     let young: Bytes = batch_with(lz4, &[now]);
     produce(&mut connection, "t", young, -1);
     check_age(&rest, "", now);
+}
+
+#[test]
+fn assigned_partitions_without_an_offset_count_everywhere() {
+    let rest = start("t", 3);
+    let mut connection = rest.process.connect();
+    produce(&mut connection, "t", batch(&[now_ms(); 7]), -1);
+    for group in ["classic", "consumer"] {
+        commit_without_membership(&mut connection, group, ("t", 1, 0));
+    }
+    join_classic(&mut connection, "classic", "instance", ("t", 3));
+    join_consumers(&mut connection, "consumer", "member", "t");
+    let run = |line: &str| stdout_of(&mut milena_at(&rest.process.address, line));
+    for group in ["classic", "consumer"] {
+        let lags = resource(&rest, &format!("/consumer-groups/{group}/lags"));
+        assert_eq!(lags["data"].as_array().unwrap().len(), 3, "{lags}");
+        let summary = resource(&rest, &format!("/consumer-groups/{group}/lag-summary"));
+        assert_eq!(summary["total_lag"], 7, "{summary}");
+        assert_eq!(summary["lag_is_upper_bound"], true, "{summary}");
+        let page = rest.page(&format!("/console/groups/{group}"));
+        assert_contains(&page, &["≤ 7", "counts all records of 1 partition"]);
+        assert_contains(&run(&format!("group describe {group}")), &["lag at most 7 records"]);
+        let sum = format!("_lag_sum{{consumergroup=\"{group}\",topic=\"t\"}} 7\n");
+        assert_contains(&rest.call("GET", "/metrics", "").body, &[&sum]);
+    }
+    let pages = ["/console/groups", "/console/topics/t/groups"].map(|path| rest.page(path));
+    for list in pages.into_iter().chain([run("group list")]) {
+        assert_eq!(list.matches("≤ 7").count(), 2, "{list}");
+    }
+}
+
+#[test]
+fn a_scrape_lists_each_assigned_partition_once_across_pages() {
+    let rest = start("t", 600);
+    let mut connection = rest.process.connect();
+    find(&mut connection, "g", 0);
+    commit_each(&mut connection, "g", ("t", 450..550, 0), ("", -1));
+    join_consumers(&mut connection, "g", "member", "t");
+    let page = rest.call("GET", "/metrics", "").body;
+    assert_eq!(page.matches("kafka_consumergroup_lag{").count(), 600);
+}
+
+#[test]
+fn an_assignment_does_not_reveal_the_offsets_of_a_hidden_topic() {
+    let rest = start_with_authorizer();
+    rest.create("hidden", 1);
+    produce(&mut rest.process.connect(), "hidden", batch(&[now_ms()]), -1);
+    join_classic(&mut rest.process.connect(), "g", "instance", ("hidden", 1));
+    let status = || rest.get(&rest.at("/consumer-groups/g/lags")).0;
+    assert_eq!(status(), 200);
+    add_acl(&rest, "User:other ALLOW READ TOPIC hidden");
+    assert_eq!(status(), 404);
 }

@@ -75,7 +75,8 @@ fn the_group_list_has_the_lag_on_request() {
     join_classic(&mut connection, "new", "instance", ("t", 2));
     assert_eq!(column(&rest.get(&rest.at("/consumer-groups")).1, "lag"), json!([null, null]));
     let lags = column(&rest.get(&rest.at("/consumer-groups?include_lag=true")).1, "lag");
-    assert_eq!((&lags[0]["total_lag"], &lags[1]), (&json!(2), &Value::Null));
+    assert_eq!((&lags[0]["total_lag"], &lags[1]["total_lag"]), (&json!(2), &json!(3)));
+    assert_eq!(lags[1]["lag_is_upper_bound"], true);
     assert_eq!(lags[0]["max_lag_seconds"].as_f64().map(|it| (it / 3600.0).round()), Some(2.0));
 }
 

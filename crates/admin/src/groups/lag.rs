@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use milena_base::collections::OrdMap;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, DescribedGroup, TopicPartition};
 use milena_client::client::{Client, Topics};
 use milena_client::consumer::Isolation;
 use milena_protocol::ids::Timestamp;
+use milena_reports::format::counts::{counted, format_count};
 use milena_reports::lag::PartitionLag;
 
 use super::description::SHARE;
@@ -16,11 +18,43 @@ use crate::offsets::offset_ranges;
 /// The maximum number of concurrent fetches for the oldest unread records.
 pub const MAX_FETCHES: usize = 16;
 
-/// Returns the sum of the lags. It is `None` without committed offsets, and if the lag from one of
+/// Returns the sum of the lags. It is `None` if no partition counts, and if the lag in one of
 /// them is unknown, because the sum of the others could pass for no lag.
 pub fn total(lags: &[PartitionLag]) -> Option<i64> {
-    let lags = lags.iter().filter(|lag| lag.has_offset()).map(PartitionLag::offsets);
+    let lags = lags.iter().filter(|lag| lag.is_counted()).map(PartitionLag::offsets);
     lags.reduce(|sum, lag| Some(sum?.saturating_add(lag?)))?
+}
+
+/// Returns whether the [`total`] includes records that consumers may have skipped.
+pub fn is_upper_bound(lags: &[PartitionLag]) -> bool {
+    lags.iter().any(PartitionLag::is_upper_bound)
+}
+
+/// Formats the [`total`] for a table.
+pub fn format_total(lags: &[PartitionLag]) -> String {
+    let bound = if is_upper_bound(lags) { "≤ " } else { "" };
+    total(lags).map_or_else(|| "–".to_owned(), |total| format!("{bound}{}", format_count(total)))
+}
+
+/// Explains how the [`total`] treats partitions without a committed offset, if there are any.
+/// `partition_count` returns the size of a topic.
+pub fn caveats(lags: &[PartitionLag], partition_count: &dyn Fn(&str) -> usize) -> Vec<String> {
+    let mut omitted: OrdMap<&str, usize> = OrdMap::new();
+    for topic in lags.iter().map(|lag| lag.partition.0.as_str()) {
+        let left = omitted.entry(topic).or_insert_with(|| partition_count(topic));
+        *left = left.saturating_sub(1);
+    }
+    let bounded = lags.iter().filter(|lag| lag.is_upper_bound()).count();
+    let cases = [
+        ("counts all records of", bounded, "a consumer but no committed offset"),
+        ("omits", omitted.values().sum(), "neither a consumer nor a committed offset"),
+    ];
+    let cases = cases.into_iter().filter(|(_, count, _)| *count > 0);
+    cases
+        .map(|(verb, count, state)| {
+            format!("the lag {verb} {} with {state}", counted(count, "partition"))
+        })
+        .collect()
 }
 
 /// Returns the highest known age.
@@ -47,6 +81,24 @@ pub async fn committed(
         ..PartitionLag::new(partition, progress.position.map(|position| position.start))
     });
     Ok(lags.collect())
+}
+
+/// Like [`committed`], with the partitions that are assigned to members too. The caller may lack
+/// the permission to describe their topics.
+pub async fn progress(
+    admin: &Admin,
+    group: &DescribedGroup,
+) -> Result<Vec<PartitionLag>, ClientError> {
+    let committed = committed(admin, group).await?.into_iter();
+    let mut lags: OrdMap<_, _> = committed.map(|lag| (lag.partition.clone(), lag)).collect();
+    for partition in group.members.iter().flat_map(|member| &member.assigned) {
+        lags.entry(partition.clone()).or_insert_with(|| PartitionLag {
+            // A share group gets its offset with its first fetch.
+            counts_from_start: group.kind != SHARE,
+            ..PartitionLag::new(partition.clone(), None)
+        });
+    }
+    Ok(lags.into_values().collect())
 }
 
 /// Requests the ranges that are still unknown from the leaders. They stay unknown for partitions
@@ -142,6 +194,12 @@ mod tests {
         assert_eq!(total(&[lag(Some(20), None), offline]), None);
         let hidden = PartitionLag { is_unavailable: true, ..lag(None, None) };
         assert_eq!(total(&[lag(Some(20), None), hidden]), None);
+    }
+
+    #[test]
+    fn partitions_that_the_total_omits_are_reported() {
+        let expected = "the lag omits 8 partitions with neither a consumer nor a committed offset";
+        assert_eq!(caveats(&[lag(Some(15), None)], &|_| 9), [expected]);
     }
 
     #[test]

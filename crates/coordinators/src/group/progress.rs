@@ -1,19 +1,20 @@
-//! Lists the committed offsets of all groups page by page for monitoring, so that no call blocks
-//! other requests for long.
+//! Lists the committed offsets and assigned partitions of all groups page by page for monitoring,
+//! so that no call blocks other requests for long.
 
 use std::ops::Bound;
 
+use milena_base::collections::OrdSet;
 use milena_protocol::codec::Text;
+use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::partition::TopicPartition;
 
 use super::coordinator::GroupCoordinator;
-use super::offsets::StoredOffset;
 use super::registry::HostedGroup;
 use super::request::{CommittedPosition, GroupProgress, GroupProgressPage};
 
 impl GroupCoordinator {
-    /// Returns up to `max_rows` rows after the given row. The cost is proportional to the rows,
-    /// plus a little for each remaining group.
+    /// Returns up to `max_rows` rows after the given row. The cost is proportional to the size of
+    /// their groups, plus a little for each remaining group.
     pub(super) fn progress(
         &self,
         behind: Option<&GroupProgress>,
@@ -23,26 +24,42 @@ impl GroupCoordinator {
         let begun = behind.map(|row| &row.group);
         for id in self.ids_from(begun) {
             let seen = behind.filter(|row| row.group == *id);
-            let is_notified = seen.is_some_and(|row| row.committed.is_none());
             let place = seen.and_then(|row| row.committed.as_ref()).map(place);
             let room = max_rows.saturating_sub(page.rows.len());
-            if self.offsets.count(id) == 0 {
-                match room {
-                    _ if is_notified => {}
-                    0 => page.left += 1,
-                    _ => page.rows.push(self.row(id, None)),
-                }
+            if room == 0 && seen.is_none() {
+                page.left += self.offsets.count(id).max(1);
                 continue;
             }
-            if room == 0 && place.is_none() {
-                page.left += self.offsets.count(id);
-                continue;
+            let mut partitions = self.uncommitted_after(id, place.as_ref());
+            let mut committed = self.offsets.of_group_after(id, place.as_ref());
+            partitions.extend(committed.by_ref().take(room).map(|(at, _)| at.clone()));
+            if partitions.is_empty() && seen.is_none() {
+                page.rows.push(self.row(id, None));
             }
-            let mut offsets = self.offsets.of_group_after(id, place.as_ref());
-            page.rows.extend(offsets.by_ref().take(room).map(|found| self.row(id, Some(found))));
-            page.left += offsets.count();
+            page.rows.extend(partitions.iter().take(room).map(|at| self.row(id, Some(at))));
+            page.left += partitions.len().saturating_sub(room) + committed.count();
         }
         page
+    }
+
+    /// Returns the existing partitions that are assigned to a group's members and have no offset.
+    fn uncommitted_after(
+        &self,
+        id: &Text,
+        after: Option<&TopicPartition>,
+    ) -> OrdSet<TopicPartition> {
+        let assigned = match self.groups.get(id) {
+            Some(HostedGroup::Classic(group)) => group.assigned_partitions(),
+            Some(HostedGroup::Consumer(group)) => group.assigned_partitions(&self.topics),
+            Some(HostedGroup::Streams(group)) => group.assigned_partitions(),
+            Some(HostedGroup::Share(_)) | None => Vec::new(),
+        };
+        let is_wanted = |at: &TopicPartition| {
+            Some(at) > after
+                && self.offsets.get(id, at).is_none()
+                && self.topics.topic(&at.topic).and_then(|it| it.partition(at.partition)).is_some()
+        };
+        assigned.into_iter().filter(is_wanted).collect()
     }
 
     /// Returns the ids of all groups with members or offsets, in order, starting at `from`.
@@ -61,16 +78,17 @@ impl GroupCoordinator {
         })
     }
 
-    fn row(&self, id: &Text, found: Option<(&TopicPartition, &StoredOffset)>) -> GroupProgress {
+    fn row(&self, id: &Text, partition: Option<&TopicPartition>) -> GroupProgress {
+        let stored = partition.and_then(|at| self.offsets.get(id, at));
         GroupProgress {
             group: id.clone(),
             members: self.groups.get(id).map_or(0, |group| group.member_count()),
             generation: self.groups.get(id).map_or(0, HostedGroup::generation),
-            committed: found.map(|(place, committed)| CommittedPosition {
+            committed: partition.map(|place| CommittedPosition {
                 topic: place.topic.clone(),
-                topic_id: committed.value.topic_id,
+                topic_id: stored.map_or(Uuid::ZERO, |it| it.value.topic_id),
                 partition: place.partition,
-                offset: committed.value.offset,
+                offset: stored.map_or(Offset(-1), |it| it.value.offset),
             }),
         }
     }

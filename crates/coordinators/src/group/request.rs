@@ -110,7 +110,7 @@ pub struct GroupProgress {
     pub members: usize,
     /// The generation or group epoch, which increases with each rebalance.
     pub generation: i32,
-    /// The committed offset; none if the group has no offsets.
+    /// The committed offset; none if the group has neither offsets nor assigned partitions.
     pub committed: Option<CommittedPosition>,
 }
 
@@ -120,7 +120,8 @@ pub struct CommittedPosition {
     /// The topic id at the time of the commit; zero if unknown.
     pub topic_id: Uuid,
     pub partition: PartitionIndex,
-    /// The offset of the next record that the group will read.
+    /// The offset of the next record that the group will read. It is −1 in an assigned partition
+    /// without a commit, so that the lag counts from the start of the log.
     pub offset: Offset,
 }
 
@@ -128,7 +129,7 @@ pub struct CommittedPosition {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupProgressPage {
     pub rows: Vec<GroupProgress>,
-    /// The number of rows that follow.
+    /// The number of rows that follow. Later groups count without their uncommitted partitions.
     pub left: usize,
 }
 

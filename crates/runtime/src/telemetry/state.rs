@@ -246,7 +246,7 @@ pub struct GroupState {
     pub members: usize,
     /// The group's generation, which counts its rebalances.
     pub generation: i32,
-    /// The partitions with a committed offset that this node leads.
+    /// The partitions with a committed offset or a consumer.
     pub partitions: Vec<GroupPartitionState>,
 }
 
@@ -255,7 +255,7 @@ pub struct GroupState {
 pub struct GroupPartitionState {
     pub topic: String,
     pub partition: PartitionIndex,
-    /// The offset of the next record that the group will read.
+    /// The committed offset; −1 without one.
     pub current_offset: Offset,
     /// The consumer lag: the offsets from there to the high watermark.
     pub lag: i64,

@@ -1,10 +1,29 @@
-//! The description of a classic group for DescribeGroups.
+//! The description of a classic group for DescribeGroups and monitoring.
 
+use bytes::Bytes;
+use milena_cluster::coordinator::record;
 use milena_protocol::api::describe_groups::{DescribeGroupsGroup, DescribeGroupsMember};
+use milena_protocol::codec::Reader;
+use milena_protocol::consumer_protocol::ConsumerProtocolAssignment;
+use milena_protocol::message::Message;
+use milena_protocol::partition::TopicPartition;
 
 use super::group::{ClassicGroup, ClassicGroupState};
 
 impl ClassicGroup {
+    /// Returns the partitions in the members' latest assignments, if they are consumers.
+    pub(crate) fn assigned_partitions(&self) -> Vec<TopicPartition> {
+        let consumers = self.members.values().filter(|_| self.is_of_consumers());
+        let assignments = consumers.filter_map(|member| parse_assignment(&member.assignment));
+        let mut assigned = Vec::new();
+        for part in assignments.flat_map(|assignment| assignment.assigned_partitions) {
+            assigned.extend(
+                part.partitions.iter().map(|it| TopicPartition::new(part.topic.clone(), *it)),
+            );
+        }
+        assigned
+    }
+
     /// Describes the group. The members' metadata and assignments are included only if it is
     /// stable.
     pub fn describe(&self) -> DescribeGroupsGroup {
@@ -31,4 +50,14 @@ impl ClassicGroup {
             ..Default::default()
         }
     }
+}
+
+/// Parses a consumer's assignment. Empty bytes are an empty assignment.
+pub(crate) fn parse_assignment(bytes: &Bytes) -> Option<ConsumerProtocolAssignment> {
+    if bytes.is_empty() {
+        return Some(ConsumerProtocolAssignment::default());
+    }
+    let (version, rest) = record::split(bytes)?;
+    let version = version.clamp(0, ConsumerProtocolAssignment::VERSIONS.max);
+    ConsumerProtocolAssignment::read(&mut Reader::new(rest), version).ok()
 }

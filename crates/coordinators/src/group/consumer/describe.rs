@@ -7,6 +7,7 @@ use milena_protocol::api::consumer_group_describe::{
     ConsumerGroupDescribeTopicPartitions,
 };
 use milena_protocol::ids::{PartitionIndex, Timestamp, Uuid};
+use milena_protocol::partition::TopicPartition;
 
 use super::group::ConsumerGroup;
 use super::member::ConsumerGroupMember;
@@ -34,6 +35,16 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             members: self.members().map(|member| self.describe_member(member, topics)).collect(),
             ..Default::default()
         }
+    }
+
+    /// Returns the partitions that the members own, without those of deleted topics.
+    pub(crate) fn assigned_partitions(&self, topics: &MetadataImage) -> Vec<TopicPartition> {
+        let mut assigned = Vec::new();
+        for (id, owned) in self.members().flat_map(|member| member.assigned.iter()) {
+            let Some(topic) = topics.topic_by_id(*id) else { continue };
+            assigned.extend(owned.keys().map(|it| TopicPartition::new(topic.name().clone(), *it)));
+        }
+        assigned
     }
 
     fn describe_member(

@@ -31,6 +31,7 @@ use super::record::{
 use super::rules::ConsumerGroupRules;
 use super::settings::ConsumerGroupSettings;
 use crate::group::assignor::PartitionsByTopic;
+use crate::group::classic::parse_assignment;
 use crate::group::decision::GroupError;
 use crate::group::membership::{MemberState, MetadataHash, to_millis};
 
@@ -183,7 +184,7 @@ fn upgraded(
     let said = protocol.and_then(|name| member.protocols.iter().find(|it| it.name == *name));
     let said = said.or_else(|| member.protocols.first())?;
     let subscription = subscription(&said.metadata)?;
-    let part = assignment(&member.assignment)?;
+    let part = parse_assignment(&member.assignment)?;
     // A custom assignor sends its members data that the broker cannot provide.
     if part.user_data.is_some_and(|data| !data.is_empty()) {
         return None;
@@ -237,16 +238,6 @@ pub(super) fn subscription(bytes: &Bytes) -> Option<ConsumerProtocolSubscription
     // Later versions only append fields.
     let version = version.clamp(0, ConsumerProtocolSubscription::VERSIONS.max);
     ConsumerProtocolSubscription::read(&mut Reader::new(rest), version).ok()
-}
-
-/// Parses a consumer's assignment. Empty bytes are an empty assignment.
-fn assignment(bytes: &Bytes) -> Option<ConsumerProtocolAssignment> {
-    if bytes.is_empty() {
-        return Some(ConsumerProtocolAssignment::default());
-    }
-    let (version, rest) = record::split(bytes)?;
-    let version = version.clamp(0, ConsumerProtocolAssignment::VERSIONS.max);
-    ConsumerProtocolAssignment::read(&mut Reader::new(rest), version).ok()
 }
 
 /// Encodes a member's partitions as an assignment of the classic protocol, in the member's version.

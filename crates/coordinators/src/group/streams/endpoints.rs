@@ -1,10 +1,11 @@
-//! The map of which member serves interactive queries for which partition.
+//! Maps the members' tasks to partitions, for interactive queries and for monitoring.
 
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatEndpointToPartitions, StreamsGroupHeartbeatResponseEndpoint,
     StreamsGroupHeartbeatTopicPartition,
 };
+use milena_protocol::partition::TopicPartition;
 
 use super::group::StreamsGroup;
 use super::rules::StreamsGroupRules;
@@ -40,6 +41,20 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         let epoch = (hash >> 1).cast_signed();
         self.volatile_state.endpoint_epoch = Some(epoch);
         epoch
+    }
+
+    /// Returns the input partitions of the active tasks. Some may not exist.
+    pub(crate) fn assigned_partitions(&self) -> Vec<TopicPartition> {
+        let tasks = self.members.values().flat_map(|member| member.assigned.keys());
+        let active = by_subtopology(tasks, TaskRole::Active);
+        let mut assigned = Vec::new();
+        for subtopology in self.topology.iter().flat_map(|topology| &topology.subtopologies) {
+            let Some(indexes) = active.get(&subtopology.subtopology_id) else { continue };
+            for topic in topology::sources(subtopology) {
+                assigned.extend(indexes.iter().map(|it| TopicPartition::new(topic.clone(), *it)));
+            }
+        }
+        assigned
     }
 
     /// Returns the partitions whose state each member with an endpoint hosts.

@@ -3,18 +3,19 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use milena_admin::groups::waiting;
+use milena_admin::groups::{lag, waiting};
 use milena_client::admin::GroupMember;
 use milena_reports::history::Metric;
 
 use super::header::{GroupTab, group_page, state_badge};
-use super::progress::{GroupProgress, format_age, format_offset};
+use super::progress::{GroupProgress, TotalLag, format_age, format_offset};
 use super::{delete, reset};
 use crate::console::fields::PathName;
 use crate::console::ui::format::{NONE, count, number};
 use crate::console::ui::{
     ButtonStyle, Chart, FormInput, PageResult, Section, Stat, Table, TableQuery, Tone, Unit, alert,
-    badge, command, long_text, path_of, section, sentence, stats, user_link, user_text,
+    badge, command, long_text, path_of, section, sentence, stats, unbroken_text, user_link,
+    user_text,
 };
 use crate::context::request_context::HttpRequestContext;
 
@@ -41,8 +42,13 @@ pub async fn show(context: HttpRequestContext, id: PathName, query: TableQuery) 
         let due = waiting::format_due(found?, context.broker.clock.now());
         Some(Stat::new(label, number(found?.records)).note(format!("Due {due}")))
     }));
+    let image = context.broker.metadata.image_owned();
+    let partition_count = |name: &str| image.topic(name).map_or(0, |it| it.partitions().count());
     let content = html! {
         (stats(&figures))
+        @for caveat in lag::caveats(&progress.partitions, &partition_count) {
+            p.quiet { (sentence(&caveat)) }
+        }
         (Chart::new("Consumer lag", Unit::Count).series("Lag", history).render())
         @if let Some(error) = &progress.lag_error {
             (alert(Tone::Warning, "The lag is unknown", &html! { p { (sentence(error)) } }))
@@ -76,7 +82,7 @@ fn partitions(
 ) -> Markup {
     let group = &progress.group;
     let input = FormInput::default();
-    let hint = "Lag is known once the group commits an offset.";
+    let hint = "Lag is known once the group is assigned a partition or commits an offset.";
     Table::new("Partitions", query, progress.partitions.clone())
         .search("Filter by topic", |row| vec![row.partition.0.as_str()])
         .default_sort("lag")
@@ -106,7 +112,7 @@ fn partitions(
                 html! { (index) },
                 html! { (format_offset(row.committed.map(|offset| offset.0))) },
                 html! { (format_offset(row.range.map(|range| range.end.0))) },
-                html! { (format_offset(row.offsets())) },
+                html! { (TotalLag::of(std::slice::from_ref(row)).format()) },
                 html! { (format_age(row.age)) },
                 match consumers.as_slice() {
                     [] => html! { span.quiet { (NONE) } },
@@ -136,7 +142,7 @@ fn members(query: &TableQuery, members: &[GroupMember]) -> Markup {
                         span.sub { "Instance id " (user_text(id)) }
                     }
                 },
-                user_text(&member.host),
+                unbroken_text(&member.host),
                 html! { (number(member.assigned.len())) },
             ]
         })

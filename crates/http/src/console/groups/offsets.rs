@@ -1,14 +1,13 @@
 //! Loads a listed group with as few requests as possible, for pages that show many groups.
 
 use milena_admin::groups::SHARE;
-use milena_admin::groups::lag;
 use milena_client::admin::{Admin, GroupMember, ListedGroup};
 use milena_reports::lag::PartitionLag;
 
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 
-/// The members and the committed offsets of a group.
+/// The members of a group, and its partitions that have an offset or a consumer.
 #[derive(Default)]
 pub struct GroupOffsets {
     pub members: Vec<GroupMember>,
@@ -31,7 +30,7 @@ impl GroupOffsets {
         let Some(found) = context.find_group(&listed.group).await? else {
             return Ok(Self::default());
         };
-        let committed = lag::committed(admin, &found.group).await?;
+        let committed = context.progress(admin, &found.group).await?;
         Ok(Self { members: found.group.members, committed })
     }
 }

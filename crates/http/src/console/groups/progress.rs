@@ -33,8 +33,10 @@ impl GroupProgress {
         })??;
         let missing = || Failure::not_found(format!("there is no consumer group {id}"));
         let group = found.ok_or_else(missing)?.group;
-        let measure =
-            async { context.lags_for_page(context.committed(&group).await?, group.kind).await };
+        let measure = async {
+            let lags = context.progress(&context.admin(), &group).await?;
+            context.lags_for_page(lags, group.kind).await
+        };
         // The members are worth showing while a leader does not respond.
         let lags = timeout(limit, measure).await;
         let (partitions, lag_error) = match lags {
@@ -46,12 +48,37 @@ impl GroupProgress {
     }
 
     pub fn lag(&self) -> String {
-        format_offset(lag::total(&self.partitions))
+        TotalLag::of(&self.partitions).format()
     }
 
     /// Formats the age of the oldest unconsumed record.
     pub fn time_lag(&self) -> String {
         TimeLag::of(&self.partitions).format()
+    }
+}
+
+/// The sum of the lags of partitions.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TotalLag {
+    offsets: Option<i64>,
+    is_upper_bound: bool,
+}
+
+impl TotalLag {
+    pub fn of(lags: &[PartitionLag]) -> Self {
+        Self { offsets: lag::total(lags), is_upper_bound: lag::is_upper_bound(lags) }
+    }
+
+    /// Returns the offsets to sort by, which are negative if the sum is unknown.
+    pub fn offsets(self) -> i64 {
+        self.offsets.unwrap_or(-1)
+    }
+
+    pub fn format(self) -> String {
+        match self.offsets {
+            Some(offsets) if self.is_upper_bound => format!("≤ {}", number(offsets)),
+            offsets => format_offset(offsets),
+        }
     }
 }
 

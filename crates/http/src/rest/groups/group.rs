@@ -55,6 +55,8 @@ pub struct ConsumerGroup {
 pub struct TotalLag {
     /// The sum of all lags.
     total_lag: i64,
+    /// Whether the sum counts all records of assigned partitions without a committed offset.
+    lag_is_upper_bound: bool,
     /// The age of the oldest record left to read, in seconds; null if it is unknown.
     max_lag_seconds: Option<f64>,
 }
@@ -68,7 +70,11 @@ impl TotalLag {
     ) -> Option<Self> {
         let lags = call.lags(group, isolation, None).await.ok()?;
         let max_lag_seconds = lag::oldest(&lags).map(|age| age.as_secs_f64());
-        Some(Self { total_lag: lag::total(&lags)?, max_lag_seconds })
+        Some(Self {
+            total_lag: lag::total(&lags)?,
+            lag_is_upper_bound: lag::is_upper_bound(&lags),
+            max_lag_seconds,
+        })
     }
 }
 

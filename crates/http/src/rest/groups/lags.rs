@@ -11,7 +11,7 @@ use milena_base::sort::StableSort;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::api::Broker;
 use milena_broker::monitoring::{OffsetRanges, clear_marker_lags, local_range, read_age};
-use milena_client::admin::{DescribedGroup, GroupMember, TopicPartition};
+use milena_client::admin::{Admin, DescribedGroup, GroupMember, TopicPartition};
 use milena_client::consumer::Isolation;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
@@ -55,7 +55,8 @@ pub struct ConsumerLag {
     instance_id: Option<String>,
     /// The member's client id; empty if no member reads the partition.
     client_id: String,
-    /// The committed offset: the next record to read.
+    /// The committed offset: the next record to read. Without one it is -1, and the lag counts
+    /// from the start of the log.
     current_offset: i64,
     /// The end offset of the records that the group may read.
     log_end_offset: i64,
@@ -86,6 +87,8 @@ pub struct ConsumerGroupLagSummary {
     max_lag: i64,
     /// The sum of all lags.
     total_lag: i64,
+    /// Whether the sum counts all records of assigned partitions without a committed offset.
+    lag_is_upper_bound: bool,
     /// The age of the oldest record left to read in any partition, in seconds.
     max_lag_seconds: Option<f64>,
     /// A link to that member, or to all members if the partition is unassigned.
@@ -152,8 +155,8 @@ impl ConsumerLag {
 }
 
 impl HttpRequestContext {
-    /// Returns a group's lag in each partition that has an offset and still exists, or `only` in
-    /// one. The largest lag comes first.
+    /// Returns a group's lag in each existing partition that has an offset or a consumer, or
+    /// `only` in one. The largest lag comes first.
     ///
     /// # Errors
     /// If the coordinator does not respond, or a leader that a consumer group's lag depends on.
@@ -163,15 +166,25 @@ impl HttpRequestContext {
         isolation: Isolation,
         only: Option<&TopicPartition>,
     ) -> Result<Vec<PartitionLag>, Failure> {
-        let mut lags = self.committed(group).await?;
+        let mut lags = self.progress(&self.admin(), group).await?;
         lags.retain(|lag| only.is_none_or(|only| *only == lag.partition));
         self.measure_lags(lags, group.kind, isolation, AGE_TIMEOUT).await
     }
 
-    /// Returns a group's offsets, without their lag.
-    pub async fn committed(&self, group: &DescribedGroup) -> Result<Vec<PartitionLag>, Failure> {
+    /// Returns a group's offsets and assigned partitions, without their lag.
+    pub async fn progress(
+        &self,
+        admin: &Admin,
+        group: &DescribedGroup,
+    ) -> Result<Vec<PartitionLag>, Failure> {
         let permission = (AclOperation::Describe, AclResource::Group(&group.group));
-        lag::committed(&self.admin(), group).await.map_err(|it| self.failure(it, permission))
+        let mut lags =
+            lag::progress(admin, group).await.map_err(|it| self.failure(it, permission))?;
+        // A classic assignment can name any topic, and lags are measured with the node's identity.
+        lags.retain(|lag| {
+            lag.committed.is_some() || self.may_see(AclResource::Topic(&lag.partition.0))
+        });
+        Ok(lags)
     }
 
     /// Like [`lags`](Self::lags) for the offsets of a group of this kind, but soon stops fetching
@@ -306,7 +319,7 @@ fn shutting_down() -> Failure {
     Failure::from_error_code(ErrorCode::UNKNOWN_SERVER_ERROR, Some(&"the node is stopping".into()))
 }
 
-/// Lists the lag of a group in each partition with a committed offset, the largest first.
+/// Lists the lag of a group in each partition with an offset or a consumer, the largest first.
 #[utoipa::path(get,
     path = "/v3/clusters/{cluster_id}/consumer-groups/{consumer_group_id}/lags",
     operation_id = "listConsumerLags", tag = "Consumer groups", params(GroupPath, LagQuery),
@@ -373,6 +386,7 @@ pub async fn summary(
         cluster_id: most.cluster_id,
         consumer_group_id: most.consumer_group_id,
         total_lag: lag::total(&lags).unwrap_or(0),
+        lag_is_upper_bound: lag::is_upper_bound(&lags),
         max_lag_seconds: lag::oldest(&lags).map(|age| age.as_secs_f64()),
         max_lag_consumer: at.link(&consumer),
         max_lag_partition: at.link(&format!("/topics/{topic}/partitions/{index}")),

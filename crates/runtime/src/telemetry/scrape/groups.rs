@@ -84,7 +84,7 @@ impl MetricsCollector {
         type GroupGauge = fn(&GroupPartitionState) -> i64;
         let families: [(&str, &str, GroupGauge); 2] = [
             ("current_offset_sum", "Sum of a group's committed offsets in a topic", |one| {
-                one.current_offset.0
+                one.current_offset.0.max(0)
             }),
             ("lag_sum", "Consumer lag of a group in a topic, in offsets", |one| one.lag),
         ];
