@@ -18,6 +18,7 @@ use tokio::runtime::Runtime;
 
 use crate::address::bootstrap;
 use crate::local_node;
+use crate::near_names;
 use crate::output::{CliError, CliResult};
 use crate::time::timeout_seconds;
 use crate::wait_notice::await_first_response;
@@ -37,6 +38,16 @@ pub const THIS_MACHINE: &str = "127.0.0.1:9092";
 /// The properties file that this process's command connected with. It is global because errors
 /// arise in many places, and all of them should name the file.
 static USED_FILE: OnceLock<PropertiesFile> = OnceLock::new();
+
+/// A client for the command's cluster that has no connections, so any runtime can use it.
+static USED_CLUSTER: OnceLock<Client> = OnceLock::new();
+
+/// Adds the near name to an error about a missing topic or group. Call it outside a runtime.
+pub fn with_suggestion(error: CliError) -> CliError {
+    let Some(client) = USED_CLUSTER.get() else { return error };
+    let Ok(runtime) = new_runtime() else { return error };
+    run_on(&runtime, near_names::suggest(client, error))
+}
 
 /// Returns the properties file or profile that the command connected with, if any.
 pub fn used_file() -> Option<&'static PropertiesFile> {
@@ -125,6 +136,7 @@ impl Connect {
         options.connection.request_timeout = self.response_timeout();
         options.connection.connect_timeout = CONNECT_TIMEOUT.min(self.response_timeout());
         let diagnosis = Admin::new(Client::unconnected_over(options.clone(), transport.clone()));
+        USED_CLUSTER.get_or_init(|| diagnosis.client().apart());
         let connecting = Box::pin(connect_to_cluster(options, transport));
         let connected = await_first_response(&diagnosis, &bootstrap, connecting).await?;
         connected.map_err(CliError::of_first_connection)

@@ -24,6 +24,7 @@ mod lock;
 mod log_dump;
 mod manifest;
 mod mirror;
+mod near_names;
 mod outage;
 mod output;
 mod profile;
@@ -498,6 +499,7 @@ fn exit_code_of(result: CliResult) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.is_closed_pipe() => ExitCode::SUCCESS,
         Err(error) => {
+            let error = connect::with_suggestion(error);
             if !error.is_reported() {
                 print_failure(&error);
             }

@@ -1,5 +1,6 @@
 //! Settings and headers on the command line, and values of settings as text.
 
+use milena_base::spelling::did_you_mean;
 use milena_client::admin::{ConfigEntry, ConfigSource};
 use milena_cluster::configs::ConfigDeclaration;
 use milena_reports::format::setting::{missing_unit_warning, remove_unit};
@@ -37,13 +38,13 @@ pub fn log_setting(text: &str) -> Result<(String, String), String> {
 pub fn warn_of_unknown_keys(
     keys: &[String],
     declaration: fn(&str) -> Option<&'static ConfigDeclaration>,
+    known: &[&ConfigDeclaration],
 ) {
     for key in keys.iter().filter(|key| declaration(key).is_none()) {
         // What follows an equals sign may be a secret.
         let key = key.split('=').next().unwrap_or_default();
-        print_stderr(format_args!(
-            "warning: {key} is not a known setting here; `milena config explain {key}` suggests one"
-        ));
+        let suggestion = did_you_mean(key, known.iter().map(|it| it.name));
+        print_stderr(format_args!("warning: {key} is not a known setting here{suggestion}"));
     }
 }
 

@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use milena_admin::brokers::BrokerResponses;
 use milena_admin::record_loss::deleting_changes;
 use milena_base::collections::{OrdMap, OrdSet};
+use milena_base::spelling::did_you_mean;
 use milena_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigSource, Resource};
 use milena_cluster::configs;
 use milena_protocol::error_code::ErrorCode;
@@ -87,9 +88,10 @@ pub fn run(arguments: &Configs, out: &mut impl Write) -> CliResult {
             if count > 0 {
                 return Ok(());
             }
+            let suggestion = did_you_mean(key, configs::of_brokers().iter().map(|it| it.name));
             Err(CliError::Cannot(format!(
-                "no broker has a setting {key}; `milena cluster config list --all` lists the \
-                     broker settings, and `milena topic describe` the topic settings"
+                "no broker has a setting {key}{suggestion}\n        `milena cluster config list \
+                 --all` lists the broker settings, and `milena topic describe` the topic settings"
             )))
         }
         Command::Set { settings, dry_run, confirmation } => {
@@ -103,7 +105,7 @@ pub fn run(arguments: &Configs, out: &mut impl Write) -> CliResult {
             arguments.change(&admin, &keys, &changes, *dry_run, out).await
         }
         Command::Unset { keys, confirmation } => {
-            warn_of_unknown_keys(keys, configs::broker);
+            warn_of_unknown_keys(keys, configs::broker, configs::of_brokers());
             let changes: Vec<_> = keys.iter().cloned().map(ConfigChange::Delete).collect();
             let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
             arguments.confirm_record_loss(&admin, &changes, *confirmation).await?;

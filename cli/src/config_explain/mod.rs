@@ -6,13 +6,12 @@ use std::path::PathBuf;
 
 use clap::Args;
 use milena_base::collections::{OrdMap, OrdSet};
+use milena_base::spelling::nearest;
 use milena_cluster::configs::{
     ConfigDeclaration, ConfigEffect, ConfigUpdateMode, broker, client_metrics, group, of_brokers,
     of_client_metrics, of_groups, of_topics, topic,
 };
-use milena_runtime::config::{
-    Config, ConfigError, ConfigSources, ConfigWarning, SettingSource, nearest,
-};
+use milena_runtime::config::{Config, ConfigError, ConfigSources, ConfigWarning, SettingSource};
 use running::ClusterValues;
 use serde::Serialize;
 
@@ -179,7 +178,9 @@ fn explanations<'a>(
     .flatten()
     .collect();
     if found.is_empty() {
-        return Err(ExplainError::UnknownKey { key: key.to_owned(), nearest: nearest(key) });
+        let known = [of_brokers(), of_topics(), of_groups(), of_client_metrics()].concat();
+        let nearest = nearest(key, known.iter().map(|it| it.name));
+        return Err(ExplainError::UnknownKey { key: key.to_owned(), nearest });
     }
     Ok(found)
 }

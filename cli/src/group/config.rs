@@ -9,6 +9,7 @@ use milena_cluster::configs;
 use serde_json::json;
 
 use crate::connect::Connect;
+use crate::near_names;
 use crate::outage::await_controller;
 use crate::output::{CliResult, counted, write_json};
 use crate::setting::{display_value, setting_with_unit, warn_of_unknown_keys};
@@ -34,10 +35,11 @@ pub struct Config {
 
 pub fn run(arguments: &Config, out: &mut impl Write) -> CliResult {
     let Config { group, set, unset, json, connect } = arguments;
-    warn_of_unknown_keys(unset, configs::group);
+    warn_of_unknown_keys(unset, configs::group, configs::of_groups());
     let set = set.iter().cloned().map(|(key, value)| ConfigChange::Set(key, value));
     let changes: Vec<_> = set.chain(unset.iter().cloned().map(ConfigChange::Delete)).collect();
     connect.run(async |admin| {
+        near_names::warn_of_misspelt_group(admin.client(), group).await;
         if changes.is_empty() {
             return show(admin.describe_group_configs(group).await?, *json, out);
         }

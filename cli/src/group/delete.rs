@@ -6,6 +6,7 @@ use clap::Args;
 
 use crate::confirmation::Confirmation;
 use crate::connect::Connect;
+use crate::near_names;
 use crate::output::{CliError, CliResult, print_failure};
 
 /// The arguments of `milena group delete`.
@@ -30,7 +31,7 @@ pub fn run(arguments: &Delete, out: &mut impl Write) -> CliResult {
                 Ok(()) => writeln!(out, "{group} deleted")?,
                 Err(error) => {
                     failed = true;
-                    print_failure(CliError::from(error));
+                    print_failure(near_names::suggest(admin.client(), error.into()).await);
                 }
             }
         }

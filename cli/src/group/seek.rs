@@ -12,6 +12,7 @@ use serde_json::json;
 use super::place::Place;
 use crate::confirmation::Confirmation;
 use crate::connect::Connect;
+use crate::near_names;
 use crate::output::{CliResult, print_stderr, write_json};
 use crate::table::Table;
 use crate::time::now;
@@ -52,6 +53,9 @@ pub fn run(arguments: &Seek, out: &mut impl Write) -> CliResult {
     }
     let plan = arguments.connect.run(async |admin| {
         let found = groups::find(&admin, group).await?;
+        if found.is_none() {
+            near_names::warn_of_misspelt_group(admin.client(), group).await;
+        }
         let partition = arguments.partition.map(PartitionIndex);
         let request = ResetRequest {
             group,

@@ -12,6 +12,7 @@ use serde_json::json;
 use crate::cluster::drain::ProgressReporter;
 use crate::confirmation::Confirmation;
 use crate::connect::Connect;
+use crate::near_names;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, counted, print_failure, write_json};
 use crate::setting::{log_setting, setting, warn_of_unknown_keys};
@@ -51,7 +52,7 @@ pub struct Alter {
 }
 
 pub fn run(arguments: &Alter, out: &mut impl Write) -> CliResult {
-    warn_of_unknown_keys(&arguments.unset, configs::topic);
+    warn_of_unknown_keys(&arguments.unset, configs::topic, configs::of_topics());
     let changes = arguments.config_changes();
     arguments.connect.run(async |admin| {
         arguments.confirm_record_loss(&admin, &changes).await?;
@@ -62,7 +63,7 @@ pub fn run(arguments: &Alter, out: &mut impl Write) -> CliResult {
                 // A rejection concerns only this topic, so continue with the others.
                 Err(CliError::Client(error)) if error.code().is_some() => {
                     failed = true;
-                    print_failure(CliError::Client(error));
+                    print_failure(near_names::suggest(admin.client(), error.into()).await);
                 }
                 Err(error) => return Err(error),
             }

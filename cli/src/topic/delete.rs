@@ -6,11 +6,10 @@ use clap::Args;
 use milena_protocol::error_code::ErrorCode;
 use serde_json::json;
 
-use super::failure::print_topic_failure;
 use crate::confirmation::Confirmation;
-use crate::connect::Connect;
+use crate::connect::{Connect, with_suggestion};
 use crate::outage::await_controller;
-use crate::output::{CliError, CliResult, print_stderr, write_json};
+use crate::output::{CliError, CliResult, print_failure, print_stderr, write_json};
 
 /// The arguments of `milena topic delete`.
 #[derive(Args, Clone, Debug)]
@@ -51,7 +50,7 @@ pub fn run(arguments: &Delete, out: &mut impl Write) -> CliResult {
             Err(refused) if arguments.if_exists && refused.code == missing => false,
             Err(refused) => {
                 failed = true;
-                print_topic_failure(&name, refused);
+                print_failure(with_suggestion(refused.clone().of(format!("topic {name}")).into()));
                 told.push(json!({ "name": name, "error": refused.code.to_string(),
                     "message": refused.message }));
                 continue;

@@ -20,6 +20,7 @@ mod profiles;
 mod records;
 mod schemas;
 mod shell_docs;
+mod slips;
 mod start;
 mod transactions;
 mod watch;

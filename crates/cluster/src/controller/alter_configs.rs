@@ -6,6 +6,7 @@
 //! configuration is checked as a whole.
 
 use milena_base::collections::{OrdMap, OrdSet};
+use milena_base::spelling::did_you_mean;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
@@ -470,17 +471,22 @@ fn invalid_config(message: String) -> ControllerError {
 }
 
 fn declared(kind: i8, name: &str) -> Result<&'static ConfigDeclaration, ControllerError> {
-    let (what, found) = match kind {
+    let near = |known: &[&ConfigDeclaration]| did_you_mean(name, known.iter().map(|it| it.name));
+    let (what, found, known) = match kind {
         ConfigResource::CLIENT_METRICS => {
-            let message = || format!("Unknown client metrics configuration: {name}");
+            let message = || {
+                let suggestion = near(configs::of_client_metrics());
+                format!("Unknown client metrics configuration: {name}{suggestion}")
+            };
             return configs::client_metrics(name)
                 .ok_or_else(|| ControllerError::new(ErrorCode::INVALID_REQUEST, message()));
         }
-        ConfigResource::TOPIC => ("topic", configs::topic(name)),
-        ConfigResource::GROUP => ("group", configs::group(name)),
-        _ => ("broker", configs::broker(name)),
+        ConfigResource::TOPIC => ("topic", configs::topic(name), configs::of_topics()),
+        ConfigResource::GROUP => ("group", configs::group(name), configs::of_groups()),
+        _ => ("broker", configs::broker(name), configs::of_brokers()),
     };
-    found.ok_or_else(|| invalid_config(format!("Unknown {what} config name: {name}")))
+    found
+        .ok_or_else(|| invalid_config(format!("Unknown {what} config name: {name}{}", near(known))))
 }
 
 /// Checks that a broker key can change at runtime, for all brokers or only for one.

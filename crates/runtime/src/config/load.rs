@@ -418,7 +418,7 @@ fn unknown(key: &str, source: &SettingSource) -> ConfigWarning {
 }
 
 /// Returns the declared key most similar to this one, if any is close enough.
-pub fn nearest(key: &str) -> Option<&'static str> {
+fn nearest(key: &str) -> Option<&'static str> {
     milena_base::spelling::nearest(key, configs::of_brokers().iter().map(|known| known.name))
 }
 

@@ -35,7 +35,6 @@ pub use cordoned::{is_cordoned, unknown_cordoned_dirs};
 pub use error::{ConfigError, ConfigWarning};
 pub use listener_security::ListenerSecurity;
 pub use listeners::{ConfiguredVoter, HostPort, HttpListener, ZooKeeperListener};
-pub use load::nearest;
 pub use milena_auth::properties::parse as parse_properties;
 pub use milena_cluster::configs::Secret;
 pub use protection::check_stored_settings;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use milena_admin::groups::lag;
+use milena_base::spelling::did_you_mean;
 use milena_client::admin::DescribedGroup;
 use milena_reports::lag::PartitionLag;
 use tokio::time::timeout;
@@ -31,8 +32,11 @@ impl GroupProgress {
                 "the coordinator of group {id} is not responding; check the nodes on the overview"
             ))
         })??;
-        let missing = || Failure::not_found(format!("there is no consumer group {id}"));
-        let group = found.ok_or_else(missing)?.group;
+        let Some(group) = found.map(|found| found.group) else {
+            let known = context.list_all_groups(limit).await.unwrap_or_default().groups;
+            let suggestion = did_you_mean(id, known.iter().map(|it| it.group.as_str()));
+            return Err(Failure::not_found(format!("there is no consumer group {id}{suggestion}")));
+        };
         let measure = async {
             let lags = context.progress(&context.admin(), &group).await?;
             context.lags_for_page(lags, group.kind).await

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use milena_base::spelling::did_you_mean;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_cluster::metadata::image::TopicImage;
 use milena_protocol::api::ApiKey;
@@ -12,8 +13,13 @@ use crate::context::request_context::HttpRequestContext;
 /// Returns a topic. Unlike a Metadata request, this does not copy its partitions.
 pub fn find_topic(context: &HttpRequestContext, name: &str) -> Result<Arc<TopicImage>, Failure> {
     context.check(ApiKey::Metadata, (AclOperation::Describe, AclResource::Topic(name)))?;
-    let topic = context.broker.metadata.image().topic(name).cloned();
-    topic.ok_or_else(|| Failure::not_found(format!("there is no topic named {name}")))
+    let image = context.broker.metadata.image();
+    image.topic(name).cloned().ok_or_else(|| {
+        let names = image.topics().map(|topic| topic.name().as_str());
+        let suggestion =
+            did_you_mean(name, names.filter(|it| context.may_see(AclResource::Topic(it))));
+        Failure::not_found(format!("there is no topic named {name}{suggestion}"))
+    })
 }
 
 /// Protects the topics that hold the cluster's own state from actions that delete records.

@@ -1,5 +1,6 @@
 //! Form fields for topic settings, with units and presets.
 
+use milena_base::spelling::did_you_mean;
 use milena_cluster::configs::{self, ConfigType, ValueConstraint};
 use milena_reports::format::setting::{missing_unit_warning, remove_unit, with_unit};
 
@@ -64,8 +65,10 @@ pub fn read_setting(
     typed: &str,
 ) -> Result<String, FormError> {
     let invalid = |message: String| FormError::invalid(field, message);
-    let declaration = configs::topic(setting)
-        .ok_or_else(|| invalid(format!("there is no topic setting named `{setting}`")))?;
+    let declaration = configs::topic(setting).ok_or_else(|| {
+        let suggestion = did_you_mean(setting, configs::of_topics().iter().map(|it| it.name));
+        invalid(format!("there is no topic setting named `{setting}`{suggestion}"))
+    })?;
     let value = remove_unit(setting, typed).map_err(invalid)?;
     declaration.check_value(&value).map_err(invalid)?;
     if let Some(warning) = missing_unit_warning(setting, typed) {
