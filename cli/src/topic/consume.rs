@@ -1,6 +1,6 @@
 //! `milena topic consume`.
 
-use std::io::Write;
+use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
 
 use clap::Args;
@@ -111,6 +111,7 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> CliResult {
         format: arguments.format.clone(),
         null: arguments.null,
         json: arguments.json,
+        is_terminal: std::io::stdout().is_terminal(),
         decoder: match arguments.decode {
             true => {
                 let source = SchemaSource::new(&client, &arguments.registry, &arguments.connect)?;

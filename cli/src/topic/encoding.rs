@@ -55,7 +55,7 @@ pub struct Encoding {
     #[arg(long)]
     avro_json: bool,
     #[command(flatten)]
-    registry: RegistryOption,
+    pub registry: RegistryOption,
 }
 
 /// The options for either keys or values.

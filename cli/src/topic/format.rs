@@ -120,26 +120,29 @@ pub fn separator(text: &str) -> Result<Vec<u8>, String> {
 }
 
 impl RecordFormat {
-    /// Writes a record. `null` is the text for a null key or value.
+    /// Writes a record. `null` is the text for a null key or value. `readable` replaces its key,
+    /// value and headers, but not their lengths.
     pub fn write(
         &self,
         record: &ConsumedRecord,
+        readable: Option<&ConsumedRecord>,
         null: &[u8],
         out: &mut impl Write,
     ) -> io::Result<()> {
         let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(-1, |bytes| bytes.len() as i64);
+        let content = readable.unwrap_or(record);
         for piece in &self.0 {
             match piece {
                 FormatToken::Text(bytes) => out.write_all(bytes)?,
-                FormatToken::Value => out.write_all(record.value.as_deref().unwrap_or(null))?,
+                FormatToken::Value => out.write_all(content.value.as_deref().unwrap_or(null))?,
                 FormatToken::ValueLength => write!(out, "{}", length(&record.value))?,
                 FormatToken::ValueLengthBinary => {
                     out.write_all(&(length(&record.value) as i32).to_be_bytes())?;
                 }
-                FormatToken::Key => out.write_all(record.key.as_deref().unwrap_or(null))?,
+                FormatToken::Key => out.write_all(content.key.as_deref().unwrap_or(null))?,
                 FormatToken::KeyLength => write!(out, "{}", length(&record.key))?,
                 FormatToken::Timestamp => write!(out, "{}", record.timestamp)?,
-                FormatToken::Headers => write_headers(record, null, out)?,
+                FormatToken::Headers => write_headers(content, null, out)?,
                 FormatToken::Topic => out.write_all(record.topic.as_bytes())?,
                 FormatToken::Partition => write!(out, "{}", record.partition)?,
                 FormatToken::Offset => write!(out, "{}", record.offset)?,
@@ -178,7 +181,7 @@ mod tests {
             headers: vec![("a".to_owned(), Some(Bytes::from_static(b"1"))), ("b".to_owned(), None)],
         };
         let mut out = Vec::new();
-        format.parse::<RecordFormat>().unwrap().write(&record, b"NULL", &mut out).unwrap();
+        format.parse::<RecordFormat>().unwrap().write(&record, None, b"NULL", &mut out).unwrap();
         out
     }
 

@@ -29,6 +29,7 @@ use super::format::separator;
 use super::json_record;
 use super::lines::{self, InputLine, TextOptions};
 use super::pretty_values;
+use super::produce_notices::ProduceNotices;
 use super::record_kinds::{AcceptedKinds, RecordKind};
 use super::tombstones::{self, KeyIndex};
 use crate::connect::{Connect, block_on};
@@ -252,6 +253,8 @@ impl ProduceCounts {
 async fn produce(arguments: &Produce, out: &mut impl Write) -> CliResult<ProduceCounts> {
     let client = arguments.connect.client().await?;
     let encoder = &arguments.encoding.encoder(&arguments.name, &arguments.connect, &client).await?;
+    let Produce { name, encoding, connect, .. } = arguments;
+    let notices = ProduceNotices::prepare(&client, name, &encoding.registry, connect).await;
     let options = ProducerOptions {
         acks: arguments.acks.into(),
         compression: arguments.compression,
@@ -283,6 +286,7 @@ async fn produce(arguments: &Produce, out: &mut impl Write) -> CliResult<Produce
         producer: Producer::new(client.clone(), options.clone()),
         client,
         options,
+        notices,
         kinds: AcceptedKinds::default(),
         keys: None,
         has_seen_tombstone: false,
@@ -394,6 +398,7 @@ struct RecordWriter<'a, W> {
     client: Client,
     producer: Producer,
     options: ProducerOptions,
+    notices: ProduceNotices,
     kinds: AcceptedKinds,
     /// Where the topic's keys are, from the first tombstone on that needs to know.
     keys: Option<KeyIndex>,
@@ -484,7 +489,12 @@ impl<W: Write> RecordWriter<'_, W> {
             keys.note(key, record.partition);
         }
         let is_json = self.arguments.input_format() == InputFormat::Json;
-        match self.send_record(record).await? {
+        self.notices.check_record(&record);
+        let sent = self.send_record(record).await?;
+        if matches!(sent, Ok(_) | Err(ClientError::NoSuchPartition { .. })) {
+            self.notices.report_creation();
+        }
+        match sent {
             Ok(delivery) => self.deliveries.push((self.number, delivery)),
             Err(error @ ClientError::Unwritable { .. }) => self.rejected(self.number, error),
             Err(error @ ClientError::NoSuchPartition { .. }) if is_json => {
@@ -539,6 +549,9 @@ impl<W: Write> RecordWriter<'_, W> {
         expected: Offset,
         records: Vec<NewRecord>,
     ) -> CliResult<ProduceCounts> {
+        for record in &records {
+            self.notices.check_record(record);
+        }
         let count = records.len() as i64;
         let appending = conditional::append(&self.producer, partition, expected, records);
         await_replicas(&self.admin, "acknowledgements", appending).await??;

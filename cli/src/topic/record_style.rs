@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::format::RecordFormat;
 use super::schemas::{DecodedRecord, RecordDecoder};
+use super::terminal;
 use super::transaction_marks::Uncommitted;
 use crate::output::{CliResult, print_stderr};
 
@@ -21,6 +22,8 @@ pub struct RecordStyle {
     pub null: bool,
     /// Whether to print JSON.
     pub json: bool,
+    /// Whether the output is a terminal, which gets no binary data.
+    pub is_terminal: bool,
     /// Decodes keys and values that have a schema.
     pub decoder: Option<RecordDecoder>,
     /// The marks that have been reported, for formats that cannot show them.
@@ -62,16 +65,21 @@ impl RecordStyle {
             self.reported_marks.push(mark);
             warn_of_mark(record, mark);
         }
-        let null: &[u8] = if self.null { b"NULL" } else { b"" };
         if decoded.key.is_none() && decoded.value.is_none() {
-            return Ok(self.format.write(record, null, out)?);
+            return Ok(self.write_text(record, out)?);
         }
         let record = ConsumedRecord {
             key: decoded.key.map(Bytes::from).or_else(|| record.key.clone()),
             value: decoded.value.map(Bytes::from).or_else(|| record.value.clone()),
             ..record.clone()
         };
-        Ok(self.format.write(&record, null, out)?)
+        Ok(self.write_text(&record, out)?)
+    }
+
+    fn write_text(&self, record: &ConsumedRecord, out: &mut impl Write) -> io::Result<()> {
+        let null: &[u8] = if self.null { b"NULL" } else { b"" };
+        let readable = self.is_terminal.then(|| terminal::readable(record, self.decoder.is_some()));
+        self.format.write(record, readable.as_ref(), null, out)
     }
 }
 

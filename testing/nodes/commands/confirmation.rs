@@ -16,7 +16,8 @@ pub fn on_terminal(shell: &Shell, line: &str, typed: &str) -> (bool, String) {
     let terminal = File::options().read(true).write(true).open(path).unwrap();
     let mut screen = File::from(screen);
     screen.write_all(typed.as_bytes()).unwrap();
-    let output = shell.command(line).stdin(terminal.try_clone().unwrap()).stderr(terminal).output();
+    let [input, output] = [(); 2].map(|()| terminal.try_clone().unwrap());
+    let output = shell.command(line).stdin(input).stdout(output).stderr(terminal).output();
     let mut shown = Vec::new();
     // Linux reports the end of a terminal's output as an error.
     let _ = screen.read_to_end(&mut shown);

@@ -3,6 +3,8 @@
 use milena_harness::command::{CommandLine, assert_exit, stderr};
 use milena_harness::process::shell::Shell;
 
+use super::confirmation::on_terminal;
+
 #[test]
 fn a_misspelt_topic_leads_to_the_near_one() {
     let shell = Shell::with_topic("orders");
@@ -48,4 +50,22 @@ fn a_misspelt_setting_leads_to_the_near_one() {
         let error = stderr(&shell.output(line));
         assert!(error.contains(&format!("did you mean {meant}?")), "{line}: {error}");
     }
+}
+
+#[test]
+fn a_topic_that_a_record_creates_is_reported() {
+    let shell = Shell::with_topic("orders");
+    let produce = || shell.output_with_input("topic produce ordres", "tea");
+    assert_exit(&produce(), 0, &["ordres did not exist, and was created; did you mean orders?"]);
+    assert_eq!(stderr(&produce()), "1 record written to ordres\n");
+}
+
+#[test]
+fn a_terminal_gets_no_binary_data() {
+    let shell = Shell::with_topic("t");
+    let input = b"\0\0\0\0\x01\x02a\n\xff\x1b[2J\ncaf\xc3\xa9\n";
+    shell.run_with_input("topic produce t --input raw", input);
+    let (_, shown) = on_terminal(&shell, "topic consume t -e -f %S:%s,", "");
+    assert_eq!(shown, r"7:<7 bytes with a schema; add --decode>,5:\xff\x1b[2J,5:café,");
+    assert_eq!(shell.output("topic consume t -e").stdout, input);
 }

@@ -23,6 +23,16 @@ fn a_bad_line_is_named_with_its_field_and_the_others_are_written() {
 }
 
 #[test]
+fn only_plain_values_in_a_topic_with_a_subject_get_a_warning() {
+    let shell = start();
+    shell.run("topic create t");
+    shell.run("schema register t-value order.avsc");
+    let produce = |line| shell.output_with_input(line, r#"{"item": "pie"}"#);
+    assert_exit(&produce("topic produce t"), 0, &["subject t-value", "add --encode"]);
+    assert_eq!(produce("topic produce t -k a --encode").stderr, b"1 record written to t\n");
+}
+
+#[test]
 fn keys_and_protobuf_messages_are_encoded_and_can_be_copied() {
     let shell = start();
     shell.run("topic create t copy");
