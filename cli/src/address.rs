@@ -17,6 +17,12 @@ pub fn with_default_port(text: &str, port: u16) -> Result<String, String> {
             "an address must be HOST:PORT; credentials belong in --command-config".to_owned()
         );
     }
+    if text.contains(['"', '\'', '“', '”', '‘', '’']) {
+        return Err(format!(
+            "the address {text} has quotes; remove them, because in bootstrap.servers and other \
+             properties they are part of the value"
+        ));
+    }
     // Users may copy the address from the start screen or from `listeners`, which include the
     // protocol.
     let given = text.trim().strip_prefix("PLAINTEXT://").unwrap_or(text.trim());

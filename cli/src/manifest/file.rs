@@ -93,6 +93,36 @@ struct QuotaEntry {
     limits: OrdMap<String, Value>,
 }
 
+/// Names the character from a web page or word processor that causes an error at `span`, if any.
+fn describe_pasted_character(text: &str, span: std::ops::Range<usize>) -> Option<String> {
+    let lookalike = |character: char| match character {
+        '\u{a0}' | '\u{202f}' => Some(("no-break space", " ")),
+        '\u{200b}' | '\u{2060}' | '\u{feff}' => Some(("zero-width space", "")),
+        '“' | '”' | '„' | '‘' | '’' => Some(("curly quote", "\"")),
+        _ if character.is_whitespace() && !character.is_ascii() => Some(("Unicode space", " ")),
+        _ => None,
+    };
+    let start = text.get(..span.start)?.rfind('\n').map_or(0, |at| at + 1);
+    let line = text[start..].lines().next()?;
+    let (mut retyped, mut first) = (text[..start].to_owned(), None);
+    for (column, character) in (1_usize..).zip(line.chars()) {
+        match lookalike(character) {
+            Some((name, plain)) => {
+                first = first.or(Some((column, name, u32::from(character))));
+                retyped.push_str(plain);
+            }
+            None => retyped.push(character),
+        }
+    }
+    let ((column, name, code), line_range) = (first?, start..=retyped.len());
+    retyped.push_str(&text[start + line.len()..]);
+    // Strings and comments may contain such characters, so the line may have another error.
+    let remaining = toml::from_str::<Document>(&retyped).err().and_then(|error| error.span());
+    remaining.is_none_or(|span| !line_range.contains(&span.start)).then(|| {
+        format!("column {column} has a {name} (U+{code:04X}); use plain spaces and straight quotes")
+    })
+}
+
 /// Parses a manifest. The files of schemas are relative to `directory`.
 ///
 /// # Errors
@@ -102,6 +132,9 @@ pub fn parse(text: &str, directory: &Path) -> Result<Manifest, Vec<Problem>> {
     let line_of = |offset: usize| 1 + line_ends.partition_point(|end| *end < offset);
     let document: Document = toml::from_str(text).map_err(|error: toml::de::Error| {
         let line = error.span().map(|span| line_of(span.start));
+        if let Some(message) = error.span().and_then(|span| describe_pasted_character(text, span)) {
+            return vec![Problem { line, message }];
+        }
         let step = "the file must be TOML in the form that `milena export` prints";
         vec![Problem { line, message: format!("{}\n        {step}", error.message()) }]
     })?;

@@ -208,9 +208,21 @@ impl ClientSettings {
     /// # Errors
     /// When a value is invalid, or a file that it names cannot be used.
     pub fn security(&self) -> Result<Security, SettingsError> {
-        Security::from_properties(&self.properties).map_err(|error| match &self.file {
-            Some(file) => SettingsError::about(file, error),
-            None => SettingsError::new(error.to_string()),
+        Security::from_properties(&self.properties).map_err(|error| {
+            let quoted = self.properties.iter().find(|(key, value)| {
+                ["security.", "ssl.", "sasl."].iter().any(|prefix| key.starts_with(prefix))
+                    && ['"', '\'']
+                        .into_iter()
+                        .any(|it| value.starts_with(it) && value.ends_with(it))
+            });
+            let error = match quoted {
+                Some((key, _)) => format!("{error}; the quotes in {key} are part of its value"),
+                None => error.to_string(),
+            };
+            match &self.file {
+                Some(file) => SettingsError::about(file, error),
+                None => SettingsError::new(error),
+            }
         })
     }
 }

@@ -1,6 +1,6 @@
 //! A slip gets a message that names its cause.
 
-use milena_harness::command::{CommandLine, assert_exit, stderr};
+use milena_harness::command::{CommandLine, assert_exit, milena_line, stderr, stdout};
 use milena_harness::process::shell::Shell;
 
 use super::confirmation::on_terminal;
@@ -68,4 +68,41 @@ fn a_terminal_gets_no_binary_data() {
     let (_, shown) = on_terminal(&shell, "topic consume t -e -f %S:%s,", "");
     assert_eq!(shown, r"7:<7 bytes with a schema; add --decode>,5:\xff\x1b[2J,5:café,");
     assert_eq!(shell.output("topic consume t -e").stdout, input);
+}
+
+#[test]
+fn pasted_characters_in_a_manifest_are_named() {
+    let shell = Shell::start();
+    for (line, cause) in [
+        ("name\u{a0}= 't'", "column 5 has a no-break space (U+00A0)"),
+        ("name =\u{a0}'t'", "column 7 has a no-break space"),
+        ("\u{a0}\u{a0}name = 't'", "column 1 has a no-break space"),
+        ("name = 't'\u{200b}", "zero-width space"),
+        ("name = “t”", "curly quote"),
+        ("nmae = 't' # a\u{a0}comment", "unknown field"),
+    ] {
+        shell.write("pasted.toml", format!("[[topic]]\n{line}\n"));
+        shell.assert_fails("apply -f pasted.toml", &[cause]);
+    }
+}
+
+#[test]
+fn quotes_in_client_properties_are_named() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("client.properties");
+    for (text, cause) in [
+        ("bootstrap.servers=\"127.0.0.1:1\"", "has quotes"),
+        ("bootstrap.servers=127.0.0.1:1\nsecurity.protocol='SSL'", "quotes in security.protocol"),
+    ] {
+        std::fs::write(&file, text).unwrap();
+        let output = milena_line("topic list --command-config").arg(&file).output().unwrap();
+        assert_exit(&output, 2, &[cause]);
+    }
+}
+
+#[test]
+fn health_names_a_wrong_advertised_address() {
+    let shell = Shell::start_with(&["advertised.listeners=PLAINTEXT://127.0.0.1:1"]);
+    let report = stdout(&shell.output("cluster health"));
+    assert!(report.contains("Next step: Set advertised.listeners of node 1"), "{report}");
 }

@@ -83,6 +83,7 @@ fn read_security(directory: &Path, file: &str, bootstrap: &[String]) -> Result<S
     let settings = ClientSettings::read_with_relative_paths(PropertiesFile { profile: None, path });
     let settings = settings.map_err(|error| error.to_string())?;
     if let Some(listed) = settings.bootstrap() {
+        let listed = listed.trim_matches(['"', '\'']);
         let is_listed = |address: &String| {
             // librdkafka allows a protocol before each address.
             let mut listed = listed.split(',').filter_map(|it| it.trim().rsplit("://").next());
