@@ -64,7 +64,7 @@ pub struct Connect {
     ///
     /// [env: MILENA_BOOTSTRAP]
     #[arg(short, long, global = true, value_name = "HOST:PORT", value_parser = bootstrap,
-        visible_alias = "bootstrap-server", alias = "bootstrap-servers")]
+        visible_alias = "bootstrap-server")]
     bootstrap: Option<String>,
     /// The timeout, in seconds or as a duration such as 2m. By default 30 seconds for a response
     /// and 8 for a missing leader.

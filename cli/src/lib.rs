@@ -44,6 +44,7 @@ mod topic;
 mod txn;
 mod usage_error;
 mod user;
+mod vocabulary;
 mod wait_notice;
 mod watch;
 mod zookeeper;
@@ -55,7 +56,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::builder::FalseyValueParser;
-use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
+use clap::{Args, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use milena_broker::monitoring::logging;
 use milena_broker::server::{Node, ServeError, StartError, StartupBanner};
 use milena_client::settings::ProfileName;
@@ -106,7 +107,7 @@ pub mod parsers {
 
     /// Returns the definition of the command line.
     pub fn command() -> clap::Command {
-        <super::Line as clap::CommandFactory>::command()
+        crate::vocabulary::synonyms::add(<super::Line as clap::CommandFactory>::command())
     }
 }
 
@@ -174,12 +175,13 @@ impl Line {
         }
         match ServeLine::try_parse() {
             Ok(line) => Self { command: None, serve: line.serve, profile: None },
-            Err(_) => Self::parse_command().unwrap_or_else(|error| usage_error::exit(&error)),
+            Err(_) => Self::parse_command()
+                .unwrap_or_else(|error| usage_error::exit(error, &parsers::command())),
         }
     }
 
     fn parse_command() -> Result<Self, clap::Error> {
-        let matches = Self::command().try_get_matches()?;
+        let matches = parsers::command().try_get_matches()?;
         denial::remember_command(&matches);
         Self::from_arg_matches(&matches)
     }
@@ -454,9 +456,11 @@ pub fn main() -> ExitCode {
         Some(Command::Apply(command)) => apply::run(&command, &mut out()),
         Some(Command::Export(command)) => export::run(&command, &mut out()),
         Some(Command::Completion(shell)) => {
-            shell_docs::print_completion(&shell, Line::command(), &mut out())
+            shell_docs::print_completion(&shell, parsers::command(), &mut out())
         }
-        Some(Command::Man(man)) => shell_docs::write_man_pages(&man, Line::command(), &mut out()),
+        Some(Command::Man(man)) => {
+            shell_docs::write_man_pages(&man, parsers::command(), &mut out())
+        }
         Some(Command::Txn(command)) => txn::run(command, &mut out()),
         Some(Command::Lock(lock)) => return exit_code_of_child(lock::run(&lock)),
         Some(Command::LockGuard(guard)) => return exit_code_of_child(lock::guard::run(&guard)),

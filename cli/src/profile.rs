@@ -70,8 +70,7 @@ pub struct Add {
     from: Option<PathBuf>,
     /// Bootstrap brokers, separated by commas. Defaults to those in the file.
     #[arg(short, long, value_name = "HOST:PORT", value_parser = bootstrap,
-        required_unless_present = "from", visible_alias = "bootstrap-server",
-        alias = "bootstrap-servers")]
+        required_unless_present = "from", visible_alias = "bootstrap-server")]
     bootstrap: Option<String>,
     /// Replaces the profile if it exists.
     #[arg(long)]

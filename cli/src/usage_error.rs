@@ -3,13 +3,17 @@
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use milena_auth::redact;
 
+use crate::vocabulary::tips;
+
 /// Commands next to which people type passwords and tokens.
 const COMMANDS_WITH_SECRETS: [&str; 5] = ["--set", "--join", "serve", "token", "user"];
 
 /// Prints the error, help or version, and ends the process.
-pub fn exit(error: &clap::Error) -> ! {
+pub fn exit(mut error: clap::Error, parser: &clap::Command) -> ! {
     let arguments = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
-    let Some(secret) = quoted_secret(error, &arguments.collect::<Vec<_>>()) else { error.exit() };
+    let arguments: Vec<String> = arguments.collect();
+    tips::add(&mut error, parser, &arguments);
+    let Some(secret) = quoted_secret(&error, &arguments) else { error.exit() };
     let message = error.render().to_string().replace(&format!("'{secret}'"), redact::HIDDEN);
     eprint!("{}", redact::scrub(&message, secret));
     if secret.ends_with(".properties") {

@@ -38,7 +38,7 @@ impl Place {
 fn target(text: &str) -> Result<Position, String> {
     let number = |text: &str| text.parse::<i64>().ok().filter(|number| *number >= 0);
     let found = match text {
-        "beginning" | "earliest" => Some(Position::Earliest),
+        "beginning" | "earliest" | "start" => Some(Position::Earliest),
         "end" | "latest" => Some(Position::Latest),
         _ => match text.strip_prefix('@') {
             Some(time) => Some(Position::Timestamp(instant(time)?)),

@@ -23,11 +23,10 @@ pub struct Create {
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
     /// The replication factor; the broker's default if not set.
-    #[arg(short, long, visible_alias = "replicas",
-        value_parser = clap::value_parser!(i16).range(1..))]
+    #[arg(short, long, value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// A topic setting, such as retention.ms=7d or segment.bytes=512MiB.
-    #[arg(short = 'c', long = "config", alias = "set", value_name = "KEY=VALUE",
+    #[arg(short = 'c', long = "config", value_name = "KEY=VALUE",
         value_parser = log_setting)]
     configs: Vec<(String, String)>,
     /// Does not fail if a topic already exists.

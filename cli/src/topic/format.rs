@@ -38,6 +38,9 @@ impl FromStr for RecordFormat {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if text == "json" {
+            return Err("use --json to print JSON".to_owned());
+        }
         let mut pieces = Vec::new();
         let mut plain = Vec::new();
         let mut characters = text.chars();

@@ -28,7 +28,7 @@ impl FromStr for ConsumePosition {
         };
         let number = |text: &str| text.parse::<i64>().ok().filter(|number| *number >= 0);
         let from = match text {
-            "beginning" | "earliest" => Start::Beginning,
+            "beginning" | "earliest" | "start" => Start::Beginning,
             "end" | "latest" => Start::End,
             _ => match (text.strip_prefix('-'), text.strip_prefix("s@"), text.strip_prefix("e@")) {
                 (Some(count), _, _) => Start::BeforeEnd(count.parse().map_err(|_| bad())?),

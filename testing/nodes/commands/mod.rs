@@ -23,6 +23,7 @@ mod shell_docs;
 mod slips;
 mod start;
 mod transactions;
+mod vocabulary;
 mod watch;
 mod znodes;
 mod zookeeper_node;

@@ -1,0 +1,115 @@
+//! One thing has one spelling in all commands, and the words of other tools work or point to ours.
+
+use clap::{Arg, Command};
+use milena::parsers::command;
+use milena_harness::command::{failed, milena_line};
+
+fn visit(command: &Command, check: &mut dyn FnMut(&Command)) {
+    check(command);
+    let inner = command.get_subcommands().filter(|inner| inner.get_name() != "help");
+    inner.for_each(|inner| visit(inner, check));
+}
+
+fn for_each_command(mut check: impl FnMut(&Command)) {
+    let mut root = command();
+    root.build();
+    visit(&root, &mut check);
+}
+
+fn spellings(option: &Arg) -> Vec<String> {
+    let long = option.get_all_aliases().into_iter().flatten().chain(option.get_long());
+    let short = option.get_all_short_aliases().into_iter().flatten().chain(option.get_short());
+    long.map(|name| format!("--{name}")).chain(short.map(|letter| format!("-{letter}"))).collect()
+}
+
+#[test]
+fn no_word_has_two_meanings_in_a_command() {
+    for_each_command(|command| {
+        let mut words: Vec<String> = command.get_arguments().flat_map(spellings).collect();
+        for inner in command.get_subcommands() {
+            words.extend(inner.get_all_aliases().chain([inner.get_name()]).map(str::to_owned));
+        }
+        words.sort();
+        assert!(words.is_sorted_by(|a, b| a < b), "{:?}: {words:?}", command.get_bin_name());
+    });
+}
+
+#[test]
+fn a_command_that_takes_one_spelling_of_an_option_takes_all() {
+    let mut exceptions = Vec::new();
+    for_each_command(|command| {
+        let words: Vec<String> = command.get_arguments().flat_map(spellings).collect();
+        for synonyms in [
+            "--bootstrap --bootstrap-server --brokers --broker-list",
+            "--set --config",
+            "--replicas --replication-factor",
+            "--count --num --max-messages -n",
+            "--committed --read-committed",
+            "--source-config --source-command-config --from-config",
+            "--dry-run --dry --validate-only",
+            "--yes -y --no-confirm",
+            "--topic -t",
+        ] {
+            let is_taken = |word: &str| words.iter().any(|it| it == word);
+            if synonyms.split(' ').any(is_taken) && !synonyms.split(' ').all(is_taken) {
+                exceptions.push(command.get_bin_name().unwrap().to_owned());
+            }
+        }
+    });
+    // There, `--set` takes a mode and `--brokers` a count.
+    assert_eq!(exceptions, ["milena schema mode", "milena bench plan"]);
+}
+
+#[test]
+fn a_family_that_takes_one_spelling_of_a_command_takes_all() {
+    for_each_command(|command| {
+        for synonyms in ["list ls", "create add", "delete remove rm", "describe show status info"] {
+            let is_taken = |word| command.find_subcommand(word).is_some();
+            let is_node_removal = command.get_name() == "cluster" && synonyms.contains("remove");
+            let expected = synonyms.split(' ').any(is_taken) && !is_node_removal;
+            assert_eq!(synonyms.split(' ').all(is_taken), expected, "{command}: {synonyms}");
+        }
+    });
+}
+
+#[test]
+fn lines_of_other_tools_mean_the_same_as_ours() {
+    let mut parser = command().no_binary_name(true);
+    for (theirs, ours) in [
+        ("topic consume t -n 3 --brokers a", "topic consume t --count 3 --bootstrap a"),
+        ("topic alter t --config a=b", "topic alter t --set a=b"),
+        ("topic alter-config t --delete a --no-confirm", "topic alter t --unset a --yes"),
+        ("registry ls", "schema list"),
+        ("group reset g -t t --to end", "group seek g --topic t --to end"),
+    ] {
+        let mut parse = |line: &str| parser.try_get_matches_from_mut(line.split(' ')).unwrap();
+        assert_eq!(parse(theirs), parse(ours), "{theirs}");
+    }
+}
+
+#[test]
+fn other_words_point_to_ours() {
+    for (line, tip) in [
+        ("topics --create --topic t", "use milena topic create"),
+        ("topic create --topic t", "without --topic"),
+        ("--brokers a topic list", "options follow the command"),
+        ("topic consume t --from-beginning", "use --offset beginning"),
+        ("topic consume t -f json", "use --json"),
+        ("topic list --format json", "use --json"),
+        ("topic alter t --add-config a=b,c=d", "use --set"),
+        ("group --reset-offsets", "use milena group seek"),
+        ("group reset g --to-earliest", "use --to beginning"),
+        ("registry subject list", "use milena schema list"),
+        ("cluster health --brokers a:1", "use --bootstrap"),
+        ("group descibe g", "'describe'"),
+    ] {
+        let error = failed(milena_line(line).output().unwrap());
+        assert!(error.contains(tip), "{line}: {error}");
+    }
+}
+
+#[test]
+fn a_distant_word_does_not_suggest_a_deletion() {
+    let error = failed(milena_line("topic reset t").output().unwrap());
+    assert!(!error.contains("delete"), "{error}");
+}
