@@ -1,5 +1,6 @@
 //! `milena mirror promote`.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
@@ -15,7 +16,9 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::sleep;
 
 use super::arguments::{LinkTarget, TopicSelection};
-use super::display::{ProgressNotice, losses, some_names, warn, warn_of_coverage, write_section};
+use super::display::{
+    ProgressNotice, losses, reasons, some_names, warn, warn_of_coverage, write_section,
+};
 use crate::confirmation::Confirmation;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, counted, print_stderr, write_json};
@@ -54,6 +57,8 @@ struct Promotion {
     elapsed_ms: u128,
     /// The groups that had members at the source.
     active_groups: Vec<String>,
+    /// The groups whose offsets differ from the source's, with the reason.
+    differing_groups: BTreeMap<String, String>,
 }
 
 /// The signals that cancel a promotion.
@@ -89,7 +94,14 @@ pub fn run(arguments: &Promote, out: &mut impl Write) -> CliResult {
         let update = switch(&admin, arguments).await?;
         let active_groups = before.group_offsets.active_groups.clone();
         let elapsed_ms = started_at.elapsed().as_millis();
-        Ok((Promotion { update, elapsed_ms, active_groups }, before))
+        let mut differing_groups = BTreeMap::new();
+        if !update.topics.is_empty() {
+            match read::link_status(&admin, name, &[]).await {
+                Ok(after) => differing_groups = after.group_offsets.differing_groups,
+                Err(error) => warn(&format!("cannot read which group offsets differ: {error}")),
+            }
+        }
+        Ok((Promotion { update, elapsed_ms, active_groups, differing_groups }, before))
     })?;
     if link.json {
         return Ok(write_json(&promotion, out)?);
@@ -105,6 +117,8 @@ pub fn run(arguments: &Promote, out: &mut impl Write) -> CliResult {
         topics = format!("{topics}, and {} that you may not describe,", before.hidden_topics);
     }
     writeln!(out, "promoted {topics} of link {name} in {}", format_duration(elapsed))?;
+    let differing = reasons(&promotion.differing_groups);
+    write_section("Groups that differ (`milena group seek` moves them)", differing, out)?;
     writeln!(out, "\nPoint the producers and consumers at this cluster.")?;
     let source = match fence {
         Fence::ReadOnly => {

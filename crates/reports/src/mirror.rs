@@ -95,6 +95,8 @@ pub struct CoordinatorReport {
     pub local_groups: Vec<String>,
     /// The groups that have members at the source.
     pub active_groups: Vec<String>,
+    /// The groups whose offsets the last promotion could not make equal, with the reason.
+    pub differing_groups: OrdMap<String, String>,
     /// What a promotion waits for.
     pub promotion_wait: Option<String>,
     /// Why ACLs or quotas are not copied.

@@ -95,6 +95,12 @@ fn hide_in_coordination(view: &Visibility<'_>, report: &mut CoordinatorReport, h
     view.retain_topics(&mut report.topic_warnings);
     view.retain_topics(&mut report.source_ends);
     report.skipped_groups.retain(|group, _| sees(group));
+    report.differing_groups.retain(|group, why| {
+        if hides_topics {
+            "the details need DESCRIBE on all topics".clone_into(why);
+        }
+        sees(group)
+    });
     report.local_groups.retain(sees);
     report.active_groups.retain(sees);
     // These sentences may name any topic of the link, or any ACL.

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::metadata::image::{MetadataImage, TopicImage};
-use milena_cluster::mirror::ledger::{self, Link, MirrorPhase, MirroredTopic, PromotionAttempt};
+use milena_cluster::mirror::ledger::{
+    self, Link, MirrorPhase, MirroredTopic, PromotionAttempt, TopicLinkage,
+};
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 
@@ -35,6 +37,21 @@ impl LinkedTopic {
     pub(super) fn is_switching(&self) -> bool {
         self.attempt().is_some()
             || (self.entry.reversed_epoch.is_some() && self.entry.phase.is_copying())
+    }
+
+    /// Whether the link copies the source's group offsets for it.
+    pub(super) fn follows_offsets(&self) -> bool {
+        let phase = &self.entry.phase;
+        phase.is_copying() || phase.promotion().is_some_and(|it| !it.is_failover)
+    }
+
+    /// Whether its source has followed it since its promotion, given the source's topics by name.
+    pub(super) fn is_reversed(&self, linkage: &OrdMap<String, TopicLinkage>) -> bool {
+        let theirs = linkage.get(&self.entry.source.name).and_then(|it| it.mirror.as_ref());
+        theirs.zip(self.entry.phase.promotion()).is_some_and(|(theirs, own)| {
+            theirs.source.id() == self.image.id()
+                && theirs.phase.promotion().is_none_or(|it| it.epoch > own.epoch)
+        })
     }
 
     pub(super) fn keys(&self) -> impl Iterator<Item = TopicIdPartition> + use<> {

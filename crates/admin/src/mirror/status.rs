@@ -146,6 +146,8 @@ pub struct GroupOffsetsStatus {
     pub local_groups: Vec<String>,
     /// The groups that have members at the source.
     pub active_groups: Vec<String>,
+    /// The groups whose offsets the last promotion could not make equal, with the reason.
+    pub differing_groups: BTreeMap<String, String>,
 }
 
 /// A topic that is or was a mirror.

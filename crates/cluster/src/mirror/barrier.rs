@@ -87,32 +87,6 @@ pub fn holds_offsets(progress: &PartitionProgress) -> bool {
     matches!(progress.stop, None | Some(StopReason::Damaged))
 }
 
-/// One offset of a group in both clusters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OffsetCopy {
-    pub source: i64,
-    pub local: Option<i64>,
-    /// The source's offset when this coordinator last copied it.
-    pub previous: Option<i64>,
-    /// Whether the local offset is from before a reversal, and may follow removed records.
-    pub is_reversing: bool,
-}
-
-impl OffsetCopy {
-    /// Whether to commit the source's offset. A group that has moved here is not set back, but a
-    /// reset at the source is followed.
-    pub fn is_due(self) -> bool {
-        match self.local {
-            None => true,
-            // Committing it again keeps it from expiring.
-            Some(local) if local == self.source => true,
-            Some(_) if self.is_reversing => true,
-            Some(_) if self.previous == Some(self.source) => false,
-            Some(local) => local < self.source || self.previous == Some(local),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use milena_protocol::ids::{PartitionIndex, Uuid};
@@ -145,16 +119,5 @@ mod tests {
         assert!(passes(Some(&reached), end));
         assert!(!passes(Some(&PartitionProgress { stable_offset: 7, ..reached.clone() }), end));
         assert!(!passes(Some(&PartitionProgress { source_epoch: Some(1), ..reached }), end));
-    }
-
-    #[test]
-    fn only_a_reset_at_the_source_moves_an_offset_back() {
-        let is_due = |source, local, previous| {
-            OffsetCopy { source, local: Some(local), previous, is_reversing: false }.is_due()
-        };
-        assert!(is_due(9, 5, None));
-        assert!(is_due(0, 5, Some(5)), "a reset at the source");
-        assert!(!is_due(6, 9, Some(5)), "the group has moved here");
-        assert!(!is_due(5, 0, Some(5)), "a reset here");
     }
 }

@@ -146,7 +146,7 @@ pub enum LinkChange {
     },
     /// Notes when compacted mirrors had all records, in milliseconds since 1970.
     NoteCurrent(OrdMap<String, i64>),
-    /// Notes the ACLs and quotas that the link is about to create, and those that it has removed.
+    /// Notes which ACLs, quotas and group offsets the source owns, before they are copied.
     NoteCopied {
         added: Vec<String>,
         removed: Vec<String>,

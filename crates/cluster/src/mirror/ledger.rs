@@ -7,7 +7,7 @@
 //! | `links` | A link's name | A [`Link`] in JSON |
 //! | `topics` | A topic id | A [`MirroredTopic`] in JSON. It outlives the link of a promoted topic |
 //! | `fences` | A topic id | A [`ReadOnlyFence`] in JSON, in the source of a promotion |
-//! | `copied:` and a link's name | An ACL or a quota that the link has created | `true` |
+//! | `copied:` and a link's name | An ACL, a quota, or a group's offsets in a topic, that the source owns | `true` |
 
 use std::sync::Arc;
 
@@ -347,7 +347,7 @@ pub fn fence(image: &MetadataImage, topic_id: Uuid) -> Option<ReadOnlyFence> {
     FENCES.json(image, &topic_id.to_string())
 }
 
-/// The keys of the ACLs and quotas that a link has created.
+/// The keys of the ACLs, quotas and group offsets that a link removes if its source does.
 pub fn copied_entries(image: &MetadataImage, link: &str) -> Vec<String> {
     let resource = copied_resource(link);
     MIRROR.sibling(&resource).entries(image).map(|(key, _)| key.to_owned()).collect()

@@ -1,6 +1,6 @@
 //! The steps of the application at the source, and of the destination's leaders and coordinator.
 
-use milena_cluster::mirror::barrier::{self, OffsetBarrier, OffsetCopy, SourceEnd, SourceEnds};
+use milena_cluster::mirror::barrier::{self, OffsetBarrier, SourceEnd, SourceEnds};
 use milena_cluster::mirror::progress::PartitionProgress;
 use milena_cluster::mirror::promotion::{PromotionRound, PromotionVerdict, PromotionWatch};
 use milena_cluster::time::MonotonicTime;
@@ -73,7 +73,6 @@ struct Coordinator {
     /// Whether the source was read-only when it returned the ends.
     is_read_only: bool,
     barrier: OffsetBarrier<Reading>,
-    previous: Option<usize>,
     offsets_round: Option<u64>,
     watch: PromotionWatch,
 }
@@ -278,15 +277,7 @@ impl OffsetsModel {
             OffsetsDesign::NotClamped => reading.offset,
             _ => reading.offset.min(destination.inputs),
         };
-        let copy = OffsetCopy {
-            source: offset as i64,
-            local: destination.offset.map(|it| it as i64),
-            previous: coordinator.previous.map(|it| it as i64),
-            is_reversing: false,
-        };
-        if copy.is_due() {
-            (destination.offset, coordinator.previous) = (Some(offset), Some(offset));
-        }
+        destination.offset = Some(offset);
         if reading.is_stable || self.design == OffsetsDesign::UnstableOffsetsCount {
             coordinator.offsets_round = Some(reading.round);
         }

@@ -8,6 +8,7 @@ mod damage;
 mod failover;
 mod fixture;
 mod link;
+mod offsets;
 mod other_sources;
 mod proxy;
 mod reversal;

@@ -1,4 +1,4 @@
-//! Reads and commits the offsets of consumer groups and share groups, in either cluster.
+//! Reads, commits and deletes the offsets of consumer groups and share groups, in either cluster.
 
 use std::collections::BTreeMap;
 
@@ -7,6 +7,9 @@ use milena_base::collections::OrdMap;
 use milena_client::admin::Admin;
 use milena_client::connection::Connection;
 use milena_client::{ClientError, Refused};
+use milena_protocol::api::delete_share_group_offsets::{
+    DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic,
+};
 use milena_protocol::api::list_groups::ListGroupsRequest;
 use milena_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -40,7 +43,7 @@ pub struct ListedGroup {
     pub(super) is_share: bool,
     pub(super) has_members: bool,
     pub offsets: Offsets,
-    /// The topics for which a transaction has pending offsets.
+    /// The topics with offsets that are pending in a transaction, or unavailable.
     pub(super) unstable: Vec<Text>,
 }
 
@@ -71,11 +74,7 @@ pub async fn read_groups(admin: &Admin, filter: &GroupFilter<'_>, is_stable: boo
         });
     }
     let mut all = GroupListing::default();
-    for listing in join_all(requests).await {
-        all.groups.extend(listing.groups);
-        all.skipped.extend(listing.skipped);
-        all.failure = all.failure.or(listing.failure);
-    }
+    all.merge(join_all(requests).await);
     all
 }
 
@@ -94,6 +93,50 @@ pub async fn find_denied(admin: &Admin, ids: &[String]) -> Result<Vec<String>, S
 impl GroupListing {
     pub fn is_empty(&self) -> bool {
         self.groups.is_empty()
+    }
+
+    fn merge(&mut self, listings: Vec<Self>) {
+        for listing in listings {
+            self.groups.extend(listing.groups);
+            self.skipped.extend(listing.skipped);
+            self.failure = self.failure.take().or(listing.failure);
+        }
+    }
+
+    /// Requests groups from their coordinators, by id and whether they are share groups. A listing
+    /// omits those whose coordinator is moving or offline, without an error.
+    pub(super) async fn look_up(&mut self, admin: &Admin, groups: &[(String, bool)]) {
+        for groups in groups.chunks(GROUPS_PER_REQUEST) {
+            if self.failure.is_some() {
+                return;
+            }
+            let mut requests = Vec::new();
+            for (id, is_share) in groups {
+                requests.push(async move {
+                    let mut one = Self::default();
+                    if one.read_group(admin, id, *is_share).await.is_err() {
+                        one.reject(id, ErrorCode::COORDINATOR_NOT_AVAILABLE);
+                    }
+                    one
+                });
+            }
+            self.merge(join_all(requests).await);
+        }
+    }
+
+    async fn read_group(
+        &mut self,
+        admin: &Admin,
+        id: &str,
+        is_share: bool,
+    ) -> Result<(), ClientError> {
+        self.groups.insert(id.to_owned(), ListedGroup { is_share, ..Default::default() });
+        if is_share {
+            self.read_starts(admin, id).await;
+            return Ok(());
+        }
+        let (_, connection) = admin.client().coordinator(id).await?;
+        self.read_offsets(&connection, &[id.to_owned()], true).await
     }
 
     async fn read_broker(
@@ -125,24 +168,24 @@ impl GroupListing {
             self.read_offsets(&connection, ids, is_stable).await.map_err(sentence)?;
         }
         for id in shared {
-            match admin.share_group_offsets(&id).await {
-                Ok(positions) => {
-                    for ((topic, index), position) in positions {
-                        let at = TopicPartition::new(topic, index);
-                        self.add(
-                            &id,
-                            at,
-                            ErrorCode::NONE,
-                            (position.start, LeaderEpoch::NONE, None),
-                        );
-                    }
-                }
-                Err(error) => {
-                    self.reject(&id, error.code().unwrap_or(ErrorCode::NETWORK_EXCEPTION))
-                }
-            }
+            self.read_starts(admin, &id).await;
         }
         Ok(())
+    }
+
+    async fn read_starts(&mut self, admin: &Admin, id: &str) {
+        let partitions = match admin.share_group_progress(id).await {
+            Ok(partitions) => partitions,
+            Err(error) => {
+                return self.reject(id, error.code().unwrap_or(ErrorCode::NETWORK_EXCEPTION));
+            }
+        };
+        for ((topic, index), it) in partitions {
+            let code =
+                if it.is_unavailable { ErrorCode::LEADER_NOT_AVAILABLE } else { ErrorCode::NONE };
+            let start = it.position.map_or(Offset(-1), |it| it.start);
+            self.add(id, TopicPartition::new(topic, index), code, (start, LeaderEpoch::NONE, None));
+        }
     }
 
     async fn read_offsets(
@@ -210,8 +253,8 @@ impl GroupListing {
                 let metadata = metadata.as_ref().map(Text::detach);
                 group.offsets.insert(at, CommittedOffset { offset, leader_epoch, metadata });
             }
-            ErrorCode::UNSTABLE_OFFSET_COMMIT => group.unstable.push(at.topic),
-            _ => {}
+            ErrorCode::NONE => {}
+            _ => group.unstable.push(at.topic),
         }
     }
 
@@ -250,11 +293,50 @@ pub(super) async fn commit(
     is_share: bool,
     offsets: &Offsets,
 ) -> CommitOutcome {
-    let committed = match is_share {
+    outcome(match is_share {
         true => set_share_offsets(admin, id, offsets).await,
         false => commit_offsets(admin, id, offsets).await,
-    };
-    let Err(error) = committed else { return CommitOutcome::Committed };
+    })
+}
+
+/// Deletes some offsets of a group that has no members, or the group if it has no others.
+pub(super) async fn delete(
+    admin: &Admin,
+    id: &str,
+    group: &ListedGroup,
+    partitions: &[TopicPartition],
+) -> CommitOutcome {
+    outcome(match partitions.len() == group.offsets.len() && group.unstable.is_empty() {
+        true => admin.delete_group(id).await,
+        false => delete_offsets(admin, id, group.is_share, partitions).await,
+    })
+}
+
+async fn delete_offsets(
+    admin: &Admin,
+    id: &str,
+    is_share: bool,
+    partitions: &[TopicPartition],
+) -> Result<(), ClientError> {
+    for of_topic in partitions.chunk_by(|a, b| a.topic == b.topic) {
+        let topic_name = of_topic[0].topic.clone();
+        if !is_share {
+            let indexes: Vec<_> = of_topic.iter().map(|at| at.partition).collect();
+            admin.delete_group_offsets(id, &topic_name, &indexes).await?;
+            continue;
+        }
+        let topics = vec![DeleteShareGroupOffsetsRequestTopic { topic_name }];
+        let request = DeleteShareGroupOffsetsRequest { group_id: id.into(), topics };
+        let response = admin.client().coordinator(id).await?.1.ask(&request).await?;
+        for code in response.responses.iter().map(|it| it.error_code).chain([response.error_code]) {
+            Refused::check(code, None).map_err(|rejected| rejected.of(id))?;
+        }
+    }
+    Ok(())
+}
+
+fn outcome(result: Result<(), ClientError>) -> CommitOutcome {
+    let Err(error) = result else { return CommitOutcome::Committed };
     match error.code() {
         Some(
             ErrorCode::UNKNOWN_MEMBER_ID

@@ -6,6 +6,7 @@
 mod access;
 mod cuts;
 mod fence;
+mod group_reading;
 mod groups;
 mod offsets;
 mod promotion;

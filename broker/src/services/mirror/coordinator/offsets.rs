@@ -1,34 +1,40 @@
 //! Copies group offsets, behind the barrier of `milena_cluster::mirror::barrier`.
+//!
+//! While a topic is a mirror, the source's offset wins for every group that has no members here.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_base::collections::{OrdMap, OrdSet};
-use milena_client::admin::Admin;
 use milena_client::metadata::Metadata;
-use milena_cluster::mirror::barrier::{self, OffsetBarrier, OffsetCopy};
-use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp, Uuid};
+use milena_cluster::mirror::barrier::{self, OffsetBarrier};
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use milena_replication::replicas::planted::MirrorBug;
 use milena_reports::mirror::CoordinatorReport;
 use tokio::time::Instant;
 
-use super::super::source::{self, EndReading};
+use super::super::source::{self, EndReading, LinkageReading};
 use super::super::view::{LinkView, LinkedTopic};
-use super::groups::{self, CommitOutcome, CommittedOffset, GroupListing, ListedGroup, Offsets};
-use super::round::{LinkProgress, OFFSETS_TOPIC, Round};
+use super::group_reading::{GroupReading, TopicsByName, mirrors, read_selected};
+use super::groups::{self, CommitOutcome, CommittedOffset, ListedGroup, Offsets};
+use super::round::{LinkProgress, Round};
 
 /// An unchanged offset is committed again after this time, so that it does not expire here.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(600);
 const COMMITTED_TOGETHER: usize = 64;
 
+type KeyedOffsets = OrdMap<TopicIdPartition, CommittedOffset>;
+
 #[derive(Debug, Default)]
 struct DueGroup {
     is_share: bool,
-    offsets: OrdMap<TopicIdPartition, CommittedOffset>,
+    offsets: KeyedOffsets,
+    /// The offsets here that the source has deleted.
+    deleted: KeyedOffsets,
 }
 
-/// The offsets that differ from those copied before.
+/// The offsets that differ between the clusters.
 #[derive(Debug)]
 pub(super) struct OffsetReading {
     round: u64,
@@ -47,14 +53,12 @@ impl OffsetReading {
 #[derive(Debug, Default)]
 pub(super) struct OffsetCopier {
     barrier: OffsetBarrier<OffsetReading>,
-    /// By group, the source's offsets that were last dealt with, and when.
+    /// By group, the source's offsets that were last committed here, and when.
     copied: OrdMap<String, OrdMap<TopicIdPartition, (Offset, Instant)>>,
+    /// By group, the source's offsets that a promoted topic ignores: it follows only their moves.
+    seen: OrdMap<String, OrdMap<TopicIdPartition, Offset>>,
     has_read: bool,
     rejected: OrdMap<String, String>,
-    local_groups: OrdSet<String>,
-    /// The groups that had offsets of mirrors, and no members, when a promotion began. An earlier
-    /// coordinator may have copied them.
-    inherited: Vec<String>,
     /// The latest round all of whose offsets are committed.
     pub(super) complete_round: Option<u64>,
 }
@@ -69,131 +73,90 @@ impl OffsetCopier {
         self.copied.get(group)?.get(&key).map(|(offset, _)| *offset)
     }
 
-    /// Notes the groups whose offsets a new promotion must bring up to date.
-    pub(super) async fn note_promotion(&mut self, round: Round<'_>) -> Result<(), String> {
-        let mirrors = round.view.copying().map(|topic| topic.image.name().as_str());
-        let mirrors: OrdSet<&str> = mirrors.collect();
-        let mut groups = read_local_groups(round, &|_| true).await?;
-        groups.retain(|_, group| {
-            !group.has_members && group.offsets.keys().any(|at| mirrors.contains(at.topic.as_str()))
-        });
-        self.inherited = groups.into_keys().collect();
-        Ok(())
-    }
-
-    /// Reads the source's groups. A group that was copied and is hidden by a revoked permission
-    /// makes the listing incomplete.
-    pub(super) async fn read(
-        &mut self,
-        view: &LinkView,
-        source: &Admin,
-        is_promoting: bool,
-    ) -> Result<GroupListing, String> {
-        let selector = view.link.settings.group_selector()?;
-        let filter = |ids: &mut Vec<String>| selector.retain(ids, |id| id);
-        let mut listing = groups::read_groups(source, &filter, is_promoting).await;
-        if !is_promoting {
-            self.inherited.clear();
-        }
-        if listing.failure.is_some() || view.copying().next().is_none() {
-            return Ok(listing);
-        }
-        let known: OrdSet<&String> = self.copied.keys().chain(&self.inherited).collect();
-        let missing = known.into_iter().filter(|id| !listing.groups.contains_key(*id));
-        let mut missing: Vec<String> = missing.cloned().collect();
-        filter(&mut missing)?;
-        let denied = groups::find_denied(source, &missing).await?;
-        if !denied.is_empty() {
-            listing.failure = Some(
-                "the source denies DESCRIBE on groups that have offsets here; allow it, or exclude \
-                 them with `milena mirror alter --exclude-groups`"
-                    .to_owned(),
-            );
-        }
-        listing.skipped.extend(denied.into_iter().map(|id| (id, groups::DENIED.to_owned())));
-        Ok(listing)
-    }
-
-    /// Finds the offsets to copy. During a switch those are all offsets of its topics.
-    pub(super) fn select(
+    /// Finds the offsets to copy and to delete. During a switch, all of its topics' are copied.
+    pub(super) async fn select(
         &mut self,
         round: Round<'_>,
-        (listing, read_at): (GroupListing, Timestamp),
-        metadata: &Metadata,
+        mut groups: GroupReading,
+        (metadata, linkage): (&Metadata, &LinkageReading),
         report: &mut CoordinatorReport,
     ) -> OffsetReading {
-        let mut by_source_name: OrdMap<&str, &LinkedTopic> = OrdMap::new();
-        for topic in round.view.topics.values() {
-            let phase = &topic.entry.phase;
-            let is_followed =
-                phase.is_copying() || phase.promotion().is_some_and(|it| !it.is_failover);
-            if is_followed && source::find(metadata, &topic.entry.source).is_some() {
-                by_source_name.insert(&topic.entry.source.name, topic);
+        let (view, mut followed) = (round.view, TopicsByName::new());
+        for topic in view.topics.values().filter(|it| it.follows_offsets()) {
+            let source = &topic.entry.source;
+            if source::find(metadata, source).is_some() && !topic.is_reversed(&linkage.linkage) {
+                followed.insert(&source.name, topic);
             }
         }
-        let has_no_leader = metadata
-            .topic(OFFSETS_TOPIC)
-            .is_some_and(|it| it.partitions.iter().any(|it| it.leader.is_none()));
-        let failure = listing
-            .failure
-            .or(has_no_leader.then(|| "a group coordinator of the source is offline".into()));
-        let mut reading =
-            OffsetReading { round: round.number, read_at, failure, groups: OrdMap::new() };
-        if reading.failure.is_none() {
-            self.copied.retain(|id, _| listing.groups.contains_key(id));
-            self.rejected.retain(|id, _| listing.groups.contains_key(id));
-            self.local_groups.retain(|id| listing.groups.contains_key(id));
+        let mut failure = groups.failure(metadata, &followed);
+        if failure.is_none() {
+            self.copied.retain(|id, _| groups.source.groups.contains_key(id));
+            self.seen.retain(|id, _| groups.source.groups.contains_key(id));
+            self.rejected.retain(|id, _| groups.source.groups.contains_key(id));
+            failure = groups.update_notes(round, &followed).await.err();
         }
-        (report.group_count, report.active_groups) = (0, Vec::new());
-        for (id, group) in listing.groups {
-            if group.unstable.iter().any(|topic| by_source_name.contains_key(topic.as_str())) {
-                reading.failure =
-                    Some("a transaction at the source has pending group offsets".into());
+        (report.group_count, report.active_groups, report.local_groups) = Default::default();
+        report.skipped_groups = std::mem::take(&mut groups.source.skipped);
+        let (mirrors, mut due, mut differing) = (mirrors(view), OrdMap::new(), OrdMap::new());
+        let ids: OrdSet<String> =
+            groups.source.groups.keys().chain(groups.local.keys()).cloned().collect();
+        for id in ids {
+            let source = groups.source.groups.remove(&id).unwrap_or_default();
+            let local = groups.local.remove(&id).unwrap_or_default();
+            let (theirs, mut ours) = (by_key(&source, &followed), by_key(&local, &mirrors));
+            if !theirs.is_empty() {
+                report.group_count += 1;
+                report.active_groups.extend(source.has_members.then(|| id.clone()));
+                report.local_groups.extend(local.has_members.then(|| id.clone()));
             }
-            if !group.offsets.keys().any(|at| by_source_name.contains_key(at.topic.as_str())) {
-                continue;
+            let is_complete = failure.is_none() && !report.skipped_groups.contains_key(&id);
+            let is_listed =
+                |topic: &LinkedTopic| followed.contains_key(topic.entry.source.name.as_str());
+            let deleted = ours.extract(|key, _| {
+                is_complete
+                    && !theirs.contains_key(key)
+                    && view.topics.get(&key.topic_id).is_some_and(is_listed)
+                    && groups.is_noted(key.topic_id, &id)
+            });
+            let difference = lasting_difference(view, (&theirs, &ours), local.has_members);
+            differing.extend(difference.map(|it| (id.clone(), it)));
+            let offsets = self.select_group(view, &id, (theirs, &ours), local.has_members);
+            if !offsets.is_empty() || !deleted.is_empty() {
+                let deleted = deleted.into_iter().collect();
+                due.insert(id, DueGroup { is_share: source.is_share, offsets, deleted });
             }
-            report.group_count += 1;
-            report.active_groups.extend(group.has_members.then(|| id.clone()));
-            let due = self.select_group(&id, group, &by_source_name);
-            reading.groups.extend((!due.offsets.is_empty()).then_some((id, due)));
         }
-        self.has_read |= reading.failure.is_none();
-        report.skipped_groups = listing.skipped;
+        self.has_read |= failure.is_none();
         report.skipped_groups.extend(self.rejected.clone());
-        reading
+        if failure.is_none() && view.topics.values().any(|topic| topic.attempt().is_some()) {
+            differing.extend(report.skipped_groups.clone());
+            report.differing_groups = differing;
+        }
+        OffsetReading { round: round.number, read_at: groups.read_at, failure, groups: due }
     }
 
     fn select_group(
         &mut self,
+        view: &LinkView,
         id: &str,
-        group: ListedGroup,
-        topics: &OrdMap<&str, &LinkedTopic>,
-    ) -> DueGroup {
+        (mut theirs, ours): (KeyedOffsets, &KeyedOffsets),
+        has_members: bool,
+    ) -> KeyedOffsets {
         let copied = self.copied.entry(id.to_owned()).or_default();
-        let mut due = DueGroup { is_share: group.is_share, ..DueGroup::default() };
-        for (at, committed) in group.offsets {
-            let topic = topics
-                .get(at.topic.as_str())
-                .filter(|it| it.image.partition(at.partition).is_some());
-            let Some(topic) = topic else { continue };
-            let key = TopicIdPartition::new(topic.image.id(), at.partition);
-            let known = copied.get(&key).filter(|(offset, _)| *offset == committed.offset);
-            let is_due = match topic.entry.is_mirror() {
-                true => {
-                    topic.is_switching()
-                        || known.is_none_or(|(_, at)| at.elapsed() >= RENEWAL_INTERVAL)
-                }
-                false if self.has_read => known.is_none(),
-                // Only what moves at the source after a promotion is followed.
-                false => {
-                    copied.insert(key, (committed.offset, Instant::now()));
-                    false
-                }
-            };
-            due.offsets.extend(is_due.then_some((key, committed)));
-        }
-        due
+        let seen = self.seen.entry(id.to_owned()).or_default();
+        theirs.retain(|key, committed| {
+            let mirror = view.topics.get(&key.topic_id).filter(|it| it.entry.is_mirror());
+            if mirror.is_some() || has_members || !self.has_read {
+                seen.insert(*key, committed.offset);
+            }
+            let Some(mirror) = mirror else { return seen.get(key) != Some(&committed.offset) };
+            let is_current = ours.get(key).is_some_and(|own| own.offset == committed.offset)
+                && copied.get(key).is_some_and(|(offset, at)| {
+                    *offset == committed.offset && at.elapsed() < RENEWAL_INTERVAL
+                });
+            !has_members && (mirror.is_switching() || !is_current)
+        });
+        theirs
     }
 
     /// Notes a reading that has nothing to copy.
@@ -232,12 +195,19 @@ impl OffsetCopier {
         if has_late_writes || !ends.failures.is_empty() {
             for (id, group) in &mut reading.groups {
                 let late = group.offsets.extract(|key, _| !is_mirror(key)).into_iter();
-                let late: Vec<_> =
-                    late.map(|(key, it)| (key, (it.offset, Instant::now()))).collect();
-                self.copied
-                    .entry(id.clone())
-                    .or_default()
-                    .extend(late.into_iter().filter(|_| has_late_writes));
+                let late = late.filter(|_| has_late_writes).map(|(key, it)| (key, it.offset));
+                self.seen.entry(id.clone()).or_default().extend(late);
+            }
+        }
+        for (id, group) in &reading.groups {
+            let beyond = group.offsets.iter().find(|(key, it)| {
+                view.topics.get(&key.topic_id).is_some_and(|it| it.attempt().is_some())
+                    && ends.ends.get(*key).is_some_and(|end| it.offset.0 > end.offset)
+            });
+            if let Some((key, _)) = beyond {
+                let name = view.partition_name(*key);
+                let why = format!("it is at the end of {name} here, and beyond it at the source");
+                report.differing_groups.insert(id.clone(), why);
             }
         }
         self.barrier.push(reading, ends.ends.clone());
@@ -276,7 +246,6 @@ impl OffsetCopier {
 
     fn note_copied(&mut self, reading: &OffsetReading, report: &mut CoordinatorReport) {
         report.offsets_wait.clone_from(&reading.failure);
-        report.local_groups = self.local_groups.iter().cloned().collect();
         report.skipped_groups.extend(self.rejected.clone());
         if reading.failure.is_none() {
             (self.complete_round, report.offsets_current_at) =
@@ -304,80 +273,87 @@ impl OffsetCopier {
             let mut commits = Vec::new();
             for (id, due) in groups {
                 let local = local.remove(*id).unwrap_or_default();
-                let (offsets, handled) = self.plan_commit(view, (id, due), &local, progress);
                 commits.push(async move {
-                    let outcome = match (local.has_members, offsets.is_empty()) {
-                        (true, _) => CommitOutcome::HasMembers,
-                        (false, true) => CommitOutcome::Committed,
-                        (false, false) => {
-                            groups::commit(round.local, id, due.is_share, &offsets).await
-                        }
-                    };
-                    (*id, handled, outcome)
+                    (*id, due.apply(Round { view, ..round }, id, &local, progress).await)
                 });
             }
-            for (id, handled, outcome) in join_all(commits).await {
-                self.local_groups.remove(id);
+            for (id, (outcome, committed)) in join_all(commits).await {
                 self.rejected.remove(id);
                 match outcome {
-                    CommitOutcome::Committed => {}
-                    CommitOutcome::HasMembers => drop(self.local_groups.insert(id.clone())),
+                    CommitOutcome::Committed => {
+                        let now = Instant::now();
+                        let copied = committed.iter().map(|(key, offset)| (*key, (*offset, now)));
+                        self.copied.entry(id.clone()).or_default().extend(copied);
+                        self.seen.entry(id.clone()).or_default().extend(committed);
+                    }
+                    CommitOutcome::HasMembers => {
+                        failure = Some("a group has just started here".into())
+                    }
                     CommitOutcome::Rejected(why) => drop(
                         self.rejected
                             .insert(id.clone(), format!("this cluster rejects its offsets: {why}")),
                     ),
-                    CommitOutcome::Failed(why) => {
-                        failure = Some(why);
-                        continue;
-                    }
+                    CommitOutcome::Failed(why) => failure = Some(why),
                 }
-                let handled =
-                    handled.into_iter().map(|(key, offset)| (key, (offset, Instant::now())));
-                self.copied.entry(id.clone()).or_default().extend(handled);
             }
         }
         failure.map_or(Ok(()), Err)
     }
+}
 
-    /// Returns the offsets to commit, and all of the source's that are dealt with by that.
+impl DueGroup {
+    /// Changes the group here. Returns the source's offsets that a success has dealt with.
+    async fn apply(
+        &self,
+        round: Round<'_>,
+        id: &str,
+        local: &ListedGroup,
+        progress: &LinkProgress,
+    ) -> (CommitOutcome, Vec<(TopicIdPartition, Offset)>) {
+        let (offsets, handled) = self.plan_commit(round.view, local, progress);
+        let mut deleted = Vec::new();
+        for (key, committed) in &self.deleted {
+            let Some(topic) = round.view.topics.get(&key.topic_id) else { continue };
+            let at = TopicPartition::new(topic.image.name().clone(), key.partition);
+            let is_unchanged = local.offsets.get(&at) == Some(committed);
+            deleted.extend(copied_end(topic, *key, progress).filter(|_| is_unchanged).map(|_| at));
+        }
+        let mut outcome = CommitOutcome::Committed;
+        if !deleted.is_empty() {
+            info!(
+                link = round.view.name,
+                group = id,
+                "deleting offsets that the source has deleted"
+            );
+            outcome = groups::delete(round.local, id, local, &deleted).await;
+        }
+        if !offsets.is_empty() && matches!(outcome, CommitOutcome::Committed) {
+            outcome = groups::commit(round.local, id, self.is_share, &offsets).await;
+        }
+        (outcome, handled)
+    }
+
     fn plan_commit(
         &self,
         view: &LinkView,
-        (id, due): (&str, &DueGroup),
         local: &ListedGroup,
         progress: &LinkProgress,
     ) -> (Offsets, Vec<(TopicIdPartition, Offset)>) {
         let (mut offsets, mut handled) = (Offsets::new(), Vec::new());
-        for (key, committed) in &due.offsets {
+        for (key, committed) in &self.offsets {
             let Some(topic) = view.topics.get(&key.topic_id) else { continue };
             let Some(partition) = topic.image.partition(key.partition) else { continue };
-            let copying =
-                progress.get(key).filter(|it| it.stop.is_none() && topic.entry.phase.is_copying());
-            let copied_end = copying.map(|it| {
-                if MirrorBug::NoBarrier.is_planted() {
-                    Offset(i64::MAX)
-                } else {
-                    Offset(it.committed_offset)
-                }
-            });
-            let Some(end) = copied_end.or_else(|| promoted_end(view, *key)) else { continue };
-            let at = TopicPartition::new(topic.image.name().clone(), key.partition);
+            let end = copied_end(topic, *key, progress).or_else(|| promoted_end(view, *key));
             // The source's offset can be in a gap at the end of its log.
-            let offset = committed.offset.min(end);
-            let copy = OffsetCopy {
-                source: offset.0,
-                local: local.offsets.get(&at).map(|it| it.offset.0),
-                previous: self
-                    .copied
-                    .get(id)
-                    .and_then(|it| it.get(key))
-                    .map(|(offset, _)| offset.0),
-                is_reversing: topic.entry.reversed_epoch.is_some(),
-            };
-            let is_due = match topic.entry.is_mirror() {
-                // Setting a share group's start again would only forget its deliveries.
-                true => copy.is_due() && !(due.is_share && copy.local == Some(copy.source)),
-                false => copy.local < Some(copy.source),
+            let Some(offset) = end.map(|end| committed.offset.min(end)) else { continue };
+            let at = TopicPartition::new(topic.image.name().clone(), key.partition);
+            let own = local.offsets.get(&at).map(|it| it.offset);
+            let is_due = match topic.entry.is_mirror() && !MirrorBug::HigherOffsetWins.is_planted()
+            {
+                // Setting a share group's start again would only forget its deliveries, unless a
+                // deletion removes the starts of the whole topic.
+                true => !self.is_share || own != Some(offset) || !self.deleted.is_empty(),
+                false => own < Some(offset),
             };
             // A Java consumer waits for a leader whose epoch is at least that of its offset.
             let is_known =
@@ -392,26 +368,59 @@ impl OffsetCopier {
     }
 }
 
+fn by_key(group: &ListedGroup, topics: &TopicsByName<'_>) -> KeyedOffsets {
+    let keyed = group.offsets.iter().filter_map(|(at, committed)| {
+        let topic = &topics.get(at.topic.as_str())?.image;
+        topic.partition(at.partition)?;
+        Some((TopicIdPartition::new(topic.id(), at.partition), committed.clone()))
+    });
+    keyed.collect()
+}
+
+/// Describes the first offset in a promoting topic that copying does not make equal.
+fn lasting_difference(
+    view: &LinkView,
+    (theirs, ours): (&KeyedOffsets, &KeyedOffsets),
+    has_members: bool,
+) -> Option<String> {
+    theirs.keys().chain(ours.keys()).find_map(|key| {
+        view.topics.get(&key.topic_id)?.attempt()?;
+        let [here, there] = [ours, theirs].map(|it| it.get(key).map(|it| it.offset));
+        (here != there && (has_members || there.is_none())).then(|| {
+            let [here, there] =
+                [here, there].map(|it| it.map_or("none".into(), |it| it.to_string()));
+            let (name, why) =
+                (view.partition_name(*key), if has_members { "; it has members here" } else { "" });
+            format!("its offset in {name} is {here} here and {there} at the source{why}")
+        })
+    })
+}
+
+/// The end of a partition that is being copied.
+fn copied_end(
+    topic: &LinkedTopic,
+    key: TopicIdPartition,
+    progress: &LinkProgress,
+) -> Option<Offset> {
+    let running =
+        progress.get(&key).filter(|it| it.stop.is_none() && topic.entry.phase.is_copying())?;
+    Some(Offset(if MirrorBug::NoBarrier.is_planted() {
+        i64::MAX
+    } else {
+        running.committed_offset
+    }))
+}
+
 /// Reads some groups of this cluster, and fails unless all of them could be read.
 pub(super) async fn read_local_groups(
     round: Round<'_>,
     is_wanted: &(dyn Fn(&str) -> bool + Sync),
 ) -> Result<OrdMap<String, ListedGroup>, String> {
-    let image = &round.view.image;
-    let is_offline = |id: Uuid| {
-        image
-            .topic_by_id(id)
-            .is_some_and(|it| it.partitions().any(|(_, it)| !image.is_live(it.leader)))
-    };
-    if image.topic(OFFSETS_TOPIC).is_some_and(|topic| is_offline(topic.id())) {
-        return Err("a group coordinator of this cluster is offline".into());
-    }
     let filter = |ids: &mut Vec<String>| {
         ids.retain(|id| is_wanted(id));
         Ok(())
     };
-    let listing = groups::read_groups(round.local, &filter, false).await;
-    listing.failure.map_or(Ok(listing.groups), |why| Err(format!("in this cluster, {why}")))
+    read_selected(round.local, &round.view.image, &filter).await
 }
 
 /// The source's end offset at a planned promotion.

@@ -17,6 +17,7 @@ use milena_reports::mirror::MirrorProgressQuery;
 use milena_reports::status;
 use tokio::time::{Instant, timeout};
 
+use super::super::source::sentence;
 use super::super::state::Mirrors;
 use super::super::view::LinkView;
 
@@ -24,6 +25,9 @@ use super::super::view::LinkView;
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Outside of a switch, a link waits this long for the periodic syncs before it causes more.
 const PERIODIC_SYNC_WAIT: Duration = Duration::from_millis(1_200);
+const NOTED_TOGETHER: usize = 1000;
+/// The longest key that a metadata record can hold.
+pub(super) const MAX_NOTE_BYTES: usize = i16::MAX as usize;
 pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// What the leaders of a link's partitions report.
@@ -45,6 +49,16 @@ impl Round<'_> {
             (self.view.name.clone(), self.view.link.source_cluster_id.clone());
         let step = Command::LinkStep(LinkStep { link, source_cluster_id, change });
         command::execute(self.local, &step).await.map(drop)
+    }
+
+    /// Records in the ledger whether the source owns some entries.
+    pub(super) async fn note(&self, mut keys: Vec<String>, is_owned: bool) -> Result<(), String> {
+        keys.retain(|key| key.len() <= MAX_NOTE_BYTES);
+        for keys in keys.chunks(NOTED_TOGETHER) {
+            let (added, removed) = keys.iter().cloned().partition(|_| is_owned);
+            self.submit(LinkChange::NoteCopied { added, removed }).await.map_err(sentence)?;
+        }
+        Ok(())
     }
 
     /// Waits until what these partitions have committed is on the disks of their in-sync replicas.

@@ -19,6 +19,7 @@ use super::super::source::{self, EndReading, LinkageReading, STARTUP_GRACE, sent
 use super::super::state::{LinkState, Mirrors};
 use super::super::view::{LinkView, LinkedTopic};
 use super::cuts::{self, CutKeeper};
+use super::group_reading::GroupReading;
 use super::offsets::OffsetCopier;
 use super::promotion::{Promoter, SwitchEvidence};
 use super::round::{Round, Schedule};
@@ -226,11 +227,9 @@ impl Coordinator {
             let metadata = source::refresh(source.client(), &view.link, Topics::All).await?;
             self.topics.sync(round, source.client(), &metadata, &mut self.report).await?;
             self.copy_access(round, &source).await;
-            self.offsets.note_promotion(round).await?;
         }
         let fenced = self.promoter.begin(round, &source).await;
-        let read_at = WallClock.now();
-        let groups = self.offsets.read(view, &source, is_promoting(view)).await?;
+        let groups = GroupReading::read(round, &source, is_promoting(view)).await;
         let (linkage, metadata) = survey(view, &source).await?;
         if let Some(topic) = self.unlisted(view, &metadata) {
             self.report.offsets_wait = Some(format!("the source to list {}", topic.image.name()));
@@ -239,14 +238,12 @@ impl Coordinator {
         }
         let has_all_partitions =
             self.topics.sync(round, source.client(), &metadata, &mut self.report).await?;
-        let offsets = self.offsets.select(round, (groups, read_at), &metadata, &mut self.report);
+        let offsets =
+            self.offsets.select(round, groups, (&metadata, &linkage), &mut self.report).await;
         let mut ends = EndReading::default();
         if has_all_partitions && (!offsets.is_empty() || is_promoting(view)) {
-            let is_followed = |topic: &&LinkedTopic| {
-                let phase = &topic.entry.phase;
-                phase.is_copying() || phase.promotion().is_some_and(|it| !it.is_failover)
-            };
-            let topics: Vec<&LinkedTopic> = view.topics.values().filter(is_followed).collect();
+            let topics: Vec<&LinkedTopic> =
+                view.topics.values().filter(|it| it.follows_offsets()).collect();
             ends = source::read_ends(source.client(), &metadata, &topics).await;
         }
         let ends_read_at = round.mirrors.replicas.shared().clock().now();
@@ -313,11 +310,12 @@ fn is_promoting(view: &LinkView) -> bool {
     view.topics.values().any(|topic| topic.attempt().is_some())
 }
 
-/// Reads the fences of promoting topics, and then the metadata. A fence comes with new leader
-/// epochs, so if one broker has the first, the leaders that it names have applied it.
+/// Reads the linkage of promoting and promoted topics, and then the metadata. A fence comes with
+/// new leader epochs, so if one broker has the first, the leaders that it names have applied it.
 async fn survey(view: &LinkView, source: &Admin) -> Result<(LinkageReading, Metadata), String> {
-    let promoting = view.topics.values().filter(|topic| topic.attempt().is_some());
-    let names: Vec<&str> = promoting.map(|topic| topic.entry.source.name.as_str()).collect();
+    let switched =
+        view.topics.values().filter(|it| it.attempt().is_some() || !it.entry.is_mirror());
+    let names: Vec<&str> = switched.map(|topic| topic.entry.source.name.as_str()).collect();
     let connection = source.client().any().await.map_err(sentence)?;
     let linkage = source::read_linkage(&connection, &names).await.map_err(sentence)?;
     let all =

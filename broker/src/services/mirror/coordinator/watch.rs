@@ -27,15 +27,7 @@ pub(super) async fn source_ends(
     let reading = source::read_ends(client, metadata, &topics).await;
     let connection = client.any().await.map_err(sentence)?;
     let linkage = source::describe_linkage(&connection, &names).await.map_err(sentence)?;
-    topics.retain(|topic| {
-        let theirs = linkage.get(&topic.entry.source.name).and_then(|it| it.mirror.as_ref());
-        // A source that has followed this topic since is above the epoch of its promotion.
-        let promoted = topic.entry.phase.promotion().map_or(i32::MAX, |it| it.epoch);
-        !theirs.is_some_and(|it| {
-            it.source.id() == topic.image.id()
-                && it.phase.promotion().is_none_or(|it| it.epoch > promoted)
-        })
-    });
+    topics.retain(|topic| !topic.is_reversed(&linkage));
     let mut ends = OrdMap::new();
     for topic in topics {
         let offsets = topic.keys().map(|key| reading.ends.get(&key).map(|end| end.offset));

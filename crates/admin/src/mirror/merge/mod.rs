@@ -371,6 +371,7 @@ fn group_offsets(coordinator: &Reported<'_, CoordinatorReport>) -> GroupOffsetsS
         age_seconds: report.offsets_current_at.map(|at| age(at, coordinator.now)),
         wait: report.offsets_wait.clone(),
         skipped_groups: report.skipped_groups.clone().into_iter().collect_btree(),
+        differing_groups: report.differing_groups.clone().into_iter().collect_btree(),
         local_groups: report.local_groups.clone(),
         active_groups: report.active_groups.clone(),
     }

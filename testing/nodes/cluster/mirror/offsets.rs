@@ -1,0 +1,118 @@
+//! Which cluster owns a group's offset.
+
+use milena_harness::command::{CommandLine, assert_contains};
+use milena_harness::group_client::{
+    commit_without_membership, committed_offset, first_heartbeat, join_consumers,
+};
+use milena_harness::process::broker::until;
+use milena_harness::process::cluster::Cluster;
+
+use super::fixture::{mirrored, write};
+use super::link::{Link, NAME};
+
+const GROUP: &str = "readers";
+const END: i64 = 3;
+
+fn commit(cluster: &Cluster, group: &str, offset: i64) {
+    commit_without_membership(&mut cluster.connect(), group, ("t", 0, offset));
+}
+
+fn offset(cluster: &Cluster, group: &str) -> Option<i64> {
+    committed_offset(&mut cluster.connect(), group, "t")
+}
+
+/// Two clusters in which the group is at the end of `t`.
+fn copied() -> (Cluster, Cluster, Link) {
+    let (source, destination, link) = mirrored(&[]);
+    while write(&source, "t", "a=1") + 1 < END {}
+    commit(&source, GROUP, END);
+    until("the first copy", || offset(&destination, GROUP) == Some(END));
+    (source, destination, link)
+}
+
+#[test]
+fn a_group_that_is_deleted_and_starts_again_skips_nothing_after_a_promotion() {
+    let (source, destination, link) = copied();
+    source.run(&format!("group delete {GROUP}"));
+    link.until_coordinator("the deletion", |it| it.group_count == 0);
+    commit(&source, GROUP, 1);
+    destination.run(&format!("mirror promote {NAME}"));
+    assert_eq!(offset(&destination, GROUP), Some(1));
+}
+
+#[test]
+fn a_reset_and_a_deletion_during_a_restart_are_followed_and_a_local_group_stays() {
+    let (source, mut destination, _) = copied();
+    commit(&destination, "local", 2);
+    commit(&source, "gone", 2);
+    source.run("group seek gone-too --share --topic t --to 2");
+    destination.until_prints("group list", "gone-too");
+    until("the copy", || offset(&destination, "gone") == Some(2));
+    destination.node(1).stop();
+    commit(&source, GROUP, 1);
+    source.run("group delete gone gone-too");
+    destination.node(1).start();
+    until("the reset", || offset(&destination, GROUP) == Some(1));
+    until("the deletion", || !destination.run("group list").contains("gone"));
+    assert_eq!(offset(&destination, "local"), Some(2));
+}
+
+#[test]
+fn a_deleted_group_keeps_its_offsets_in_a_local_topic() {
+    let (source, destination, _link) = copied();
+    destination.create("own", 1, 1, &[]);
+    commit_without_membership(&mut destination.connect(), GROUP, ("own", 0, 0));
+    source.run(&format!("group delete {GROUP}"));
+    until("the deletion", || offset(&destination, GROUP) == Some(-1));
+    assert_eq!(committed_offset(&mut destination.connect(), GROUP, "own"), Some(0));
+}
+
+#[test]
+fn deleting_the_topic_at_the_source_deletes_no_offset() {
+    let (source, destination, link) = copied();
+    source.run("topic delete t --yes");
+    link.until_next_round();
+    assert_eq!(offset(&destination, GROUP), Some(END));
+}
+
+#[test]
+fn an_offset_that_a_member_has_held_back_is_copied_when_it_leaves() {
+    let (source, destination, link) = copied();
+    join_consumers(&mut destination.connect(), GROUP, "member", "t");
+    commit(&source, GROUP, 1);
+    link.until_next_round();
+    assert_eq!(offset(&destination, GROUP), Some(END));
+    let mut leave = first_heartbeat(GROUP, "member", &["t"]);
+    leave.member_epoch = -1;
+    assert!(destination.connect().ask(&leave, 1).error_code.is_none());
+    until("the source's offset", || offset(&destination, GROUP) == Some(1));
+}
+
+#[test]
+fn a_promotion_names_the_groups_that_differ() {
+    let (source, destination, _link) = copied();
+    join_consumers(&mut destination.connect(), GROUP, "member", "t");
+    commit(&source, GROUP, 1);
+    commit(&source, "equal", 1);
+    commit(&destination, "local", 2);
+    let output = destination.run(&format!("mirror promote {NAME}"));
+    assert_contains(
+        &output,
+        &[
+            "readers: its offset in t-0 is 3 here and 1 at the source",
+            "local: its offset in t-0 is 2 here and none at the source",
+        ],
+    );
+    assert!(!output.contains("equal"), "{output}");
+}
+
+#[test]
+fn an_offset_in_a_reversed_topic_does_not_return_through_the_old_link() {
+    let (old, new, link) = copied();
+    new.run(&format!("mirror promote {NAME}"));
+    commit(&new, GROUP, 1);
+    Link::reverse(&old, &new).pause("t");
+    commit(&old, GROUP, 2);
+    link.until_next_round();
+    assert_eq!(offset(&new, GROUP), Some(1));
+}
