@@ -13,6 +13,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::status::{StatusKind, StatusQuery, json_report};
 
+/// With a cluster's id, the name with which a [`MirrorsQuery`] requests
+/// [`NodeMirrors::copied_access`]. No link can have it.
+pub const COPIED_FROM: &str = "copied-from:";
+
 /// Requests a broker's view of one link, or of all if the name is empty.
 #[derive(Clone, Copy, Debug)]
 pub struct MirrorsQuery<'a>(pub &'a str);
@@ -36,6 +40,9 @@ pub struct NodeMirrors {
     pub links: OrdMap<String, NodeLink>,
     /// The topics of this cluster that another one has made read-only.
     pub fences: OrdMap<String, ReadOnlyFence>,
+    /// The ledger's keys of the ACLs and quotas that were copied from the requested cluster.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub copied_access: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -101,6 +108,8 @@ pub struct CoordinatorReport {
     pub promotion_wait: Option<String>,
     /// Why ACLs or quotas are not copied.
     pub access_error: Option<String>,
+    /// The ACLs and quotas that the link leaves different, one sentence each.
+    pub access_differences: Vec<String>,
     /// The source's high watermarks, by local topic and partition, read every few seconds. They
     /// include paused, stopped and promoted topics, but none that has been reversed.
     pub source_ends: OrdMap<String, Vec<Option<i64>>>,

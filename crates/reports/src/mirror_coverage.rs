@@ -44,6 +44,8 @@ impl NodeLink {
                 all.push(Omission::new(Some(name), None, why));
             }
         }
+        let differences = self.coordinator.iter().flat_map(|report| &report.access_differences);
+        all.extend(differences.map(|it| Omission::new(None, None, it)));
         for id in self.coordinator.iter().flat_map(|report| &report.local_groups) {
             all.push(Omission::new(None, Some(id), "its members here keep their own offsets"));
         }

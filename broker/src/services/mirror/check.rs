@@ -19,6 +19,7 @@ use milena_reports::mirror::{CheckRequest, CheckScope, CheckedTopic, ReversalChe
 use tokio::time::timeout;
 
 use super::candidate::{Candidate, select_topics};
+use super::coordinator::preview_reversal;
 use super::coverage::{SourceAccess, survey};
 use super::product;
 use super::source::{self, EARLIEST, MIN_FETCH_VERSION, sentence};
@@ -81,7 +82,15 @@ impl Mirrors {
         join_all(brokers).await.into_iter().collect::<Result<(), String>>()?;
         if request.scope != CheckScope::Connection {
             self.check_topics(&client, request, check).await.map_err(sentence)?;
-            self.check_access(&Admin::new(client), request, check).await;
+            let (source, settings) = (Admin::new(client), &request.settings);
+            self.check_access(&source, request, check).await;
+            if request.scope == CheckScope::Reversal
+                && (settings.copies_acls || settings.copies_quotas)
+            {
+                let preview = preview_reversal(self, &source, request, check).await;
+                let failure = |why| vec![format!("ACLs and quotas cannot be compared: {why}.")];
+                check.warnings.extend(preview.unwrap_or_else(failure));
+            }
         }
         Ok(())
     }

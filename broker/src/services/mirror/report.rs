@@ -6,11 +6,12 @@ use milena_cluster::mirror::progress::PartitionProgress;
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::partition::TopicIdPartition;
 use milena_reports::health::MirrorProblems;
-use milena_reports::mirror::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
+use milena_reports::mirror::{COPIED_FROM, CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
 use milena_runtime::security::{AclResource, Visibility};
 use milena_runtime::system::clock::WallClock;
 use milena_runtime::system::status_reads::read_unless_hung;
 
+use super::coordinator::copied_from;
 use super::state::Mirrors;
 use super::view::{LinkView, LinkedTopic};
 
@@ -20,6 +21,9 @@ impl Mirrors {
         let image = self.metadata.image_owned();
         let (now, metadata_offset) = (WallClock.now().0, image.offset().0);
         let mut report = NodeMirrors { now, metadata_offset, ..NodeMirrors::default() };
+        if let Some(cluster_id) = name.strip_prefix(COPIED_FROM) {
+            report.copied_access = copied_from(&image, cluster_id);
+        }
         for (id, fence) in ledger::fences(&image) {
             report.fences.extend(image.topic_by_id(id).map(|it| (it.name().to_string(), fence)));
         }
@@ -106,7 +110,10 @@ fn hide_in_coordination(view: &Visibility<'_>, report: &mut CoordinatorReport, h
     // These sentences may name any topic of the link, or any ACL.
     let waits = [&mut report.offsets_wait, &mut report.promotion_wait, &mut report.error];
     let waits = waits.into_iter().filter(|_| hides_topics);
-    for text in waits.chain([&mut report.access_error]).flatten() {
+    report.access_differences.truncate(1);
+    for text in
+        waits.chain([&mut report.access_error]).flatten().chain(&mut report.access_differences)
+    {
         "the details need DESCRIBE on all topics and groups".clone_into(text);
     }
 }

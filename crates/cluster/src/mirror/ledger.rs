@@ -39,6 +39,20 @@ pub struct Link {
     pub is_paused: bool,
     /// Whether the link as a whole is promoted or failed over, so that it takes no new topics.
     pub is_switched: bool,
+    /// When it last reversed topics, in milliseconds since 1970.
+    pub reversed_at: Option<i64>,
+    /// When it began to copy ACLs or quotas, in milliseconds since 1970; 0 if that is unknown.
+    pub copies_access_since: i64,
+}
+
+impl Link {
+    /// Whether this cluster has taken over, given the link's topics.
+    pub fn has_ended<'a>(&self, topics: impl Iterator<Item = &'a MirroredTopic>) -> bool {
+        topics
+            .map(MirroredTopic::is_mirror)
+            .max()
+            .map_or(self.is_switched, |has_mirror| !has_mirror)
+    }
 }
 
 /// The topic that a mirror copies.

@@ -10,6 +10,7 @@ mod fixture;
 mod link;
 mod offsets;
 mod other_sources;
+mod permissions;
 mod proxy;
 mod reversal;
 mod reversed_groups;

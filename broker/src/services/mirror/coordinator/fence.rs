@@ -1,18 +1,18 @@
 //! Stops the writes at the source for a promotion, and allows them again if it is cancelled.
 
+use milena_base::collections::OrdSet;
 use milena_client::ClientError;
-use milena_client::admin::{
-    Acl, AclFilter, AclOperation, AclPatternType, AclPermission, AclResourceType, Admin,
-};
+use milena_client::admin::{Acl, AclFilter, AclOperation, AclPermission, AclResourceType, Admin};
 use milena_cluster::metadata::image::{MILENA_VERSION, MIRROR_LEVEL};
 use milena_cluster::mirror::commands::MirrorCommand;
-use milena_cluster::mirror::ledger::{FenceMethod, PromotionAttempt, ReadOnlyFence};
+use milena_cluster::mirror::ledger::{self, FenceMethod, PromotionAttempt, ReadOnlyFence};
 use milena_protocol::api::execute_command::ExecuteCommandRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_reports::command::{self, Command};
 
 use super::super::source::{read_linkage, sentence};
 use super::super::view::LinkedTopic;
+use super::acls::{acl_key, covers};
 use super::round::Round;
 
 /// Why the source is not known to be fenced.
@@ -85,12 +85,8 @@ async fn deny_writes(source: &Admin, topics: &[&LinkedTopic]) -> Result<(), Fenc
     let existing = topic_acls(source).await.map_err(unchanged)?;
     let mut acls = Vec::new();
     for name in topics.iter().map(|topic| topic.entry.source.name.as_str()) {
-        let covers = |acl: &Acl| match acl.pattern {
-            AclPatternType::Prefixed => name.starts_with(&acl.resource_name),
-            _ => acl.resource_name == name || acl.resource_name == "*",
-        };
         // With allow.everyone.if.no.acl.found, a topic's first ACL denies everything else.
-        if !existing.iter().any(covers) {
+        if !existing.iter().any(|acl| covers(acl, name)) {
             let why = format!("{name} has no ACL there, so its first one could deny all reads");
             return Err(FenceFailure { why, is_rejected: true });
         }
@@ -138,4 +134,33 @@ pub(super) async fn lift(
         }
         FenceMethod::ReadOnly | FenceMethod::None => Ok(()),
     }
+}
+
+/// Removes the ACLs with which the source fenced topics here, before they were reversed.
+pub(super) async fn lift_reversed(round: Round<'_>, source: &Admin) -> Result<(), ClientError> {
+    let any_fence = AclFilter { resource_name: None, ..AclFilter::only(&fence_acl("")) };
+    let fences: OrdSet<Acl> = match round.local.describe_acls(&any_fence).await {
+        Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => return Ok(()),
+        fences => fences?.into_iter().collect(),
+    };
+    let copied = OrdSet::from_iter(ledger::copied_entries(&round.view.image, &round.view.name));
+    let mut topics: Vec<&LinkedTopic> = round.view.topics.values().collect();
+    topics.retain(|topic| {
+        let fence = fence_acl(topic.image.name());
+        topic.entry.is_mirror() && fences.contains(&fence) && !copied.contains(&acl_key(&fence))
+    });
+    let names: Vec<&str> = topics.iter().map(|topic| topic.entry.source.name.as_str()).collect();
+    let linkage = read_linkage(&*source.client().any().await?, &names).await?.linkage;
+    for topic in topics {
+        let theirs = linkage.get(&topic.entry.source.name).and_then(|it| it.mirror.as_ref());
+        let held =
+            theirs.filter(|it| it.source.id() == topic.image.id()).and_then(|it| it.held_fence);
+        if held.is_some_and(|it| it.fence == FenceMethod::Acl) {
+            let filter = AclFilter::only(&fence_acl(topic.image.name()));
+            for result in round.local.delete_acls(&[filter]).await? {
+                result.map_err(|rejected| rejected.of("the ACLs of this cluster"))?;
+            }
+        }
+    }
+    Ok(())
 }

@@ -4,6 +4,7 @@
 //! reaches its own cluster as a client does, and the controller checks each of its steps.
 
 mod access;
+mod acls;
 mod cuts;
 mod fence;
 mod group_reading;
@@ -15,5 +16,6 @@ mod rounds;
 mod topics;
 mod watch;
 
+pub(super) use access::{copied_from, preview_reversal};
 pub(super) use groups::{find_denied, read_groups};
 pub(super) use rounds::run;

@@ -27,7 +27,7 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 const PERIODIC_SYNC_WAIT: Duration = Duration::from_millis(1_200);
 const NOTED_TOGETHER: usize = 1000;
 /// The longest key that a metadata record can hold.
-pub(super) const MAX_NOTE_BYTES: usize = i16::MAX as usize;
+const MAX_NOTE_BYTES: usize = i16::MAX as usize;
 pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// What the leaders of a link's partitions report.

@@ -15,6 +15,7 @@ use milena_reports::mirror::CoordinatorReport;
 use milena_runtime::system::clock::WallClock;
 use tokio::time::{Instant, timeout};
 
+use super::super::candidate::select_topics;
 use super::super::source::{self, EndReading, LinkageReading, STARTUP_GRACE, sentence};
 use super::super::state::{LinkState, Mirrors};
 use super::super::view::{LinkView, LinkedTopic};
@@ -24,7 +25,7 @@ use super::offsets::OffsetCopier;
 use super::promotion::{Promoter, SwitchEvidence};
 use super::round::{Round, Schedule};
 use super::topics::TopicKeeper;
-use super::{access, watch};
+use super::{access, fence, watch};
 
 /// The pause after a round: during a promotion, while offsets or cuts wait, and otherwise.
 const PROMOTING_PAUSE: Duration = Duration::from_millis(10);
@@ -55,6 +56,7 @@ struct Coordinator {
     watched: Schedule,
     sought_circle: Schedule,
     copied_access: Schedule,
+    mirror_count: Option<usize>,
 }
 
 /// What a round has read from the source for its promotions.
@@ -225,8 +227,8 @@ impl Coordinator {
             // Before the fence, so that writers do not wait for it.
             self.make_all_due();
             let metadata = source::refresh(source.client(), &view.link, Topics::All).await?;
+            self.copy_access(round, &source, &metadata).await;
             self.topics.sync(round, source.client(), &metadata, &mut self.report).await?;
-            self.copy_access(round, &source).await;
         }
         let fenced = self.promoter.begin(round, &source).await;
         let groups = GroupReading::read(round, &source, is_promoting(view)).await;
@@ -236,6 +238,7 @@ impl Coordinator {
             self.watch(round, &source, &metadata).await?;
             return lifted.map(|_| None);
         }
+        self.copy_access(round, &source, &metadata).await;
         let has_all_partitions =
             self.topics.sync(round, source.client(), &metadata, &mut self.report).await?;
         let offsets =
@@ -252,7 +255,6 @@ impl Coordinator {
             (true, false) => self.offsets.enqueue(view, offsets, &ends, &mut self.report),
             (false, _) => {}
         }
-        self.copy_access(round, &source).await;
         self.watch(round, &source, &metadata).await?;
         if let Err(why) = fenced {
             self.report.promotion_wait = Some(why);
@@ -261,28 +263,33 @@ impl Coordinator {
         lifted.map(|_| has_all_partitions.then_some(SourceReading { linkage, ends, ends_read_at }))
     }
 
-    async fn copy_access(&mut self, round: Round<'_>, source: &Admin) {
-        let (link, topics) = (&round.view.link, &round.view.topics);
-        let has_ended = link.is_switched && topics.values().all(|topic| !topic.entry.is_mirror());
-        // The ACLs of a topic are copied as soon as its mirror exists: they may deny what others
-        // allow.
-        if !self.report.has_listed_topics {
-            self.copied_access.make_due();
+    /// Copies ACLs and quotas when they are due, and before and after the mirrors change.
+    async fn copy_access(&mut self, round: Round<'_>, source: &Admin, metadata: &Metadata) {
+        let LinkView { link, topics, taken, .. } = round.view;
+        if link.has_ended(topics.values().map(|topic| &topic.entry)) {
+            (self.report.access_error, self.report.access_differences) = Default::default();
+            return self.copied_access.make_due();
         }
-        if has_ended || !self.copied_access.is_due(ACCESS_INTERVAL) {
+        let mut new = select_topics(metadata, &link.settings).unwrap_or_default();
+        new.retain(|it| {
+            !taken.contains(&*it.name) && !self.report.skipped_topics.contains_key(&*it.name)
+        });
+        let mirrors = topics.values().filter(|topic| topic.entry.is_mirror()).count();
+        let has_changed = self.mirror_count.replace(mirrors).is_some_and(|it| it != mirrors);
+        if !has_changed
+            && (new.is_empty() || link.is_switched)
+            && !self.copied_access.is_due(ACCESS_INTERVAL)
+        {
             return;
         }
-        if self.report.has_listed_topics {
-            self.copied_access.note_done();
+        self.copied_access.note_done();
+        self.report.access_differences.clear();
+        let mut result = fence::lift_reversed(round, source).await.map_err(sentence);
+        if link.settings.copies_acls || link.settings.copies_quotas {
+            result =
+                result.and(access::copy(round, source, &mut self.report.access_differences).await);
         }
-        let mut failure = None;
-        if link.settings.copies_acls {
-            failure = access::copy_acls(round, source).await.err();
-        }
-        if link.settings.copies_quotas {
-            failure = failure.or(access::copy_quotas(round, source).await.err());
-        }
-        self.report.access_error = failure.map(sentence);
+        self.report.access_error = result.err();
     }
 
     async fn watch(

@@ -39,10 +39,7 @@ impl Controller {
                 MirrorCommand::Create { link, settings, source_cluster_id } => {
                     edit.create(link, settings, source_cluster_id, context)?;
                 }
-                MirrorCommand::Alter { link, settings } => {
-                    settings.validate().or_else(invalid)?;
-                    edit.set_link(link, &Link { settings: settings.clone(), ..edit.link(link)? });
-                }
+                MirrorCommand::Alter { link, settings } => edit.alter(link, settings)?,
                 MirrorCommand::Pause { link, topics } => edit.set_paused(link, topics, true)?,
                 MirrorCommand::Resume { link, topics } => edit.set_paused(link, topics, false)?,
                 MirrorCommand::Truncate { link, partitions } => {
@@ -57,7 +54,7 @@ impl Controller {
                 }
                 MirrorCommand::Reverse { link, settings, source_cluster_id, topics } => {
                     let created = edit.new_link(link, settings, source_cluster_id, context)?;
-                    edit.set_link(link, &created);
+                    edit.set_link(link, &Link { reversed_at: Some(context.now.0), ..created });
                     return edit.reverse(link, topics);
                 }
                 MirrorCommand::Delete { link, deletes_mirrors } => {
@@ -103,6 +100,20 @@ impl LedgerEdit<'_> {
         Ok(())
     }
 
+    fn alter(&mut self, name: &str, new: &LinkSettings) -> Result<(), ControllerError> {
+        new.validate().or_else(invalid)?;
+        let mut link = self.link(name)?;
+        let old = std::mem::replace(&mut link.settings, new.clone());
+        if (new.copies_acls && !old.copies_acls) || (new.copies_quotas && !old.copies_quotas) {
+            link.copies_access_since = self.now.0;
+        }
+        // A migration in stages selects its next topics after it has promoted the last.
+        link.is_switched &= new.topics.iter().all(|it| old.topics.contains(it))
+            && old.excluded_topics.iter().all(|it| new.excluded_topics.contains(it));
+        self.set_link(name, &link);
+        Ok(())
+    }
+
     /// Checks a link, and prepares the cluster for its first one.
     fn new_link(
         &mut self,
@@ -142,7 +153,7 @@ impl LedgerEdit<'_> {
             }));
         }
         let (settings, source_cluster_id) = (settings.clone(), source_cluster_id.to_owned());
-        Ok(Link { settings, source_cluster_id, is_paused: false, is_switched: false })
+        Ok(Link { settings, source_cluster_id, copies_access_since: self.now.0, ..Link::default() })
     }
 
     fn set_paused(

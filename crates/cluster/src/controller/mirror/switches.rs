@@ -4,7 +4,7 @@ use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Uuid};
 
-use super::edits::{LedgerEdit, highest_epoch, invalid};
+use super::edits::{Entry, LedgerEdit, highest_epoch, invalid};
 use crate::controller::machine::ControllerError;
 use crate::metadata::image::TopicImage;
 use crate::mirror::commands::ReversedTopic;
@@ -31,6 +31,11 @@ impl<'a> LedgerEdit<'a> {
         let link = self.link(name)?;
         let mut entries = self.entries(name, topics)?;
         entries.retain(|(_, entry)| entry.is_mirror());
+        let is_left = |(_, entry): &&Entry<'_>| {
+            matches!(entry.phase, MirrorPhase::Mirroring | MirrorPhase::Paused)
+        };
+        let count_left = |entries: &[Entry<'_>]| entries.iter().filter(is_left).count();
+        let is_last = count_left(&entries) == count_left(&self.entries(name, &[])?);
         let same = |entry: &MirroredTopic| match entry.phase {
             MirrorPhase::Promoting(attempt) if attempt.fence == fence => Some(attempt),
             _ => None,
@@ -44,7 +49,7 @@ impl<'a> LedgerEdit<'a> {
             let phase = MirrorPhase::Promoting(attempt);
             self.set_topic(topic, &MirroredTopic { phase, held_fence, ..entry });
         }
-        let is_switched = link.is_switched || topics.is_empty();
+        let is_switched = link.is_switched || is_last;
         self.set_link(name, &Link { is_paused: false, is_switched, ..link });
         Ok(())
     }

@@ -1,0 +1,152 @@
+//! Which cluster owns an ACL or a quota.
+
+use milena_harness::command::{CommandLine, assert_contains, outcome};
+use milena_harness::group_client::commit_without_membership;
+use milena_harness::process::cluster::Cluster;
+use milena_harness::settings::{ANONYMOUS_ADMIN, AUTHORIZER};
+
+use super::fixture::start;
+use super::link::{Link, NAME};
+
+/// Two clusters, the first of which has the topics `t` and `u` and has run these commands.
+fn clusters(commands: &[&str]) -> [Cluster; 2] {
+    let clusters = [(); 2].map(|()| start(1, &[AUTHORIZER, ANONYMOUS_ADMIN]));
+    clusters[0].run("topic create t u --partitions 1");
+    run_all(&clusters[0], commands);
+    clusters
+}
+
+fn run_all(cluster: &Cluster, commands: &[&str]) {
+    for command in commands {
+        cluster.run(command);
+    }
+}
+
+/// Creates or reverses a link, and returns what the command prints.
+fn follow(destination: &Cluster, verb: &str, source: &Cluster, options: &str) -> String {
+    let line = format!("mirror {verb} {NAME} --from {} {options}", source.address());
+    let (has_succeeded, text) = outcome(destination.output(&line));
+    assert!(has_succeeded, "{text}");
+    destination.run(&format!("mirror status {NAME} --wait"));
+    text
+}
+
+/// A changed setting makes the link compare ACLs and quotas at once.
+fn compare(destination: &Cluster) {
+    destination.run(&format!("mirror alter {NAME} --connections 7"));
+    Link::at(destination.address()).until_next_round();
+}
+
+fn promote(cluster: &Cluster, options: &str) {
+    cluster.run(&format!("mirror promote {NAME} {options}"));
+}
+
+fn entries(cluster: &Cluster) -> String {
+    cluster.run("acl list") + &cluster.run("quota list")
+}
+
+#[test]
+fn the_denial_of_a_topic_that_does_not_exist_is_copied() {
+    let [old, new] = clusters(&[
+        "acl add alice read --topic *",
+        "acl add alice read --topic later --topic unselected --deny",
+    ]);
+    follow(&new, "create", &old, "--acls --topics t|later");
+    assert_eq!(entries(&new), entries(&old));
+}
+
+#[test]
+fn what_is_revoked_before_or_after_a_reversal_stays_revoked() {
+    let [old, new] = clusters(&[
+        "acl add early read --topic t --group g",
+        "acl add late read --topic t --group g",
+        "quota set producer_byte_rate=1000 --user alice",
+    ]);
+    follow(&new, "create", &old, "--acls --quotas");
+    promote(&new, "");
+    new.run("acl remove early read --topic t --group g");
+    new.run("quota set producer_byte_rate=2000 --user alice");
+    let printed = follow(&old, "reverse", &new, "--acls --quotas");
+    assert_contains(&printed, &["removes the ACL", "User:early", "of user alice to 2000"]);
+    new.run("acl remove late read --topic t --group g");
+    let expected = entries(&new);
+    promote(&old, "");
+    follow(&new, "reverse", &old, "--acls --quotas");
+    assert_eq!([entries(&old), entries(&new)], [expected.as_str(); 2]);
+}
+
+#[test]
+fn without_the_old_link_a_reversal_adopts_equal_entries_and_names_the_others() {
+    let [old, new] = clusters(&[
+        "acl add alice read --topic t",
+        "quota set producer_byte_rate=1000 --user alice",
+    ]);
+    follow(&new, "create", &old, "--acls --quotas");
+    promote(&new, "");
+    new.run(&format!("mirror delete {NAME} --yes"));
+    old.run("acl add local read --topic t");
+    let printed = follow(&old, "reverse", &new, "--acls --quotas");
+    assert_contains(&printed, &["Only this cluster has the ACL", "User:local"]);
+    new.run("acl remove alice read --topic t");
+    new.run("quota remove producer_byte_rate --user alice");
+    promote(&old, "");
+    let left = entries(&old);
+    assert!(left.contains("local") && !left.contains("alice"), "{left}");
+}
+
+#[test]
+fn a_link_in_the_other_direction_returns_no_revoked_entry() {
+    let [east, west] = clusters(&[
+        "acl add alice read --topic * --topic t --group g",
+        "quota set producer_byte_rate=1000 --user alice",
+    ]);
+    run_all(&west, &["topic create w --partitions 1", "acl add bob read --topic w"]);
+    follow(&west, "create", &east, "--acls --quotas");
+    follow(&east, "create", &west, "--acls --quotas");
+    east.run("acl remove alice read --topic * --topic t --group g");
+    east.run("quota remove producer_byte_rate --user alice");
+    for cluster in [&east, &west] {
+        compare(cluster);
+        let left = entries(cluster);
+        assert!(left.contains("bob") && !left.contains("alice"), "{left}");
+    }
+    east.assert_prints(&format!("mirror status {NAME}"), &["copies them from this cluster"]);
+}
+
+#[test]
+fn a_promoted_topic_and_its_group_keep_their_permissions() {
+    let [old, new] = clusters(&["acl add alice read --topic t --group g"]);
+    let expected = entries(&old);
+    old.run("acl add alice read --topic u");
+    commit_without_membership(&mut old.connect(), "g", ("t", 0, 0));
+    follow(&new, "create", &old, "--acls");
+    promote(&new, "--topic t");
+    old.run("acl remove alice read --topic t --topic u --group g");
+    compare(&new);
+    assert_eq!(entries(&new), expected);
+}
+
+#[test]
+fn a_link_ends_with_its_last_topic_until_it_selects_more() {
+    let [old, new] = clusters(&["acl add alice write --txn x"]);
+    follow(&new, "create", &old, "--acls --exclude-topics next");
+    promote(&new, "--topic t");
+    promote(&new, "--topic u");
+    run_all(&old, &["acl remove alice write --txn x", "topic create stray next"]);
+    compare(&new);
+    assert_contains(&entries(&new), &["alice"]);
+    assert!(!new.run("topic list").contains("stray"));
+    new.run(&format!("mirror alter {NAME} --exclude-topics stray"));
+    new.until_prints("topic list", "next");
+}
+
+#[test]
+fn a_reversal_removes_the_acl_of_the_fence() {
+    let [old, new] = clusters(&["acl add alice write --topic *"]);
+    let expected = entries(&old);
+    follow(&new, "create", &old, "");
+    promote(&new, "--fence acl");
+    assert_ne!(entries(&old), expected);
+    follow(&old, "reverse", &new, "");
+    assert_eq!(entries(&old), expected);
+}
