@@ -21,6 +21,12 @@ fn offset(cluster: &Cluster, group: &str) -> Option<i64> {
     committed_offset(&mut cluster.connect(), group, "t")
 }
 
+fn leave(cluster: &Cluster) {
+    let mut heartbeat = first_heartbeat(GROUP, "member", &["t"]);
+    heartbeat.member_epoch = -1;
+    assert!(cluster.connect().ask(&heartbeat, 1).error_code.is_none());
+}
+
 /// Two clusters in which the group is at the end of `t`.
 fn copied() -> (Cluster, Cluster, Link) {
     let (source, destination, link) = mirrored(&[]);
@@ -82,9 +88,7 @@ fn an_offset_that_a_member_has_held_back_is_copied_when_it_leaves() {
     commit(&source, GROUP, 1);
     link.until_next_round();
     assert_eq!(offset(&destination, GROUP), Some(END));
-    let mut leave = first_heartbeat(GROUP, "member", &["t"]);
-    leave.member_epoch = -1;
-    assert!(destination.connect().ask(&leave, 1).error_code.is_none());
+    leave(&destination);
     until("the source's offset", || offset(&destination, GROUP) == Some(1));
 }
 
@@ -115,4 +119,21 @@ fn an_offset_in_a_reversed_topic_does_not_return_through_the_old_link() {
     commit(&old, GROUP, 2);
     link.until_next_round();
     assert_eq!(offset(&new, GROUP), Some(1));
+}
+
+#[test]
+fn a_switch_back_waits_for_a_member_that_has_not_left_and_keeps_the_source_writable() {
+    let (old, new, _link) = copied();
+    join_consumers(&mut old.connect(), GROUP, "member", "t");
+    new.run(&format!("mirror promote {NAME}"));
+    commit(&new, GROUP, write(&new, "t", "b=1") + 1);
+    let link = Link::reverse(&old, &new);
+    let _promotion = old.spawn(&format!("mirror promote {NAME}"));
+    link.until_coordinator("the wait", |it| {
+        it.promotion_wait.as_ref().is_some_and(|wait| wait.contains("expire"))
+    });
+    write(&new, "t", "c=1");
+    leave(&old);
+    until("the promotion", || link.topic("t").is_some_and(|it| !it.entry.is_mirror()));
+    assert_eq!(offset(&old, GROUP), offset(&new, GROUP));
 }

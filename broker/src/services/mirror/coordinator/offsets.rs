@@ -22,6 +22,11 @@ use super::round::{LinkProgress, Round};
 
 /// An unchanged offset is committed again after this time, so that it does not expire here.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(600);
+/// How long after a reversal a promotion waits for members that have stopped without leaving their
+/// group, as those of Kafka Streams do. The default session timeout is 45 seconds.
+const MEMBER_EXPIRY_MS: i64 = 50_000;
+pub(super) const STALE_MEMBERS: &str = "group members from before the reversal to expire here, \
+    because they hold outdated offsets; that takes up to 50 seconds";
 const COMMITTED_TOGETHER: usize = 64;
 
 type KeyedOffsets = OrdMap<TopicIdPartition, CommittedOffset>;
@@ -58,6 +63,8 @@ pub(super) struct OffsetCopier {
     /// By group, the source's offsets that a promoted topic ignores: it follows only their moves.
     seen: OrdMap<String, OrdMap<TopicIdPartition, Offset>>,
     has_read: bool,
+    /// Whether a promotion waits for [`STALE_MEMBERS`].
+    pub(super) has_stale_members: bool,
     rejected: OrdMap<String, String>,
     /// The latest round all of whose offsets are committed.
     pub(super) complete_round: Option<u64>,
@@ -100,6 +107,9 @@ impl OffsetCopier {
         let (mirrors, mut due, mut differing) = (mirrors(view), OrdMap::new(), OrdMap::new());
         let ids: OrdSet<String> =
             groups.source.groups.keys().chain(groups.local.keys()).cloned().collect();
+        let is_recent = |at: i64| groups.read_at.0.saturating_sub(at) < MEMBER_EXPIRY_MS;
+        let may_expire = view.link.reversed_at.is_some_and(is_recent);
+        self.has_stale_members = false;
         for id in ids {
             let source = groups.source.groups.remove(&id).unwrap_or_default();
             let local = groups.local.remove(&id).unwrap_or_default();
@@ -118,6 +128,8 @@ impl OffsetCopier {
                     && view.topics.get(&key.topic_id).is_some_and(is_listed)
                     && groups.is_noted(key.topic_id, &id)
             });
+            self.has_stale_members |=
+                may_expire && local.has_members && is_outdated(view, &theirs, &ours);
             let difference = lasting_difference(view, (&theirs, &ours), local.has_members);
             differing.extend(difference.map(|it| (id.clone(), it)));
             let offsets = self.select_group(view, &id, (theirs, &ours), local.has_members);
@@ -131,6 +143,7 @@ impl OffsetCopier {
         if failure.is_none() && view.topics.values().any(|topic| topic.attempt().is_some()) {
             differing.extend(report.skipped_groups.clone());
             report.differing_groups = differing;
+            failure = self.has_stale_members.then(|| STALE_MEMBERS.to_owned());
         }
         OffsetReading { round: round.number, read_at: groups.read_at, failure, groups: due }
     }
@@ -375,6 +388,15 @@ fn by_key(group: &ListedGroup, topics: &TopicsByName<'_>) -> KeyedOffsets {
         Some((TopicIdPartition::new(topic.id(), at.partition), committed.clone()))
     });
     keyed.collect()
+}
+
+/// Whether a group here is behind the source's, or may be ahead of it by records that were cut.
+fn is_outdated(view: &LinkView, theirs: &KeyedOffsets, ours: &KeyedOffsets) -> bool {
+    let has_cuts = view.copying().any(|topic| !topic.entry.cuts.is_empty());
+    theirs.iter().any(|(key, there)| {
+        let (here, there) = (ours.get(key).map(|it| it.offset), Some(there.offset));
+        here < there || (has_cuts && here > there)
+    })
 }
 
 /// Describes the first offset in a promoting topic that copying does not make equal.
