@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::backoff::Backoff;
 use milena_client::admin::Admin;
 use milena_client::client::Topics;
 use milena_client::metadata::Metadata;
@@ -31,6 +32,7 @@ use super::{access, fence, watch};
 const PROMOTING_PAUSE: Duration = Duration::from_millis(10);
 const WAITING_PAUSE: Duration = Duration::from_millis(100);
 const IDLE_PAUSE: Duration = Duration::from_millis(500);
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(5);
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 const ACCESS_INTERVAL: Duration = Duration::from_secs(10);
 const CIRCLE_INTERVAL: Duration = Duration::from_secs(10);
@@ -69,6 +71,7 @@ struct SourceReading {
 /// Runs until it is dropped, or the link is deleted.
 pub async fn run(mirrors: Arc<Mirrors>, state: Arc<LinkState>, name: String) {
     let mut coordinator = Coordinator::default();
+    let mut retries = Backoff::new(IDLE_PAUSE, MAX_RETRY_PAUSE);
     for number in 0.. {
         let (image, began_at) = (mirrors.metadata.image_owned(), Instant::now());
         let revision = LedgerRevision::of(&image);
@@ -87,6 +90,12 @@ pub async fn run(mirrors: Arc<Mirrors>, state: Arc<LinkState>, name: String) {
                 report.error = report.error.take().or_else(|| coordinator.circle.clone());
             }
             pause = coordinator.pause(&view).max(began_at.elapsed().min(IDLE_PAUSE) / 2);
+            // A source that is down suffers no load, and writers wait for a promotion.
+            let is_rejected = coordinator.report.error.is_some() && !coordinator.was_unreachable;
+            match is_rejected && !is_promoting(&view) {
+                true => pause = retries.next_delay(),
+                false => retries.reset(),
+            }
         }
         drop(image);
         let changed = mirrors.metadata.until(|image| !revision.is_current(image));
