@@ -11,7 +11,8 @@ use milena_programs::program::ExternalProgram;
 const LIMIT: Duration = Duration::from_secs(600);
 const PAGE: &str = "docs/start/testing.md";
 /// The language of each fixture on the page, and the folder and the file that contain it.
-const EXAMPLES: [[&str; 3]; 4] = [
+const EXAMPLES: [[&str; 3]; 5] = [
+    ["python", "fixtures", "test_duplicate.py"],
     ["python", "fixtures", "test_orders.py"],
     ["js", "fixtures", "orders.test.js"],
     ["java", "fixtures", "OrdersTest.java"],
