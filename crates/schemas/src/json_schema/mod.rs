@@ -7,13 +7,14 @@
 //! | --- | --- |
 //! | `model` | a compiled schema |
 //! | `compile`, `keywords`, `graph`, `uri` | from texts to the model |
-//! | `pattern`, `ecma` | regular expressions |
+//! | `pattern`, `ecma`, `automaton` | regular expressions |
 //! | `validate`, `violation` | checking a document |
 //! | `form` | the fields and an example |
 //! | `definition` | the stored text, and compatibility |
 
 pub mod definition;
 
+mod automaton;
 mod compile;
 mod ecma;
 mod form;
@@ -27,6 +28,6 @@ mod uri;
 mod validate;
 mod violation;
 
+pub use automaton::Matcher;
 pub use model::{ArrayRules, Bound, JsonSchema, Logic, Node, NodeId, ObjectRules, ROOT, Types};
-pub use pattern::Matcher;
 pub use violation::{Names, Rule};

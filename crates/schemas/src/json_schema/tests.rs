@@ -88,6 +88,33 @@ fn patterns_have_the_meaning_of_ecma_262() {
 }
 
 #[test]
+fn long_repetitions_are_enforced() {
+    let letters = |letter: &str, count| format!("\"{}\"", letter.repeat(count));
+    assert_separates(&[
+        (r#""pattern":"^.{1,2000}$""#, &letters("é", 2_000), &letters("é", 2_001)),
+        (r#""pattern":"^[\\p{L} ]{20,65535}$""#, &letters("ж", 20), &letters("ж", 19)),
+        (r#""pattern":"[a-z0-9]{1,255}$""#, &letters("a", 5_000), &letters("a!", 100)),
+        (r#""pattern":"([a-z]+-?){1,255}$""#, &letters("a", 200), &letters("a!", 100)),
+        (r#""pattern":"^(\\p{L}\\d){0,2000}$""#, &letters("a1", 2_000), &letters("a1", 2_001)),
+    ]);
+}
+
+#[test]
+fn every_item_may_choose_among_hundreds_of_branches() {
+    for (branch, item) in [
+        (r#"{"const":N}"#, "N"),
+        (r#"{"const":"code-N"}"#, r#""code-N""#),
+        (r#"{"required":["t"],"properties":{"t":{"const":N}}}"#, r#"{"a":0,"t":N}"#),
+    ] {
+        let list = |text: &str, count: usize| {
+            (0..count).map(|it| text.replace('N', &it.to_string())).collect::<Vec<_>>().join(",")
+        };
+        let schema = format!(r#"{{"items":{{"oneOf":[{}]}}}}"#, list(branch, 500));
+        assert_eq!(check(&schema, &format!("[{}]", list(item, 200))), Ok(()), "{branch}");
+    }
+}
+
+#[test]
 fn an_unchecked_pattern_rejects_nothing() {
     for pattern in ["^(?!a)", r"(a)\\1", "[", "(.{1000}){1000}"] {
         let string = format!(r#"{{"pattern":"{pattern}"}}"#);
@@ -169,7 +196,7 @@ fn validation_has_bounded_work_and_stack() {
         Ok(())
     );
     let long = format!("\"{}\"", "a".repeat(2_000));
-    assert!(check(r#"{"pattern":"a{1000}b"}"#, &long).unwrap_err().contains("too many steps"));
+    assert!(check(r#"{"pattern":"(aa?){3000}b"}"#, &long).unwrap_err().contains("too many steps"));
 }
 
 #[test]

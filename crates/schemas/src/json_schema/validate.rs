@@ -3,8 +3,9 @@
 //! An unchecked pattern never causes a rejection. A match that relied on one is therefore only
 //! [`Match::Possible`], and counts against nothing in `not`, `oneOf`, `if` and `maxContains`.
 
+use super::automaton::Matcher;
 use super::model::{ArrayRules, Bound, JsonSchema, Logic, Node, NodeId, ObjectRules, ROOT, Types};
-use super::pattern::{Matcher, PatternId};
+use super::pattern::PatternId;
 use super::violation::{Names, Rule, Violation};
 use crate::decode_failure::DecodeFailure;
 use crate::json::{Document, Kind, Number, Style, Value};
@@ -15,6 +16,10 @@ const MAX_DEPTH: usize = 400;
 const BASE_STEPS: usize = 10_000;
 const STEPS_PER_BYTE: usize = 128;
 const STEPS_PER_NODE: usize = 8;
+/// Each value may meet every subschema, and each character every state of a pattern. So a byte gets
+/// these steps for each of them, up to a maximum.
+const STEPS_PER_BYTE_AND_PART: usize = 4;
+const MAX_STEPS_PER_BYTE: usize = 2_048;
 /// The bytes of a string or a number that one step reads.
 const BYTES_PER_STEP: usize = 16;
 /// The steps for remembering an evaluated child, which bound the memory for that.
@@ -27,8 +32,9 @@ impl JsonSchema {
     pub fn check(&self, bytes: &[u8], names: Names) -> Result<(), DecodeFailure> {
         let text = std::str::from_utf8(bytes).map_err(|_| "it is not JSON in UTF-8")?;
         let document = Document::parse(text)?;
-        let mut steps_left =
-            BASE_STEPS + STEPS_PER_BYTE * text.len() + STEPS_PER_NODE * self.nodes.len();
+        let parts = self.nodes.len() + self.patterns.state_count();
+        let per_byte = (STEPS_PER_BYTE + STEPS_PER_BYTE_AND_PART * parts).min(MAX_STEPS_PER_BYTE);
+        let mut steps_left = BASE_STEPS + per_byte * text.len() + STEPS_PER_NODE * self.nodes.len();
         let outcome = self.validate(ROOT, document.root(), &mut steps_left);
         outcome.map_err(|violation| violation.describe(&document, names).into())
     }
@@ -43,6 +49,7 @@ impl JsonSchema {
             evaluated: Vec::new(),
             scope: Vec::new(),
             matcher: Matcher::default(),
+            printed: None,
             text: String::new(),
             is_present: Vec::new(),
         };
@@ -69,6 +76,8 @@ struct Validator<'s> {
     /// The resources that have been entered, outermost first.
     scope: Vec<usize>,
     matcher: Matcher,
+    /// The index of the value that `text` has, which all branches of a choice compare.
+    printed: Option<u32>,
     /// Reused buffers.
     text: String,
     is_present: Vec<bool>,
@@ -104,9 +113,14 @@ impl<'s> Validator<'s> {
         let types = if is_any_number { Types::NUMBER } else { Types::of(value) };
         require(node.types.overlaps(types), Rule::Type(node.types), value)?;
         if let Some(values) = &node.values {
-            self.text.clear();
-            value.print(Style::Canonical, &mut self.text);
-            self.spend(self.text.len() / if value.is_scalar() { 4 } else { 1 }, value)?;
+            if self.printed.replace(value.index) != Some(value.index) {
+                self.text.clear();
+                value.print(Style::Canonical, &mut self.text);
+                self.spend(self.text.len() / if value.is_scalar() { 4 } else { 1 }, value)?;
+            }
+            let longest =
+                values.first().filter(|_| values.len() == 1).map_or(usize::MAX, |it| it.len());
+            self.spend(self.text.len().min(longest) / BYTES_PER_STEP, value)?;
             let is_listed = values.binary_search_by(|it| (**it).cmp(&self.text)).is_ok();
             require(is_listed, Rule::Values, value)?;
         }
@@ -277,7 +291,14 @@ impl<'s> Validator<'s> {
         let consequence = match logic.condition.map(|it| self.attempt(it, value)).transpose()? {
             Some(Match::Certain) => logic.then,
             Some(Match::No(_)) => logic.otherwise,
-            Some(Match::Possible) | None => None,
+            // Either may apply, so the children that they evaluate count as evaluated.
+            Some(Match::Possible) => {
+                for schema in logic.then.into_iter().chain(logic.otherwise) {
+                    self.attempt(schema, value)?;
+                }
+                None
+            }
+            None => None,
         };
         consequence.map_or(Ok(()), |schema| self.apply(schema, value))
     }
@@ -338,7 +359,7 @@ impl<'s> Validator<'s> {
 
     /// Returns `None` if the pattern is unchecked.
     fn search(&mut self, pattern: PatternId, string: Value<'_>) -> Outcome<'s, Option<bool>> {
-        let Some(automaton) = self.schema.patterns.automaton(pattern) else {
+        let Ok(automaton) = self.schema.patterns.automaton(pattern) else {
             self.unchecked_count += 1;
             return self.spend(1, string).map(|()| None);
         };
