@@ -48,9 +48,11 @@ impl WorkBudget {
 /// The value of the setting `compatibilityPolicy`, which only JSON Schema uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CompatibilityPolicy {
+    /// Every record that is valid for the writer is valid for the reader.
     #[default]
     Strict,
-    /// Optional properties may be added and removed.
+    /// Optional properties may be added and removed. Defaults are trusted to be filled in, and
+    /// branches and patterns not to overlap.
     Lenient,
 }
 

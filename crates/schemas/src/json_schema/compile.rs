@@ -25,7 +25,7 @@ impl JsonSchema {
         nodes.shrink_to_fit();
         let has_dynamic_anchors = resources.iter().any(|it| !it.dynamic_anchors.is_empty());
         let dynamic_anchors = resources.into_iter().map(|it| it.dynamic_anchors).collect();
-        let has_unevaluated = nodes.iter().any(has_unevaluated);
+        let has_unevaluated = nodes.iter().any(Node::has_unevaluated);
         Ok(Self {
             files,
             nodes,
@@ -126,9 +126,4 @@ fn resolve(graph: &mut Graph<'_>, link: &Link<'_>) -> Result<(), DecodeFailure> 
         graph.nodes[link.from].reference = Some(target);
     }
     Ok(())
-}
-
-fn has_unevaluated(node: &Node) -> bool {
-    node.array.as_ref().is_some_and(|rules| rules.unevaluated.is_some())
-        || node.object.as_ref().is_some_and(|rules| rules.unevaluated.is_some())
 }

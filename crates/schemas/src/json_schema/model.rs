@@ -70,6 +70,12 @@ impl JsonSchema {
         files + self.nodes.len() * NODE_BYTES + self.patterns.memory_bytes()
     }
 
+    /// Returns whether the target of a dynamic reference may depend on the way to it.
+    pub fn has_overridden_anchors(&self) -> bool {
+        let mut seen = HashSet::new();
+        self.dynamic_anchors.iter().flat_map(|it| it.keys()).any(|name| !seen.insert(name))
+    }
+
     /// Returns `roots` and what they include with `$ref` and `allOf`, at most `max_count` nodes.
     pub fn conjuncts(&self, roots: &[NodeId], max_count: usize) -> Vec<NodeId> {
         let mut seen = HashSet::new();
@@ -106,6 +112,11 @@ pub struct Node {
 }
 
 impl Node {
+    pub fn has_unevaluated(&self) -> bool {
+        self.array.as_ref().is_some_and(|rules| rules.unevaluated.is_some())
+            || self.object.as_ref().is_some_and(|rules| rules.unevaluated.is_some())
+    }
+
     /// Returns the targets of `$ref`, `allOf` and, as far as it is static, `$dynamicRef`.
     pub fn included(&self) -> impl Iterator<Item = NodeId> {
         let of_logic = self.logic.iter().flat_map(|logic| {

@@ -1,6 +1,7 @@
 //! The rules for arrays. The positions of a tuple are like the properties of an object.
 
 use super::comparison::{Comparison, Progress};
+use super::evaluation::Evaluation;
 use super::mismatch::{Child, Mismatch};
 use super::writer::Writer;
 use crate::json_schema::{ArrayRules, JsonSchema, NodeId, Types};
@@ -22,9 +23,17 @@ impl Items<'_> {
 }
 
 impl<'a> Comparison<'a> {
-    pub fn compare_arrays(&mut self, node: NodeId, writer: &Writer) -> Progress {
-        let Some(read) = self.items(self.reader, node)? else { return Ok(()) };
-        let written = writer.nodes.iter().filter_map(|it| self.items(self.writer, *it).transpose());
+    pub fn compare_arrays(
+        &mut self,
+        node: NodeId,
+        writer: &Writer,
+        (of_reader, of_writer): (Evaluation, Evaluation),
+    ) -> Progress {
+        let Some(read) = self.items(self.reader, node, of_reader)? else { return Ok(()) };
+        let written = writer
+            .nodes
+            .iter()
+            .filter_map(|it| self.items(self.writer, *it, of_writer).transpose());
         let written: Vec<Items<'_>> = written.collect::<Progress<_>>()?;
         let bounds = writer.nodes(self.writer).flat_map(|node| &node.bounds);
         let limits = bounds.filter(|bound| bound.applies_to == Types::ARRAY && bound.is_upper);
@@ -96,15 +105,24 @@ impl<'a> Comparison<'a> {
         Ok(false)
     }
 
-    fn items(&mut self, schema: &'a JsonSchema, node: NodeId) -> Progress<Option<Items<'a>>> {
+    fn items(
+        &mut self,
+        schema: &'a JsonSchema,
+        node: NodeId,
+        evaluation: Evaluation,
+    ) -> Progress<Option<Items<'a>>> {
         let Some(rules) = schema.nodes[node].array.as_deref() else { return Ok(None) };
         let mut items = Items { rules, declared_count: rules.prefix.len(), rest: rules.rest };
         if rules.rest.is_none() && rules.unevaluated.is_some() {
-            items.rest = rules.unevaluated;
-            let applied = self.applied_subschemas(schema, node)?.into_iter();
+            let may_exempt_any =
+                |it: &ArrayRules| it.does_contains_evaluate && evaluation != Evaluation::Certain;
+            items.rest = rules.unevaluated.filter(|_| !may_exempt_any(rules));
+            let applied = self.applied_subschemas(schema, node, evaluation)?.into_iter();
             for inner in applied.filter_map(|id| schema.nodes[id].array.as_deref()) {
                 items.declared_count = items.declared_count.max(inner.prefix.len());
-                items.rest = items.rest.filter(|_| inner.rest.or(inner.unevaluated).is_none());
+                if inner.rest.or(inner.unevaluated).is_some() || may_exempt_any(inner) {
+                    items.rest = None;
+                }
             }
         }
         Ok(Some(items))

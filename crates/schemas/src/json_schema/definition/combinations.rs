@@ -1,16 +1,13 @@
 //! The rules for `anyOf`, `oneOf`, `not` and `if`.
 //!
-//! Each branch of the writer needs one branch of the reader that accepts it. As in Confluent's
-//! registry, the branches of a `oneOf` are trusted not to overlap.
-
-use std::collections::HashSet;
+//! Each branch of the writer needs one branch of the reader that accepts it.
 
 use milena_base::sort::StableSort;
 
 use super::comparison::{Comparison, Part, Progress};
 use super::mismatch::Mismatch;
 use super::writer::{Branch, Choice, Writer};
-use crate::json_schema::{JsonSchema, Logic, NodeId, Types};
+use crate::json_schema::{Logic, NodeId, Types};
 
 /// The types for which the reader may have separate branches.
 const KINDS: [Types; 6] =
@@ -52,7 +49,7 @@ impl Comparison<'_> {
         let Branch { position, count } = writer.branch.unwrap_or(Branch { position: 0, count: 0 });
         let (before, from_position) = branches.split_at(position.min(branches.len() - 1));
         let (keyword, has_fewer) = (choice.keyword(), branches.len() < count);
-        let intended = writer.intended_types(self.writer);
+        let intended = self.assumed_types(writer);
         for types in KINDS.map(|kind| kind & intended).into_iter().filter(|it| *it != Types::NONE) {
             let mut candidates = Vec::new();
             for branch in from_position.iter().chain(before) {
@@ -83,23 +80,6 @@ impl Comparison<'_> {
             }
         }
         Ok(false)
-    }
-
-    /// A value may match several branches of an `anyOf`, which a `oneOf` rejects.
-    pub fn compare_exclusivity(&mut self, choice: Choice, writer: &Writer) -> Progress {
-        let has_any_of = writer.choices.iter().any(|it| it.branches(self.writer).len() > 1);
-        if !choice.is_one_of || writer.has_one_of || !has_any_of {
-            return Ok(());
-        }
-        let mut seen = Types::NONE;
-        for branch in choice.branches(self.reader) {
-            let types = self.read(*branch)?.types & writer.types;
-            if seen.overlaps(types) {
-                return self.reject(choice.node, Mismatch::MadeExclusive);
-            }
-            seen = seen | types;
-        }
-        Ok(())
     }
 
     pub fn compare_negations(&mut self, node: NodeId, writer: &Writer) -> Progress {
@@ -160,37 +140,5 @@ impl Comparison<'_> {
         let written = self.written(&[writer_node])?;
         Ok(self.accepts(reader_node, written)?
             && self.accepts_reversed(writer_node, reader_node)?)
-    }
-
-    /// Returns the subschemas that may evaluate the children of the same value as `node`.
-    pub fn applied_subschemas(
-        &mut self,
-        schema: &JsonSchema,
-        node: NodeId,
-    ) -> Progress<Vec<NodeId>> {
-        let (mut found, mut seen, mut pending) = (Vec::new(), HashSet::from([node]), vec![node]);
-        while let Some(next) = pending.pop() {
-            let next = &schema.nodes[next];
-            let mut direct: Vec<NodeId> = next.included().collect();
-            if let Some(logic) = &next.logic {
-                direct.extend(logic.any_of.iter().chain(&logic.one_of));
-                direct.extend([logic.condition, logic.then, logic.otherwise].into_iter().flatten());
-            }
-            direct.extend(next.object.iter().flat_map(|rules| rules.dependent_schemas.values()));
-            self.spend(1 + direct.len())?;
-            direct.retain(|id| seen.insert(*id));
-            pending.extend(&direct);
-            found.append(&mut direct);
-        }
-        Ok(found)
-    }
-
-    /// Returns true only if no value of the writer matches a node of the reader.
-    fn never_matches(&mut self, node: NodeId, writer: &Writer) -> Progress<bool> {
-        Ok(match self.read(node)?.types & writer.types {
-            Types::NONE => true,
-            Types::OBJECT => self.excludes_objects(node, writer)?,
-            _ => false,
-        })
     }
 }

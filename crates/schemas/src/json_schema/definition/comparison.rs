@@ -5,7 +5,7 @@
 //! stack: a *probe* has a queue of its own, stops at the first mismatch, reports nothing, and
 //! withdraws its assumptions if it fails.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::rc::Rc;
 
 use super::mismatch::Mismatch;
@@ -55,6 +55,8 @@ pub struct Comparison<'a> {
     /// Whether the schemas have changed roles, as they do inside `not`.
     pub is_reversed: bool,
     pub matcher: Matcher,
+    /// By the nodes of the reader and the writer, and `is_reversed`.
+    pub unchanged: HashMap<(NodeId, NodeId, bool), bool>,
     direction: Direction,
     policy: CompatibilityPolicy,
     budget: &'a mut WorkBudget,
@@ -82,6 +84,7 @@ impl<'a> Comparison<'a> {
             writer,
             is_reversed: false,
             matcher: Matcher::default(),
+            unchanged: HashMap::new(),
             direction,
             policy,
             budget,
@@ -97,11 +100,21 @@ impl<'a> Comparison<'a> {
     }
 
     pub fn run(mut self) -> Result<Vec<Incompatibility>, TooComplex> {
-        let started = self.written(&[ROOT]).and_then(|writer| self.expect(ROOT, writer));
-        match started.and_then(|()| self.drain()) {
+        match self.start().and_then(|()| self.drain()) {
             Err(_) if self.found.is_empty() => Err(TooComplex),
             _ => Ok(self.found),
         }
+    }
+
+    fn start(&mut self) -> Progress {
+        let (reader, writer) = (self.reader, self.writer);
+        let is_dynamic = reader.has_overridden_anchors() || writer.has_overridden_anchors();
+        if is_dynamic && !self.is_lenient() {
+            let [read, written] = [reader, writer]
+                .map(|schema| schema.files.iter().map(|it| (&it.name, it.document.text())));
+            return if read.eq(written) { Ok(()) } else { self.reject(ROOT, Mismatch::Dynamic) };
+        }
+        self.written(&[ROOT]).and_then(|writer| self.expect(ROOT, writer))
     }
 
     /// Requires that a node of the reader accepts what `writer` describes.
@@ -198,6 +211,11 @@ impl<'a> Comparison<'a> {
         self.policy == CompatibilityPolicy::Lenient && !self.is_reversed
     }
 
+    /// Returns the types that the reader must accept.
+    pub fn assumed_types(&self, writer: &Writer) -> Types {
+        if self.is_lenient() { writer.intended_types(self.writer) } else { writer.types }
+    }
+
     pub fn spend(&mut self, steps: usize) -> Progress {
         self.budget.spend(steps).map_err(|TooComplex| Stop::TooComplex)
     }
@@ -247,6 +265,14 @@ impl<'a> Comparison<'a> {
 
     fn expect_parts(&mut self, node: NodeId, writer: &Writer) -> Progress {
         let reader = self.reader;
+        // The rules for these keywords cannot always prove that a schema accepts its own values.
+        let is_intricate = reader.nodes[node].has_unevaluated()
+            || Choice::of_node(reader, node).any(|choice| choice.is_one_of);
+        for written in writer.nodes.iter().filter(|_| is_intricate) {
+            if self.is_unchanged(node, *written)? {
+                return Ok(());
+            }
+        }
         if has_own_rules(&reader.nodes[node]) {
             if writer.choices.is_empty() {
                 self.compare_own_rules(node, writer)?;
@@ -265,11 +291,13 @@ impl<'a> Comparison<'a> {
         let types = writer.types & self.reader.nodes[node].types;
         self.compare_types(node, writer)?;
         self.compare_scalars(node, writer, types)?;
-        if types.overlaps(Types::OBJECT) {
-            self.compare_objects(node, writer)?;
-        }
-        if types.overlaps(Types::ARRAY) {
-            self.compare_arrays(node, writer)?;
+        for evaluations in self.evaluations(node) {
+            if types.overlaps(Types::OBJECT) {
+                self.compare_objects(node, writer, evaluations)?;
+            }
+            if types.overlaps(Types::ARRAY) {
+                self.compare_arrays(node, writer, evaluations)?;
+            }
         }
         self.compare_negations(node, writer)?;
         self.compare_conditions(node, writer)

@@ -38,6 +38,8 @@ pub enum Mismatch<'a> {
     NoBranchForType { keyword: &'static str, types: Types },
     NoBranch { keyword: &'static str, position: Option<usize>, has_fewer: bool },
     MadeExclusive,
+    Overlap,
+    Dynamic,
     Negation,
     Condition,
 }
@@ -134,7 +136,8 @@ impl Mismatch<'_> {
             Self::ListAsTuple => "ITEM_ADDED_TO_OPEN_CONTENT_MODEL",
             Self::UniqueItems => "UNIQUE_ITEMS_ADDED",
             Self::Contains => "CONTAINS_NARROWED",
-            Self::NoBranch { .. } => "COMBINED_TYPE_SUBSCHEMAS_CHANGED",
+            Self::Dynamic => "DYNAMIC_REFERENCE_CHANGED",
+            Self::NoBranch { .. } | Self::Overlap => "COMBINED_TYPE_SUBSCHEMAS_CHANGED",
             Self::MadeExclusive => "COMBINED_TYPE_CHANGED",
             Self::Negation => "NOT_TYPE_EXTENDED",
             Self::Condition => "CONDITION_ADDED",
@@ -191,7 +194,8 @@ impl Mismatch<'_> {
             Self::Required { name, .. } => wording(
                 &format!("requires the property {}", quote(name)),
                 "does not",
-                "Remove it from \"required\", or give it a default",
+                "Remove it from \"required\", or give it a default and set compatibilityPolicy \
+                 to LENIENT",
                 "Keep it in \"required\"",
             ),
             Self::PropertyName(name) => wording(
@@ -243,6 +247,17 @@ impl Mismatch<'_> {
                 "Keep \"anyOf\"",
                 "Keep \"oneOf\"",
             ),
+            Self::Overlap => wording(
+                "rejects values that match several branches of \"oneOf\"",
+                "may allow such values",
+                "Use \"anyOf\", or set compatibilityPolicy to LENIENT",
+                "Keep the old branches, or set compatibilityPolicy to LENIENT",
+            ),
+            Self::Dynamic => {
+                let remedy = "Set compatibilityPolicy to LENIENT to compare the static targets";
+                let reader = "must stay the same if either schema overrides a dynamic anchor";
+                wording(reader, "differs", remedy, remedy)
+            }
             Self::Negation => wording(
                 "excludes values with \"not\"",
                 "may allow them",

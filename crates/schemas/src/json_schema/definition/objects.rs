@@ -1,12 +1,12 @@
 //! The rules for objects.
 //!
 //! A property that only one schema declares is compared with what the other has for its name: the
-//! patterns that match, or else the schema for additional properties. Different patterns are taken
-//! to match different names.
+//! patterns that match, or else the schema for additional properties.
 
 use milena_base::collections::OrdSet;
 
 use super::comparison::{Comparison, Progress, Stop};
+use super::evaluation::Evaluation;
 use super::mismatch::{Child, Mismatch};
 use super::writer::Writer;
 use crate::json_schema::{JsonSchema, NodeId, ObjectRules, Types};
@@ -44,14 +44,25 @@ impl<'a> Members<'a> {
 
     fn schema_for_pattern(&self, text: &str) -> Option<NodeId> {
         let own = self.rules.patterns.iter().find(|it| self.schema.patterns.text(it.0) == text);
-        own.map(|it| it.1).or_else(|| self.rest.filter(|_| !self.has_pattern(text)))
+        own.map(|it| it.1)
+            .or_else(|| self.rest.filter(|_| self.patterns().all(|it| are_disjoint(it, text))))
+    }
+
+    fn has_unchecked_pattern(&self, text: &str) -> bool {
+        let (patterns, mut own) = (&self.schema.patterns, self.rules.patterns.iter());
+        own.any(|it| patterns.text(it.0) == text && patterns.automaton(it.0).is_err())
     }
 }
 
 impl<'a> Comparison<'a> {
-    pub fn compare_objects(&mut self, node: NodeId, writer: &Writer) -> Progress {
-        let Some(read) = self.members(self.reader, node)? else { return Ok(()) };
-        let written = self.written_members(writer)?;
+    pub fn compare_objects(
+        &mut self,
+        node: NodeId,
+        writer: &Writer,
+        (of_reader, of_writer): (Evaluation, Evaluation),
+    ) -> Progress {
+        let Some(read) = self.members(self.reader, node, of_reader)? else { return Ok(()) };
+        let written = self.written_members(writer, of_writer)?;
         let mut names: OrdSet<&str> = read.rules.properties.keys().map(|it| &**it).collect();
         // Without these, the reader accepts whatever it does not declare.
         if read.rest.is_some() || !read.rules.patterns.is_empty() || read.rules.names.is_some() {
@@ -77,19 +88,25 @@ impl<'a> Comparison<'a> {
 
     /// Returns true only if no object of the writer matches a node of the reader, as when that node
     /// is about a new property or a new value of a tag.
-    pub fn excludes_objects(&mut self, node: NodeId, writer: &Writer) -> Progress<bool> {
-        let Some(read) = self.members(self.reader, node)? else { return Ok(false) };
-        let written = self.written_members(writer)?;
-        for name in &read.rules.required {
-            if self.written_property(&written, name)?.types == Types::NONE {
+    pub fn excludes_objects(
+        &mut self,
+        node: NodeId,
+        writer: &Writer,
+        depth: usize,
+    ) -> Progress<bool> {
+        let Some(read) = self.members(self.reader, node, Evaluation::Possible)? else {
+            return Ok(false);
+        };
+        let written = self.written_members(writer, Evaluation::Possible)?;
+        for name in written.iter().chain([&read]).flat_map(|members| &members.rules.required) {
+            let value = self.written_property(&written, name)?;
+            if value.types == Types::NONE {
                 return Ok(true);
             }
-        }
-        for (name, schema) in &read.rules.properties {
-            let value = self.written_property(&written, name)?;
-            let is_needed = read.requires(name) || written.iter().any(|it| it.requires(name));
-            if is_needed && self.rejects_all(*schema, &value)? {
-                return Ok(true);
+            for schema in self.schemas_for_name(&read, name)? {
+                if self.common_types(schema, &value, depth)? == Types::NONE {
+                    return Ok(true);
+                }
             }
         }
         Ok(false)
@@ -183,26 +200,42 @@ impl<'a> Comparison<'a> {
         let schemas_for = |text| -> Vec<NodeId> {
             written.iter().filter_map(|members| members.schema_for_pattern(text)).collect()
         };
-        // A new pattern may be an edited one, so it must accept the values of those that are gone.
-        let mut successors = Vec::from_iter(read.rest);
+        let rests: Vec<NodeId> = written.iter().filter_map(|members| members.rest).collect();
+        let mut added = Vec::new();
         for (pattern, schema) in &read.rules.patterns {
             let text = read.schema.patterns.text(*pattern);
             let is_written = written.iter().any(|members| members.has_pattern(text));
-            successors.extend((!is_written).then_some(*schema));
-            let value = self.written(&schemas_for(text))?;
+            added.extend((!is_written).then_some((text, *schema)));
+            let value =
+                self.written(&if is_written { schemas_for(text) } else { rests.clone() })?;
             self.compare_child(node, Child::Pattern(text), (true, is_written), *schema, value)?;
         }
-        for text in written.iter().flat_map(Members::patterns).filter(|it| !read.has_pattern(it)) {
-            let value = self.written(&schemas_for(text))?;
-            for schema in &successors {
-                let child = Child::Pattern(text);
-                self.compare_child(node, child, (false, true), *schema, value.clone())?;
+        // The names that an old pattern matches may match a new one too, or none at all.
+        for text in written.iter().flat_map(Members::patterns) {
+            let is_kept = read.has_pattern(text);
+            if is_kept && (added.is_empty() || self.is_lenient()) {
+                continue;
+            }
+            let is_unchecked = !self.is_lenient()
+                && self.metered(|_, _| written.iter().any(|it| it.has_unchecked_pattern(text)))?;
+            let value = self.written(&if is_unchecked { Vec::new() } else { schemas_for(text) })?;
+            for (new, schema) in added.iter().filter(|it| is_unchecked || !are_disjoint(it.0, text))
+            {
+                self.compare_child(
+                    node,
+                    Child::Pattern(new),
+                    (true, false),
+                    *schema,
+                    value.clone(),
+                )?;
+            }
+            if let Some(rest) = read.rest.filter(|_| !is_kept) {
+                self.compare_child(node, Child::Pattern(text), (false, true), rest, value)?;
             }
         }
         Ok(())
     }
 
-    /// If the writer has no `propertyNames`, only the names that it declares must be accepted.
     fn compare_names(
         &mut self,
         schema: NodeId,
@@ -210,7 +243,11 @@ impl<'a> Comparison<'a> {
         written: &[Members<'a>],
     ) -> Progress {
         let others: Vec<NodeId> = written.iter().filter_map(|it| it.rules.names).collect();
-        if !others.is_empty() {
+        let mut has_only_declared = self.is_lenient();
+        for members in written.iter().filter(|it| it.patterns().next().is_none()) {
+            has_only_declared |= self.written(members.rest.as_slice())?.types == Types::NONE;
+        }
+        if !others.is_empty() || !has_only_declared {
             let writer = Writer { types: Types::STRING, ..Writer::default() };
             let writer = self.extended(writer, &others)?;
             return self.expect(schema, writer);
@@ -263,9 +300,9 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
-    /// A reader fills in a missing property that has a default.
+    /// The lenient policy trusts a reader to fill in a default, which validation does not.
     fn has_default(&self, read: &Members<'a>, name: &str) -> bool {
-        let property = read.rules.properties.get(name).filter(|_| !self.is_reversed);
+        let property = read.rules.properties.get(name).filter(|_| self.is_lenient());
         let nodes = property.map(|node| read.schema.conjuncts(&[*node], MAX_DEFAULT_SOURCES));
         nodes
             .into_iter()
@@ -273,11 +310,16 @@ impl<'a> Comparison<'a> {
             .any(|node| read.schema.nodes[node].annotations.default.is_some())
     }
 
-    fn members(&mut self, schema: &'a JsonSchema, node: NodeId) -> Progress<Option<Members<'a>>> {
+    fn members(
+        &mut self,
+        schema: &'a JsonSchema,
+        node: NodeId,
+        evaluation: Evaluation,
+    ) -> Progress<Option<Members<'a>>> {
         let Some(rules) = schema.nodes[node].object.as_deref() else { return Ok(None) };
         let (mut declaring, mut rest) = (vec![rules], rules.additional);
         if rest.is_none() && rules.unevaluated.is_some() {
-            let applied = self.applied_subschemas(schema, node)?.into_iter();
+            let applied = self.applied_subschemas(schema, node, evaluation)?.into_iter();
             declaring.extend(applied.filter_map(|id| schema.nodes[id].object.as_deref()));
             let is_final = |it: &&ObjectRules| it.additional.or(it.unevaluated).is_some();
             rest = rules.unevaluated.filter(|_| !declaring[1..].iter().any(is_final));
@@ -285,11 +327,15 @@ impl<'a> Comparison<'a> {
         Ok(Some(Members { schema, rules, declaring, rest }))
     }
 
-    fn written_members(&mut self, writer: &Writer) -> Progress<Vec<Members<'a>>> {
+    fn written_members(
+        &mut self,
+        writer: &Writer,
+        evaluation: Evaluation,
+    ) -> Progress<Vec<Members<'a>>> {
         writer
             .nodes
             .iter()
-            .filter_map(|node| self.members(self.writer, *node).transpose())
+            .filter_map(|node| self.members(self.writer, *node, evaluation).transpose())
             .collect()
     }
 
@@ -301,7 +347,7 @@ impl<'a> Comparison<'a> {
         self.written(&schemas)
     }
 
-    /// An unchecked pattern is taken not to match.
+    /// As in validation, an unchecked pattern exempts every name from the rest, and restricts none.
     fn schemas_for_name(&mut self, members: &Members<'a>, name: &str) -> Progress<Vec<NodeId>> {
         self.spend(members.declaring.len() * (1 + name.len() / 64))?;
         let mut schemas = Vec::from_iter(members.rules.properties.get(name).copied());
@@ -310,6 +356,7 @@ impl<'a> Comparison<'a> {
             for (pattern, schema) in &rules.patterns {
                 let is_match = self.metered(|this, steps_left| {
                     let automaton = members.schema.patterns.automaton(*pattern);
+                    is_declared |= automaton.is_err() && !this.is_lenient();
                     automaton.map_or(Some(false), |it| this.matcher.search(it, name, steps_left))
                 })?;
                 if is_match.ok_or(Stop::TooComplex)? {
@@ -321,6 +368,18 @@ impl<'a> Comparison<'a> {
         schemas.extend(members.rest.filter(|_| !is_declared));
         Ok(schemas)
     }
+}
+
+/// Returns true only if no name matches both patterns, because they start with different literals.
+fn are_disjoint(one: &str, other: &str) -> bool {
+    let [one, other] = [one, other].map(|pattern| {
+        let rest = pattern.strip_prefix('^').filter(|it| !it.contains('|')).unwrap_or_default();
+        let is_literal = |it: &u8| it.is_ascii_alphanumeric() || b"_-:/@".contains(it);
+        let length = rest.bytes().take_while(is_literal).count();
+        let is_last_optional = rest[length..].starts_with(['?', '*', '{']);
+        &rest[..length.saturating_sub(usize::from(is_last_optional))]
+    });
+    !one.starts_with(other) && !other.starts_with(one)
 }
 
 fn contains(sorted: &[Box<str>], name: &str) -> bool {

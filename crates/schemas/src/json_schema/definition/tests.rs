@@ -8,6 +8,8 @@ use crate::language::Direction::{self, Backward, Forward};
 use crate::language::{Incompatibility, TooComplex, WorkBudget};
 use crate::sources::Source;
 
+const DRAFT_2020: &str = "https://json-schema.org/draft/2020-12/schema";
+
 fn sources(text: &str) -> [Source; 1] {
     [Source { text: text.to_owned(), references: Vec::new() }]
 }
@@ -91,13 +93,9 @@ fn properties_follow_the_content_model() {
             "PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
         ),
         (object(a(), false), pattern, "PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL"),
-        (json!({"required": ["a"]}), typed("object"), "REQUIRED_ATTRIBUTE_ADDED"),
-        (json!({"dependencies": {"a": ["b"]}}), typed("object"), "DEPENDENCY_ARRAY_ADDED"),
-        (
-            json!({"dependencies": {"a": {"required": ["b"]}}}),
-            typed("object"),
-            "DEPENDENCY_SCHEMA_ADDED",
-        ),
+        (json!({"required": ["a"]}), json!({}), "REQUIRED_ATTRIBUTE_ADDED"),
+        (json!({"dependencies": {"a": ["b"]}}), json!({}), "DEPENDENCY_ARRAY_ADDED"),
+        (json!({"dependencies": {"a": {"required": ["b"]}}}), json!({}), "DEPENDENCY_SCHEMA_ADDED"),
     ]);
     assert!(
         kinds(&typed("object"), &object(json!({"a": {"title": "A"}}), true), Backward).is_empty()
@@ -105,13 +103,14 @@ fn properties_follow_the_content_model() {
 }
 
 #[test]
-fn a_new_required_property_needs_a_default() {
+fn a_new_required_property_needs_a_default_and_the_lenient_policy() {
     let old = object(json!({}), false);
     let mut new = object(json!({"a": {"type": "integer"}}), false);
     new["required"] = json!(["a"]);
     assert_eq!(kinds(&old, &new, Backward), ["REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL"]);
     new["properties"]["a"]["default"] = json!(0);
-    assert_eq!(kinds(&old, &new, Backward), [""; 0]);
+    assert_eq!(kinds(&old, &new, Backward), ["REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL"]);
+    assert_eq!(check(&old, &new, Backward, Lenient), Ok(Vec::new()));
 }
 
 #[test]
@@ -149,8 +148,8 @@ fn arrays_may_widen() {
         (tuple(2, true), tuple(1, true), "ITEM_ADDED_TO_OPEN_CONTENT_MODEL"),
         (tuple(1, false), tuple(2, false), "ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL"),
         (tuple(1, false), tuple(1, true), "ADDITIONAL_ITEMS_REMOVED"),
-        (json!({"uniqueItems": true}), typed("array"), "UNIQUE_ITEMS_ADDED"),
-        (json!({"contains": typed("null")}), typed("array"), "CONTAINS_NARROWED"),
+        (json!({"uniqueItems": true}), json!({}), "UNIQUE_ITEMS_ADDED"),
+        (json!({"contains": typed("null")}), json!({}), "CONTAINS_NARROWED"),
     ]);
 }
 
@@ -161,7 +160,7 @@ fn combinations_may_widen() {
     let rule = json!({"type": "object", "if": a, "then": b});
     assert_widens(&[
         (string.clone(), json!({"oneOf": [none, string]}), "TYPE_CHANGED"),
-        (json!({"oneOf": [a, b]}), json!({"oneOf": [c, b, a]}), "SUM_TYPE_NARROWED"),
+        (json!({"anyOf": [a, b]}), json!({"anyOf": [c, b, a]}), "SUM_TYPE_NARROWED"),
         (json!({"oneOf": [none, integer]}), json!({"type": ["number", "null"]}), "TYPE_NARROWED"),
         (json!({"oneOf": [a, b]}), json!({"anyOf": [a, b]}), "COMBINED_TYPE_CHANGED"),
         (
@@ -172,6 +171,57 @@ fn combinations_may_widen() {
         (json!({"not": number}), json!({"not": integer}), "NOT_TYPE_EXTENDED"),
         (rule, typed("object"), "CONDITION_ADDED"),
     ]);
+}
+
+#[test]
+fn a_change_that_invalidates_an_old_record_needs_the_lenient_policy() {
+    let [a, b] = ["a", "b"].map(|name| json!({"type": "object", "required": [name]}));
+    let patterns = |all| json!({"patternProperties": all, "additionalProperties": false});
+    let sealed = |branch| {
+        json!({"$schema": DRAFT_2020, "anyOf": [{"properties": {"a": branch}}, true],
+            "unevaluatedProperties": false})
+    };
+    let list = |item| {
+        json!({"$schema": DRAFT_2020, "$ref": "urn:list", "$defs": {
+            "item": {"$dynamicAnchor": "item", "type": item},
+            "list": {"$id": "urn:list", "items": {"$dynamicRef": "#item"},
+                "$defs": {"any": {"$dynamicAnchor": "item"}}}}})
+    };
+    for (old, new, record) in [
+        (json!({"required": ["a"]}), a.clone(), "1"),
+        (json!({"oneOf": [a]}), json!({"oneOf": [a, b]}), r#"{"a":1,"b":1}"#),
+        (json!({}), json!({"propertyNames": {"maxLength": 1}}), r#"{"ab":1}"#),
+        (patterns(json!({"^a": {}})), patterns(json!({"^a": {}, "b$": a})), r#"{"ab":1}"#),
+        (patterns(json!({"(?=a)": a})), json!({"additionalProperties": a}), r#"{"a":1}"#),
+        (sealed(typed("number")), sealed(typed("null")), r#"{"a":1}"#),
+        (list("number"), list("null"), "[1]"),
+    ] {
+        let schemas = [&old, &new].map(|it| JsonSchema::parse(&sources(&it.to_string())).unwrap());
+        assert_eq!(
+            schemas.map(|it| it.check(record.as_bytes(), Names::All).is_ok()),
+            [true, false]
+        );
+        assert_ne!(kinds(&old, &new, Backward), [""; 0], "{new}");
+        assert_eq!(check(&old, &new, Backward, Lenient), Ok(Vec::new()), "{new}");
+    }
+}
+
+#[test]
+fn a_one_of_may_gain_a_branch_that_no_old_record_matches() {
+    let branches: [fn(usize) -> Value; 3] = [
+        |tag| json!({"const": tag}),
+        |tag| json!({"type": "object", "required": ["t"], "properties": {"t": {"const": tag}}}),
+        |tag| {
+            json!({"type": "object", "required": [tag.to_string()],
+                "properties": {tag.to_string(): {}}, "additionalProperties": false})
+        },
+    ];
+    for branch in branches {
+        let [old, new] = [500, 501].map(|count| {
+            json!({"$schema": DRAFT_2020, "oneOf": Value::from_iter((0..count).map(branch))})
+        });
+        assert_eq!(kinds(&old, &new, Backward), [""; 0], "{}", branch(0));
+    }
 }
 
 #[test]
@@ -235,18 +285,17 @@ fn random_value(rng: &mut Rng, depth: usize) -> Value {
         4 => json!(["a", "b", "ab"][count]),
         5 => (0..count).map(|_| random_value(rng, depth - 1)).collect(),
         _ => (0..count)
-            .map(|_| (["a", "b", "c"][rng.index(3)], random_value(rng, depth - 1)))
+            .map(|_| (["a", "b", "c", "ab"][rng.index(4)], random_value(rng, depth - 1)))
             .collect(),
     }
 }
 
-/// Leaves out what the rules trust: `oneOf`, defaults, `propertyNames`, overlapping patterns, and
-/// keywords without their `type`. Changing `edit` changes one subschema.
+/// Changing `edit` changes one subschema.
 fn random_schema(rng: &mut Rng, depth: usize, edit: &mut u64) -> Value {
     *edit = edit.wrapping_sub(1);
     let seed = rng.draw() ^ u64::from(*edit == 0);
     let (rng, count) = (&mut Rng::new(seed), seed % 3);
-    let (shape, value) = (rng.below(if depth == 0 { 7 } else { 17 }), random_value(rng, 0));
+    let (shape, value) = (rng.below(if depth == 0 { 7 } else { 26 }), random_value(rng, 0));
     let mut sub = || random_schema(rng, depth - 1, edit);
     let name = ["a", "b", "c"][count as usize];
     match shape {
@@ -265,6 +314,18 @@ fn random_schema(rng: &mut Rng, depth: usize, edit: &mut u64) -> Value {
         12 | 13 => json!({"anyOf": [sub(), sub()]}),
         14 => json!({"allOf": [sub(), sub()]}),
         15 => json!({"not": sub()}),
+        16 | 17 => json!({"oneOf": [sub(), sub()]}),
+        18 => json!({"required": [name], "properties": {name: {"default": 1, "allOf": [sub()]}}}),
+        19 => json!({"propertyNames": sub()}),
+        20 => {
+            json!({"patternProperties": {"^a": sub(), name: sub()}, "additionalProperties": sub()})
+        }
+        21 => {
+            json!({"anyOf": [{"properties": {name: sub()}}, sub()], "unevaluatedProperties": sub()})
+        }
+        22 => json!({"anyOf": [{"items": [sub()]}, sub()], "unevaluatedItems": sub()}),
+        23 => json!({"dependentSchemas": {name: sub()}, "minimum": count}),
+        24 => json!({"contains": sub(), "maxContains": count}),
         _ => json!({"if": sub(), "then": sub(), "else": sub()}),
     }
 }
@@ -274,7 +335,10 @@ fn a_schema_reads_itself_and_a_compatible_one_accepts_all_its_values() {
     for seed in 0..quick_or_long(400, 20_000) {
         let rng = &mut Rng::new(seed);
         let edit = rng.within(1, 6);
-        let [old, new] = [0, edit].map(|mut edit| random_schema(&mut rng.clone(), 3, &mut edit));
+        let [old, new] = [0, edit].map(|mut edit| {
+            json!({"$schema": "https://json-schema.org/draft/2019-09/schema",
+                "allOf": [random_schema(&mut rng.clone(), 3, &mut edit)]})
+        });
         assert_eq!(kinds(&old, &old, Backward), [""; 0], "seed {seed}: {old}");
         if !kinds(&old, &new, Backward).is_empty() {
             continue;

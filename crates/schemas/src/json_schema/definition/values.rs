@@ -22,15 +22,32 @@ impl<'a> Comparison<'a> {
             let Some(rule) = self.violated_rule(self.reader, node, document.root())? else {
                 continue;
             };
-            let mut is_written = writer.types.overlaps(Types::of(document.root()));
-            for other in &writer.nodes {
-                is_written &= self.violated_rule(self.writer, *other, document.root())?.is_none();
-            }
-            if is_written {
+            if self.is_written(document.root(), writer)? {
                 self.reject(node, Mismatch::Value { text, rule })?;
             }
         }
         Ok(())
+    }
+
+    /// Returns the types of those values that the writer allows.
+    pub fn written_types(&mut self, values: &[Box<str>], writer: &Writer) -> Progress<Types> {
+        let mut types = Types::NONE;
+        for text in values {
+            let document = self.parse_value(text)?;
+            let own = Types::of(document.root());
+            if !types.overlaps(own) && self.is_written(document.root(), writer)? {
+                types = types | own;
+            }
+        }
+        Ok(types)
+    }
+
+    fn is_written(&mut self, value: Value<'_>, writer: &Writer) -> Progress<bool> {
+        let mut is_written = writer.types.overlaps(Types::of(value));
+        for node in &writer.nodes {
+            is_written &= self.violated_rule(self.writer, *node, value)?.is_none();
+        }
+        Ok(is_written)
     }
 
     /// Returns true only if the writer lists its values, and a node of the reader accepts none.
@@ -64,7 +81,7 @@ impl<'a> Comparison<'a> {
     }
 
     pub fn compare_types(&mut self, node: NodeId, writer: &Writer) -> Progress {
-        let (read, written) = (self.reader.nodes[node].types, writer.intended_types(self.writer));
+        let (read, written) = (self.reader.nodes[node].types, self.assumed_types(writer));
         if written - read == Types::NONE {
             return Ok(());
         }

@@ -1,0 +1,101 @@
+//! Finds the subschemas whose children `unevaluatedProperties` and `unevaluatedItems` exempt.
+
+use std::collections::HashSet;
+
+use super::comparison::{Comparison, Progress};
+use crate::json_schema::{JsonSchema, NodeId};
+
+/// Which subschemas count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Evaluation {
+    /// All that apply to some value.
+    Possible,
+    /// Those that apply to every value.
+    Certain,
+    /// The writer's possible ones, except those that this node of the reader applies alike.
+    Unshared(NodeId),
+}
+
+/// A subschema that applies to some values.
+struct Conditional<'a> {
+    node: NodeId,
+    /// The schema of `if`, and whether the value must match it.
+    condition: Option<(NodeId, bool)>,
+    /// The property that the value must have.
+    property: Option<&'a str>,
+}
+
+impl Comparison<'_> {
+    /// Returns the evaluations of the reader and the writer with which a node must be compared.
+    pub fn evaluations(&self, node: NodeId) -> Vec<(Evaluation, Evaluation)> {
+        let mut all = vec![(Evaluation::Possible, Evaluation::Possible)];
+        if self.reader.nodes[node].has_unevaluated() && !self.is_lenient() {
+            all.push((Evaluation::Certain, Evaluation::Unshared(node)));
+        }
+        all
+    }
+
+    /// Returns the subschemas that evaluate the children of the same value as `node`.
+    pub fn applied_subschemas(
+        &mut self,
+        schema: &JsonSchema,
+        node: NodeId,
+        evaluation: Evaluation,
+    ) -> Progress<Vec<NodeId>> {
+        let mut of_reader = Vec::new();
+        if let Evaluation::Unshared(read) = evaluation {
+            for part in self.read(read)?.nodes {
+                of_reader.extend(conditionals(self.reader, part));
+            }
+            self.spend(of_reader.len())?;
+        }
+        let (mut found, mut seen, mut pending) = (Vec::new(), HashSet::from([node]), vec![node]);
+        while let Some(next) = pending.pop() {
+            let mut direct: Vec<NodeId> = schema.nodes[next].included().collect();
+            if evaluation != Evaluation::Certain {
+                for it in conditionals(schema, next) {
+                    direct.extend((!self.is_shared(&it, &of_reader)?).then_some(it.node));
+                }
+            }
+            self.spend(1 + direct.len())?;
+            direct.retain(|id| seen.insert(*id));
+            pending.extend(&direct);
+            found.append(&mut direct);
+        }
+        Ok(found)
+    }
+
+    fn is_shared(&mut self, written: &Conditional<'_>, all: &[Conditional<'_>]) -> Progress<bool> {
+        self.spend(all.len())?;
+        for read in all.iter().filter(|it| it.property == written.property) {
+            let has_condition = match (read.condition, written.condition) {
+                (Some(one), Some(other)) => {
+                    one.1 == other.1 && self.is_unchanged(one.0, other.0)?
+                }
+                (condition, _) => condition.is_none(),
+            };
+            if has_condition && self.is_unchanged(read.node, written.node)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+fn conditionals(schema: &JsonSchema, id: NodeId) -> Vec<Conditional<'_>> {
+    let plain = |node| Conditional { node, condition: None, property: None };
+    let mut all = Vec::new();
+    if let Some(logic) = &schema.nodes[id].logic {
+        let tried = logic.any_of.iter().chain(&logic.one_of).chain(&logic.condition);
+        all.extend(tried.copied().map(plain));
+        for (consequence, holds) in [(logic.then, true), (logic.otherwise, false)] {
+            if let (Some(condition), Some(node)) = (logic.condition, consequence) {
+                all.push(Conditional { condition: Some((condition, holds)), ..plain(node) });
+            }
+        }
+    }
+    for (name, node) in schema.nodes[id].object.iter().flat_map(|it| &it.dependent_schemas) {
+        all.push(Conditional { property: Some(name), ..plain(*node) });
+    }
+    all
+}
