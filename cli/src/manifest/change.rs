@@ -10,6 +10,7 @@ use crate::outage::await_controller;
 use crate::output::{CliResult, counted};
 use crate::schema::config::format_setting;
 use crate::schema::registry::{Registry, kind, scope_name};
+use crate::schema::warnings::warn_of_validation;
 
 /// A change that takes one request, or a few for the import of a schema.
 pub enum Change {
@@ -130,7 +131,26 @@ impl Change {
             // The plan has validated it.
             Self::Schemas(..) if validate_only => Ok(()),
             Self::Schemas(registry, change) => change.make(registry).await,
-            _ => await_controller(admin, self.send(admin, validate_only)).await,
+            _ => {
+                await_controller(admin, self.send(admin, validate_only)).await?;
+                if !validate_only {
+                    self.warn_of_validation(admin).await;
+                }
+                Ok(())
+            }
+        }
+    }
+
+    async fn warn_of_validation(&self, admin: &Admin) {
+        match self {
+            Self::CreateTopic(topic) => {
+                warn_of_validation(admin, &topic.name, &topic.configs).await
+            }
+            Self::Configure { topic, settings } => {
+                let set = settings.iter().filter_map(|it| Some((it.name.clone(), it.new.clone()?)));
+                warn_of_validation(admin, topic, &Vec::from_iter(set)).await;
+            }
+            _ => {}
         }
     }
 

@@ -15,6 +15,7 @@ pub mod registry;
 mod target;
 mod topics;
 pub mod transport;
+pub mod warnings;
 
 use std::io::Write;
 

@@ -11,6 +11,7 @@ use super::failure::print_topic_failure;
 use crate::connect::Connect;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, counted, write_json};
+use crate::schema::warnings::warn_of_validation;
 use crate::setting::log_setting;
 
 /// The arguments of `milena topic create`.
@@ -51,7 +52,12 @@ pub fn run(arguments: &Create, out: &mut impl Write) -> CliResult {
     };
     let topics: Vec<NewTopic> = arguments.names.iter().map(topic).collect();
     let each = arguments.connect.run(async |admin| {
-        await_controller(&admin, admin.create_topics(&topics, arguments.dry_run)).await
+        let each =
+            await_controller(&admin, admin.create_topics(&topics, arguments.dry_run)).await?;
+        for (name, _) in each.iter().filter(|(_, result)| result.is_ok()) {
+            warn_of_validation(&admin, name, &arguments.configs).await;
+        }
+        Ok(each)
     })?;
     let mut failed = false;
     let mut told = Vec::new();

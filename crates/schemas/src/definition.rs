@@ -4,7 +4,7 @@ use crate::avro::definition::AvroDefinition;
 use crate::json_schema::definition::JsonDefinition;
 pub use crate::language::{
     CompatibilityPolicy, Direction, Incompatibility, InvalidSchema, MAX_INCOMPATIBILITIES,
-    SchemaWarning, TooComplex, WorkBudget,
+    MAX_WARNINGS, SchemaWarning, TooComplex, WorkBudget,
 };
 use crate::protobuf::definition::ProtobufDefinition;
 use crate::schema::SchemaType;
@@ -63,11 +63,17 @@ impl Definition {
 
     /// Returns the rules of the schema and its references that are ignored or cannot be enforced.
     pub fn warnings(&self) -> Vec<SchemaWarning> {
-        match &self.0 {
+        let mut warnings = match &self.0 {
             Language::Avro(schema) => schema.warnings(),
             Language::Protobuf(_) => Vec::new(),
-            Language::Json(_) => Vec::new(),
+            Language::Json(schema) => schema.warnings(),
+        };
+        warnings.truncate(MAX_WARNINGS + 1);
+        if let Some(last) = warnings.get_mut(MAX_WARNINGS) {
+            last.problem = "This and any further warnings are not listed.".to_owned();
+            last.remedy = "Fix the others first.".to_owned();
         }
+        warnings
     }
 
     /// Returns the text that a registry stores. It is the same for texts that differ only in

@@ -4,6 +4,8 @@ use std::fmt::{self, Display, Formatter};
 
 /// The maximum number of incompatibilities that one check reports.
 pub const MAX_INCOMPATIBILITIES: usize = 100;
+/// The maximum number of warnings that are listed for one schema.
+pub const MAX_WARNINGS: usize = 20;
 /// The maximum work for one request, in steps of about one comparison of two small nodes.
 const MAX_STEPS: u64 = 5_000_000;
 

@@ -78,6 +78,17 @@ impl<'a> TopicPart<'a> {
         }
     }
 
+    /// Returns whether the broker validates the data, and not only its schema id.
+    pub fn is_fully_validated(&self) -> bool {
+        self.level == "full"
+    }
+
+    /// Returns whether the broker validates data against the schemas of a subject.
+    pub fn validates_data(&self, subject: &str) -> bool {
+        self.matches(self.strategy.unwrap_or_default(), subject)
+            && self.validation(subject) == "full"
+    }
+
     /// Returns what the broker validates against a matching subject: `none`, `id` or `full`.
     pub fn validation(&self, subject: &str) -> &'static str {
         let is_in_context = match (self.context, self.strategy.unwrap_or_default()) {

@@ -48,6 +48,7 @@ impl PreparedSchemas {
             (entry.schema.codec.is_ok() || entry.revision >= revision).then(|| entry.schema.clone())
         };
         let parse = || {
+            log_warnings(&version.subject, version.number, &registry.warnings(version));
             let schema = Arc::new(registry.prepare(version));
             let bytes = size_of::<Entry>() + version.schema.text.len() + schema.memory_bytes();
             let entry = Entry { _version: version.clone(), schema: schema.clone(), revision };
@@ -65,5 +66,12 @@ impl PreparedSchemas {
                 cached().unwrap_or_else(parse)
             })
         })
+    }
+}
+
+/// Logs the rules of a version that have no effect, because serializers display no warnings.
+pub(super) fn log_warnings(subject: &str, version: i32, warnings: &[String]) {
+    if !warnings.is_empty() {
+        warn!(?subject, version, ?warnings, "some rules of a schema have no effect");
     }
 }

@@ -13,6 +13,7 @@ use milena_schemas::registry::{
 use milena_schemas::topic::TOPIC;
 use tokio::time::{Instant, timeout_at};
 
+use super::prepared::log_warnings;
 use super::service::{RegistrySnapshot, SchemaRegistry};
 
 /// How long a request waits for a leader. It covers a failover, and is below clients' timeouts.
@@ -87,7 +88,13 @@ impl SchemaRegistry {
         let (service, requester) = (self.clone(), requester.clone());
         let changed = tasks::spawn(async move {
             let audit = |response: Option<&Response>| service.audit(&requester, &change, response);
-            service.change(&change, deadline, &audit).await
+            let response = service.change(&change, deadline, &audit).await;
+            if let (Change::Register { subject, .. }, Ok(Response::Schema(new))) =
+                (&change, &response)
+            {
+                log_warnings(subject, new.version.unwrap_or_default(), &new.warnings);
+            }
+            response
         });
         changed.await.map_err(|_| RegistryError::new(code::STORE, "The node is stopping."))?
     }

@@ -3,7 +3,8 @@
 use milena_schemas::registry::{Mode, SchemaView};
 
 use crate::output::CliResult;
-use crate::schema::registry::{Registry, Settings};
+use crate::schema::registry::{Pending, Registry, Settings};
+use crate::schema::warnings::warn_of_schema;
 
 #[derive(Debug)]
 pub enum SchemaChange {
@@ -60,6 +61,7 @@ impl Registration {
             Some(id) => self.import(registry, id).await?,
             None => registry.register(subject, &self.schema, false).await.map(drop)?,
         }
+        warn_of_schema(registry, subject, &self.schema, &Pending::new()).await;
         if self.is_deleted {
             registry.delete(subject, Some(self.number), false).await?;
         }

@@ -21,7 +21,7 @@ impl JsonSchema {
         while let Some(link) = graph.links.pop_front() {
             resolve(&mut graph, &link)?;
         }
-        let Graph { mut nodes, resources, patterns, annotation_fault, .. } = graph;
+        let Graph { mut nodes, resources, patterns, annotation_fault, ignored, .. } = graph;
         nodes.shrink_to_fit();
         let has_dynamic_anchors = resources.iter().any(|it| !it.dynamic_anchors.is_empty());
         let dynamic_anchors = resources.into_iter().map(|it| it.dynamic_anchors).collect();
@@ -31,6 +31,7 @@ impl JsonSchema {
             nodes,
             patterns,
             annotation_fault,
+            ignored,
             dynamic_anchors,
             has_dynamic_anchors,
             has_unevaluated,

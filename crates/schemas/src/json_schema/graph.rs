@@ -5,11 +5,12 @@ use std::collections::{HashMap, VecDeque};
 use milena_base::collections::OrdMap;
 use percent_encoding::percent_decode_str;
 
-use super::model::{Node, NodeId, SchemaFile, Types};
+use super::model::{Ignored, Node, NodeId, SchemaFile, Types};
 use super::pattern::{PatternId, Patterns};
 use super::uri;
 use crate::decode_failure::DecodeFailure;
 use crate::json::{Step, Value};
+use crate::language::MAX_WARNINGS;
 
 const MAX_NODES: usize = 50_000;
 const MAX_URI_BYTES: usize = 2_000;
@@ -72,6 +73,7 @@ pub struct Graph<'a> {
     pub resources: Vec<Resource<'a>>,
     pub patterns: Patterns,
     pub annotation_fault: Option<DecodeFailure>,
+    pub ignored: Vec<(NodeId, Ignored)>,
     pattern_ids: HashMap<&'a str, PatternId>,
     /// By file and value.
     node_ids: HashMap<(usize, u32), NodeId>,
@@ -169,6 +171,12 @@ impl<'a> Graph<'a> {
         &mut self.resources[self.nodes[node].resource]
     }
 
+    pub fn ignore(&mut self, node: NodeId, rule: Ignored) {
+        if self.ignored.len() <= MAX_WARNINGS {
+            self.ignored.push((node, rule));
+        }
+    }
+
     pub fn pattern(&mut self, text: &'a str) -> PatternId {
         *self.pattern_ids.entry(text).or_insert_with(|| {
             self.patterns.texts.push(text.into());
@@ -188,6 +196,7 @@ impl<'a> Graph<'a> {
                 None if Draft::from_uri(&absolute).is_none() => return Ok(None),
                 // A meta-schema only demands that the value looks like a schema.
                 None => {
+                    self.ignore(from, Ignored::MetaSchema);
                     let any_schema = Types::OBJECT | Types::BOOLEAN;
                     let types = if fragment.is_empty() { any_schema } else { Types::ALL };
                     let node = Node { file, value, resource, types, ..Node::default() };

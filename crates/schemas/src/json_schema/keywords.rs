@@ -6,7 +6,9 @@ use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 
 use super::graph::{Draft, Graph, Link};
-use super::model::{Annotations, ArrayRules, Bound, Logic, Node, NodeId, ObjectRules, Types};
+use super::model::{
+    Annotations, ArrayRules, Bound, Ignored, Logic, Node, NodeId, ObjectRules, Types,
+};
 use super::uri;
 use crate::decode_failure::DecodeFailure;
 use crate::json::{Kind, MAX_DIVISOR_DIGITS, Number, Style, Value, abbreviate};
@@ -24,6 +26,16 @@ const BOUNDS: [(&str, Types); 10] = [
     ("minProperties", Types::OBJECT),
     ("maxProperties", Types::OBJECT),
 ];
+/// The other keywords that restrict values.
+const RULES: &str = "type enum const multipleOf pattern items prefixItems additionalItems \
+    unevaluatedItems uniqueItems contains minContains maxContains properties patternProperties \
+    additionalProperties unevaluatedProperties propertyNames required dependencies \
+    dependentRequired dependentSchemas allOf anyOf oneOf not if $dynamicRef $recursiveRef";
+
+/// Returns the keyword with this name, if it restricts values in any draft.
+pub fn find_rule(name: &str) -> Option<&'static str> {
+    RULES.split(' ').chain(BOUNDS.map(|it| it.0)).find(|keyword| *keyword == name)
+}
 
 /// Fills in a node, and adds its subschemas and references to the graph.
 pub fn read_node(graph: &mut Graph<'_>, id: NodeId) -> Result<(), DecodeFailure> {
@@ -48,6 +60,14 @@ pub fn read_node(graph: &mut Graph<'_>, id: NodeId) -> Result<(), DecodeFailure>
         if (is_kept || !is_only_reference) && first_draft(keyword) <= reader.draft {
             reader.keyword = keyword;
             reader.read(value)?;
+        } else if let Some(keyword) = find_rule(keyword) {
+            let draft = reader.draft.name();
+            let rule = if is_only_reference {
+                Ignored::BesideReference { keyword, draft }
+            } else {
+                Ignored::OtherDraft { keyword, draft }
+            };
+            reader.graph.ignore(id, rule);
         }
     }
     Ok(())
@@ -87,6 +107,9 @@ impl<'a> KeywordReader<'_, 'a> {
     fn identify(&mut self) -> Result<(), DecodeFailure> {
         let declared = self.schema.member("$schema").and_then(Value::string);
         let draft = declared.and_then(Draft::from_uri).unwrap_or(self.draft);
+        if declared.is_some_and(|uri| Draft::from_uri(uri).is_none()) {
+            self.graph.ignore(self.id, Ignored::UnknownDraft { draft: draft.name() });
+        }
         self.keyword = if draft == Draft::V4 { "id" } else { "$id" };
         let Some(id) = self.schema.member(self.keyword) else { return Ok(()) };
         let (address, fragment) = uri::split_fragment(self.string(id)?);
@@ -184,6 +207,10 @@ impl<'a> KeywordReader<'_, 'a> {
                 self.array().rest = Some(self.subschema(value)?);
             }
             "additionalItems" if self.draft < Draft::V2020 => self.subschema(value).map(drop)?,
+            "additionalItems" => {
+                let (keyword, draft) = ("additionalItems", self.draft.name());
+                self.graph.ignore(self.id, Ignored::OtherDraft { keyword, draft });
+            }
             "unevaluatedItems" => self.array().unevaluated = Some(self.subschema(value)?),
             "uniqueItems" => self.array().is_unique = self.boolean(value)?,
             "contains" => {

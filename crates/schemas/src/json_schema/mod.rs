@@ -9,6 +9,7 @@
 //! | `compile`, `keywords`, `graph`, `uri` | from texts to the model |
 //! | `pattern`, `ecma`, `automaton` | regular expressions |
 //! | `validate`, `violation` | checking a document |
+//! | `warnings` | the rules that are not enforced |
 //! | `form` | the fields and an example |
 //! | `definition` | the stored text, and compatibility |
 
@@ -27,6 +28,7 @@ mod tests;
 mod uri;
 mod validate;
 mod violation;
+mod warnings;
 
 pub use automaton::Matcher;
 pub use model::{ArrayRules, Bound, JsonSchema, Logic, Node, NodeId, ObjectRules, ROOT, Types};

@@ -24,11 +24,21 @@ pub struct JsonSchema {
     pub patterns: Patterns,
     /// The first annotation that has the wrong type. It does not affect validation.
     pub annotation_fault: Option<DecodeFailure>,
+    pub(super) ignored: Vec<(NodeId, Ignored)>,
     /// For each resource, the nodes with a `$dynamicAnchor`. A `$recursiveAnchor` has no name.
     pub(super) dynamic_anchors: Vec<OrdMap<Box<str>, NodeId>>,
     pub(super) has_dynamic_anchors: bool,
     /// Whether validation must remember which children it has evaluated.
     pub(super) has_unevaluated: bool,
+}
+
+/// A rule of a node that was not compiled. `draft` is the name of the draft that applies.
+#[derive(Debug)]
+pub enum Ignored {
+    OtherDraft { keyword: &'static str, draft: &'static str },
+    BesideReference { keyword: &'static str, draft: &'static str },
+    UnknownDraft { draft: &'static str },
+    MetaSchema,
 }
 
 #[derive(Debug)]

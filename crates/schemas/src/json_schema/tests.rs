@@ -132,6 +132,25 @@ fn an_unchecked_pattern_rejects_nothing() {
 }
 
 #[test]
+fn a_rule_that_is_not_enforced_has_a_warning() {
+    for (schema, expected) in [
+        (r#"{"items":{"pattern":"^(?!a)"}}"#, r#"#/items: The pattern "^(?!a)" is not enforced"#),
+        (r#"{"patternProperties":{"a)":{}}}"#, "cannot be parsed"),
+        (r#"{"pattern":"((ab){1000}){1000}"}"#, "size limit"),
+        (r#"{"prefixItems":[false]}"#, "draft 7 lacks it"),
+        (r##"{"items":{"$ref":"#","maxItems":1,"title":""}}"##, "beside \"$ref\""),
+        (r#"{"$schema":"urn:mine"}"#, "the rules of draft 7 apply"),
+        (r#"{"$ref":"http://json-schema.org/draft-07/schema#"}"#, "meta-schema"),
+        (r#"{"format":"date","items":{"format":"uri"}}"#, "\"format\" is not enforced"),
+        (r#"{"schema":"\"string\""}"#, "a request's body"),
+    ] {
+        let warnings = parse(schema).unwrap().warnings();
+        assert!(matches!(&warnings[..], [it] if it.to_string().contains(expected)), "{warnings:?}");
+    }
+    assert_eq!(parse(r#"{"pattern":"^.{1,2000}$","$defs":{},"x-a":1}"#).unwrap().warnings(), []);
+}
+
+#[test]
 fn an_invalid_schema_is_rejected_with_the_position() {
     for (schema, reason) in [
         ("{\n \"a\" 1}", "it is not JSON: expected a colon at line 2 column 6"),

@@ -36,7 +36,7 @@ impl Registry {
                 && schema.version.is_none_or(|number| number == version.number)
         };
         let found = self.find_registered(subject, schema, &admits, work)?;
-        Ok(found.map(|version| (version, registration(version, schema))))
+        Ok(found.map(|version| (version, registration(version, schema, Vec::new()))))
     }
 
     pub(super) fn register(
@@ -76,7 +76,8 @@ impl Registry {
         };
         check_size(version.schema.bytes().saturating_sub(StoredSchema::EMPTY_BYTES))?;
         batch.put_version(&version)?;
-        Ok(registration(&version, schema))
+        let warnings = definition.warnings().iter().map(ToString::to_string).collect();
+        Ok(registration(&version, schema, warnings))
     }
 
     /// Explains an id outside the mode IMPORT, or its absence in that mode.
@@ -255,12 +256,12 @@ impl Registry {
 }
 
 /// The schema is returned only if the client has not sent all of it.
-fn registration(version: &Version, sent: &SchemaBody) -> Response {
+fn registration(version: &Version, sent: &SchemaBody, warnings: Vec<String>) -> Response {
     let is_as_sent = version.schema.metadata() == sent.metadata.as_ref()
         && version.schema.rule_set() == sent.rule_set.as_ref();
     Response::Schema(Box::new(match is_as_sent {
-        true => SchemaView::of_ids(version),
-        false => SchemaView { subject: None, ..SchemaView::of_version(version) },
+        true => SchemaView { warnings, ..SchemaView::of_ids(version) },
+        false => SchemaView { subject: None, warnings, ..SchemaView::of_version(version) },
     }))
 }
 

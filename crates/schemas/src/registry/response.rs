@@ -62,6 +62,9 @@ pub struct SchemaView {
     pub deleted: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_id: Option<u32>,
+    /// The rules that have no effect, in the response that registers a new version.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,6 +8,7 @@ use super::state::Registry;
 use super::version::Version;
 use crate::codec::RecordCodec;
 use crate::context;
+use crate::definition::Definition;
 use crate::payload::SchemaId;
 use crate::schema::SchemaType;
 
@@ -48,6 +49,14 @@ impl Registry {
         self.find_in_subject(id, subject.strip_prefix(":.:").unwrap_or(subject))
             .or_else(|| self.find_in_subject(id, &self.resolve_subject(subject)))
             .or_else(|| self.find(id, subject).find(|it| context::split(&it.subject).1 == subject))
+    }
+
+    /// Returns the [`Definition::warnings`] of a valid version. It is parsed, which may take long.
+    pub fn warnings(&self, version: &Version) -> Vec<String> {
+        let parsed = self
+            .sources(version)
+            .and_then(|it| Definition::parse(version.schema.kind, &it.sources));
+        parsed.iter().flat_map(Definition::warnings).map(|it| it.to_string()).collect()
     }
 
     /// Parses a version with its references, which may take long.

@@ -12,3 +12,4 @@ pub mod topics;
 mod usage;
 mod verdict;
 pub mod version;
+pub mod warnings;

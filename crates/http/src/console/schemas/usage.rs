@@ -13,7 +13,7 @@ pub struct TopicPart<'a> {
     /// `key` or `value`.
     pub part: &'static str,
     /// The defaults, unless the caller may see the topic's settings.
-    settings: usage::TopicPart<'a>,
+    pub settings: usage::TopicPart<'a>,
     is_visible: bool,
 }
 

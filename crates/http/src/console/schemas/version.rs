@@ -13,6 +13,7 @@ use super::header::{
 };
 use super::registry::{Availability, Subject, sees};
 use super::text::schema_text;
+use super::warnings;
 use crate::console::fields::PathName;
 use crate::console::ui::{
     ButtonStyle, FormInput, PageResult, Table, TableQuery, card, command, link_button, properties,
@@ -32,6 +33,7 @@ pub async fn show(context: HttpRequestContext, name: PathName, query: TableQuery
     let documents = [("Metadata", schema.metadata()), ("Rules", schema.rule_set())];
     let content = html! {
         (availability_notice(&context))
+        (warnings::of_versions(subject.registry(), &[version]))
         (card(&format!("Version {number}"), &html! {
             (summary(&subject, version))
             (schema_text(schema.kind, &schema.text))

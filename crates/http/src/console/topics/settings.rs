@@ -13,6 +13,7 @@ use super::header::{TopicTab, topic_page, topic_path};
 use super::lookup::find_topic;
 use super::setting_field::{display_value, editable_value, read_setting, setting_field};
 use crate::console::fields::PathName;
+use crate::console::schemas::warnings;
 use crate::console::setting_forms::SettingForms;
 use crate::console::ui::command;
 use crate::console::ui::{
@@ -30,6 +31,7 @@ fn is_override(setting: &ConfigEntry) -> bool {
 /// Shows the settings, overrides first.
 pub async fn show(context: HttpRequestContext, name: PathName, query: TableQuery) -> PageResult {
     let topic = find_topic(&context, &name)?;
+    let warnings = warnings::of_topic(&context, &name).await;
     let mut settings = context.settings(&ConfigTarget::Topic(name.clone())).await?;
     settings.stable_sort_by(|a, b| (!is_override(a), &a.name).cmp(&(!is_override(b), &b.name)));
     let table = Table::new("Settings", &query, settings)
@@ -44,7 +46,8 @@ pub async fn show(context: HttpRequestContext, name: PathName, query: TableQuery
         .actions()
         .render(|setting| row(&context, &name, setting));
     let page = page_with_actions(&context, &topic, TopicTab::Settings);
-    Ok(page.command(command::line("milena topic describe", &name, &[])).render(&context, &table))
+    let content = html! { (warnings) (table) };
+    Ok(page.command(command::line("milena topic describe", &name, &[])).render(&context, &content))
 }
 
 fn row(context: &HttpRequestContext, topic: &str, setting: &ConfigEntry) -> Vec<Markup> {

@@ -4,7 +4,8 @@ use super::comparison::Comparison;
 use crate::json::Style;
 use crate::json_schema::JsonSchema;
 use crate::language::{
-    CompatibilityPolicy, Direction, Incompatibility, InvalidSchema, TooComplex, WorkBudget,
+    CompatibilityPolicy, Direction, Incompatibility, InvalidSchema, SchemaWarning, TooComplex,
+    WorkBudget,
 };
 use crate::sources::Source;
 
@@ -18,6 +19,10 @@ impl JsonDefinition {
 
     pub fn validate_new(&self) -> Result<(), InvalidSchema> {
         self.0.annotation_fault.as_ref().map_or(Ok(()), |it| Err(InvalidSchema(it.to_string())))
+    }
+
+    pub fn warnings(&self) -> Vec<SchemaWarning> {
+        self.0.warnings()
     }
 
     pub fn text(&self) -> String {
