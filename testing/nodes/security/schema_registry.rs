@@ -50,3 +50,17 @@ fn the_acls_of_a_topic_apply_to_its_subjects_and_are_audited() {
         events.iter().all(|parts| log.lines().any(|line| parts.iter().all(|it| line.contains(it))))
     });
 }
+
+#[test]
+fn an_empty_user_and_password_are_no_credentials() {
+    let subjects = |rest: &Rest, login: &str| {
+        let header = format!("Authorization: Basic {}\r\n", BASE64.encode(login));
+        call_as(&header, &rest.process, "GET /subjects", &Value::Null)
+    };
+    let open = Rest::start_with(&[REGISTRY]);
+    assert_eq!(subjects(&open, ":"), json!([]));
+    assert_eq!(subjects(&open, ":pw")["error_code"], 401);
+    let settings = [REGISTRY, AUTHORIZER, SUPER_USERS, USERS];
+    let secured = Rest::launch(std::process::Command::new(milena_harness::milena()), &settings);
+    assert_eq!(subjects(&secured, ":")["error_code"], 401);
+}

@@ -37,6 +37,8 @@ const READINESS: [&str; 3] = ["/readyz", "/readyz/in-sync", "/v1/status/ready"];
 const BY_PASSWORD: &str = r#"Basic realm="Milena", charset="UTF-8""#;
 const BY_PASSWORD_OR_TOKEN: &str =
     r#"Basic realm="Milena", charset="UTF-8", Bearer realm="Milena""#;
+/// A colon alone, in base64.
+const EMPTY_BASIC: &str = "Og==";
 
 #[derive(Debug, thiserror::Error)]
 enum LoginRefusal {
@@ -155,6 +157,14 @@ pub async fn check(
     if request.uri().path() == LIVENESS {
         request.headers_mut().remove(AUTHORIZATION);
         return next.run(request).await;
+    }
+    // Python's `AvroProducer` sends an empty user and password if it has no credentials.
+    let is_empty = |header: &HeaderValue| {
+        let parts = header.to_str().ok().and_then(|text| text.split_once(' '));
+        parts.is_some_and(|it| it.0.eq_ignore_ascii_case("basic") && it.1.trim() == EMPTY_BASIC)
+    };
+    if request.headers().get_all(AUTHORIZATION).iter().all(is_empty) {
+        request.headers_mut().remove(AUTHORIZATION);
     }
     let guard = logins.broker.guard(LISTENER, client.ends.remote.ip());
     let claim = Claim::of(request.headers());
