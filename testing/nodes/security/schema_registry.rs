@@ -64,3 +64,25 @@ fn an_empty_user_and_password_are_no_credentials() {
     let secured = Rest::launch(std::process::Command::new(milena_harness::milena()), &settings);
     assert_eq!(subjects(&secured, ":")["error_code"], 401);
 }
+
+#[test]
+fn the_console_decodes_with_the_schemas_that_the_registry_serves_to_the_user() {
+    let settings = [REGISTRY, AUTHORIZER, SUPER_USERS, USERS];
+    let rest = Rest::launch(std::process::Command::new(milena_harness::milena()), &settings);
+    let node = &rest.process;
+    node.run("topic create orders");
+    node.run("acl add reader --consumer --topic orders --group readers");
+    for (id, topic) in [(1, "orders"), (2, "wages")] {
+        node.run_with_input(&format!("schema register {topic}-value"), schema(id).to_string());
+        node.run_with_input("topic produce orders", [0, 0, 0, 0, id as u8, 84, b'\n']);
+    }
+    let request = format!(
+        "GET /console/topics/orders/records HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\
+         Authorization: Basic {}\r\n\r\n",
+        rest.address,
+        BASE64.encode("reader:pw")
+    );
+    let page = rest.raw(request.as_bytes()).body;
+    assert!(page.contains("&quot;f1&quot;:42") && page.contains("permission Describe"), "{page}");
+    assert!(!page.contains("&quot;f2&quot;") && !page.contains("wages"), "{page}");
+}

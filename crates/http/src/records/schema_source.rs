@@ -1,6 +1,9 @@
 //! Looks up schemas for a request: in the configured schema registry, or else in this cluster's
-//! `_schemas` topic. Either needs the caller's permission to read that topic. The topic is indexed
-//! here only if this node's own registry has no snapshot of it to offer.
+//! `_schemas` topic. The topic is indexed here only if this node's own registry has no snapshot of
+//! it to offer.
+//!
+//! Read on `_schemas` reveals every schema. Other callers get what the cluster's registry would
+//! serve them, and nothing of an external registry, whose permissions are unknown here.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,7 +27,12 @@ const TIME_LIMIT: Duration = Duration::from_secs(3);
 /// How much of that it waits for this node's registry, before it reads the topic itself.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(1);
 
+const READ_ALL: (AclOperation, AclResource<'static>) =
+    (AclOperation::Read, AclResource::Topic(TOPIC));
 const DENIED: &str = "Its schema cannot be looked up without the permission to read _schemas.";
+const HIDDEN: &str =
+    "Its schema needs the permission Describe on the topic of a subject that has it.";
+const TOO_SLOW: &str = "it is not read in time; try again";
 const NO_REGISTRY: &str =
     "It appears to have a schema, but there is neither a topic _schemas nor a schema registry.";
 
@@ -42,7 +50,16 @@ pub struct SchemaSource {
 enum Registry {
     Remote(RemoteApi),
     Snapshot(Arc<RegistrySnapshot>),
-    Topic { schemas: Arc<TopicRegistry>, request: Box<ReadRequest>, is_current: bool },
+    /// For a caller who may read only some subjects. The first lookup takes the snapshot.
+    Filtered {
+        snapshot: Option<Arc<RegistrySnapshot>>,
+        has_denied: bool,
+    },
+    Topic {
+        schemas: Arc<TopicRegistry>,
+        request: Box<ReadRequest>,
+        is_current: bool,
+    },
 }
 
 struct RemoteApi(Arc<RegistryClient>);
@@ -93,16 +110,17 @@ impl SchemaSource {
             }
         };
         let (started_at, time_left) = (Instant::now(), TIME_LIMIT.saturating_sub(self.time_spent));
-        let mut found = Err("it is not read in time; try again".to_owned());
+        let mut found = Err(TOO_SLOW.to_owned());
         if !time_left.is_zero() {
             let finding = registry.find(call, query);
             found = tokio::time::timeout(time_left, finding).await.unwrap_or(found);
         }
         self.time_spent += started_at.elapsed();
-        self.has_failed |= found.is_err();
+        self.has_failed |=
+            found.is_err() || matches!(registry, Registry::Filtered { has_denied: true, .. });
         let name = match registry {
             Registry::Remote(_) => "schema registry",
-            Registry::Snapshot(_) | Registry::Topic { .. } => "topic _schemas",
+            _ => "topic _schemas",
         };
         found
             .unwrap_or_else(|why| Lookup::Unavailable(format!("The {name} is unavailable: {why}.")))
@@ -111,8 +129,13 @@ impl SchemaSource {
 
 impl Registry {
     async fn open(call: &HttpRequestContext) -> Result<Self, &'static str> {
-        let permission = (AclOperation::Read, AclResource::Topic(TOPIC));
-        call.check(ApiKey::Fetch, permission).map_err(|_| DENIED)?;
+        let config = &call.broker.config;
+        let is_own = config.schema_registry.is_none() && config.process_roles.broker;
+        if is_own && !call.may(READ_ALL.0, READ_ALL.1) {
+            call.broker.metadata.image().topic(TOPIC).ok_or(NO_REGISTRY)?;
+            return Ok(Self::Filtered { snapshot: None, has_denied: false });
+        }
+        call.check(ApiKey::Fetch, READ_ALL).map_err(|_| DENIED)?;
         if let Some(client) = &call.broker.config.schema_registry {
             return Ok(Self::Remote(RemoteApi(Arc::clone(client))));
         }
@@ -136,6 +159,21 @@ impl Registry {
         }
         match self {
             Self::Snapshot(it) => Ok(it.registry.find_for_record(query, &it.lookups)),
+            Self::Filtered { snapshot, has_denied } => {
+                let it = match snapshot {
+                    Some(known) => known,
+                    None => snapshot.insert(latest_snapshot(call).await?),
+                };
+                let access = |operation, topic: Option<&str>| {
+                    call.broker.registry.allows(call.requester(), operation, topic)
+                };
+                let found = it.registry.find_readable(query, &it.lookups, &access);
+                if found.is_none() && !std::mem::replace(has_denied, true) {
+                    // Audits the denial.
+                    let _ = call.check(ApiKey::Fetch, READ_ALL);
+                }
+                Ok(found.unwrap_or_else(|| Lookup::Unavailable(HIDDEN.to_owned())))
+            }
             Self::Remote(api) => call.schemas.remote.find(query, &*api, Instant::now()).await,
             Self::Topic { schemas, request, is_current } => {
                 let message = |failure: Failure| failure.into_body().message;
@@ -148,4 +186,13 @@ impl Registry {
             }
         }
     }
+}
+
+async fn latest_snapshot(call: &HttpRequestContext) -> Result<Arc<RegistrySnapshot>, String> {
+    if !call.broker.readiness.is_ready() {
+        return Err("this node is starting".to_owned());
+    }
+    let deadline = tokio::time::Instant::now() + TIME_LIMIT;
+    let latest = call.broker.started_registry().catch_up(deadline).await;
+    latest.map_err(|_| TOO_SLOW.to_owned())
 }

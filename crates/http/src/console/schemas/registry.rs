@@ -9,7 +9,8 @@ use axum::http::StatusCode;
 use milena_broker::access::{AclOperation, AclResource, RequestedApi};
 use milena_broker::api::RegistrySnapshot;
 use milena_schemas::registry::{
-    Change, Deleted, Page, Query, Registry, RegistryError, Request, Response, Version, topic_of,
+    Change, Deleted, Operation, Page, Query, Registry, RegistryError, Request, Response, Version,
+    topic_of,
 };
 use milena_schemas::topic::TOPIC;
 
@@ -26,7 +27,7 @@ pub const HOW_TO_ENABLE: &str = "To enable it, start the broker with \
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Availability {
     Off,
-    /// It is off, but the caller may read the `_schemas` that another node or registry writes.
+    /// It is off, but it can read the `_schemas` that another node or registry writes.
     ReadOnly,
     On,
 }
@@ -38,13 +39,9 @@ impl Availability {
             return Self::On;
         }
         let has_topic = broker.metadata.image().topic(TOPIC).is_some();
-        let is_readable = has_topic && broker.config.process_roles.broker && reads_all(context);
+        let is_readable = has_topic && broker.config.process_roles.broker;
         if is_readable { Self::ReadOnly } else { Self::Off }
     }
-}
-
-fn reads_all(context: &HttpRequestContext) -> bool {
-    context.may(AclOperation::Read, AclResource::Topic(TOPIC))
 }
 
 /// Returns the permission for an operation on a subject, a context or the whole registry.
@@ -66,8 +63,9 @@ pub fn authorize(
 
 /// Returns whether the caller may read a subject. Anyone may read the defaults.
 pub fn sees(context: &HttpRequestContext, scope: &str) -> bool {
-    topic_of(scope).is_none_or(|topic| context.may_see(AclResource::Topic(topic)))
-        || reads_all(context)
+    let registry = &context.broker.registry;
+    topic_of(scope)
+        .is_none_or(|it| registry.allows(context.requester(), Operation::Describe, Some(it)))
 }
 
 pub async fn read(context: &HttpRequestContext, query: Query) -> Result<Response, Failure> {
