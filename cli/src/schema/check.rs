@@ -9,6 +9,8 @@ use serde_json::json;
 use super::file::FileOptions;
 use super::registry::Verdict;
 use super::target::{Target, subject, version};
+use super::warnings::warn_of_schema;
+use super::{imports, local_check};
 use crate::connect::block_on;
 use crate::output::{CliError, CliResult, write_json};
 use crate::table::printable;
@@ -25,6 +27,9 @@ pub struct Check {
     /// Checks against this version, instead of those that the compatibility level names.
     #[arg(long, value_parser = version())]
     version: Option<i32>,
+    /// Fails if the subject has no versions, as with a misspelled name.
+    #[arg(long)]
+    strict: bool,
     #[command(flatten)]
     options: FileOptions,
     #[command(flatten)]
@@ -32,24 +37,37 @@ pub struct Check {
 }
 
 pub fn run(arguments: &Check, out: &mut impl Write) -> CliResult {
-    let Check { subject, file, version, options, target } = arguments;
+    let Check { subject, file, version, strict, options, target } = arguments;
     let mut schema = options.read(file)?;
-    let (Verdict { is_compatible, messages }, is_new) = block_on(async {
+    let (Verdict { is_compatible, messages }, hint, warnings) = block_on(async {
         let registry = target.open().await?;
-        schema.references = options.references(&registry, subject).await?;
         let is_new = registry.numbers(subject).await?.iter().all(|(_, is_deleted)| *is_deleted);
-        Ok((registry.check(subject, &schema, *version).await?, is_new))
+        if is_new && (*strict || version.is_some()) {
+            return Err(registry.no_subject(subject).await);
+        }
+        let imports = options.add_references(&registry, subject, file, &mut schema).await?;
+        let pending = imports::pending(&imports);
+        let verdict = if pending.is_empty() {
+            registry.check(subject, &schema, *version).await?
+        } else {
+            let found =
+                local_check::problems(&registry, (subject, &schema), *version, &imports).await?;
+            Verdict { is_compatible: found.is_empty(), messages: Some(found) }
+        };
+        let hint = if is_new { Some(registry.did_you_mean(subject).await) } else { None };
+        Ok((verdict, hint, warn_of_schema(&registry, subject, &schema, &pending).await))
     })?;
     let messages = messages.unwrap_or_default();
     let printed = if target.json {
         let report = json!({ "subject": subject, "is_compatible": is_compatible,
-            "is_new_subject": is_new, "messages": messages });
+            "is_new_subject": hint.is_some(), "messages": messages, "warnings": warnings });
         write_json(&report, out)
     } else {
-        let verdict = match (is_compatible, is_new) {
-            // The subject may be misspelled.
-            (true, true) => format!("{subject} has no versions, so the schema would be its first"),
-            (true, false) => format!("the schema is compatible with {subject}"),
+        let verdict = match (is_compatible, hint) {
+            (true, Some(hint)) => {
+                format!("{subject} has no versions, so the schema would be its first{hint}")
+            }
+            (true, None) => format!("the schema is compatible with {subject}"),
             (false, _) => format!("the schema cannot be registered under {subject}:"),
         };
         let lines = messages.into_iter().map(|message| format!("  {message}"));

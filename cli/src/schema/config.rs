@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::registry::{LEVEL, Settings};
 use super::target::{Target, subject};
+use super::warnings::warn_of_misspelling;
 use crate::connect::block_on;
 use crate::output::{CliResult, write_json};
 use crate::table::Table;
@@ -48,6 +49,7 @@ pub fn run(arguments: &Configure, out: &mut impl Write) -> CliResult {
     changes.extend(level.map(|level| (LEVEL.to_owned(), Value::from(level))));
     let (settings, own) = block_on(async {
         let registry = arguments.target.open().await?;
+        warn_of_misspelling(&registry, scope).await;
         if arguments.reset {
             registry.reset_settings(scope).await?;
         } else if !changes.is_empty() {

@@ -61,11 +61,13 @@ async fn delete(arguments: &Delete, what: &str) -> CliResult<bool> {
     let is_live = numbers.iter().any(|(_, is_deleted)| !is_deleted);
     if numbers.is_empty() || !(is_live || *permanent) {
         let problem = match numbers.is_empty() {
-            true => "does not exist; `milena schema list` shows the subjects",
+            true => "does not exist; `milena schema describe SUBJECT` shows the versions",
             false => "is already deleted; --permanent removes it",
         };
         return if *if_exists {
             Ok(false)
+        } else if registry.numbers(subject).await?.is_empty() {
+            Err(registry.no_subject(subject).await)
         } else {
             Err(CliError::Cannot(format!("{what} {problem}")))
         };

@@ -6,7 +6,7 @@ use clap::Args;
 use milena_schemas::registry::Mode;
 use serde_json::{Value, json};
 
-use super::registry::{LEVEL, Version, kind, no_subject};
+use super::registry::{LEVEL, Version, kind};
 use super::target::{Target, subject};
 use crate::connect::block_on;
 use crate::output::{CliResult, write_json};
@@ -31,7 +31,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
             versions.push((registry.version(subject, Some(number)).await?, is_deleted));
         }
         if versions.is_empty() {
-            return Err(no_subject(subject));
+            return Err(registry.no_subject(subject).await);
         }
         Ok((versions, registry.settings(subject, true).await?, registry.mode(subject, true).await?))
     })?;

@@ -10,6 +10,7 @@ use milena_schemas::registry::SchemaView;
 use serde_json::json;
 
 use super::file::FileOptions;
+use super::imports;
 use super::registry::{Pending, Registry, kind, text};
 use super::target::{Target, subject, version};
 use crate::connect::block_on;
@@ -89,10 +90,13 @@ async fn read_sides(arguments: &Diff) -> CliResult<(Side, Side)> {
     let file = file.as_ref().map(|path| options.read(path).map(|it| (path, it))).transpose()?;
     let registry = target.open().await?;
     let name = |number: i32| format!("{subject} version {number}");
+    let mut pending = Pending::new();
     let (old, new_name, new) = match file {
         Some((path, mut new)) => {
             let old = registry.version(subject, *from).await?;
-            new.references = options.references(&registry, subject).await?;
+            pending = imports::pending(
+                &options.add_references(&registry, subject, path, &mut new).await?,
+            );
             if new.references.is_empty() {
                 new.references.clone_from(&old.schema.references);
             }
@@ -110,8 +114,8 @@ async fn read_sides(arguments: &Diff) -> CliResult<(Side, Side)> {
             (registry.version(subject, Some(from)).await?, name(new.number), new.schema)
         }
     };
-    let old = side(&registry, subject, name(old.number), &old.schema).await?;
-    Ok((old, side(&registry, subject, new_name, &new).await?))
+    let old = side(&registry, subject, name(old.number), &old.schema, &pending).await?;
+    Ok((old, side(&registry, subject, new_name, &new, &pending).await?))
 }
 
 async fn predecessor(registry: &Registry, subject: &str, number: i32) -> CliResult<i32> {
@@ -130,8 +134,9 @@ async fn side(
     subject: &str,
     name: String,
     schema: &SchemaView,
+    pending: &Pending,
 ) -> CliResult<Side> {
-    let stored = match registry.parse(subject, schema, &Pending::new()).await? {
+    let stored = match registry.parse(subject, schema, pending).await? {
         Ok(definition) => definition.text(),
         Err(why) => {
             print_stderr(printable(format!("warning: {name} is not valid: {why}")));

@@ -1,15 +1,17 @@
 //! A schema in a file, with its type and references.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use milena_schemas::context;
+use milena_schemas::inspection::{is_json_schema_rule, stray_text};
 use milena_schemas::registry::SchemaView;
 use milena_schemas::schema::SchemaType;
 use milena_schemas::sources::SchemaReference;
 use serde_json::{Map, Value};
 
-use super::registry::Registry;
+use super::imports::{self, Import};
+use super::registry::{Registry, kind};
 use crate::output::{CliError, CliResult};
 use crate::text_file::read_text;
 
@@ -29,6 +31,13 @@ pub struct FileOptions {
     #[arg(short, long = "reference", value_name = "[NAME=]SUBJECT[@VERSION]",
         value_parser = reference)]
     references: Vec<Reference>,
+    /// A directory with imported files. The default is the file's directory and, for Protobuf, the
+    /// others in its path and the current one.
+    #[arg(short = 'I', long = "import-path", value_name = "DIRECTORY")]
+    import_paths: Vec<PathBuf>,
+    /// Does not turn imported local files into references.
+    #[arg(long, conflicts_with = "import_paths")]
+    no_imports: bool,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -61,7 +70,7 @@ fn reference(text: &str) -> Result<Reference, String> {
 }
 
 impl FileOptions {
-    /// Reads a file, or standard input for `-`. The schema lacks its references.
+    /// Reads a file, or standard input for `-`.
     pub fn read(&self, path: &Path) -> CliResult<SchemaView> {
         let kind = self.language.map(|language| match language {
             Language::Avro => SchemaType::Avro,
@@ -72,25 +81,33 @@ impl FileOptions {
             .map_err(|why| CliError::Usage(format!("{}: {why}", path.display())))
     }
 
-    /// Returns the references of a schema for `subject`, each with its version.
-    pub async fn references(
+    /// Adds the references of the options and of local imports to the schema from `path`.
+    pub async fn add_references(
         &self,
         registry: &Registry,
         subject: &str,
-    ) -> CliResult<Vec<SchemaReference>> {
-        let mut all = Vec::new();
+        path: &Path,
+        schema: &mut SchemaView,
+    ) -> CliResult<Vec<Import>> {
         for Reference { name, subject: target, version } in self.references.iter().cloned() {
             let version = match version {
                 Some(number) => number,
                 None => registry.version(&context::resolve(&target, subject), None).await?.number,
             };
-            all.push(SchemaReference { name, subject: target, version });
+            schema.references.retain(|it| it.name != name);
+            schema.references.push(SchemaReference { name, subject: target, version });
         }
-        Ok(all)
+        let mut directories: Vec<&Path> = self.import_paths.iter().map(PathBuf::as_path).collect();
+        if directories.is_empty() && !self.no_imports && path != Path::new("-") {
+            let count = if kind(schema) == SchemaType::Protobuf { usize::MAX } else { 1 };
+            directories.extend(path.ancestors().skip(1).chain([Path::new("")]).take(count));
+        }
+        imports::resolve(registry, subject, schema, &directories).await
     }
 }
 
 /// Returns the schema in a text. `option` names the way to choose a type that cannot be inferred.
+/// `path` is empty for a text within a manifest, which is never unwrapped.
 pub fn schema_of(
     text: String,
     kind: Option<SchemaType>,
@@ -100,48 +117,119 @@ pub fn schema_of(
     if text.trim().is_empty() {
         return Err("the schema is empty".to_owned());
     }
+    if let Some(body) = rest_body(&text).filter(|_| path != Path::new("")) {
+        return unwrap_body(body, kind, option);
+    }
+    let is_json = match kind.or_else(|| type_of_name(path)) {
+        Some(kind) => kind == SchemaType::Json,
+        None => is_meant_as_json(path, &text),
+    };
+    if let Some(cause) = stray_text(&text, is_json) {
+        return Err(cause);
+    }
     let kind = match kind {
         Some(kind) => kind,
         None => infer(path, &text)
             .map_err(|why| format!("{why}; set {option} to avro, protobuf or json"))?,
     };
-    // Old registries know only Avro, and reject the field.
-    let schema_type = (kind != SchemaType::Avro).then(|| kind.api_name().to_owned());
-    Ok(SchemaView { schema_type, schema: Some(text), ..Default::default() })
+    Ok(SchemaView { schema_type: type_field(kind), schema: Some(text), ..Default::default() })
 }
 
-fn infer(path: &Path, text: &str) -> Result<SchemaType, String> {
+/// Old registries know only Avro, and reject the field.
+fn type_field(kind: SchemaType) -> Option<String> {
+    (kind != SchemaType::Avro).then(|| kind.api_name().to_owned())
+}
+
+/// Recognizes a request or a response of the REST API, or the output of `schema get --json`.
+fn rest_body(text: &str) -> Option<Map<String, Value>> {
+    let Ok(Value::Object(mut members)) = serde_json::from_slice(text.as_bytes()) else {
+        return None;
+    };
+    members.retain(|_, value| !value.is_null());
+    if members.contains_key("subject") {
+        for (printed, sent) in [("type", "schemaType"), ("rules", "ruleSet")] {
+            let value = members.remove(printed);
+            members.extend(value.map(|it| (sent.to_owned(), it)));
+        }
+    }
+    let is_schema = members.keys().any(|key| key.starts_with('$') || is_json_schema_rule(key));
+    (members.get("schema")?.is_string() && !is_schema).then_some(members)
+}
+
+fn unwrap_body(
+    mut members: Map<String, Value>,
+    chosen: Option<SchemaType>,
+    option: &str,
+) -> Result<SchemaView, String> {
+    // The id and the version belong to the registry that it came from.
+    let kept = ["schema", "schemaType", "references", "metadata", "ruleSet"];
+    members.retain(|key, _| kept.contains(&key.as_str()));
+    let body: SchemaView = serde_json::from_slice(Value::Object(members).to_string().as_bytes())
+        .map_err(|error| format!("it is not a valid body for the REST API: {error}"))?;
+    let named = body.schema_type.as_ref().map(|it| SchemaType::from_name(&it.to_ascii_uppercase()));
+    match named.or(chosen).unwrap_or(SchemaType::Avro) {
+        SchemaType::Other => Err("its schemaType must be AVRO, PROTOBUF or JSON".to_owned()),
+        kind if chosen.is_some_and(|it| it != kind) => {
+            Err(format!("its schemaType is {}; remove {option}", kind.api_name()))
+        }
+        kind => Ok(SchemaView { schema_type: type_field(kind), ..body }),
+    }
+}
+
+fn type_of_name(path: &Path) -> Option<SchemaType> {
     let name = path.to_string_lossy().to_ascii_lowercase();
-    for (extension, kind) in [
+    let endings = [
         (".avsc", SchemaType::Avro),
         (".proto", SchemaType::Protobuf),
         (".schema.json", SchemaType::Json),
-    ] {
-        if name.ends_with(extension) {
-            return Ok(kind);
-        }
+    ];
+    endings.into_iter().find(|it| name.ends_with(it.0)).map(|it| it.1)
+}
+
+fn is_meant_as_json(path: &Path, text: &str) -> bool {
+    let starts = ["syntax", "edition", "package", "import", "option", "message", "enum", "service"];
+    let is_statement = |line: &str| starts.iter().any(|it| line.trim_start().starts_with(it));
+    let is_json = |line: &str| line.trim_start().starts_with(['{', '[', '"']);
+    let has_extension = path.extension().is_some_and(|it| it.eq_ignore_ascii_case("json"));
+    let mut lines = text.lines().flat_map(|line| line.split("*/"));
+    is_json(text) || !lines.clone().any(is_statement) && (has_extension || lines.any(is_json))
+}
+
+fn infer(path: &Path, text: &str) -> Result<SchemaType, String> {
+    if let Some(kind) = type_of_name(path) {
+        return Ok(kind);
     }
     match serde_json::from_slice::<Value>(text.as_bytes()) {
-        Ok(Value::Object(members)) => type_of_object(&members)
-            .ok_or_else(|| "the schema could be Avro or JSON Schema".to_owned()),
+        Ok(Value::Object(members)) => type_of_object(&members).map_err(str::to_owned),
         Ok(Value::Bool(_)) => Ok(SchemaType::Json),
         Ok(_) => Ok(SchemaType::Avro),
-        Err(error) if text.trim_start().starts_with(['{', '[', '"']) => {
+        Err(error) if is_meant_as_json(path, text) => {
             Err(format!("the schema's type is unknown, because it is not valid JSON ({error})"))
         }
         Err(_) => Ok(SchemaType::Protobuf),
     }
 }
 
-fn type_of_object(members: &Map<String, Value>) -> Option<SchemaType> {
+fn type_of_object(members: &Map<String, Value>) -> Result<SchemaType, &'static str> {
     let name = members.get("type").and_then(Value::as_str).unwrap_or_default();
     if AVRO_TYPES.contains(&name) || members.contains_key("logicalType") {
-        return Some(SchemaType::Avro);
+        return Ok(SchemaType::Avro);
     }
-    // Nearly any Avro schema is a JSON Schema that permits everything, so do not guess that.
-    let is_marked = members.keys().any(|key| key.starts_with('$'));
-    let is_unclear = SHARED_TYPES.contains(&name) || members.contains_key("fields");
-    (is_marked || !is_unclear).then_some(SchemaType::Json)
+    let marks = ["$schema", "$id", "$ref", "$defs", "$comment", "definitions"];
+    if marks.iter().any(|key| members.contains_key(*key)) {
+        return Ok(SchemaType::Json);
+    }
+    // Nearly any JSON object is a JSON Schema that permits everything, so do not guess that.
+    if SHARED_TYPES.contains(&name) || members.contains_key("fields") {
+        return Err("the schema could be Avro or JSON Schema");
+    }
+    let has_rule = members.keys().any(|key| is_json_schema_rule(key));
+    let has_known_type = ["", "object", "integer", "number"].contains(&name);
+    if has_rule && has_known_type {
+        Ok(SchemaType::Json)
+    } else {
+        Err("nothing marks it as a schema")
+    }
 }
 
 #[cfg(test)]
@@ -159,6 +247,9 @@ mod tests {
             ("-", "// A note.\nmessage A {}", Some(SchemaType::Protobuf)),
             ("a.json", r#"{"type":"string"}"#, None),
             ("a.json", r#"{"name":"A","fields":[]}"#, None),
+            ("a.json", r#"{"id":7,"title":"tea"}"#, None),
+            ("a.json", r#"{"type":"order"}"#, None),
+            ("a.json", "type: object", None),
             ("a.json", r#"{"type":"#, None),
         ] {
             assert_eq!(infer(Path::new(name), text).ok(), expected, "{text}");

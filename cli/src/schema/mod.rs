@@ -8,7 +8,9 @@ mod describe;
 mod diff;
 pub mod file;
 mod get;
+mod imports;
 mod list;
+mod local_check;
 mod mode;
 mod register;
 pub mod registry;
@@ -52,14 +54,14 @@ Examples:
     /// Check that a schema is valid and compatible, without registering it. Exits with 1 if not.
     #[command(after_help = "\
 Examples:
-  milena schema check orders-value order.avsc
+  milena schema check orders-value order.avsc --strict
   milena schema check orders-value order.avsc --version 1")]
     Check(check::Check),
     /// Register a schema as a subject's next version.
     #[command(after_help = "\
 Examples:
   milena schema register orders-value order.avsc
-  milena schema register common/money.proto money.proto
+  milena schema register orders-value order.proto --import-path protos
   milena schema register orders-value order.proto --reference common/money.proto
   milena schema register orders-value order.avsc --reference shop.Money=money@2")]
     Register(register::Register),

@@ -8,6 +8,7 @@ use milena_schemas::registry::Mode;
 use serde_json::json;
 
 use super::target::{Target, subject};
+use super::warnings::warn_of_misspelling;
 use crate::connect::block_on;
 use crate::output::{CliResult, write_json};
 
@@ -36,6 +37,7 @@ pub fn run(arguments: &ChooseMode, out: &mut impl Write) -> CliResult {
     let scope = arguments.subject.as_deref().unwrap_or_default();
     let (mode, own) = block_on(async {
         let registry = arguments.target.open().await?;
+        warn_of_misspelling(&registry, scope).await;
         let new = arguments.set.as_deref().and_then(Mode::from_name);
         if new.is_some() || arguments.reset {
             registry.set_mode(scope, new, arguments.force).await?;

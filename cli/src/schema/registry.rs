@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
+use milena_base::spelling::did_you_mean;
 use milena_client::client::Client;
 use milena_client::http_client::Method;
 use milena_reports::format::controls::escape_controls;
@@ -90,6 +91,22 @@ impl Registry {
         Ok(all)
     }
 
+    /// Returns the end of a message that suggests a subject with a similar name, if there is one.
+    pub async fn did_you_mean(&self, subject: &str) -> String {
+        let all = self.subjects(false).await.unwrap_or_default();
+        let of_topic = format!("{subject}-value");
+        if all.contains(&of_topic) {
+            return format!("; did you mean {}?", of_topic.escape_debug());
+        }
+        did_you_mean(subject, all.iter().map(String::as_str))
+    }
+
+    /// Returns the error for a subject without versions.
+    pub async fn no_subject(&self, subject: &str) -> CliError {
+        let message = format!("Subject '{subject}' not found{}", self.did_you_mean(subject).await);
+        explain(RegistryError::new(code::SUBJECT_NOT_FOUND, message))
+    }
+
     /// Returns a subject's version numbers in order, each with whether it is soft-deleted. The list
     /// is empty if there is no such subject.
     pub async fn numbers(&self, subject: &str) -> CliResult<Vec<(i32, bool)>> {
@@ -105,7 +122,8 @@ impl Registry {
     /// Returns a version, even a soft-deleted one, or else the latest that is not deleted.
     pub async fn version(&self, subject: &str, number: Option<i32>) -> CliResult<Version> {
         let version = number.map_or_else(|| "latest".to_owned(), |it| format!("{it}?deleted=true"));
-        Version::of(self.get(&format!("{}/versions/{version}", subject_path(subject))).await?)
+        let path = format!("{}/versions/{version}", subject_path(subject));
+        Version::of(self.call_subject(Method::GET, &path, subject).await?)
     }
 
     /// Returns the versions that have an id. `subject` selects the context, and may be empty.
@@ -187,7 +205,7 @@ impl Registry {
     ) -> CliResult {
         let version = number.map(|number| format!("/versions/{number}")).unwrap_or_default();
         let path = format!("{}{version}?permanent={is_permanent}", subject_path(subject));
-        self.change(Method::DELETE, &path, Bytes::new()).await
+        self.call_subject::<IgnoredAny>(Method::DELETE, &path, subject).await.map(drop)
     }
 
     /// Returns the settings of a scope. Without `inherits`, only the registry has inherited ones.
@@ -257,6 +275,21 @@ impl Registry {
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> CliResult<T> {
         self.call(Method::GET, path, Bytes::new()).await?.map_err(explain)
+    }
+
+    /// Sends a request about a subject that must exist.
+    async fn call_subject<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        subject: &str,
+    ) -> CliResult<T> {
+        match self.call(method, path, Bytes::new()).await? {
+            Err(error) if error.error_code == code::SUBJECT_NOT_FOUND => {
+                Err(self.no_subject(subject).await)
+            }
+            result => result.map_err(explain),
+        }
     }
 
     /// Returns `None` for status 404.
@@ -332,11 +365,6 @@ pub fn scope_name(scope: &str) -> String {
         (context, "") => format!("context {context}"),
         _ => format!("subject {scope}"),
     }
-}
-
-/// Returns the error for a subject without versions.
-pub fn no_subject(subject: &str) -> CliError {
-    explain(RegistryError::new(code::SUBJECT_NOT_FOUND, format!("Subject '{subject}' not found.")))
 }
 
 fn subject_path(subject: &str) -> String {

@@ -9,7 +9,7 @@ use milena_schemas::context;
 use milena_schemas::usage::{TopicPart, is_record_name};
 use serde::Serialize;
 
-use super::registry::{Registry, no_subject};
+use super::registry::Registry;
 use super::target::{Target, subject};
 use crate::connect::block_on;
 use crate::output::{CliResult, counted, print_stderr, write_json};
@@ -55,7 +55,7 @@ async fn find_usages(Topics { subject, target }: &Topics) -> CliResult<Vec<Usage
     let admin = target.connect.admin().await?;
     let registry = Registry::open(&target.registry, &target.connect, Some(admin.client())).await?;
     if registry.numbers(subject).await?.is_empty() {
-        return Err(no_subject(subject));
+        return Err(registry.no_subject(subject).await);
     }
     let name = context::split(subject).1;
     let (mut usages, mut denied) = (Vec::new(), 0);

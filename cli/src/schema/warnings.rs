@@ -1,14 +1,24 @@
-//! Warns of the rules of a schema that have no effect. The schemas are parsed here, so that this
-//! works with any registry.
+//! Warns of misspelled subjects, and of the rules of a schema that have no effect. The schemas are
+//! parsed here, so that this works with any registry.
 
 use milena_base::collections::OrdSet;
 use milena_client::admin::{Admin, Resource};
-use milena_schemas::registry::SchemaView;
+use milena_schemas::registry::{SchemaView, topic_of};
 use milena_schemas::usage::TopicPart;
 
 use super::registry::{Pending, Registry};
 use crate::output::{CliResult, print_stderr};
 use crate::table::printable;
+
+/// Warns if a scope is a subject that has no versions and resembles another.
+pub async fn warn_of_misspelling(registry: &Registry, scope: &str) {
+    if topic_of(scope).is_some() && registry.numbers(scope).await.is_ok_and(|it| it.is_empty()) {
+        let hint = registry.did_you_mean(scope).await;
+        if !hint.is_empty() {
+            warn(scope, &format!("the subject has no versions yet{hint}"));
+        }
+    }
+}
 
 /// Prints the warnings of a schema to standard error, and returns them.
 pub async fn warn_of_schema(

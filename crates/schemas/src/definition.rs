@@ -1,6 +1,7 @@
 //! Schemas as a registry sees them: parsed completely, printed in a standard form, and compared.
 
 use crate::avro::definition::AvroDefinition;
+use crate::inspection::stray_text;
 use crate::json_schema::definition::JsonDefinition;
 pub use crate::language::{
     CompatibilityPolicy, Direction, Incompatibility, InvalidSchema, MAX_INCOMPATIBILITIES,
@@ -28,6 +29,16 @@ impl Definition {
     /// # Errors
     /// If the schema is not valid, exceeds a limit, or needs a schema that is not among `sources`.
     pub fn parse(kind: SchemaType, sources: &[Source]) -> Result<Self, InvalidSchema> {
+        Self::parse_language(kind, sources).map_err(|error| {
+            let is_json = kind == SchemaType::Json;
+            sources
+                .first()
+                .and_then(|it| stray_text(&it.text, is_json))
+                .map_or(error, InvalidSchema)
+        })
+    }
+
+    fn parse_language(kind: SchemaType, sources: &[Source]) -> Result<Self, InvalidSchema> {
         Ok(Self(match kind {
             SchemaType::Avro => Language::Avro(AvroDefinition::parse(sources)?),
             SchemaType::Protobuf => Language::Protobuf(ProtobufDefinition::parse(sources)?),

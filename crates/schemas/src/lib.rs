@@ -19,6 +19,7 @@ pub mod decoder;
 pub mod definition;
 pub mod difference;
 pub mod filter;
+pub mod inspection;
 pub mod lookup;
 pub mod payload;
 pub mod registry;

@@ -6,7 +6,7 @@ use crate::context;
 use crate::decode_failure::DecodeFailure;
 
 /// The maximum number of schemas that one may reference, directly or transitively.
-pub(crate) const MAX_REFERENCES: usize = 200;
+pub const MAX_REFERENCES: usize = 200;
 /// The maximum size of a schema including its references, in bytes.
 pub(crate) const MAX_BYTES: usize = 4 << 20;
 pub const MAX_SUBJECT_BYTES: usize = 1_000;

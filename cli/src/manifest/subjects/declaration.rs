@@ -163,19 +163,17 @@ impl VersionEntry {
             }
             _ => return Err("a version needs either schema or file".to_owned()),
         };
-        let references = self.references.into_iter();
-        let schema = SchemaView {
-            references: references
-                .map(|ReferenceEntry { name, subject, version }| SchemaReference {
-                    name,
-                    subject,
-                    version,
-                })
-                .collect(),
-            metadata: self.metadata.map(|json| document("metadata", &json)).transpose()?,
-            rule_set: self.rules.map(|json| document("rules", &json)).transpose()?,
-            ..schema_of(text, kind, &path, "type")?
-        };
+        let mut schema = schema_of(text, kind, &path, "type")?;
+        schema.references.retain(|it| self.references.iter().all(|own| own.name != it.name));
+        for ReferenceEntry { name, subject, version } in self.references {
+            schema.references.push(SchemaReference { name, subject, version });
+        }
+        if let Some(json) = self.metadata {
+            schema.metadata = Some(document("metadata", &json)?);
+        }
+        if let Some(json) = self.rules {
+            schema.rule_set = Some(document("rules", &json)?);
+        }
         let id = self.id.map(i32::unsigned_abs);
         Ok(DeclaredVersion { line, number: self.version, id, is_deleted: self.deleted, schema })
     }

@@ -31,5 +31,6 @@ mod violation;
 mod warnings;
 
 pub use automaton::Matcher;
+pub use keywords::find_rule;
 pub use model::{ArrayRules, Bound, JsonSchema, Logic, Node, NodeId, ObjectRules, ROOT, Types};
 pub use violation::{Names, Rule};

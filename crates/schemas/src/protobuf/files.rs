@@ -49,6 +49,12 @@ pub fn parse(text: &str, sources: &[Source], implied: &[&str]) -> Result<Vec<Par
     Ok(files)
 }
 
+/// Returns the imports of a file that are not built in; none if it has a syntax error.
+pub fn own_imports(text: &str) -> Vec<String> {
+    let imports = syntax::parse(text, &mut Budget::default()).into_iter().flat_map(|it| it.imports);
+    imports.map(|it| it.path.text).filter(|path| built_in::find(path).is_none()).collect()
+}
+
 /// Returns the name of the first reference to a source; empty if there is none.
 pub fn path_of(sources: &[Source], index: usize) -> &str {
     let mut all = sources.iter().flat_map(references);

@@ -29,5 +29,6 @@ mod types;
 mod well_known;
 mod wire;
 
+pub use self::files::own_imports;
 pub use self::form::RecordMessage;
 pub use self::types::ProtobufSchema;

@@ -1,6 +1,11 @@
 //! `milena schema …`.
 
 use milena_harness::command::{CommandLine, assert_contains, assert_exit, stdout};
+use milena_harness::process::broker::until;
+use milena_harness::process::shell::Shell;
+use milena_harness::registry_client::REGISTRY;
+use milena_harness::rest_client::http_get;
+use milena_harness::settings::HTTP;
 use serde_json::json;
 
 use super::fixture::{ORDER, start, url_option};
@@ -61,6 +66,11 @@ fn invalid_arguments_change_nothing() {
     let shell = start();
     for (line, input, expected) in [
         ("schema register t", r#"{"type": "string"}"#, "set --type"),
+        ("schema register t", r#"{"id": 7}"#, "nothing marks it as a schema; set --type"),
+        ("schema register t", "// An order.\n{}", "line 1 has a comment"),
+        ("schema register t", "{\n\"a\": 1 /* b */}", "line 2 has a comment"),
+        ("schema register t", "```json\n{}\n```", "Markdown fence"),
+        ("schema register t --type avro", r#"{"schema":"{}","schemaType":"JSON"}"#, "is JSON"),
         ("schema register t", " \n", "is empty"),
         ("schema register t missing.avsc", "", "cannot read missing.avsc"),
         ("schema config --set normalise=true", "", "unknown setting"),
@@ -101,4 +111,73 @@ fn a_topic_with_another_strategy_is_listed_with_its_validation() {
     ));
     shell.run("schema register t-Order order.avsc");
     shell.assert_prints("schema topics t-Order", &["value  TopicRecordNameStrategy  full"]);
+}
+
+#[test]
+fn the_body_of_a_request_or_a_response_is_unwrapped() {
+    let shell = start();
+    shell.run_with_input("schema register a", r#"{"schema":"\"string\""}"#);
+    assert_eq!(shell.run("schema get a"), "\"string\"\n");
+    shell.run("schema register b money.proto");
+    shell.run_with_input("schema register c", shell.run("schema get b --json"));
+    assert_eq!(shell.json("schema get c")["id"], 2);
+}
+
+#[test]
+fn a_misspelled_subject_gets_a_suggestion_and_fails_a_strict_check() {
+    let shell = start();
+    shell.run("schema register orders-value order.avsc");
+    let hint = ["did you mean orders-value?"];
+    shell.assert_prints("schema check order-value next.avsc", &hint);
+    assert_exit(&shell.output("schema check order-value next.avsc --strict"), 1, &hint);
+    shell.run("schema check orders-value next.avsc --strict");
+    shell.assert_fails("schema get orders", &hint);
+    for command in ["get", "describe", "diff", "delete", "topics"] {
+        shell.assert_fails(&format!("schema {command} order-value"), &hint);
+    }
+    for command in ["config order-value --compatibility full", "mode order-value"] {
+        assert_exit(&shell.output(&format!("schema {command}")), 0, &hint);
+    }
+}
+
+#[test]
+fn local_imports_become_references_only_if_all_files_are_compatible() {
+    let shell = start();
+    let write = |name: &str, import: &str, fields: &str| {
+        let text = format!("syntax = 'proto3'; import '{import}'; message {name} {{ {fields} }}");
+        shell.write(&format!("{name}.proto"), text);
+    };
+    write("Line", "money.proto", "shop.Money price = 1;");
+    write("Cart", "Line.proto", "Line line = 1;");
+    let line = "schema register t Cart.proto";
+    assert_exit(&shell.output(line), 0, &["import money.proto will be version 1 of money.proto"]);
+    shell.assert_prints(line, &["already has this schema"]);
+    write("Line", "money.proto", "shop.Money price = 1; int32 count = 2;");
+    shell.assert_prints("schema check t Cart.proto", &["is compatible"]);
+    write("Cart", "Line.proto", "int32 line = 1;");
+    shell.assert_fails(line, &["nothing was registered", "version 1 of t"]);
+    assert_eq!(shell.json("schema get Line.proto")["version"], 1);
+    write("Line", "Cart.proto", "");
+    assert_exit(&shell.output(line), 2, &["lead back"]);
+    shell.write("list.json", r#"{"items": {"$ref": "./key.json"}}"#);
+    assert_eq!(shell.json("schema register u list.json")["references"][0]["subject"], "key.json");
+}
+
+#[test]
+fn an_unenforced_rule_is_reported_at_registration_and_when_validation_is_enabled() {
+    let shell = Shell::start_with(&[REGISTRY, HTTP, "http.allow.unauthenticated=true"]);
+    shell.run("cluster loggers set root=warn");
+    shell.write("name.json", r#"{"pattern": "^(?!x)"}"#);
+    for line in [
+        "schema check t-value name.json",
+        "schema register t-value name.json",
+        "topic create t --config milena.value.schema.validation=full",
+        "topic alter t --set milena.value.schema.validation=full",
+    ] {
+        assert_exit(&shell.output(line), 0, &["warning: t-value", "is not enforced"]);
+    }
+    for path in ["/console/schemas/t-value", "/console/topics/t/settings"] {
+        assert_contains(&http_get(&shell.node, path).body, &["is not enforced"]);
+    }
+    until("the node logs it", || shell.log().contains("is not enforced"));
 }

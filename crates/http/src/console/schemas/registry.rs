@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
+use milena_base::spelling::did_you_mean;
 use milena_broker::access::{AclOperation, AclResource, RequestedApi};
 use milena_broker::api::RegistrySnapshot;
 use milena_schemas::registry::{
@@ -126,7 +127,14 @@ impl Subject {
     pub async fn open(context: &HttpRequestContext, name: &str) -> Result<Self, Failure> {
         authorize(context, AclOperation::Describe, name)?;
         let (subject, page) = (name.to_owned(), Page::default());
-        read(context, Query::Versions { subject, deleted: Deleted::Included, page }).await?;
+        let versions =
+            read(context, Query::Versions { subject, deleted: Deleted::Included, page }).await;
+        if versions.as_ref().is_err_and(|failure| failure.status() == StatusCode::NOT_FOUND) {
+            let visible = subjects(context, Deleted::Excluded).await?;
+            let hint = did_you_mean(name, visible.iter().map(String::as_str));
+            return Err(Failure::not_found(format!("Subject '{name}' not found{hint}")));
+        }
+        versions?;
         let snapshot = snapshot(context)?;
         let name = snapshot.registry.resolve_subject(name);
         // The alias may have changed since the request.
