@@ -76,6 +76,9 @@ pub struct Consume {
     /// Prints NULL for keys and values that are null.
     #[arg(short = 'Z', long)]
     null: bool,
+    /// Prints this text for keys and values that are null.
+    #[arg(long, value_name = "TEXT", conflicts_with = "null")]
+    null_text: Option<String>,
     /// Skips records of open and aborted transactions (read_committed).
     #[arg(long)]
     committed: bool,
@@ -109,7 +112,7 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> CliResult {
     let (start, until) = positions(&arguments.offset);
     let mut manner = RecordStyle {
         format: arguments.format.clone(),
-        null: arguments.null,
+        null: arguments.null_text.clone().or(arguments.null.then(|| "NULL".to_owned())),
         json: arguments.json,
         is_terminal: std::io::stdout().is_terminal(),
         decoder: match arguments.decode {

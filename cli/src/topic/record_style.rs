@@ -18,8 +18,8 @@ use crate::output::{CliResult, print_stderr};
 pub struct RecordStyle {
     /// The format, unless `json` is set.
     pub format: RecordFormat,
-    /// Whether null is printed as `NULL`.
-    pub null: bool,
+    /// The text for null; by default nothing.
+    pub null: Option<String>,
     /// Whether to print JSON.
     pub json: bool,
     /// Whether the output is a terminal, which gets no binary data.
@@ -77,7 +77,7 @@ impl RecordStyle {
     }
 
     fn write_text(&self, record: &ConsumedRecord, out: &mut impl Write) -> io::Result<()> {
-        let null: &[u8] = if self.null { b"NULL" } else { b"" };
+        let null = self.null.as_deref().unwrap_or_default().as_bytes();
         let readable = self.is_terminal.then(|| terminal::readable(record, self.decoder.is_some()));
         self.format.write(record, readable.as_ref(), null, out)
     }

@@ -30,6 +30,18 @@ pub fn kcat(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
         .run_checks(checks)
 }
 
+/// Suite `image-tools`: the image's versions of Kafka's scripts, compared with the real ones.
+pub fn image_tools(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
+    packages::ensure_program("jq", "jq")?;
+    ExternalProgram::new(&place.binary, LIMIT)
+        .args(["dev", "--"])
+        .arg(place.root.join("testing/interop/image-tools.sh"))
+        .env("MILENA_BIN", &place.binary)
+        .env("CLASSPATH", packages::kafka(place)?)
+        .display_name("image-tools.sh")
+        .run_checks(checks)
+}
+
 /// Suite `java`: the Java producer, consumer and Admin.
 pub fn java(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
     let programs = java::programs(target.place, "java")?;

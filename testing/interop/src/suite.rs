@@ -88,6 +88,7 @@ pub const SUITES: &[InteropSuite] = &[
     )
     .on_request(),
     on_own_nodes("fixtures", fixtures::run, "`milena dev` under pytest, Node.js, JUnit and Go"),
+    on_own_nodes("image-tools", clients::image_tools, "the image's scripts print what Kafka's do"),
     on_own_nodes("kcat", clients::kcat, "kcat (librdkafka): every codec, kill -9"),
     on_any_broker(
         "java",

@@ -24,6 +24,8 @@ pub fn add(tree: &mut FileTree, packages: &ImagePackages) -> TaskResult {
     let busybox = packages.file("bin/busybox")?;
     tree.copy("usr/bin/busybox", 0o755, &busybox)?;
     tree.copy("usr/bin/bash", 0o755, &packages.file("bin/bash-static")?)?;
+    // Kafka's scripts format their output with it.
+    tree.copy("usr/bin/jq", 0o755, &packages.file("bin/jq")?)?;
     for path in packages.program(&busybox).arg("--list-full").run_for_stdout()?.lines() {
         let path = if path.starts_with("usr/") { path.to_owned() } else { format!("usr/{path}") };
         if !tree.contains_path(&path) {
@@ -41,7 +43,8 @@ pub fn add(tree: &mut FileTree, packages: &ImagePackages) -> TaskResult {
 fn add_libraries(tree: &mut FileTree, packages: &ImagePackages) -> TaskResult {
     let [loader_folder, loader] = packages.architecture.loader;
     let folder = format!("lib/{}-linux-gnu", packages.architecture.name);
-    for name in LIBRARIES.into_iter().chain([loader, "libgcc_s.so.1"]) {
+    for name in LIBRARIES.into_iter().chain([loader, "libgcc_s.so.1", "libjq.so.1", "libonig.so.5"])
+    {
         let path = format!("{folder}/{name}");
         tree.copy(&format!("usr/{path}"), 0o755, &packages.file(&path)?)?;
     }

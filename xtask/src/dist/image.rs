@@ -23,12 +23,14 @@ const GROUP: &str = "root:x:0:\nappuser:x:1000:\n";
 /// The mount points of volumes.
 const VOLUMES: [&str; 3] = ["etc/kafka/secrets", "mnt/shared/config", "var/lib/kafka/data"];
 /// Kafka's tools that Milena provides.
-const TOOLS: [&str; 7] = [
+const TOOLS: [&str; 9] = [
     "kafka-broker-api-versions",
     "kafka-cluster",
+    "kafka-configs",
     "kafka-console-consumer",
     "kafka-console-producer",
     "kafka-consumer-groups",
+    "kafka-get-offsets",
     "kafka-storage",
     "kafka-topics",
 ];
@@ -164,6 +166,7 @@ fn files(product: &ReleaseBuild) -> TaskResult<FileTree> {
         // Confluent's images have the tools under these names.
         tree.link(&format!("usr/bin/{tool}"), "/opt/kafka/bin/kafka-tool");
     }
+    tree.link("opt/bitnami/kafka/bin", "/opt/kafka/bin");
     // Testcontainers for Go starts Confluent's image with these scripts.
     for (name, text) in [
         ("bash-config", "# Nothing to set.\n"),

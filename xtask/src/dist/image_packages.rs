@@ -11,8 +11,17 @@ use super::architecture::Architecture;
 use super::failure::cannot;
 
 const LIMIT: Duration = Duration::from_secs(300);
-const PACKAGES: [&str; 6] =
-    ["base-files", "bash-static", "busybox-static", "ca-certificates", "libc6", "libgcc-s1"];
+const PACKAGES: [&str; 9] = [
+    "base-files",
+    "bash-static",
+    "busybox-static",
+    "ca-certificates",
+    "jq",
+    "libc6",
+    "libgcc-s1",
+    "libjq1",
+    "libonig5",
+];
 
 /// The unpacked packages, in the versions of this machine's package lists.
 #[derive(Debug)]
