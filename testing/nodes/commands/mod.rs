@@ -6,6 +6,7 @@ mod confirmation;
 mod dead_letters;
 mod decode;
 mod denials;
+mod dev;
 mod export_round_trip;
 mod initial_levels;
 mod internal_topics;
