@@ -4,9 +4,9 @@ use std::fmt::Display;
 
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::ClientError;
-use milena_client::admin::{Admin, TransactionFilter};
+use milena_client::admin::{Admin, OffsetSpec, TransactionFilter};
 use milena_client::client::{Client, Topics};
-use milena_client::consumer::{Isolation, OffsetSpec};
+use milena_client::consumer::Isolation;
 use milena_client::metadata::Metadata;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::mirror::{ledger, selection};
