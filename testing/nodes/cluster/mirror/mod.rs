@@ -8,6 +8,7 @@ mod damage;
 mod failover;
 mod fixture;
 mod link;
+mod lost_markers;
 mod offsets;
 mod other_sources;
 mod permissions;

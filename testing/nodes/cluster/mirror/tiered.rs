@@ -17,7 +17,7 @@ fn url(bucket: &TempDir) -> String {
 }
 
 /// Starts a cluster whose topics leave the disk as soon as they are uploaded.
-fn start_tiered(nodes: usize) -> (Cluster, TempDir) {
+pub fn start_tiered(nodes: usize) -> (Cluster, TempDir) {
     let bucket = tempfile::tempdir().unwrap();
     let settings = [
         &format!("milena.tier.url={}", url(&bucket)),
@@ -29,7 +29,7 @@ fn start_tiered(nodes: usize) -> (Cluster, TempDir) {
     (start(nodes, &settings), bucket)
 }
 
-fn until_offloaded(cluster: &Cluster, end: i64) {
+pub fn until_offloaded(cluster: &Cluster, end: i64) {
     until("empty disks", || {
         list(&mut leader(cluster, "t"), "t", EARLIEST_LOCAL, 11).offset.0 == end
             && cluster.up().all(|node| stored(node).is_empty())

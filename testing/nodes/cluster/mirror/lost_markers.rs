@@ -1,0 +1,64 @@
+//! A transaction whose records have reached the mirror, and whose commit marker has not.
+
+use milena_client::producer::NewRecord;
+use milena_harness::client::{connect, transactional_producer};
+use milena_harness::command::{milena_line, stdout_of};
+use milena_harness::process::broker::until;
+use milena_harness::process::cluster::{Cluster, Node};
+use tokio::runtime::Builder;
+
+use super::fixture::{committed, quarantined, start, write};
+use super::link::{Link, from};
+use super::tiered::{start_tiered, until_offloaded};
+
+/// Returns the cluster that has failed over before the marker at offset 2.
+fn lose_marker(old: &Cluster) -> Cluster {
+    let (new, runtime) =
+        (start(1, &[]), Builder::new_current_thread().enable_all().build().unwrap());
+    old.create("t", 1, old.nodes.len() as i16, &[]);
+    let producer = runtime.block_on(async {
+        let producer = transactional_producer(&connect(old.address()).await, "p").await;
+        producer.begin_transaction().unwrap();
+        producer.send(NewRecord::new("t").value("torn")).await.unwrap().wait().await.unwrap();
+        producer
+    });
+    let link = Link::create(&new, from(old));
+    link.until_copied("t", write(old, "t", "a=shared") + 1);
+    link.fail_over("t");
+    runtime.block_on(producer.commit_transaction()).unwrap();
+    until("the marker", || committed(old, "t").contains("torn"));
+    new
+}
+
+fn assert_exported(node: &Node) {
+    let directory = node.directory().join("t-0");
+    let lines = stdout_of(milena_line("mirror export --from-offset 2").arg(directory));
+    let is_committed = lines.contains("torn") && !lines.contains("pending");
+    assert!(is_committed && !lines.contains("shared"), "node {} exports {lines:?}", node.id);
+}
+
+#[test]
+fn every_replica_exports_it_even_one_that_has_missed_the_cut() {
+    let mut old = start(3, &[]);
+    let new = lose_marker(&old);
+    // The response that brings this record tells the followers that the marker is committed.
+    write(&old, "t", "b=lost");
+    let away = old.leader("t").id % 3 + 1;
+    old.node(away).stop();
+    Link::reverse(&old, &new);
+    old.node(away).start();
+    old.until_in_sync("t", 3);
+    for node in old.up() {
+        until("the quarantine", || !quarantined(node).is_empty());
+        assert_exported(node);
+    }
+}
+
+#[test]
+fn it_is_exported_after_it_has_left_the_disk() {
+    let (old, _bucket) = start_tiered(1);
+    let new = lose_marker(&old);
+    until_offloaded(&old, 3);
+    Link::reverse(&old, &new);
+    assert_exported(&old.nodes[0]);
+}
