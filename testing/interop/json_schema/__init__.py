@@ -1,0 +1,1 @@
+"""Judges of the JSON Schema validator."""
