@@ -193,6 +193,7 @@ fn group_json(
         })
     });
     let partitions = progress.iter().map(|one| {
+        let member = group.members.iter().find(|it| it.assigned.contains(&one.partition));
         let mut shown = json!({
             "topic": one.partition.0,
             "partition": one.partition.1.0,
@@ -201,6 +202,7 @@ fn group_json(
             "lag": one.offsets(),
             "lag_seconds": one.seconds(),
             "member": readers.get(&one.partition),
+            "member_id": member.map(|it| &it.member_id),
         });
         if group.kind == SHARE {
             shown["retries"] = json!(one.retries.map(waiting_json));
