@@ -1,6 +1,7 @@
 //! Compares both clusters before a reversal: what it truncates, deletes, takes over and aborts.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::ClientError;
@@ -14,8 +15,9 @@ use milena_protocol::api::offset_for_leader_epoch::{
     OffsetForLeaderEpochPartition, OffsetForLeaderEpochRequest, OffsetForLeaderEpochTopic,
 };
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
-use milena_protocol::partition::TopicPartition;
+use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use milena_replication::replicas::planted::MirrorBug;
+use milena_replication::replicas::replica_syncs::sync_in_sync_replicas;
 use milena_reports::mirror::{CheckRequest, ReversalCheck, SourceCheck};
 
 use super::reversal::entry;
@@ -59,6 +61,7 @@ pub(super) async fn plan(
     let shared_ends = read_epoch_ends(&local, &own, &last_shared).await.map_err(local_failure)?;
     drop(renamed);
     let (link, mut found, mut names) = (&request.settings, ReversalCheck::default(), OrdSet::new());
+    let mut fenced = Vec::new();
     found.plan.extend([
         format!("select the topics {:?}, except {:?}", link.topics, link.excluded_topics),
         format!(
@@ -109,6 +112,7 @@ pub(super) async fn plan(
                 topic.problem = Some(format!("partition {index} has no leader; try again"));
                 break;
             };
+            fenced.extend(reversed.is_fenced.then(|| TopicIdPartition::new(known.id(), index)));
             if led_in < partition.leader_epoch {
                 found.wait = Some(format!("the leader of {here} to stop taking writes"));
             }
@@ -155,6 +159,11 @@ pub(super) async fn plan(
             find_transactions(&Admin::new(local), &names, &own_ends, &mut found).await
     {
         found.wait = Some(sentence(format_args!("the state of transactions: {error}")));
+    }
+    if found.wait.is_none() {
+        // Nothing restores a marker that a mirror loses in a power cut.
+        let synced = sync_in_sync_replicas(&mirrors.syncs, image, &fenced, Duration::ZERO).await;
+        found.wait = synced.err().map(|why| format!("the records to reach the disks: {why}"));
     }
     Ok(found)
 }
