@@ -11,7 +11,7 @@ const { PAGES } = require("./shop");
 
 const SCREENSHOTS = path.join(__dirname, "screenshots");
 
-/** Returns axe's serious and critical findings, and the elements that scroll sideways. */
+/** Returns axe's serious and critical findings, the elements that scroll sideways, and broken addresses. */
 async function findFaults(user) {
   if (!(await user.page.evaluate(() => "axe" in window))) await user.page.evaluate(axe.source);
   return user.page.evaluate(async () => {
@@ -20,7 +20,13 @@ async function findFaults(user) {
     const wide = [...document.querySelectorAll("html, .scroll, dialog[open]")].filter(
       (element) => element.scrollWidth > element.clientWidth + 1,
     );
+    const broken = [...document.querySelectorAll("td bdi")].filter((element) => {
+      const text = new Range();
+      text.selectNodeContents(element);
+      return /^\/?\d+(\.\d+){3}$/.test(element.textContent) && text.getClientRects().length > 1;
+    });
     return [
+      ...broken.map((element) => `wraps: ${element.textContent}`),
       ...serious.map(({ id, nodes }) => `${id}: ${nodes[0].html}`),
       ...wide.map((element) => `scrolls sideways: ${element.ariaLabel ?? "the page"}`),
     ];
