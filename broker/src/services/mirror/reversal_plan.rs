@@ -14,7 +14,7 @@ use milena_cluster::mirror::{ledger, selection};
 use milena_protocol::api::offset_for_leader_epoch::{
     OffsetForLeaderEpochPartition, OffsetForLeaderEpochRequest, OffsetForLeaderEpochTopic,
 };
-use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use milena_replication::replicas::planted::MirrorBug;
 use milena_replication::replicas::replica_syncs::sync_in_sync_replicas;
@@ -176,11 +176,13 @@ async fn find_transactions(
     ends: &Offsets,
     found: &mut ReversalCheck,
 ) -> Result<(), ClientError> {
-    for topic in topics {
-        let stable =
-            admin.list_offsets(topic, OffsetSpec::Latest, Isolation::ReadCommitted).await?;
-        for (index, stable) in (0..).zip(stable) {
-            let at = TopicPartition::new(&**topic, PartitionIndex(index));
+    let metadata = admin.client().metadata();
+    for name in topics {
+        let Some(topic) = metadata.topic(name) else { continue };
+        let indexes = Vec::from_iter(topic.partitions.iter().map(|it| it.index));
+        let (spec, isolation) = (OffsetSpec::Latest, Isolation::ReadCommitted);
+        for (index, stable) in admin.offsets_at_leaders(topic, &indexes, spec, isolation).await {
+            let (at, stable) = (TopicPartition::new(&**name, index), stable?);
             if ends.get(&at).is_some_and(|(end, _)| stable.offset < *end) {
                 found.wait = Some(format!(
                     "a transaction or damage in {at}; see `milena txn list --hanging` and `milena \

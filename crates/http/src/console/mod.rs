@@ -106,7 +106,7 @@ pub fn router() -> Router<Arc<Broker>> {
             "/console/cluster/balance",
             get(erased!(cluster::balance::show)).post(erased!(cluster::balance::submit)),
         )
-        .route(mirroring::reverse::PATH, post(erased!(mirroring::reverse::submit)))
+        .route("/console/cluster/reversal", post(erased!(mirroring::reverse::submit)))
         .route(
             "/console/cluster/mirroring",
             get(erased!(mirroring::list::show)).post(erased!(mirroring::create::submit)),

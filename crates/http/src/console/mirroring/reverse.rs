@@ -10,7 +10,7 @@ use crate::console::ui::{ButtonStyle, Field, Form, FormInput, PageResult, redire
 use crate::context::permissions::ALTER_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
 
-pub const PATH: &str = "/console/cluster/reversal";
+const PATH: &str = "/console/cluster/reversal";
 
 pub fn dialog(context: &HttpRequestContext) -> Markup {
     form(context, &FormInput::default(), &[]).dialog("Reverse a link", ButtonStyle::Secondary)
