@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::backoff::Backoff;
+use milena_base::collections::OrdSet;
 use milena_client::admin::Admin;
 use milena_client::client::Topics;
 use milena_client::metadata::Metadata;
@@ -277,11 +278,12 @@ impl Coordinator {
 
     /// Copies ACLs and quotas when they are due, and before and after the mirrors change.
     async fn copy_access(&mut self, round: Round<'_>, source: &Admin, metadata: &Metadata) {
-        let LinkView { link, topics, taken, .. } = round.view;
+        let LinkView { link, topics, .. } = round.view;
         if link.has_ended(topics.values().map(|topic| &topic.entry)) {
             (self.report.access_error, self.report.access_differences) = Default::default();
             return self.copied_access.make_due();
         }
+        let taken: OrdSet<&str> = topics.values().map(|it| &*it.entry.source.name).collect();
         let mut new = select_topics(metadata, &link.settings).unwrap_or_default();
         new.retain(|it| {
             !taken.contains(&*it.name) && !self.report.skipped_topics.contains_key(&*it.name)
