@@ -12,7 +12,7 @@ import avro.io
 import avro.name
 import avro.schema
 
-from format_case import DOUBLES, TEXTS, Case
+from format_case import DOUBLES, TEXTS, Branch, Case
 
 PRIMITIVES = ["null", "boolean", "int", "long", "float", "double", "bytes", "string"]
 LOGICAL_TYPES = [
@@ -149,6 +149,18 @@ def value(random: Random, schema: Any, depth: int) -> object:
             return {field.name: value(random, field.type, depth + 1) for field in schema.fields}
 
 
+def reader(schema: Any) -> Any:
+    """The library's reader, which also reports the branches of unions."""
+    result = avro.io.DatumReader(schema)
+
+    def read_union(union: Any, _: Any, decoder: Any) -> Branch:
+        kind = union.schemas[decoder.read_long()]
+        return Branch(getattr(kind, "fullname", kind.type), result.read_data(kind, kind, decoder))
+
+    result.read_union = read_union
+    return result
+
+
 def case(random: Random, value_count: int) -> Case:
     generator = SchemaGenerator(random)
     schemas: list[object] = [generator.schema("", 0)]
@@ -165,7 +177,7 @@ def case(random: Random, value_count: int) -> Case:
         encoder = avro.io.BinaryEncoder(buffer)
         (encoder.write_bytes if lacks_length else encoder.write)(data)
         buffer.seek(0)
-        return avro.io.DatumReader(schema).read(avro.io.BinaryDecoder(buffer))
+        return reader(schema).read(avro.io.BinaryDecoder(buffer))
 
     result = Case("AVRO", [(f"part{n}", json.dumps(it)) for n, it in enumerate(schemas)], read)
     for _ in range(value_count):

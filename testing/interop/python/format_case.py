@@ -9,6 +9,14 @@ DOUBLES = [0.0, -0.0, 1.5, 0.1, 1e-45, 3.0e38, float("inf"), float("-inf"), floa
 
 
 @dataclass
+class Branch:
+    """The value of an Avro union, and the name of its type."""
+
+    name: str
+    value: object
+
+
+@dataclass
 class Case:
     """A schema with values."""
 

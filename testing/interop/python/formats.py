@@ -24,7 +24,7 @@ import avro_cases
 import protobuf_cases
 from check import same
 from console_resend import resend
-from format_case import Case
+from format_case import Branch, Case
 
 BOOTSTRAP, MILENA = sys.argv[1:3]
 SEED = int(sys.argv[3]) if len(sys.argv) > 3 else 1
@@ -33,8 +33,8 @@ CONSOLE = os.environ.get("MILENA_CONSOLE", "")
 VALUES = 10
 # Every third value is resent.
 RESEND_STEP = 3
-# The documented reasons why the console offers only the stored bytes.
-NOT_ENCODED = ("message_encoding", "is missing")
+# The documented reason why the console offers only the stored bytes.
+NOT_ENCODED = "is missing"
 END = "<end of value>"
 NOT_FINITE = {"inf": "Infinity", "-inf": "-Infinity", "nan": "NaN"}
 
@@ -58,6 +58,8 @@ def is_same_float(expected: float, actual: object) -> bool:
 def matches(expected: object, actual: object) -> bool:
     """Whether JSON has the value that a library read, in the form that the manual describes."""
     match expected, actual:
+        case Branch(name, value), _:
+            return matches({name: value}, actual) or matches(value, actual)
         case dict() as wanted, dict() as found:
             is_complete = wanted.keys() == found.keys()
             return is_complete and all(matches(wanted[key], found[key]) for key in wanted)
@@ -130,20 +132,24 @@ def compare(registry: Registry, name: str, cases: list[Case]) -> None:
             sys.exit(f"failed: {name}\n{texts}\n{data.hex()}\nexpected: {expected}\nactual: {line}")
     print(f"ok: {name}: {len(written)} values of {len(cases)} schemas are the same", flush=True)
     if CONSOLE:
-        compare_encoded(topic, [(it[0], line) for it, line in zip(written, lines, strict=True)])
+        compare_encoded(
+            topic, [(it[0], it[2], line) for it, line in zip(written, lines, strict=True)]
+        )
 
 
-def compare_encoded(topic: str, records: list[tuple[Case, str]]) -> None:
+def compare_encoded(topic: str, records: list[tuple[Case, object, str]]) -> None:
     """The library must read the JSON of each record from the bytes that the console encodes."""
     count = 0
-    for offset, (case, line) in list(enumerate(records))[::RESEND_STEP]:
+    for offset, (case, original, line) in list(enumerate(records))[::RESEND_STEP]:
         result = resend(CONSOLE, topic, offset)
         may_decline = case.kind == "PROTOBUF"
-        if isinstance(result, str) and may_decline and any(it in result for it in NOT_ENCODED):
+        if isinstance(result, str) and may_decline and NOT_ENCODED in result:
             continue
         if isinstance(result, str) or not matches(case.read(result[5:]), json.loads(line)):
             texts = "\n\n".join(text for _, text in case.texts)
             sys.exit(f"failed: resending in {topic}\n{texts}\n{line}\nresult: {result!r}")
+        if case.kind == "AVRO" and repr(case.read(result[5:])) != repr(original):
+            sys.exit(f"failed: resending in {topic} changes a branch\n{original}\n{line}")
         count += 1
     same(f"{topic}: the library reads {count} values that the console encoded", True, count > 0)
 

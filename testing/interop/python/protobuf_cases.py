@@ -18,6 +18,8 @@ from protobuf_schemas import FileGenerator
 
 GOOGLE_TYPES = Path(date_pb2.__file__).parent
 INCLUDES = [resources.files("grpc_tools") / "_proto", GOOGLE_TYPES.parent.parent]
+# The well-known types that are put into an Any.
+HELD = ["Any", "Duration", "Empty", "Struct", "Int64Value"]
 INTEGER_RANGES = {
     FieldDescriptor.CPPTYPE_INT32: (-(2**31), 2**31),
     FieldDescriptor.CPPTYPE_INT64: (-(2**63), 2**63),
@@ -140,8 +142,7 @@ def with_values(random: Random, texts: list[tuple[str, str]], value_count: int) 
     pool = compile_files(texts)
     file = pool.FindFileByName(texts[-1][0])
     roots = list(messages(file.message_types_by_name.values(), []))
-    known = ["Any", "Duration", "Empty", "Struct", "Int64Value"]
-    held = [pool.FindMessageTypeByName(f"google.protobuf.{name}") for name in known]
+    held = [pool.FindMessageTypeByName(f"google.protobuf.{name}") for name in HELD]
     generator = ValueGenerator(random, pool, held + [descriptor for descriptor, _ in roots])
 
     def read(data: bytes) -> object:
@@ -169,11 +170,14 @@ def with_values(random: Random, texts: list[tuple[str, str]], value_count: int) 
     return result
 
 
-def case(random: Random, value_count: int) -> Case:
+def files(random: Random) -> list[tuple[str, str]]:
     generator = FileGenerator(random)
     packages = random.sample(["p", "p.q", "p.q.r", "s"], random.randint(1, 3))
-    texts = [(f"{it}.proto", generator.file(f"{it}.proto", it)) for it in packages]
-    return with_values(random, texts, value_count)
+    return [(f"{it}.proto", generator.file(f"{it}.proto", it)) for it in packages]
+
+
+def case(random: Random, value_count: int) -> Case:
+    return with_values(random, files(random), value_count)
 
 
 def built_in_case(random: Random) -> Case:

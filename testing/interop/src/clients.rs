@@ -99,6 +99,20 @@ pub fn formats(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult
         .run_checks(checks)
 }
 
+/// Suite `protojson`: `milena topic produce --encode` against Google's Protobuf library.
+pub fn protojson(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
+    let python = packages::python(place)?;
+    let listener = format!("milena.schema.registry.listeners=http://127.0.0.1:{}", free_port()?);
+    let target = TestTarget { place, broker: TestedBroker::Milena };
+    let server = target.start_with("protojson", &[&listener])?;
+    ExternalProgram::new(&python, LIMIT)
+        .arg(place.sources("python").join("protojson.py"))
+        .arg(server.address())
+        .arg(&place.binary)
+        .display_name("protojson.py")
+        .run_checks(checks)
+}
+
 /// Suite `streams`: Kafka Streams with both protocols, with its state stores in a separate
 /// directory.
 pub fn streams(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {

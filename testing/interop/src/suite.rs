@@ -141,6 +141,11 @@ pub const SUITES: &[InteropSuite] = &[
         "generated schemas and values, compared with the Avro and Protobuf libraries",
     ),
     on_own_nodes(
+        "protojson",
+        clients::protojson,
+        "generated messages and unusual JSON, parsed as by Google's Protobuf library",
+    ),
+    on_own_nodes(
         "avro",
         avro::run,
         "100,000 pairs of schemas, printed and checked as by Avro's Java library",
