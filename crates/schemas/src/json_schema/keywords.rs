@@ -141,6 +141,7 @@ impl<'a> KeywordReader<'_, 'a> {
                 }
             }
             "definitions" | "$defs" => self.named_schemas(value).map(drop)?,
+            "contentEncoding" | "contentMediaType" => self.graph.ignore(self.id, Ignored::Content),
             "type" => self.restrict_types(self.types(value)?),
             "const" => {
                 self.annotations().example = Some(value.index);

@@ -39,6 +39,7 @@ pub enum Ignored {
     BesideReference { keyword: &'static str, draft: &'static str },
     UnknownDraft { draft: &'static str },
     MetaSchema,
+    Content,
 }
 
 #[derive(Debug)]

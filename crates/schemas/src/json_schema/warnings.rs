@@ -5,6 +5,8 @@ use super::pattern::Unchecked;
 use crate::json::abbreviate;
 use crate::language::{MAX_WARNINGS, SchemaWarning};
 
+const ADD_PATTERN: &str = "Add a \"pattern\" where the broker must check the form.";
+
 impl JsonSchema {
     /// Returns at most one more than [`MAX_WARNINGS`], the most serious first.
     pub fn warnings(&self) -> Vec<SchemaWarning> {
@@ -24,7 +26,7 @@ impl JsonSchema {
         let keywords = self.ignored.iter().map(|(id, it)| (*id, describe_ignored(it)));
         let format = nodes().find(|it| it.1.annotations.format.is_some()).map(|(id, _)| {
             let problem = "\"format\" is not enforced, here or elsewhere.".to_owned();
-            (id, (problem, "Add a \"pattern\" where the broker must check the form."))
+            (id, (problem, ADD_PATTERN))
         });
         let all = patterns.chain(wrapped).chain(keywords).chain(format).take(MAX_WARNINGS + 1);
         all.map(|(id, (problem, remedy))| SchemaWarning {
@@ -64,6 +66,10 @@ fn describe_ignored(ignored: &Ignored) -> (String, &'static str) {
         Ignored::UnknownDraft { draft } => (
             format!("\"$schema\" is unknown, so the rules of draft {draft} apply."),
             "Use the URI of draft 4, 6, 7, 2019-09 or 2020-12.",
+        ),
+        Ignored::Content => (
+            "The encoding and the media type of the content are not enforced.".to_owned(),
+            ADD_PATTERN,
         ),
         Ignored::MetaSchema => (
             "The rules of the referenced meta-schema are not enforced.".to_owned(),

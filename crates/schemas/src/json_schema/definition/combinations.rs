@@ -17,6 +17,14 @@ impl Comparison<'_> {
     /// Compares with each branch of a choice of the writer. Of several choices, one must suffice,
     /// because their combinations are too many.
     pub fn split_writer(&mut self, node: NodeId, part: Part, writer: &Writer) -> Progress {
+        // A branch with choices of its own is recognized only before it is split.
+        if let (Part::Choice(choice), Some(_)) = (part, writer.branch) {
+            for branch in choice.branches(self.reader) {
+                if self.is_among(*branch, writer)? {
+                    return Ok(());
+                }
+            }
+        }
         let only = |choices| Writer { choices, ..writer.clone() };
         if let [choice] = writer.choices[..] {
             let branches = choice.branches(self.writer);

@@ -266,12 +266,10 @@ impl<'a> Comparison<'a> {
     fn expect_parts(&mut self, node: NodeId, writer: &Writer) -> Progress {
         let reader = self.reader;
         // The rules for these keywords cannot always prove that a schema accepts its own values.
-        let is_intricate = reader.nodes[node].has_unevaluated()
-            || Choice::of_node(reader, node).any(|choice| choice.is_one_of);
-        for written in writer.nodes.iter().filter(|_| is_intricate) {
-            if self.is_unchanged(node, *written)? {
-                return Ok(());
-            }
+        let is_intricate =
+            reader.nodes[node].has_unevaluated() || reader.nodes[node].logic.is_some();
+        if is_intricate && self.is_among(node, writer)? {
+            return Ok(());
         }
         if has_own_rules(&reader.nodes[node]) {
             if writer.choices.is_empty() {
@@ -291,7 +289,7 @@ impl<'a> Comparison<'a> {
         let types = writer.types & self.reader.nodes[node].types;
         self.compare_types(node, writer)?;
         self.compare_scalars(node, writer, types)?;
-        for evaluations in self.evaluations(node) {
+        for (ref writer, evaluations) in self.evaluations(node, writer)? {
             if types.overlaps(Types::OBJECT) {
                 self.compare_objects(node, writer, evaluations)?;
             }

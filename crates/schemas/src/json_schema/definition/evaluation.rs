@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use super::comparison::{Comparison, Progress};
+use super::writer::Writer;
 use crate::json_schema::{JsonSchema, NodeId};
 
 /// Which subschemas count.
@@ -26,13 +27,21 @@ struct Conditional<'a> {
 }
 
 impl Comparison<'_> {
-    /// Returns the evaluations of the reader and the writer with which a node must be compared.
-    pub fn evaluations(&self, node: NodeId) -> Vec<(Evaluation, Evaluation)> {
-        let mut all = vec![(Evaluation::Possible, Evaluation::Possible)];
+    /// Returns the writers with which a node must be compared, and the evaluations of both sides.
+    pub fn evaluations(
+        &mut self,
+        node: NodeId,
+        writer: &Writer,
+    ) -> Progress<Vec<(Writer, (Evaluation, Evaluation))>> {
+        let mut all = vec![(writer.clone(), (Evaluation::Possible, Evaluation::Possible))];
         if self.reader.nodes[node].has_unevaluated() && !self.is_lenient() {
-            all.push((Evaluation::Certain, Evaluation::Unshared(node)));
+            // This forgets the assumed branches, since their children may be exempt on both sides.
+            let mut sealed = writer.nodes.clone();
+            sealed.retain(|it| self.writer.nodes[*it].has_unevaluated());
+            let writer = if sealed.is_empty() { writer.clone() } else { self.written(&sealed)? };
+            all.push((writer, (Evaluation::Certain, Evaluation::Unshared(node))));
         }
-        all
+        Ok(all)
     }
 
     /// Returns the subschemas that evaluate the children of the same value as `node`.

@@ -3,13 +3,30 @@
 use std::collections::HashMap;
 
 use super::comparison::{Comparison, Progress};
-use super::writer::skip_references;
+use super::writer::{Writer, skip_references};
 use crate::json_schema::{JsonSchema, NodeId};
 
 /// The steps for a pair of nodes, apart from their names and values.
 const PAIR_STEPS: usize = 10;
+/// How many nodes of a writer are tried on each side, which bounds the cost of a long `allOf`.
+const MAX_NEIGHBORS: usize = 16;
 
 impl Comparison<'_> {
+    /// Returns whether the written value matches an unchanged copy of a node of the reader.
+    pub fn is_among(&mut self, read: NodeId, writer: &Writer) -> Progress<bool> {
+        // Similar schemas number their nodes similarly.
+        let middle = writer.nodes.partition_point(|written| *written < read);
+        let (before, after) = writer.nodes.split_at(middle);
+        for written in
+            after.iter().take(MAX_NEIGHBORS).chain(before.iter().rev().take(MAX_NEIGHBORS))
+        {
+            if self.is_unchanged(read, *written)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns whether two nodes and all that they apply have the same rules.
     pub fn is_unchanged(&mut self, read: NodeId, written: NodeId) -> Progress<bool> {
         let (reader, writer, is_reversed) = (self.reader, self.writer, self.is_reversed);

@@ -124,6 +124,17 @@ fn unevaluated_properties_close_an_object_with_its_subschemas() {
 }
 
 #[test]
+fn a_property_may_be_added_beside_unchanged_branches_and_unevaluated_properties() {
+    let [x, y] = ["x", "y"].map(|name| json!({"required": [name], "properties": {name: {}}}));
+    let closed = |properties| {
+        json!({"$schema": DRAFT_2020, "properties": properties, "oneOf": [x, y],
+            "unevaluatedProperties": false})
+    };
+    let (narrow, wide) = (closed(json!({})), closed(json!({"b": typed("null")})));
+    assert_widens(&[(narrow, wide, "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL")]);
+}
+
+#[test]
 fn the_lenient_policy_allows_adding_and_removing_only_optional_properties() {
     for (is_open, direction) in [(true, Backward), (false, Forward)] {
         let old = object(json!({"a": typed("null")}), is_open);
@@ -255,16 +266,19 @@ fn a_recursive_type_is_reported_once_with_its_path_and_a_remedy_for_the_directio
 
 #[test]
 fn work_stack_and_reports_are_bounded() {
-    let chain = |length: usize, other: &str| {
+    let chain = |length: usize, other: &str, is_open: bool| {
         let link = |index: usize| {
             let next = json!({"$ref": format!("#/list/{}", (index + 1) % length)});
-            json!({"anyOf": [object(json!({"next": next}), false), typed(other)]})
+            json!({"anyOf": [object(json!({"next": next}), is_open), typed(other)]})
         };
         json!({"$ref": "#/list/0", "list": (0..length).map(link).collect::<Vec<_>>()})
     };
-    assert_eq!(check(&chain(500, "null"), &chain(500, "null"), Backward, Strict), Ok(Vec::new()));
     assert_eq!(
-        check(&chain(300, "object"), &chain(300, "object"), Backward, Strict),
+        check(&chain(500, "null", false), &chain(500, "null", true), Backward, Strict),
+        Ok(Vec::new())
+    );
+    assert_eq!(
+        check(&chain(300, "object", false), &chain(300, "object", true), Backward, Strict),
         Err(TooComplex)
     );
     let wide = object((0..150).map(|index| (format!("p{index}"), typed("null"))).collect(), true);
