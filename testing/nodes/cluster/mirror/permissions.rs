@@ -150,3 +150,14 @@ fn a_reversal_removes_the_acl_of_the_fence() {
     follow(&old, "reverse", &new, "");
     assert_eq!(entries(&old), expected);
 }
+
+#[test]
+fn a_link_that_failed_over_topic_by_topic_stays_ended_when_another_takes_its_topics() {
+    let [old, new] = clusters(&[]);
+    follow(&new, "create", &old, "--acls");
+    new.run(&format!("mirror failover {NAME} --topic t --topic u"));
+    follow(&old, "reverse", &new, "");
+    promote(&old, "");
+    new.run(&format!("mirror reverse other --from {}", old.address()));
+    assert_eq!(new.report(&format!("mirror status {NAME}"))["is_switched"], true);
+}

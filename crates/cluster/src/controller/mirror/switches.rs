@@ -87,6 +87,14 @@ impl<'a> LedgerEdit<'a> {
         if ledger::link(self.image, link).is_some_and(|known| known.is_switched) {
             self.detach_promoted(link, topics);
         }
+        // A link that has ended would start again when it loses its last topic.
+        for (name, other) in ledger::links(self.image).into_iter().filter(|it| it.0 != link) {
+            let entries = self.entries(&name, &[])?;
+            let is_former = topics.iter().any(|it| self.entry(&name, &it.topic_id).is_some());
+            if is_former && other.has_ended(entries.iter().map(|it| &it.1)) {
+                self.set_link(&name, &Link { is_switched: true, ..other });
+            }
+        }
         for reversed in topics {
             let topic = self.topic_by_id(&reversed.topic_id)?;
             let (name, known) = (topic.name(), ledger::topic(self.image, topic.id()));
