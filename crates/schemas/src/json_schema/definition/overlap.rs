@@ -1,5 +1,7 @@
 //! Proves that no written value matches a subschema, or two branches of a `oneOf`.
 
+use std::collections::HashSet;
+
 use super::comparison::{Comparison, Progress};
 use super::mismatch::Mismatch;
 use super::writer::{Choice, Writer};
@@ -18,7 +20,11 @@ impl Comparison<'_> {
             !writer.has_one_of && writer.choices.iter().any(|it| it.branches(schema).len() > 1);
         let is_trusted = self.is_lenient() && !was_any_of;
         let unsplit = Writer { choices: Vec::new(), ..writer.clone() };
-        if !choice.is_one_of || is_trusted || self.are_exclusive(branches, &unsplit)? {
+        if !choice.is_one_of
+            || is_trusted
+            || self.have_distinct_tags(branches, writer.types)?
+            || self.are_exclusive(branches, &unsplit)?
+        {
             return Ok(());
         }
         for written in writer.nodes.iter().flat_map(|node| Choice::of_node(schema, *node)) {
@@ -71,6 +77,38 @@ impl Comparison<'_> {
             return Ok(types);
         }
         Ok(types & of_branches)
+    }
+
+    /// Returns whether all branches require a property, and list different values for it. This is
+    /// the usual form of a large `oneOf`, and needs no comparison of each pair of branches.
+    fn have_distinct_tags(&mut self, branches: &[NodeId], types: Types) -> Progress<bool> {
+        let (schema, mut all) = (self.reader, Vec::new());
+        for branch in branches {
+            let read = self.read(*branch)?;
+            if read.types & types != Types::OBJECT {
+                return Ok(false);
+            }
+            all.push(Vec::from_iter(read.nodes(schema).filter_map(|it| it.object.as_deref())));
+        }
+        'names: for name in all.iter().take(1).flatten().flat_map(|rules| &rules.required) {
+            let mut seen = HashSet::new();
+            for rules in &all {
+                let nodes =
+                    Vec::from_iter(rules.iter().filter_map(|it| it.properties.get(name).copied()));
+                let mut tag = Writer::default();
+                self.spend(rules.len() + tag.add(schema, &nodes))?;
+                let is_required = rules.iter().any(|it| it.required.binary_search(name).is_ok());
+                let Some(values) = tag.values(schema).filter(|_| is_required) else {
+                    continue 'names;
+                };
+                self.spend(values.iter().map(|it| 1 + it.len() / 64).sum())?;
+                if !values.iter().all(|value| seen.insert(value)) {
+                    continue 'names;
+                }
+            }
+            return Ok(true);
+        }
+        Ok(false)
     }
 
     fn is_exclusive_in_each_branch(

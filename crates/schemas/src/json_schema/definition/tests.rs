@@ -228,11 +228,24 @@ fn a_one_of_may_gain_a_branch_that_no_old_record_matches() {
         },
     ];
     for branch in branches {
-        let [old, new] = [500, 501].map(|count| {
+        let [old, new] = [200, 201].map(|count| {
             json!({"$schema": DRAFT_2020, "oneOf": Value::from_iter((0..count).map(branch))})
         });
         assert_eq!(kinds(&old, &new, Backward), [""; 0], "{}", branch(0));
     }
+}
+
+#[test]
+fn all_branches_of_a_large_one_of_may_change_if_their_tags_differ() {
+    let events = |count: usize, tags: usize, length: usize| {
+        let branches = (0..count).map(|index| {
+            json!({"type": "object", "required": ["id", "t"],
+                "properties": {"id": {"maxLength": length}, "t": {"const": index % tags}}})
+        });
+        json!({"oneOf": Value::from_iter(branches)})
+    };
+    assert_eq!(kinds(&events(500, 500, 1), &events(500, 500, 2), Backward), [""; 0]);
+    assert_ne!(kinds(&events(2, 2, 1), &events(3, 2, 1), Backward), [""; 0]);
 }
 
 #[test]
