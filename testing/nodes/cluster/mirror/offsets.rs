@@ -5,10 +5,11 @@ use milena_harness::group_client::{
     commit_without_membership, committed_offset, first_heartbeat, join_consumers,
 };
 use milena_harness::process::broker::until;
-use milena_harness::process::cluster::Cluster;
+use milena_harness::process::cluster::{Cluster, FindBy};
+use milena_harness::settings::AUTHORIZER;
 
-use super::fixture::{mirrored, write};
-use super::link::{Link, NAME};
+use super::fixture::{SETTINGS, mirrored, start, write};
+use super::link::{Link, NAME, from};
 
 const GROUP: &str = "readers";
 const END: i64 = 3;
@@ -136,4 +137,25 @@ fn a_switch_back_waits_for_a_member_that_has_not_left_and_keeps_the_source_writa
     leave(&old);
     until("the promotion", || link.topic("t").is_some_and(|it| !it.entry.is_mirror()));
     assert_eq!(offset(&old, GROUP), offset(&new, GROUP));
+}
+
+#[test]
+fn an_offline_coordinator_that_the_metadata_hides_is_reported_and_deletes_no_offset() {
+    let settings =
+        [AUTHORIZER, "allow.everyone.if.no.acl.found=true", "offsets.topic.replication.factor=1"];
+    let mut source = Cluster::split(1, 2, FindBy::Voters, &[&SETTINGS[..], &settings].concat());
+    let destination = start(1, &[]);
+    source.until_live(&[2, 3]);
+    source.create("t", 1, 2, &[]);
+    write(&source, "t", "a=1");
+    source.run(&format!("group seek {GROUP} --topic t --to 1"));
+    let coordinator = source.leader("__consumer_offsets").id;
+    source.run("acl add * describe --topic __consumer_offsets --deny");
+    let link = Link::create(&destination, from(&source));
+    until("the copy", || offset(&destination, GROUP) == Some(1));
+    source.node(coordinator).stop();
+    link.until_coordinator("the offline coordinator", |it| {
+        it.offsets_wait.as_ref().is_some_and(|wait| wait.contains("COORDINATOR_NOT_AVAILABLE"))
+    });
+    assert_eq!(offset(&destination, GROUP), Some(1));
 }
