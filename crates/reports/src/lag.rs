@@ -48,7 +48,8 @@ pub struct PartitionLag {
     pub is_caught_up: bool,
     /// Whether an error hides the offset of a share group.
     pub is_unavailable: bool,
-    /// Whether a consumer is assigned the partition, and has not committed an offset in it.
+    /// Whether a consumer is assigned the partition, and has not committed an offset in it. An
+    /// empty range clears it.
     pub counts_from_start: bool,
 }
 
@@ -107,6 +108,7 @@ impl PartitionLag {
     /// Sets the offsets that the group may read. Without lag, that also settles the age.
     pub fn set_range(&mut self, range: OffsetRange) {
         (self.range, self.is_caught_up) = (Some(range), false);
+        self.counts_from_start &= range.first < range.end;
         self.age = (self.offsets() == Some(0)).then_some(Duration::ZERO);
     }
 

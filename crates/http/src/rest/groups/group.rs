@@ -55,7 +55,8 @@ pub struct ConsumerGroup {
 pub struct TotalLag {
     /// The sum of all lags.
     total_lag: i64,
-    /// Whether the sum counts all records of assigned partitions without a committed offset.
+    /// Present if the sum counts all records of assigned partitions without a committed offset.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     lag_is_upper_bound: bool,
     /// The age of the oldest record left to read, in seconds; null if it is unknown.
     max_lag_seconds: Option<f64>,

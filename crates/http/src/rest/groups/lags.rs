@@ -87,7 +87,8 @@ pub struct ConsumerGroupLagSummary {
     max_lag: i64,
     /// The sum of all lags.
     total_lag: i64,
-    /// Whether the sum counts all records of assigned partitions without a committed offset.
+    /// Present if the sum counts all records of assigned partitions without a committed offset.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     lag_is_upper_bound: bool,
     /// The age of the oldest record left to read in any partition, in seconds.
     max_lag_seconds: Option<f64>,
@@ -148,7 +149,7 @@ impl ConsumerLag {
             client_id: reader.map_or_else(String::new, |reader| reader.client_id.clone()),
             current_offset: lag.committed.map_or(-1, |offset| offset.0),
             log_end_offset: lag.range.map_or(-1, |range| range.end.0),
-            lag: lag.offsets().unwrap_or(-1),
+            lag: lag.offsets().unwrap_or(0),
             lag_seconds: lag.seconds(),
         }
     }
@@ -288,7 +289,7 @@ fn measure_locally(
     (measured, remote)
 }
 
-/// Returns a consumer group and its lags, of which there is at least one.
+/// Returns a consumer group and its lags, of which at least one has an offset or records.
 async fn requested_lags(
     at: &HttpRequestContext,
     id: &str,
@@ -297,7 +298,7 @@ async fn requested_lags(
 ) -> Result<(DescribedGroup, Vec<PartitionLag>), Failure> {
     let group = at.group(id).await?.group;
     let lags = at.lags(&group, query.isolation_level.into(), only).await?;
-    if lags.is_empty() { Err(no_offset(id)) } else { Ok((group, lags)) }
+    if lags.iter().any(PartitionLag::is_counted) { Ok((group, lags)) } else { Err(no_offset(id)) }
 }
 
 /// Returns the resource for the largest of a group's lags.
