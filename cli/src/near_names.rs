@@ -41,6 +41,14 @@ pub async fn warn_of_misspelt_group(client: &Client, name: &str) {
     }
 }
 
+/// Fails with an error for [`suggest`] if a topic is known not to exist.
+pub async fn require_topic(client: &Client, name: &str) -> Result<(), ClientError> {
+    match client.topic(name, false).await {
+        Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => Err(error),
+        _ => Ok(()),
+    }
+}
+
 /// Adds a suggestion to an error that reports a missing topic or group.
 pub async fn suggest(client: &Client, mut error: CliError) -> CliError {
     let CliError::Client(ClientError::Refused { what, refused }) = &mut error else { return error };

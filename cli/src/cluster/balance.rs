@@ -13,6 +13,7 @@ use super::arguments::ClusterArguments;
 use super::balancer_client::{self, ReportPoller, remaining};
 use super::elected::summarize_partitions;
 use crate::confirmation::Confirmation;
+use crate::near_names;
 use crate::output::{CliError, CliResult, counted, format_bytes, write_json};
 use crate::table::{Table, printable};
 
@@ -65,6 +66,9 @@ pub fn run(arguments: &Balance, out: &mut impl Write) -> CliResult {
             Some(Change::Pin { topic }) => (pin(topic, true), format!("{topic} is pinned")),
             Some(Change::Unpin { topic }) => (pin(topic, false), format!("{topic} is not pinned")),
         };
+        if let BalanceCommand::Pin { topic, .. } = &command {
+            near_names::require_topic(admin.client(), topic).await?;
+        }
         balancer_client::execute(&admin, &command).await?;
         if arguments.shared.json {
             return Ok(write_json(&json!(command), out)?);

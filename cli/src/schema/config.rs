@@ -87,8 +87,10 @@ pub fn parse_setting(key: &str, text: &str) -> Result<Value, String> {
     } else if NAMES.contains(&key) {
         return Ok(text.into());
     } else {
-        let known = [&[LEVEL][..], &FLAGS, &NAMES, &DOCUMENTS].concat().join(", ");
-        return Err(format!("unknown setting {key:?}; the settings are {known}"));
+        let known = [&[LEVEL][..], &FLAGS, &NAMES, &DOCUMENTS].concat();
+        let (suggestion, known) =
+            (milena_base::spelling::did_you_mean(key, known.iter().copied()), known.join(", "));
+        return Err(format!("unknown setting {key:?}; the settings are {known}{suggestion}"));
     };
     value.ok_or_else(|| format!("{key} is not valid; expected {expected}"))
 }

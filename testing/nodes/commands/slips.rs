@@ -17,6 +17,8 @@ fn a_misspelt_topic_leads_to_the_near_one() {
         "topic delete ordres",
         "topic consume ordres -e",
         "topic trim ordres --all",
+        "cluster balance pin ordres",
+        "cluster disks move ordres --to /none --broker 1",
         "group seek g --topic ordres --to end",
     ] {
         let error = shell.error(line);

@@ -9,6 +9,7 @@ use milena_protocol::ids::NodeId;
 use serde_json::json;
 
 use super::super::arguments::SelectedBrokers;
+use crate::near_names;
 use crate::output::{CliError, CliResult, counted, format_bytes, write_json};
 
 /// The arguments of `milena cluster disks move`.
@@ -66,6 +67,7 @@ impl MoveReplicas {
             })
             .collect();
         if moves.is_empty() {
+            near_names::require_topic(admin.client(), &self.topic).await?;
             return Err(CliError::Cannot(format!(
                 "broker {broker} has no such replicas of {}; `milena topic describe {0}` shows \
                  where they are",
