@@ -19,7 +19,7 @@ use milena_http::StartupServer;
 use milena_reports::dev::node_channel::{NodeMessage, encode_line};
 use milena_runtime::config::{Config, ConfigSources};
 use milena_runtime::system::{descriptors, log_output, workers};
-use rustix::process::{Signal, set_parent_process_death_signal};
+use rustix::process::{Signal, getpid, kill_process, set_parent_process_death_signal};
 use serde::{Deserialize, Serialize};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
@@ -136,6 +136,8 @@ fn tie_to_parent(temporary: Option<PathBuf>) -> io::Result<()> {
 /// Replaces this process with one without a node, so that no thread writes to the directory during
 /// its removal. Returns only if that fails.
 fn stand_by(temporary: &Path) {
+    // This discards a pending SIGSTOP, which would outlast the signal for the parent's death.
+    let _ = kill_process(getpid(), Signal::CONT);
     let error = command(Some(temporary)).exec();
     log_output::write_last(&format!("milena: cannot remove {}: {error}\n", temporary.display()));
 }
