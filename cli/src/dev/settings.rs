@@ -11,7 +11,7 @@ use super::directory::ClusterDirectory;
 use crate::output::{CliError, CliResult};
 
 /// The settings that differ from those of `serve`, unless `--set` overrides them.
-const DEFAULTS: [&str; 11] = [
+const DEFAULTS: [&str; 12] = [
     "group.initial.rebalance.delay.ms=0",
     "group.streams.initial.rebalance.delay.ms=0",
     "group.consumer.assignment.interval.ms=0",
@@ -21,6 +21,8 @@ const DEFAULTS: [&str; 11] = [
     "transaction.state.log.num.partitions=1",
     "share.coordinator.state.topic.num.partitions=1",
     "milena.log.write.buffer.bytes=0",
+    // A librdkafka consumer that closes would send its last metrics behind a waiting fetch.
+    "milena.client.metrics.interval.ms=0",
     // All nodes stop together, so none could take over.
     "controlled.shutdown.enable=false",
     // A restarted node waits until the user has restored the quorum.
