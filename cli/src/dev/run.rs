@@ -124,26 +124,19 @@ fn announce(arguments: &Dev, cluster: &DevCluster) -> io::Result<()> {
     if arguments.json {
         return io::stdout().write_all(encode_line(cluster).as_bytes());
     }
-    let DevCluster {
-        bootstrap_servers,
-        schema_registry_url,
-        console_url,
-        control_url,
-        directory,
-        nodes,
-    } = cluster;
+    let DevCluster { bootstrap_servers, console_url, control_url, directory, .. } = cluster;
     if !arguments.command.is_empty() {
         print_stderr(format_args!("milena: ready at {bootstrap_servers}, console {console_url}"));
         return Ok(());
     }
-    let nodes = counted(nodes.len(), "node");
+    let (nodes, registry) = (counted(cluster.nodes.len(), "node"), &cluster.schema_registry_url);
     let fate = if arguments.data.is_some() { "kept" } else { "removed on exit" };
     writeln!(
         io::stdout(),
         "Milena is ready, with {nodes}. Press Ctrl-C to stop.
 
   Kafka            {bootstrap_servers}
-  Schema registry  {schema_registry_url}
+  Schema registry  {registry}
   Console          {console_url}
   Faults           {control_url}
   Data             {directory} ({fate})

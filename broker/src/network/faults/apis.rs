@@ -53,7 +53,7 @@ pub trait FailableRequest: Send {
     fn summarize(&self, image: &MetadataImage) -> RequestSummary;
 
     /// Removes the topics that an error spares.
-    fn split_off_remainder(&mut self, _: &RequestContext, _: &InjectedError) -> Remainder {
+    fn split_off(&mut self, _: &RequestContext, _: &InjectedError) -> Remainder {
         Ok(None)
     }
 
@@ -117,11 +117,7 @@ impl FailableRequest for ProduceRequest {
         RequestSummary { topics, ..Default::default() }
     }
 
-    fn split_off_remainder(
-        &mut self,
-        context: &RequestContext,
-        error: &InjectedError,
-    ) -> Remainder {
+    fn split_off(&mut self, context: &RequestContext, error: &InjectedError) -> Remainder {
         let topic_data: Vec<_> =
             self.topic_data.extract_if(.., |it| error.spares(&it.name, it.topic_id)).collect();
         (!topic_data.is_empty())
@@ -168,11 +164,7 @@ impl FailableRequest for FetchRequest {
         RequestSummary { topics, is_incremental: self.session_epoch > 0, ..Default::default() }
     }
 
-    fn split_off_remainder(
-        &mut self,
-        context: &RequestContext,
-        error: &InjectedError,
-    ) -> Remainder {
+    fn split_off(&mut self, context: &RequestContext, error: &InjectedError) -> Remainder {
         let topics: Vec<_> =
             self.topics.extract_if(.., |it| error.spares(&it.topic, it.topic_id)).collect();
         (!topics.is_empty())
@@ -202,11 +194,7 @@ impl FailableRequest for ListOffsetsRequest {
         RequestSummary { topics, ..Default::default() }
     }
 
-    fn split_off_remainder(
-        &mut self,
-        context: &RequestContext,
-        error: &InjectedError,
-    ) -> Remainder {
+    fn split_off(&mut self, context: &RequestContext, error: &InjectedError) -> Remainder {
         let topics: Vec<_> =
             self.topics.extract_if(.., |it| error.spares(&it.name, Uuid::default())).collect();
         (!topics.is_empty()).then(|| encode(context, &Self { topics, ..self.clone() })).transpose()
@@ -226,67 +214,37 @@ impl FailableRequest for ListOffsetsRequest {
     }
 }
 
-impl FailableRequest for OffsetCommitRequest {
-    fn summarize(&self, image: &MetadataImage) -> RequestSummary {
-        let topics =
-            self.topics.iter().map(|it| topic_name(image, &it.name, it.topic_id)).collect();
-        RequestSummary { topics, group: Some(self.group_id.to_string()), ..Default::default() }
-    }
-
-    fn split_off_remainder(
-        &mut self,
-        context: &RequestContext,
-        error: &InjectedError,
-    ) -> Remainder {
-        let topics: Vec<_> =
-            self.topics.extract_if(.., |it| error.spares(&it.name, it.topic_id)).collect();
-        (!topics.is_empty()).then(|| encode(context, &Self { topics, ..self.clone() })).transpose()
-    }
-
-    fn respond(&self, context: &RequestContext, code: ErrorCode, served: Served) -> Response {
-        let mut response = decode_response::<Self>(context, served)?;
-        for topic in &self.topics {
-            let failed = response.topics.push_mut(Default::default());
-            (failed.name, failed.topic_id) = (topic.name.clone(), topic.topic_id);
-            for partition in &topic.partitions {
-                let failed = failed.partitions.push_mut(Default::default());
-                (failed.partition_index, failed.error_code) = (partition.partition_index, code);
-            }
+/// Implements [`FailableRequest`] for a request that commits offsets.
+macro_rules! fails_commits { ($($request:ty),*) => { $(
+    impl FailableRequest for $request {
+        fn summarize(&self, image: &MetadataImage) -> RequestSummary {
+            let topics =
+                self.topics.iter().map(|it| topic_name(image, &it.name, it.topic_id)).collect();
+            RequestSummary { topics, group: Some(self.group_id.to_string()), ..Default::default() }
         }
-        Ok(context.respond::<Self>(&response))
-    }
-}
 
-impl FailableRequest for TxnOffsetCommitRequest {
-    fn summarize(&self, image: &MetadataImage) -> RequestSummary {
-        let topics =
-            self.topics.iter().map(|it| topic_name(image, &it.name, it.topic_id)).collect();
-        RequestSummary { topics, group: Some(self.group_id.to_string()), ..Default::default() }
-    }
-
-    fn split_off_remainder(
-        &mut self,
-        context: &RequestContext,
-        error: &InjectedError,
-    ) -> Remainder {
-        let topics: Vec<_> =
-            self.topics.extract_if(.., |it| error.spares(&it.name, it.topic_id)).collect();
-        (!topics.is_empty()).then(|| encode(context, &Self { topics, ..self.clone() })).transpose()
-    }
-
-    fn respond(&self, context: &RequestContext, code: ErrorCode, served: Served) -> Response {
-        let mut response = decode_response::<Self>(context, served)?;
-        for topic in &self.topics {
-            let failed = response.topics.push_mut(Default::default());
-            (failed.name, failed.topic_id) = (topic.name.clone(), topic.topic_id);
-            for partition in &topic.partitions {
-                let failed = failed.partitions.push_mut(Default::default());
-                (failed.partition_index, failed.error_code) = (partition.partition_index, code);
-            }
+        fn split_off(&mut self, context: &RequestContext, error: &InjectedError) -> Remainder {
+            let topics: Vec<_> =
+                self.topics.extract_if(.., |it| error.spares(&it.name, it.topic_id)).collect();
+            let spared = Self { topics, ..self.clone() };
+            (!spared.topics.is_empty()).then(|| encode(context, &spared)).transpose()
         }
-        Ok(context.respond::<Self>(&response))
+
+        fn respond(&self, context: &RequestContext, code: ErrorCode, served: Served) -> Response {
+            let mut response = decode_response::<Self>(context, served)?;
+            for topic in &self.topics {
+                let failed = response.topics.push_mut(Default::default());
+                (failed.name, failed.topic_id) = (topic.name.clone(), topic.topic_id);
+                for partition in &topic.partitions {
+                    let failed = failed.partitions.push_mut(Default::default());
+                    (failed.partition_index, failed.error_code) = (partition.partition_index, code);
+                }
+            }
+            Ok(context.respond::<Self>(&response))
+        }
     }
-}
+)* } }
+fails_commits!(OffsetCommitRequest, TxnOffsetCommitRequest);
 
 /// Implements [`FailableRequest`] for an API whose response has one error code.
 macro_rules! fails_as_a_whole {

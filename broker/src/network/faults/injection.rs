@@ -80,7 +80,7 @@ async fn fail(
 ) -> Result<ResponseAction, RequestRejection> {
     let context = request.context.clone();
     let mut failed = apis::decode(&request).ok_or(RequestRejection::InjectedFault)?;
-    let served = match failed.split_off_remainder(&context, error)? {
+    let served = match failed.split_off(&context, error)? {
         Some(body) => frame_of(serve(broker, IncomingRequest { body, ..request }).await?)?,
         None => None,
     };

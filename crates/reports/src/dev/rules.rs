@@ -10,36 +10,20 @@ use super::node_channel::{Fault, RequestSummary, Verdict};
 
 /// The values of [`FaultRule::action`].
 pub const ACTIONS: [&str; 4] = ["error", "delay", "disconnect", "drop-response"];
-/// The APIs for which a rule can return an error.
-const ERROR_APIS: [ApiKey; 12] = [
-    ApiKey::Produce,
-    ApiKey::Fetch,
-    ApiKey::ListOffsets,
-    ApiKey::OffsetCommit,
-    ApiKey::TxnOffsetCommit,
-    ApiKey::JoinGroup,
-    ApiKey::SyncGroup,
-    ApiKey::Heartbeat,
-    ApiKey::ConsumerGroupHeartbeat,
-    ApiKey::AddOffsetsToTxn,
-    ApiKey::InitProducerId,
-    ApiKey::EndTxn,
-];
-const TOPIC_APIS: [ApiKey; 5] = [
-    ApiKey::Produce,
-    ApiKey::Fetch,
-    ApiKey::ListOffsets,
-    ApiKey::OffsetCommit,
-    ApiKey::TxnOffsetCommit,
-];
-const GROUP_APIS: [ApiKey; 7] = [
-    ApiKey::OffsetCommit,
-    ApiKey::TxnOffsetCommit,
-    ApiKey::JoinGroup,
-    ApiKey::SyncGroup,
-    ApiKey::Heartbeat,
-    ApiKey::ConsumerGroupHeartbeat,
-    ApiKey::AddOffsetsToTxn,
+/// The fields of a rule that only some APIs take.
+const API_FIELDS: [(ApiKey, &[&str]); 12] = [
+    (ApiKey::Produce, &["error", "topic"]),
+    (ApiKey::Fetch, &["error", "topic"]),
+    (ApiKey::ListOffsets, &["error", "topic"]),
+    (ApiKey::OffsetCommit, &["error", "topic", "group"]),
+    (ApiKey::TxnOffsetCommit, &["error", "topic", "group"]),
+    (ApiKey::JoinGroup, &["error", "group"]),
+    (ApiKey::SyncGroup, &["error", "group"]),
+    (ApiKey::Heartbeat, &["error", "group"]),
+    (ApiKey::ConsumerGroupHeartbeat, &["error", "group"]),
+    (ApiKey::AddOffsetsToTxn, &["error", "group"]),
+    (ApiKey::InitProducerId, &["error"]),
+    (ApiKey::EndTxn, &["error"]),
 ];
 const MAX_RULES: usize = 1000;
 const MAX_DELAY_MS: u64 = 600_000;
@@ -201,7 +185,7 @@ fn parse_error(name: &str) -> Result<i16, InvalidRule> {
 fn parse_fault(rule: &FaultRule, api: ApiKey) -> Result<Fault, InvalidRule> {
     match (rule.action.as_str(), &rule.error, rule.delay_ms) {
         ("error", Some(name), None) => {
-            check_api("error", api, &ERROR_APIS)?;
+            check_api("error", api)?;
             Ok(Fault::Error { code: parse_error(name)?, topic: rule.topic.clone() })
         }
         ("delay", None, Some(ms @ 1..=MAX_DELAY_MS)) => Ok(Fault::Delay { ms }),
@@ -224,11 +208,11 @@ fn parse_fault(rule: &FaultRule, api: ApiKey) -> Result<Fault, InvalidRule> {
 
 fn check_selectors(rule: &FaultRule, api: ApiKey, node_count: usize) -> Result<(), InvalidRule> {
     if let Some(topic) = &rule.topic {
-        check_api("topic", api, &TOPIC_APIS)?;
+        check_api("topic", api)?;
         check_name(topic).or_else(|message| invalid("topic", message))?;
     }
     if rule.group.is_some() {
-        check_api("group", api, &GROUP_APIS)?;
+        check_api("group", api)?;
     }
     if let Some(node) = rule.node.filter(|node| *node < 1 || *node as usize > node_count) {
         return invalid("node", format!("there is no node {node}; the ids are 1 to {node_count}"));
@@ -239,11 +223,12 @@ fn check_selectors(rule: &FaultRule, api: ApiKey, node_count: usize) -> Result<(
     Ok(())
 }
 
-fn check_api(field: &'static str, api: ApiKey, supported: &[ApiKey]) -> Result<(), InvalidRule> {
-    if supported.contains(&api) {
+fn check_api(field: &'static str, api: ApiKey) -> Result<(), InvalidRule> {
+    let supported = API_FIELDS.iter().filter(|it| it.1.contains(&field)).map(|it| it.0);
+    if supported.clone().any(|it| it == api) {
         return Ok(());
     }
-    let names = supported.iter().map(|api| format!("{api:?}")).collect::<Vec<_>>().join(", ");
+    let names = supported.map(|api| format!("{api:?}")).collect::<Vec<_>>().join(", ");
     invalid(field, format!("a rule for {api:?} takes no {field}; rules for these do: {names}"))
 }
 
