@@ -39,8 +39,8 @@ pub struct Link {
     pub is_paused: bool,
     /// Whether the link as a whole is promoted or failed over, so that it takes no new topics.
     pub is_switched: bool,
-    /// When it last reversed topics, in milliseconds since 1970.
-    pub reversed_at: Option<i64>,
+    /// Whether it has reversed topics.
+    pub is_reversal: bool,
     /// When it began to copy ACLs or quotas, in milliseconds since 1970; 0 if that is unknown.
     pub copies_access_since: i64,
 }

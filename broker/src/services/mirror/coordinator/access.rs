@@ -55,7 +55,7 @@ pub async fn preview_reversal(
     let link = Link {
         settings: request.settings.clone(),
         source_cluster_id: check.cluster_id.clone(),
-        reversed_at: Some(i64::MAX),
+        is_reversal: true,
         copies_access_since: i64::MAX,
         ..Link::default()
     };
@@ -121,7 +121,7 @@ impl<'a> Comparison<'a> {
             shared: copied_from(image, &link.source_cluster_id).into_iter().collect(),
             exported: exported.copied_access.into_iter().collect(),
             // Release 0.4.0 does not mark its reversals.
-            is_reversal: link.reversed_at.is_some() || opposite.values().any(has_promoted),
+            is_reversal: link.is_reversal || opposite.values().any(has_promoted),
         };
         Ok(Self {
             mirrors,

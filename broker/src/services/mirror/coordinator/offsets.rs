@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::metadata::Metadata;
 use milena_cluster::mirror::barrier::{self, OffsetBarrier};
-use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp, Uuid};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use milena_replication::replicas::planted::MirrorBug;
 use milena_reports::mirror::CoordinatorReport;
@@ -22,11 +22,6 @@ use super::round::{LinkProgress, Round};
 
 /// An unchanged offset is committed again after this time, so that it does not expire here.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(600);
-/// How long after a reversal a promotion waits for members that have stopped without leaving their
-/// group, as those of Kafka Streams do. The default session timeout is 45 seconds.
-const MEMBER_EXPIRY_MS: i64 = 50_000;
-pub(super) const STALE_MEMBERS: &str = "group members from before the reversal to expire here, \
-    because they hold outdated offsets; that takes up to 50 seconds";
 const COMMITTED_TOGETHER: usize = 64;
 
 type KeyedOffsets = OrdMap<TopicIdPartition, CommittedOffset>;
@@ -63,8 +58,8 @@ pub(super) struct OffsetCopier {
     /// By group, the source's offsets that a promoted topic ignores: it follows only their moves.
     seen: OrdMap<String, OrdMap<TopicIdPartition, Offset>>,
     has_read: bool,
-    /// Whether a promotion waits for [`STALE_MEMBERS`].
-    pub(super) has_stale_members: bool,
+    /// By topic of a reversed link, a group whose members here hold an outdated offset.
+    outdated: OrdMap<Uuid, String>,
     rejected: OrdMap<String, String>,
     /// The latest round all of whose offsets are committed.
     pub(super) complete_round: Option<u64>,
@@ -73,6 +68,17 @@ pub(super) struct OffsetCopier {
 impl OffsetCopier {
     pub(super) fn is_waiting(&self) -> bool {
         !self.barrier.is_empty()
+    }
+
+    /// Says which members a promotion waits for. Those of Kafka Streams stop without leaving their
+    /// group, and every restart of their coordinator renews their session.
+    pub(super) fn awaited_members(&self, view: &LinkView) -> Option<String> {
+        let mut promoting = view.topics.iter().filter(|(_, topic)| topic.attempt().is_some());
+        let group = promoting.find_map(|(id, _)| self.outdated.get(id))?;
+        Some(source::sentence(format_args!(
+            "the members of group {group} to stop or expire here, because they hold outdated \
+             offsets; to keep those, use `milena mirror alter --exclude-groups`"
+        )))
     }
 
     /// The source's offset of a group that has last passed the barrier.
@@ -107,9 +113,7 @@ impl OffsetCopier {
         let (mirrors, mut due, mut differing) = (mirrors(view), OrdMap::new(), OrdMap::new());
         let ids: OrdSet<String> =
             groups.source.groups.keys().chain(groups.local.keys()).cloned().collect();
-        let is_recent = |at: i64| groups.read_at.0.saturating_sub(at) < MEMBER_EXPIRY_MS;
-        let may_expire = view.link.reversed_at.is_some_and(is_recent);
-        self.has_stale_members = false;
+        self.outdated.clear();
         for id in ids {
             let source = groups.source.groups.remove(&id).unwrap_or_default();
             let local = groups.local.remove(&id).unwrap_or_default();
@@ -128,8 +132,10 @@ impl OffsetCopier {
                     && view.topics.get(&key.topic_id).is_some_and(is_listed)
                     && groups.is_noted(key.topic_id, &id)
             });
-            self.has_stale_members |=
-                may_expire && local.has_members && is_outdated(view, &theirs, &ours);
+            if view.link.is_reversal && local.has_members {
+                let topics = outdated_topics(view, &theirs, &ours);
+                self.outdated.extend(topics.into_iter().map(|topic| (topic, id.clone())));
+            }
             let difference = lasting_difference(view, (&theirs, &ours), local.has_members);
             differing.extend(difference.map(|it| (id.clone(), it)));
             let offsets = self.select_group(view, &id, (theirs, &ours), local.has_members);
@@ -143,7 +149,7 @@ impl OffsetCopier {
         if failure.is_none() && view.topics.values().any(|topic| topic.attempt().is_some()) {
             differing.extend(report.skipped_groups.clone());
             report.differing_groups = differing;
-            failure = self.has_stale_members.then(|| STALE_MEMBERS.to_owned());
+            failure = self.awaited_members(view);
         }
         OffsetReading { round: round.number, read_at: groups.read_at, failure, groups: due }
     }
@@ -390,13 +396,14 @@ fn by_key(group: &ListedGroup, topics: &TopicsByName<'_>) -> KeyedOffsets {
     keyed.collect()
 }
 
-/// Whether a group here is behind the source's, or may be ahead of it by records that were cut.
-fn is_outdated(view: &LinkView, theirs: &KeyedOffsets, ours: &KeyedOffsets) -> bool {
+/// Where a group here is behind the source's, or may be ahead of it by records that were cut.
+fn outdated_topics(view: &LinkView, theirs: &KeyedOffsets, ours: &KeyedOffsets) -> Vec<Uuid> {
     let has_cuts = view.copying().any(|topic| !topic.entry.cuts.is_empty());
-    theirs.iter().any(|(key, there)| {
+    let outdated = theirs.iter().filter_map(|(key, there)| {
         let (here, there) = (ours.get(key).map(|it| it.offset), Some(there.offset));
-        here < there || (has_cuts && here > there)
-    })
+        (here < there || (has_cuts && here > there)).then_some(key.topic_id)
+    });
+    outdated.collect()
 }
 
 /// Describes the first offset in a promoting topic that copying does not make equal.

@@ -23,7 +23,7 @@ use super::super::state::{LinkState, Mirrors};
 use super::super::view::{LinkView, LinkedTopic};
 use super::cuts::{self, CutKeeper};
 use super::group_reading::GroupReading;
-use super::offsets::{OffsetCopier, STALE_MEMBERS};
+use super::offsets::OffsetCopier;
 use super::promotion::{Promoter, SwitchEvidence};
 use super::round::{Round, Schedule};
 use super::topics::TopicKeeper;
@@ -240,9 +240,10 @@ impl Coordinator {
             self.copy_access(round, &source, &metadata).await;
             self.topics.sync(round, source.client(), &metadata, &mut self.report).await?;
         }
-        let fenced = match self.offsets.has_stale_members && self.promoter.has_new(view) {
-            true => Err(STALE_MEMBERS.to_owned()),
-            false => self.promoter.begin(round, &source).await,
+        let awaited = self.offsets.awaited_members(view);
+        let fenced = match awaited.filter(|_| self.promoter.has_new(view)) {
+            Some(why) => Err(why),
+            None => self.promoter.begin(round, &source).await,
         };
         let groups = GroupReading::read(round, &source, is_promoting(view)).await;
         let (linkage, metadata) = survey(view, &source).await?;

@@ -54,7 +54,7 @@ impl Controller {
                 }
                 MirrorCommand::Reverse { link, settings, source_cluster_id, topics } => {
                     let created = edit.new_link(link, settings, source_cluster_id, context)?;
-                    edit.set_link(link, &Link { reversed_at: Some(context.now.0), ..created });
+                    edit.set_link(link, &Link { is_reversal: true, ..created });
                     return edit.reverse(link, topics);
                 }
                 MirrorCommand::Delete { link, deletes_mirrors } => {
