@@ -161,3 +161,19 @@ fn a_link_that_failed_over_topic_by_topic_stays_ended_when_another_takes_its_top
     new.run(&format!("mirror reverse other --from {}", old.address()));
     assert_eq!(new.report(&format!("mirror status {NAME}"))["is_switched"], true);
 }
+
+#[test]
+fn a_promotion_waits_while_copied_permissions_cannot_be_compared() {
+    let old = start(1, &[AUTHORIZER, "allow.everyone.if.no.acl.found=true"]);
+    let new = start(1, &[AUTHORIZER, ANONYMOUS_ADMIN]);
+    old.create("t", 1, 1, &[]);
+    run_all(&old, &["acl add ANONYMOUS all --cluster", "acl add alice read --group g"]);
+    follow(&new, "create", &old, "--acls");
+    old.run("acl add ANONYMOUS describe --cluster --deny");
+    let _promotion = new.spawn(&format!("mirror promote {NAME}"));
+    Link::at(new.address()).until_coordinator("the wait", |it| {
+        it.promotion_wait.as_ref().is_some_and(|wait| wait.contains("--acls=false"))
+    });
+    new.run(&format!("mirror alter {NAME} --acls=false"));
+    promote(&new, "");
+}

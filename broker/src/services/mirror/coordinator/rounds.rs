@@ -240,7 +240,7 @@ impl Coordinator {
             self.copy_access(round, &source, &metadata).await;
             self.topics.sync(round, source.client(), &metadata, &mut self.report).await?;
         }
-        let awaited = self.offsets.awaited_members(view);
+        let awaited = self.offsets.awaited_members(view).or_else(|| self.awaited_access(view));
         let fenced = match awaited.filter(|_| self.promoter.has_new(view)) {
             Some(why) => Err(why),
             None => self.promoter.begin(round, &source).await,
@@ -275,6 +275,18 @@ impl Coordinator {
             return Ok(None);
         }
         lifted.map(|_| has_all_partitions.then_some(SourceReading { linkage, ends, ends_read_at }))
+    }
+
+    /// A promotion ends the copying, so a permission that the source has revoked would stay.
+    fn awaited_access(&self, view: &LinkView) -> Option<String> {
+        let (error, LinkView { link, image, .. }) = (self.report.access_error.as_ref()?, view);
+        let copies = link.settings.copies_acls || link.settings.copies_quotas;
+        (copies && !access::copied_from(image, &link.source_cluster_id).is_empty()).then(|| {
+            format!(
+                "the source's ACLs and quotas: {error}; to keep the last copy, use `milena mirror \
+                 alter --acls=false --quotas=false`"
+            )
+        })
     }
 
     /// Copies ACLs and quotas when they are due, and before and after the mirrors change.
