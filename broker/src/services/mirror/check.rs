@@ -200,7 +200,7 @@ impl Mirrors {
         }
         let (access, image) = (SourceAccess::read(admin).await, self.metadata.image_owned());
         check.warnings.extend(access.omissions(&request.settings).map(sentence));
-        check.users_without_password = access.users_without_password(&image).cloned().collect();
+        check.users_without_password = access.users_without_password(&image);
     }
 }
 

@@ -53,9 +53,9 @@ pub(super) async fn run(mirrors: Arc<Mirrors>, state: Arc<LinkState>, name: Stri
             }
             if let Ok(mut found) = survey(&admin, &metadata, &link.settings, Some(view)).await {
                 found.extend(access.omissions(&link.settings));
-                found.extend(access.users_without_password(image).map(|user| {
-                    note(&format!("user {user} has no password here; run `milena user add`"))
-                }));
+                let users = access.users_without_password(image).join(", ");
+                let text = sentence(format_args!("these users have no password here: {users}"));
+                found.extend((!users.is_empty()).then(|| note(&text)));
                 *state.left_out.lock() = found;
             }
         }
@@ -176,10 +176,11 @@ impl SourceAccess {
         })
     }
 
-    pub(super) fn users_without_password<'a>(
-        &'a self,
-        image: &'a MetadataImage,
-    ) -> impl Iterator<Item = &'a String> {
-        self.users.iter().filter(|user| image.credentials_of(user).next().is_none())
+    pub(super) fn users_without_password(&self, image: &MetadataImage) -> Vec<String> {
+        self.users
+            .iter()
+            .filter(|user| image.credentials_of(user).next().is_none())
+            .cloned()
+            .collect()
     }
 }

@@ -32,6 +32,16 @@ fn inherited_limits_are_copied_and_other_defaults_are_reported() {
 }
 
 #[test]
+fn differing_defaults_do_not_crowd_out_a_skipped_topic() {
+    let (source, destination) = (start(1, &["log.roll.ms=99000"]), start(1, &[]));
+    source.run("topic create a z");
+    destination.run("topic create z");
+    create(&source, &destination, "");
+    until_prints(&destination, "mirror status dr", "topic a: it is copied without segment.ms");
+    destination.assert_prints("mirror status dr", &["Not copied:\n  topic z:"]);
+}
+
+#[test]
 fn an_unlisted_setting_is_removed_with_the_sources() {
     let (source, destination, _link) = mirrored(&[("milena.conditional.append", "optional")]);
     destination.assert_prints("topic describe t", &["conditional"]);

@@ -40,7 +40,9 @@ impl TopicKeeper {
     ) -> Result<bool, String> {
         let has_all_topics = self.add_mirrors(round, client, metadata, report).await?;
         let has_all_partitions = align(round, metadata).await?;
-        if self.configured.is_due(INTERVAL) {
+        report.topic_warnings.retain(|name, _| round.view.image.topic(name).is_some());
+        // The settings of the first mirrors are compared as soon as they exist.
+        if self.configured.is_due(INTERVAL) && !round.view.topics.is_empty() {
             report.topic_warnings = configure(round, client, metadata).await?;
             self.configured.note_done();
         }

@@ -12,7 +12,7 @@ use milena_base::collections::OrdSet;
 use milena_cluster::mirror::ledger::{MirrorPhase, MirroredTopic, Promotion, ReadOnlyFence};
 use milena_cluster::mirror::progress::{PartitionProgress, StopReason};
 use milena_protocol::ids::NodeId;
-use milena_reports::mirror::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
+use milena_reports::mirror::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic, Omission};
 
 use self::tails::note_tail;
 use super::status::{
@@ -180,7 +180,12 @@ impl<'a> LinkReports<'a> {
                 && self.ledger.value.topics.contains_key(topic)
         };
         let all: OrdSet<_> = self.parts.iter().flat_map(|part| part.value.omissions()).collect();
-        all.iter().filter(|it| !it.topic.iter().any(is_other)).map(ToString::to_string).collect()
+        // One default can differ in every topic, which must not push the rest out of view.
+        let warning = |topic: &String| self.coordinator.as_ref()?.value.topic_warnings.get(topic);
+        let all = all.iter().filter(|it| !it.topic.iter().any(is_other));
+        let (settings, rest): (Vec<&Omission>, _) =
+            all.partition(|it| it.topic.as_ref().and_then(warning) == Some(&it.detail));
+        rest.iter().chain(&settings).map(ToString::to_string).collect()
     }
 
     fn state(&self, topics: &[MirrorTopicStatus]) -> MirrorState {
