@@ -10,8 +10,7 @@ use std::sync::atomic::Ordering;
 use milena_protocol::ids::Offset;
 
 use super::Segment;
-use crate::disk::map::SegmentMap;
-use crate::disk::map::views::PAGE_BYTES;
+use crate::disk::map::{SegmentMap, system_page_bytes};
 use crate::environment::DirectoryEnvironment;
 use crate::error::ReadError;
 use crate::segment::batch_check::{BatchRules, PREFIX_BYTES};
@@ -43,7 +42,7 @@ impl Segment {
     #[inline]
     pub(super) fn forget_evicted_end(&self, map: &SegmentMap) {
         let end = map.published();
-        let last = end.saturating_sub(PAGE_BYTES)..end;
+        let last = end.saturating_sub(system_page_bytes())..end;
         // Fresh bytes are in memory, so readers at the end of a log need no system call.
         if self.checked_from() >= end as u64 && !map.is_cached(last.clone()) {
             self.forget_evicted(map, last);

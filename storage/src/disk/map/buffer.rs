@@ -25,7 +25,7 @@ use memmap2::{Advice, MmapOptions, MmapRaw, UncheckedAdvice};
 
 use super::registry::Registration;
 use super::views::PAGE_BYTES;
-use super::{MapError, SegmentMap, sigbus};
+use super::{MapError, SegmentMap, sigbus, system_page_bytes};
 
 /// The size of a slot's entry in the table.
 pub(crate) const ENTRY_BYTES: usize = 512;
@@ -121,10 +121,8 @@ pub(crate) fn map_slots(
     slot_bytes: usize,
     count: usize,
 ) -> io::Result<(MappedBuffer, Vec<FreeSlot>)> {
-    // SAFETY: no preconditions.
-    let page_bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
     // With larger pages, one folio of the page cache could span two windows.
-    if usize::try_from(page_bytes) != Ok(PAGE_BYTES) || !slot_bytes.is_multiple_of(PAGE_BYTES) {
+    if system_page_bytes() != PAGE_BYTES || !slot_bytes.is_multiple_of(PAGE_BYTES) {
         return Err(io::ErrorKind::Unsupported.into());
     }
     sigbus::install();

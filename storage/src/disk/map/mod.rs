@@ -37,7 +37,7 @@ use std::ops::Range;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use bytes::Bytes;
 use memmap2::{Advice, MmapOptions, MmapRaw};
@@ -59,6 +59,17 @@ const SLOW_TAIL_BYTES: usize = 64 << 10;
 const PAGES_AT_ONCE: usize = 1024;
 /// How often a read is attempted while maps keep faulting.
 const READ_ATTEMPTS: usize = 16;
+
+/// Returns the kernel's page size, which on arm64 is 4, 16 or 64 KiB.
+#[inline]
+pub(crate) fn system_page_bytes() -> usize {
+    static BYTES: LazyLock<usize> = LazyLock::new(|| {
+        // SAFETY: no preconditions.
+        let bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
+        usize::try_from(bytes).unwrap_or(64 << 10)
+    });
+    if cfg!(target_arch = "x86_64") { PAGE_BYTES } else { *BYTES }
+}
 
 /// A mapped file, of which the first `published` bytes may be read.
 #[derive(Debug)]
@@ -96,7 +107,7 @@ impl Sentinel {
     #[inline]
     fn of(parts: [&[u8]; 2], end: usize) -> Self {
         let backwards = parts[1].iter().rev().chain(parts[0].iter().rev());
-        match backwards.take(PAGE_BYTES).position(|byte| *byte != 0) {
+        match backwards.take(system_page_bytes()).position(|byte| *byte != 0) {
             Some(zeros) => Self((end - zeros) << 1 | 1),
             None => Self(end << 1),
         }
@@ -148,11 +159,10 @@ impl SegmentMap {
     pub(crate) fn watch_for_truncation(&self, file: &File) {
         self.identity.get_or_init(|| identity_of(file));
         let end = self.published();
-        let mut page = [0; PAGE_BYTES];
-        let last = page.get_mut(..end.min(PAGE_BYTES)).unwrap_or_default();
+        let mut last = vec![0; end.min(system_page_bytes())];
         let start = end - last.len();
-        if file.read_exact_at(last, start as u64).is_ok() {
-            self.sentinel.store(Sentinel::of([&[], last], end).0, Ordering::Release);
+        if file.read_exact_at(&mut last, start as u64).is_ok() {
+            self.sentinel.store(Sentinel::of([&[], &last], end).0, Ordering::Release);
         }
     }
 
@@ -445,6 +455,10 @@ impl MapWriter {
     pub(crate) fn is_intact(&self) -> bool {
         if let Some(last) = self.allocated.checked_sub(1) {
             self.map.touch(last);
+        }
+        // One large page can hold all of a slow log, whose truncation then causes no fault.
+        if system_page_bytes() > PAGE_BYTES {
+            return self.map.is_intact();
         }
         self.map.fault_position().is_none()
     }

@@ -10,8 +10,8 @@ use std::sync::atomic::Ordering;
 
 use memmap2::{Advice, MmapOptions, MmapRaw, UncheckedAdvice};
 
-use super::SegmentMap;
 use super::registry::Registration;
+use super::{SegmentMap, system_page_bytes};
 use crate::disk::kernel_version;
 
 /// The size of a huge page, in which [`SegmentMap::load_blocks`] reads.
@@ -21,16 +21,10 @@ const PAGES_PER_QUERY: usize = 1024;
 /// A position beyond the end of every segment, so that its page is never cached.
 const ABSENT_POSITION: u64 = 1 << 33;
 
-static SYSTEM_PAGE_BYTES: LazyLock<usize> = LazyLock::new(|| {
-    // SAFETY: no preconditions.
-    let bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
-    usize::try_from(bytes).unwrap_or(LOAD_BLOCK_BYTES)
-});
-
 /// Whether `MADV_HUGEPAGE` makes a fault read a whole block, which it does since Linux 5.18. With
 /// pages above 4 KiB, a huge page has 32 MiB or more, and a fault would read that or a single page.
 static FAULTS_READ_BLOCKS: LazyLock<bool> =
-    LazyLock::new(|| *SYSTEM_PAGE_BYTES == 4096 && kernel_version::is_at_least((5, 18)));
+    LazyLock::new(|| system_page_bytes() == 4096 && kernel_version::is_at_least((5, 18)));
 
 thread_local! {
     /// The device, owners and mode of the last file for which [`reports_evictions`] held.
@@ -50,7 +44,7 @@ impl SegmentMap {
     /// Whether all published bytes of a range can be read without the disk. False if the system
     /// does not report it. Reads nothing.
     pub(crate) fn is_cached(&self, range: Range<usize>) -> bool {
-        let (page_bytes, end) = (*SYSTEM_PAGE_BYTES, range.end.min(self.published()));
+        let (page_bytes, end) = (system_page_bytes(), range.end.min(self.published()));
         if range.start >= end {
             return true;
         }

@@ -91,6 +91,17 @@ fn a_truncation_within_a_page_is_noticed_without_a_fault() {
 }
 
 #[test]
+fn a_truncation_before_most_of_a_page_of_zeros_is_noticed() {
+    let (file, len) = (file(), system_page_bytes());
+    RealDisk.write_at(&file, &[7; 200], 0).unwrap();
+    file.set_len(len as u64).unwrap();
+    let map = SegmentMap::read_only(&file, len).unwrap();
+    map.watch_for_truncation(&file);
+    file.set_len(199).unwrap();
+    assert!(!map.is_intact());
+}
+
+#[test]
 fn a_write_that_faults_is_not_published() {
     let file = file();
     let mut writer = MapWriter::open(&file, 1 << 20, 0).unwrap();
