@@ -105,11 +105,13 @@ fn hide_in_coordination(view: &Visibility<'_>, report: &mut CoordinatorReport, h
         }
         sees(group)
     });
+    let hides_waits =
+        hides_topics || report.access_error.is_some() || !report.local_groups.iter().all(sees);
     report.local_groups.retain(sees);
     report.active_groups.retain(sees);
-    // These sentences may name any topic of the link, or any ACL.
+    // These sentences may name any topic of the link, a local group, or any ACL.
     let waits = [&mut report.offsets_wait, &mut report.promotion_wait, &mut report.error];
-    let waits = waits.into_iter().filter(|_| hides_topics);
+    let waits = waits.into_iter().filter(|_| hides_waits);
     report.access_differences.truncate(1);
     for text in
         waits.chain([&mut report.access_error]).flatten().chain(&mut report.access_differences)
