@@ -154,8 +154,9 @@ fn an_offline_coordinator_that_the_metadata_hides_is_reported_and_deletes_no_off
     let link = Link::create(&destination, from(&source));
     until("the copy", || offset(&destination, GROUP) == Some(1));
     source.node(coordinator).stop();
-    link.until_coordinator("the offline coordinator", |it| {
+    let report = link.until_coordinator("the offline coordinator", |it| {
         it.offsets_wait.as_ref().is_some_and(|wait| wait.contains("COORDINATOR_NOT_AVAILABLE"))
     });
+    assert_eq!(report.group_count, 1);
     assert_eq!(offset(&destination, GROUP), Some(1));
 }

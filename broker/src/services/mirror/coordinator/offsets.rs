@@ -118,7 +118,9 @@ impl OffsetCopier {
             let source = groups.source.groups.remove(&id).unwrap_or_default();
             let local = groups.local.remove(&id).unwrap_or_default();
             let (theirs, mut ours) = (by_key(&source, &followed), by_key(&local, &mirrors));
-            if !theirs.is_empty() {
+            // Health reports old offsets only if there are groups, which a failure may hide.
+            let is_noted = |key: &TopicIdPartition| groups.is_noted(key.topic_id, &id);
+            if !theirs.is_empty() || (failure.is_some() && ours.keys().any(is_noted)) {
                 report.group_count += 1;
                 report.active_groups.extend(source.has_members.then(|| id.clone()));
                 report.local_groups.extend(local.has_members.then(|| id.clone()));
