@@ -219,6 +219,12 @@ fn validation_has_bounded_work_and_stack() {
 }
 
 #[test]
+fn a_large_schema_does_not_multiply_the_steps_of_a_large_document() {
+    let limit = |schema: &str| parse(schema).unwrap().step_limit(1 << 20);
+    assert!(limit(r#"{"pattern":"(aa?){3000}b"}"#) < 2 * limit("{}"));
+}
+
+#[test]
 fn numbers_agree_with_integer_arithmetic() {
     let rng = &mut Rng::new(1);
     let mut draw = || {

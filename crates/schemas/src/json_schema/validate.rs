@@ -20,6 +20,8 @@ const STEPS_PER_NODE: usize = 8;
 /// these steps for each of them, up to a maximum.
 const STEPS_PER_BYTE_AND_PART: usize = 4;
 const MAX_STEPS_PER_BYTE: usize = 2_048;
+/// The bytes that get those further steps. Steps also bound memory, and a record can have 32 MiB.
+const MAX_COSTLY_BYTES: usize = 64 << 10;
 /// The bytes of a string or a number that one step reads.
 const BYTES_PER_STEP: usize = 16;
 /// The steps for remembering an evaluated child, which bound the memory for that.
@@ -32,11 +34,18 @@ impl JsonSchema {
     pub fn check(&self, bytes: &[u8], names: Names) -> Result<(), DecodeFailure> {
         let text = std::str::from_utf8(bytes).map_err(|_| "it is not JSON in UTF-8")?;
         let document = Document::parse(text)?;
-        let parts = self.nodes.len() + self.patterns.state_count();
-        let per_byte = (STEPS_PER_BYTE + STEPS_PER_BYTE_AND_PART * parts).min(MAX_STEPS_PER_BYTE);
-        let mut steps_left = BASE_STEPS + per_byte * text.len() + STEPS_PER_NODE * self.nodes.len();
+        let mut steps_left = self.step_limit(text.len());
         let outcome = self.validate(ROOT, document.root(), &mut steps_left);
         outcome.map_err(|violation| violation.describe(&document, names).into())
+    }
+
+    pub(super) fn step_limit(&self, document_bytes: usize) -> usize {
+        let parts = self.nodes.len() + self.patterns.state_count();
+        let further = (STEPS_PER_BYTE_AND_PART * parts).min(MAX_STEPS_PER_BYTE - STEPS_PER_BYTE);
+        BASE_STEPS
+            + STEPS_PER_NODE * self.nodes.len()
+            + STEPS_PER_BYTE * document_bytes
+            + further * document_bytes.min(MAX_COSTLY_BYTES)
     }
 
     /// Validates a value against a node, and subtracts the work from `steps_left`.
