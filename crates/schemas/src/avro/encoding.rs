@@ -147,8 +147,8 @@ impl AvroWriter<'_> {
         Ok(())
     }
 
-    /// A full name takes precedence over a field or a key, so that every value has a spelling. A
-    /// name without its namespace comes last.
+    /// A full name takes precedence over a field or a key, if values need it for their spelling or
+    /// the form is Avro's own. A name without its namespace comes last.
     fn write_union(&mut self, branches: &[Branch], value: &Json<'_>) -> Result<(), DecodeFailure> {
         let only = if let Json::Object(it) = value {
             it.members().next().filter(|_| it.count() == 1)
@@ -160,7 +160,15 @@ impl AvroWriter<'_> {
         };
         let inner = &Json::of(inner);
         if let Some(position) = branches.iter().position(|it| *it.name == *name) {
+            let named = &branches[position];
             return match self.write_named(branches, position, inner) {
+                Ok(()) if (named.naming, self.form) == (Naming::Never, ByteForm::Readable) => {
+                    match self.write_unnamed(branches, value) {
+                        Ok(other) => Err(self.tie(&branches[other], named)),
+                        Err(error) if self.must_stop() => Err(error),
+                        Err(_) => Ok(()),
+                    }
+                }
                 Err(error) if !self.must_stop() => {
                     self.write_unnamed(branches, value).map(drop).map_err(|_| error)
                 }
@@ -469,6 +477,15 @@ mod tests {
     fn a_tie_is_rejected() {
         let error = encode(EVENTS, r#"{"id":7}"#).unwrap_err();
         assert!(error.contains("fits both shop.Created and shop.Cancelled"), "{error}");
+    }
+
+    #[test]
+    fn a_key_is_not_taken_for_the_name_of_a_branch() {
+        let schema =
+            AvroSchema::parse(&[r#"["string",{"type":"map","values":"string"}]"#]).unwrap();
+        let error = schema.encode(r#"{"string":"x"}"#).unwrap_err().to_string();
+        assert!(error.contains("fits both map and string"), "{error}");
+        assert_eq!(schema.encode_avro_json(r#"{"string":"x"}"#), Ok(vec![0, 2, b'x']));
     }
 
     #[test]
