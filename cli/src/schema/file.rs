@@ -19,6 +19,8 @@ use crate::text_file::read_text;
 const AVRO_TYPES: [&str; 10] =
     ["record", "error", "enum", "fixed", "map", "int", "long", "float", "double", "bytes"];
 const SHARED_TYPES: [&str; 4] = ["array", "boolean", "null", "string"];
+/// The common keywords of JSON Schema that restrict nothing by themselves.
+const NOTES: [&str; 7] = ["title", "description", "default", "examples", "format", "then", "else"];
 
 /// The options that describe a schema file.
 #[derive(Args, Clone, Debug)]
@@ -223,9 +225,13 @@ fn type_of_object(members: &Map<String, Value>) -> Result<SchemaType, &'static s
     if SHARED_TYPES.contains(&name) || members.contains_key("fields") {
         return Err("the schema could be Avro or JSON Schema");
     }
+    // A sample record may have a field such as `items` or `properties`.
+    let is_note = |key: &str| NOTES.contains(&key) || key.starts_with("x-");
+    let has_only_keywords = members.keys().all(|key| is_json_schema_rule(key) || is_note(key));
     let has_rule = members.keys().any(|key| is_json_schema_rule(key));
-    let has_known_type = ["", "object", "integer", "number"].contains(&name);
-    if has_rule && has_known_type {
+    let has_type = ["object", "integer", "number"].contains(&name)
+        || members.get("type").is_some_and(Value::is_array);
+    if has_type || name.is_empty() && has_rule && has_only_keywords {
         Ok(SchemaType::Json)
     } else {
         Err("nothing marks it as a schema")
@@ -248,6 +254,7 @@ mod tests {
             ("a.json", r#"{"type":"string"}"#, None),
             ("a.json", r#"{"name":"A","fields":[]}"#, None),
             ("a.json", r#"{"id":7,"title":"tea"}"#, None),
+            ("a.json", r#"{"id":7,"items":[{"name":"tea"}]}"#, None),
             ("a.json", r#"{"type":"order"}"#, None),
             ("a.json", "type: object", None),
             ("a.json", r#"{"type":"#, None),
