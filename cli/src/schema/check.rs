@@ -46,6 +46,7 @@ pub fn run(arguments: &Check, out: &mut impl Write) -> CliResult {
             return Err(registry.no_subject(subject).await);
         }
         let imports = options.add_references(&registry, subject, file, &mut schema).await?;
+        imports::warn_of_missing(&schema);
         let pending = imports::pending(&imports);
         let verdict = if pending.is_empty() {
             registry.check(subject, &schema, *version).await?

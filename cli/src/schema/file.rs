@@ -104,7 +104,7 @@ impl FileOptions {
             let count = if kind(schema) == SchemaType::Protobuf { usize::MAX } else { 1 };
             directories.extend(path.ancestors().skip(1).chain([Path::new("")]).take(count));
         }
-        imports::resolve(registry, subject, schema, &directories).await
+        imports::resolve(registry, subject, (path, schema), &directories).await
     }
 }
 

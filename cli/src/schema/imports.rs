@@ -11,7 +11,7 @@ use milena_schemas::schema::SchemaType;
 use milena_schemas::sources::{MAX_REFERENCES, SchemaReference};
 
 use super::registry::{Pending, Registry, kind, text};
-use crate::output::{CliError, CliResult};
+use crate::output::{CliError, CliResult, print_stderr};
 use crate::text_file::read_text;
 
 /// A local file that a schema needs.
@@ -36,13 +36,34 @@ pub fn pending(imports: &[Import]) -> Pending {
 pub async fn resolve(
     registry: &Registry,
     subject: &str,
-    schema: &mut SchemaView,
+    (file, schema): (&Path, &mut SchemaView),
     directories: &[&Path],
 ) -> CliResult<Vec<Import>> {
     let (given, found, versions) = (schema.references.clone(), Vec::new(), OrdMap::new());
     let mut search = Search { registry, subject, directories, given, found, versions };
-    search.add_references(schema, "").await?;
+    let own_path = directories.iter().find_map(|directory| path_within(directory, file));
+    let own_path = own_path.filter(|_| kind(schema) == SchemaType::Json).unwrap_or_default();
+    search.add_references(schema, &own_path).await?;
     Ok(search.found)
+}
+
+/// Names the options for an import that has no reference, which the registry's error cannot do.
+pub fn warn_of_missing(schema: &SchemaView) {
+    let is_missing =
+        |name: &&String| !schema.references.iter().any(|it| it.name.ends_with(name.as_str()));
+    if let Some(name) = inspection::imports(kind(schema), text(schema)).iter().find(is_missing) {
+        print_stderr(format_args!(
+            "warning: the import {name:?} is not found; set --import-path to the directory above \
+             all schema files, or add --reference"
+        ));
+    }
+}
+
+fn path_within(directory: &Path, file: &Path) -> Option<String> {
+    // An empty path is the current directory.
+    let real = |path: &Path| path.join(".").canonicalize().ok();
+    let file = real(file.parent()?)?.join(file.file_name()?);
+    Some(file.strip_prefix(real(directory)?).ok()?.to_str()?.to_owned())
 }
 
 struct Search<'a> {

@@ -9,7 +9,7 @@ use milena_schemas::registry::SchemaView;
 use serde_json::json;
 
 use super::file::FileOptions;
-use super::imports::Import;
+use super::imports::{self, Import};
 use super::local_check;
 use super::registry::{Pending, Registry};
 use super::target::{Target, subject};
@@ -46,6 +46,7 @@ pub fn run(arguments: &Register, out: &mut impl Write) -> CliResult {
         let registry = target.open().await?;
         warn_of_misspelling(&registry, subject).await;
         let imports = options.add_references(&registry, subject, file, &mut schema).await?;
+        imports::warn_of_missing(&schema);
         register_imports(arguments, &registry, &mut schema, imports).await?;
         let registered = register(&registry, subject, &schema, *normalize).await?;
         Ok((registered, warn_of_schema(&registry, subject, &schema, &Pending::new()).await))

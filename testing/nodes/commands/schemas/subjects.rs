@@ -164,6 +164,18 @@ fn local_imports_become_references_only_if_all_files_are_compatible() {
 }
 
 #[test]
+fn a_json_reference_is_relative_to_its_file_within_the_import_path() {
+    let shell = start();
+    std::fs::create_dir(shell.write("top.json", "false").with_file_name("shop")).unwrap();
+    shell.write("shop/key.json", "true");
+    shell.write("shop/pair.json", r#"{"items": [{"$ref": "key.json"}, {"$ref": "../top.json"}]}"#);
+    shell.assert_fails("schema register t shop/pair.json", &["set --import-path"]);
+    let references = &shell.json("schema register t shop/pair.json -I .")["references"];
+    assert_eq!(references[0]["subject"], "shop/key.json");
+    assert_eq!(references[1]["subject"], "top.json");
+}
+
+#[test]
 fn an_unenforced_rule_is_reported_at_registration_and_when_validation_is_enabled() {
     let shell = Shell::start_with(&[REGISTRY, HTTP, "http.allow.unauthenticated=true"]);
     shell.run("cluster loggers set root=warn");
