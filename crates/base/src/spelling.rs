@@ -20,7 +20,9 @@ fn nearest_of<'a>(name: &str, candidates: &mut dyn Iterator<Item = &'a str>) -> 
     if name.len() > MAX_NAME_BYTES {
         return None;
     }
-    let bound = (name.len() / 3).min(2 + name.len() / 10);
+    // Nearly all subjects have one of these endings, so it does not make two of them similar.
+    let stem = name.strip_suffix("-value").or(name.strip_suffix("-key")).unwrap_or(name);
+    let bound = (stem.len() / 3).min(2 + stem.len() / 10);
     candidates
         .filter(|other| other.len().abs_diff(name.len()) <= bound)
         .filter_map(|other| Some((distance(name, other, bound)?, other != name, other)))
@@ -70,7 +72,7 @@ mod tests {
 
     #[test]
     fn unrelated_and_existing_names_get_no_suggestion() {
-        for typed in ["", "b", "logs", "payments", "orders"] {
+        for typed in ["", "b", "logs", "payments", "orders", "users-value"] {
             assert_eq!(did_you_mean(typed, NAMES), "", "{typed}");
         }
     }
