@@ -49,10 +49,10 @@ async function checkRecreation(user, cluster) {
 async function checkRevocation(user, cluster) {
   const acl = (verb, rest) => cluster.run(`acl ${verb} intern ${rest}`);
 
-  await check("the permission to read a topic covers its schemas", async () => {
+  await check("a search says that it needs the permission to read _schemas", async () => {
     await acl("add", "read --topic people");
     await user.visit("/topics/people/records?where=age%3D42");
-    await user.finds('{"age":42}');
+    await user.finds("This search may miss records", "permission to read _schemas");
   });
 
   await check("a live tail stops when its permission is revoked", async () => {

@@ -76,13 +76,34 @@ fn the_console_decodes_with_the_schemas_that_the_registry_serves_to_the_user() {
         node.run_with_input(&format!("schema register {topic}-value"), schema(id).to_string());
         node.run_with_input("topic produce orders", [0, 0, 0, 0, id as u8, 84, b'\n']);
     }
+    let page = page_for_reader(&rest, "topics/orders/records");
+    assert!(page.contains("&quot;f1&quot;:42") && page.contains("permission Describe"), "{page}");
+    assert!(!page.contains("&quot;f2&quot;") && !page.contains("wages"), "{page}");
+}
+
+#[test]
+fn the_schemas_of_another_registry_need_the_permission_to_read_its_topic() {
+    let settings = [AUTHORIZER, SUPER_USERS, USERS];
+    let rest = Rest::launch(std::process::Command::new(milena_harness::milena()), &settings);
+    rest.process.run("topic create _schemas --config cleanup.policy=compact");
+    rest.process.run("topic create orders");
+    rest.process.run("acl add reader --consumer --topic orders --group readers");
+    rest.process.run_with_input("topic produce orders", [0, 0, 0, 0, 1, 84, b'\n']);
+    for (path, expected) in [
+        ("topics/orders/records", "permission to read _schemas"),
+        ("schemas/orders-value", "registry is off"),
+    ] {
+        let page = page_for_reader(&rest, path);
+        assert!(page.contains(expected), "{page}");
+    }
+}
+
+fn page_for_reader(rest: &Rest, path: &str) -> String {
     let request = format!(
-        "GET /console/topics/orders/records HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\
+        "GET /console/{path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\
          Authorization: Basic {}\r\n\r\n",
         rest.address,
         BASE64.encode("reader:pw")
     );
-    let page = rest.raw(request.as_bytes()).body;
-    assert!(page.contains("&quot;f1&quot;:42") && page.contains("permission Describe"), "{page}");
-    assert!(!page.contains("&quot;f2&quot;") && !page.contains("wages"), "{page}");
+    rest.raw(request.as_bytes()).body
 }

@@ -2,8 +2,8 @@
 //! `_schemas` topic. The topic is indexed here only if this node's own registry has no snapshot of
 //! it to offer.
 //!
-//! Read on `_schemas` reveals every schema. Other callers get what the cluster's registry would
-//! serve them, and nothing of an external registry, whose permissions are unknown here.
+//! Read on `_schemas` reveals every schema. Other callers get what this node's registry would
+//! serve them, and nothing of another registry, whose permissions are unknown here.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -130,7 +130,7 @@ impl SchemaSource {
 impl Registry {
     async fn open(call: &HttpRequestContext) -> Result<Self, &'static str> {
         let config = &call.broker.config;
-        let is_own = config.schema_registry.is_none() && config.process_roles.broker;
+        let is_own = config.schema_registry.is_none() && !config.registry_listeners.is_empty();
         if is_own && !call.may(READ_ALL.0, READ_ALL.1) {
             call.broker.metadata.image().topic(TOPIC).ok_or(NO_REGISTRY)?;
             return Ok(Self::Filtered { snapshot: None, has_denied: false });

@@ -28,7 +28,7 @@ pub const HOW_TO_ENABLE: &str = "To enable it, start the broker with \
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Availability {
     Off,
-    /// It is off, but it can read the `_schemas` that another node or registry writes.
+    /// It is off, but the caller may read the `_schemas` that another node or registry writes.
     ReadOnly,
     On,
 }
@@ -40,7 +40,10 @@ impl Availability {
             return Self::On;
         }
         let has_topic = broker.metadata.image().topic(TOPIC).is_some();
-        let is_readable = has_topic && broker.config.process_roles.broker;
+        // Another registry may have stricter permissions than this one.
+        let is_readable = has_topic
+            && broker.config.process_roles.broker
+            && context.may(AclOperation::Read, AclResource::Topic(TOPIC));
         if is_readable { Self::ReadOnly } else { Self::Off }
     }
 }
