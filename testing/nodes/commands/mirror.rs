@@ -175,6 +175,18 @@ fn a_reversal_leaves_the_other_clusters_own_topics_alone() {
 }
 
 #[test]
+fn two_links_are_reversed_one_by_one() {
+    let (east, west) = (Broker::start(&[]), Broker::start(&[]));
+    east.run("topic create a b --partitions 1");
+    for name in ["a", "b"] {
+        west.run(&format!("mirror create {name} --from {} --topics {name}", east.process.address));
+        west.run(&format!("mirror failover {name}"));
+        let reversed = east.json(&reverse(name, &west));
+        assert_eq!(json!([reversed["topics"], reversed["skipped_topics"]]), json!([{name: 1}, {}]));
+    }
+}
+
+#[test]
 fn a_round_trip_keeps_the_archive_and_the_retention_of_both_clusters() {
     let (east, west) = (Broker::start(&[]), Broker::start(&[]));
     east.run("topic create a --partitions 1 --config retention.ms=3600000");

@@ -9,7 +9,10 @@ use milena_client::admin::{Admin, OffsetSpec, TransactionFilter};
 use milena_client::client::{Client, Topics};
 use milena_client::consumer::Isolation;
 use milena_client::metadata::Metadata;
-use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::metadata::image::{MetadataImage, TopicImage};
+use milena_cluster::mirror::commands::ReversedTopic;
+use milena_cluster::mirror::ledger::ReadOnlyFence;
+use milena_cluster::mirror::settings::LinkSettings;
 use milena_cluster::mirror::{ledger, selection};
 use milena_protocol::api::offset_for_leader_epoch::{
     OffsetForLeaderEpochPartition, OffsetForLeaderEpochRequest, OffsetForLeaderEpochTopic,
@@ -38,30 +41,10 @@ pub(super) async fn plan(
     request: &CheckRequest,
     check: &mut SourceCheck,
 ) -> Result<ReversalCheck, String> {
-    let is_mirror = |name: &str| entry(image, name).is_some_and(|it| it.is_mirror());
-    let reversed = check.topics.iter().filter(|(_, topic)| topic.reversed.is_some());
-    let (their_names, own_names): (Vec<&str>, Vec<&str>) =
-        reversed.map(|(name, topic)| (name.as_str(), topic.mirror.as_str())).unzip();
     let local = mirrors.brokers.client().await.map_err(local_failure)?;
-    let own = local.refresh(Topics::Named(&own_names), false).await.map_err(local_failure)?;
-    let (their_starts, their_settings) = read_starts(client, metadata, &their_names).await?;
-    let (own_starts, own_settings) =
-        read_starts(&local, &own, &own_names).await.map_err(local_failure)?;
-    let own_ends = read_offsets(&local, &own, &own_names, LATEST).await.map_err(local_failure)?;
-    let before_switch = |at: &TopicPartition| {
-        let reversed = check.topics.get(&*at.topic)?.reversed.as_ref()?;
-        Some(LeaderEpoch(reversed.promoted_epoch.saturating_sub(1)))
-    };
-    let switches = read_epoch_ends(client, metadata, &before_switch).await.map_err(sentence)?;
-    // This cluster may have lost records that were mirrored, and written others in their place.
-    let renamed: OrdMap<&str, &str> = own_names.into_iter().zip(their_names).collect();
-    let last_shared = |at: &TopicPartition| {
-        Some(switches.get(&TopicPartition::new(*renamed.get(&*at.topic)?, at.partition))?.1)
-    };
-    let shared_ends = read_epoch_ends(&local, &own, &last_shared).await.map_err(local_failure)?;
-    drop(renamed);
-    let (link, mut found, mut names) = (&request.settings, ReversalCheck::default(), OrdSet::new());
-    let mut fenced = Vec::new();
+    let logs = ComparedLogs::read(&local, client, metadata, check).await?;
+    let (link, mut found) = (&request.settings, ReversalCheck::default());
+    let (mut names, mut fenced) = (OrdSet::new(), Vec::new());
     found.plan.extend([
         format!("select the topics {:?}, except {:?}", link.topics, link.excluded_topics),
         format!(
@@ -74,48 +57,128 @@ pub(super) async fn plan(
         ),
     ]);
     for (name, topic) in &mut check.topics {
-        let mirror = &topic.mirror;
-        if topic.problem.is_some() || is_mirror(mirror) {
-            continue;
-        }
-        let (Some(reversed), Some(known)) = (&mut topic.reversed, image.topic(mirror)) else {
-            found.plan.push(format!(
+        let following = entry(image, &topic.mirror).filter(|it| it.is_mirror());
+        match (following, topic.reversed.as_mut().zip(image.topic(&topic.mirror))) {
+            _ if topic.problem.is_some() => {}
+            (Some(own), _) if own.link == request.link => {}
+            (Some(own), _) => topic.problem = Some(format!("link {} mirrors it here", own.link)),
+            (None, None) => found.plan.push(format!(
                 "take over {name}, which only the other cluster has: it is copied, and a promotion \
                  makes it read-only there"
-            ));
-            continue;
+            )),
+            (None, Some((reversed, known))) => {
+                match logs.plan_topic(link, known, ledger::fence(image, known.id()), reversed) {
+                    Ok(lines) => {
+                        found.plan.extend(lines);
+                        names.insert(topic.mirror.clone());
+                        let keys =
+                            known.partitions().map(|it| TopicIdPartition::new(known.id(), it.0));
+                        fenced.extend(keys.filter(|_| reversed.is_fenced));
+                        found.wait = logs.outdated_leader(known).or(found.wait);
+                    }
+                    Err(why) => topic.problem = Some(why),
+                }
+            }
+        }
+        topic.reversed.take_if(|_| topic.problem.is_some());
+    }
+    if !MirrorBug::TransactionSurvivesReversal.is_planted()
+        && let Err(error) =
+            find_transactions(&Admin::new(local), &names, &logs.own_ends, &mut found).await
+    {
+        found.wait = Some(sentence(format_args!("the state of transactions: {error}")));
+    }
+    if found.wait.is_none() {
+        // Nothing restores a marker that a mirror loses in a power cut.
+        let synced = sync_in_sync_replicas(&mirrors.syncs, image, &fenced, Duration::ZERO).await;
+        found.wait = synced.err().map(|why| format!("the records to reach the disks: {why}"));
+    }
+    Ok(found)
+}
+
+/// The reversible topics in both clusters, each by its name there.
+struct ComparedLogs {
+    their_starts: Offsets,
+    their_settings: TopicSettings,
+    /// Where the mirrored records end in the other cluster, and their last epoch.
+    switches: Offsets,
+    own_starts: Offsets,
+    own_settings: TopicSettings,
+    own_ends: Offsets,
+    /// Where the last mirrored epoch ends in this cluster.
+    shared_ends: Offsets,
+}
+
+impl ComparedLogs {
+    async fn read(
+        local: &Client,
+        client: &Client,
+        metadata: &Metadata,
+        check: &SourceCheck,
+    ) -> Result<Self, String> {
+        let reversed = check.topics.iter().filter(|(_, topic)| topic.reversed.is_some());
+        let (their_names, own_names): (Vec<&str>, Vec<&str>) =
+            reversed.map(|(name, topic)| (name.as_str(), topic.mirror.as_str())).unzip();
+        let own = local.refresh(Topics::Named(&own_names), false).await.map_err(local_failure)?;
+        let (their_starts, their_settings) = read_starts(client, metadata, &their_names).await?;
+        let (own_starts, own_settings) =
+            read_starts(local, &own, &own_names).await.map_err(local_failure)?;
+        let own_ends =
+            read_offsets(local, &own, &own_names, LATEST).await.map_err(local_failure)?;
+        let before_switch = |at: &TopicPartition| {
+            let reversed = check.topics.get(&*at.topic)?.reversed.as_ref()?;
+            Some(LeaderEpoch(reversed.promoted_epoch.saturating_sub(1)))
         };
+        let switches = read_epoch_ends(client, metadata, &before_switch).await.map_err(sentence)?;
+        // This cluster may have lost records that were mirrored, and written others in their place.
+        let renamed: OrdMap<&str, &str> = own_names.into_iter().zip(their_names).collect();
+        let last_shared = |at: &TopicPartition| {
+            Some(switches.get(&TopicPartition::new(*renamed.get(&*at.topic)?, at.partition))?.1)
+        };
+        let shared_ends =
+            read_epoch_ends(local, &own, &last_shared).await.map_err(local_failure)?;
+        Ok(Self {
+            their_starts,
+            their_settings,
+            switches,
+            own_starts,
+            own_settings,
+            own_ends,
+            shared_ends,
+        })
+    }
+
+    /// Returns a topic's lines of the plan, and notes its restarts in `reversed`.
+    fn plan_topic(
+        &self,
+        link: &LinkSettings,
+        known: &TopicImage,
+        fence: Option<ReadOnlyFence>,
+        reversed: &mut ReversedTopic,
+    ) -> Result<Vec<String>, String> {
+        let (name, mirror) = (reversed.source.name.as_str(), known.name().as_str());
         let mut lines = vec![format!("take over {mirror}: it becomes a read-only mirror")];
         // Only a promotion's fence shows that nothing was written here since the switch.
-        let fence = ledger::fence(image, known.id()).filter(|it| it.attempt > 0);
-        let is_fenced = fence.is_some_and(|fence| fence.cluster_id == check.cluster_id);
+        let is_fenced =
+            fence.is_some_and(|it| it.attempt > 0 && it.cluster_id == reversed.source.cluster_id);
         let is_planned = reversed.source.failover_epoch != Some(reversed.promoted_epoch);
-        let has =
-            |key, part: &str| value(&own_settings, mirror, key).is_some_and(|it| it.contains(part));
+        let has = |key, part: &str| {
+            value(&self.own_settings, mirror, key).is_some_and(|it| it.contains(part))
+        };
         let may_restart = has("cleanup.policy", "compact") || has("remote.storage.enable", "true");
         let rest = if may_restart { ", and the rest may be replaced by a new copy" } else { "" };
-        for (index, partition) in known.partitions() {
+        for (index, _) in known.partitions() {
             let (there, here) =
-                (TopicPartition::new(&**name, index), TopicPartition::new(&**mirror, index));
-            let (
-                Some(&(their_start, epoch)),
-                Some(&(switch, _)),
-                Some(&(start, _)),
-                Some(&(end, led_in)),
-            ) = (
-                their_starts.get(&there),
-                switches.get(&there),
-                own_starts.get(&here),
-                own_ends.get(&here),
-            )
-            else {
-                topic.problem = Some(format!("partition {index} has no leader; try again"));
-                break;
+                (TopicPartition::new(name, index), TopicPartition::new(mirror, index));
+            let find = |offsets: &Offsets, at: &TopicPartition| {
+                offsets
+                    .get(at)
+                    .copied()
+                    .ok_or_else(|| format!("partition {index} has no leader; try again"))
             };
-            fenced.extend(reversed.is_fenced.then(|| TopicIdPartition::new(known.id(), index)));
-            if led_in < partition.leader_epoch {
-                found.wait = Some(format!("the leader of {here} to stop taking writes"));
-            }
+            let ((their_start, epoch), (switch, _)) =
+                (find(&self.their_starts, &there)?, find(&self.switches, &there)?);
+            let (start, end) = (find(&self.own_starts, &here)?.0, find(&self.own_ends, &here)?.0);
             let has_expired = their_start > Offset::ZERO && epoch.0 >= reversed.promoted_epoch;
             let is_restarted = match has_expired {
                 // An archive stops at the gap instead.
@@ -124,7 +187,7 @@ pub(super) async fn plan(
                 false => start == end && !is_fenced,
             };
             reversed.restarted.extend((is_restarted && end.0 > 0).then_some((index.0, end.0)));
-            let shared = shared_ends.get(&here).map_or(switch, |it| it.0.min(switch));
+            let shared = self.shared_ends.get(&here).map_or(switch, |it| it.0.min(switch));
             let cut = if is_restarted { start } else { shared.max(start).min(end) };
             if cut < end {
                 let last = end.plus(-1);
@@ -141,31 +204,23 @@ pub(super) async fn plan(
             }
         }
         for key in DELETING_SETTINGS.into_iter().filter(|key| selection::is_copied(link, key)) {
-            let values = value(&own_settings, mirror, key).zip(value(&their_settings, name, key));
+            let values =
+                value(&self.own_settings, mirror, key).zip(value(&self.their_settings, name, key));
             if let Some((old, new)) = values.filter(|(old, new)| old != new) {
                 lines.push(sentence(format_args!("change {key} of {mirror} from {old} to {new}")));
             }
         }
-        if topic.problem.is_none() {
-            found.plan.extend(lines);
-            names.insert(mirror.clone());
-        }
+        Ok(lines)
     }
-    for topic in check.topics.values_mut() {
-        topic.reversed.take_if(|_| topic.problem.is_some());
+
+    /// Names a leader that may not have applied the topic's fence, which comes with a new epoch.
+    fn outdated_leader(&self, topic: &TopicImage) -> Option<String> {
+        topic.partitions().find_map(|(index, partition)| {
+            let at = TopicPartition::new(topic.name().clone(), index);
+            let is_outdated = self.own_ends.get(&at)?.1 < partition.leader_epoch;
+            is_outdated.then(|| format!("the leader of {at} to stop taking writes"))
+        })
     }
-    if !MirrorBug::TransactionSurvivesReversal.is_planted()
-        && let Err(error) =
-            find_transactions(&Admin::new(local), &names, &own_ends, &mut found).await
-    {
-        found.wait = Some(sentence(format_args!("the state of transactions: {error}")));
-    }
-    if found.wait.is_none() {
-        // Nothing restores a marker that a mirror loses in a power cut.
-        let synced = sync_in_sync_replicas(&mirrors.syncs, image, &fenced, Duration::ZERO).await;
-        found.wait = synced.err().map(|why| format!("the records to reach the disks: {why}"));
-    }
-    Ok(found)
 }
 
 /// Finds the transactions that have yet to end in some topics. The stable offsets also show those
