@@ -60,6 +60,13 @@ pub(super) fn is_translated(variable: &str) -> bool {
         || USER_VARIABLES.iter().any(|it| [it.names, it.passwords].contains(&variable))
 }
 
+/// Returns the sources without the variables that name files, if they have any.
+pub(super) fn without_secret_files(sources: &ConfigSources) -> Option<ConfigSources> {
+    let mut rest = sources.clone();
+    rest.environment.retain(|(variable, _)| SECRET_FILES.iter().all(|(name, _)| *name != variable));
+    (rest.environment.len() < sources.environment.len()).then_some(rest)
+}
+
 /// What the variables mean.
 #[derive(Default)]
 pub(super) struct Translation {
@@ -81,7 +88,10 @@ pub(super) fn translate(reading: ConfigReader<'_>, sources: &ConfigSources) -> T
     };
     let has_users = USER_VARIABLES.iter().any(has_users);
     let listeners = translator.sasl_listeners();
-    if has_users && (listeners.is_empty() || jaas_file.is_some()) {
+    if has_users && jaas_file.is_none() && translator.is_controller_for_scram() {
+        let result = translator.add_scram_users();
+        translator.translation.failures.extend(result.err());
+    } else if has_users && (listeners.is_empty() || jaas_file.is_some()) {
         translator.translation.failures.push(format!(
             "{} and the related variables are ignored: they need a listener with SASL, and no \
              JAAS file",
@@ -245,6 +255,13 @@ impl<'a> Translator<'a> {
             self.add_scram_users()?;
         }
         Ok(())
+    }
+
+    /// Whether this is a dedicated controller, which creates the users of listeners that it lacks.
+    fn is_controller_for_scram(&self) -> bool {
+        let mechanisms = self.reading.text(broker_keys::SASL_ENABLED_MECHANISMS.name());
+        self.reading.get(broker_keys::PROCESS_ROLES) == ["controller"]
+            && mechanisms.is_none_or(|it| it.contains("SCRAM"))
     }
 
     /// A SCRAM user can authenticate on every listener, so the brokers get one only if they use it.

@@ -55,7 +55,20 @@ impl Config {
     /// # Errors
     /// All configuration errors, each with its key, value, source and valid values.
     pub fn load(sources: &ConfigSources) -> Result<Self, ConfigError> {
-        let mut gathered = ConfigLoader::default();
+        Self::load_with(sources, Vec::new()).or_else(|error| {
+            // Direct TLS settings may be complete, and conflict with the files of an image.
+            let Some(direct) = images::without_secret_files(sources) else { return Err(error) };
+            let message =
+                format!("KAFKA_SSL_*_FILENAME and KAFKA_SSL_*_CREDENTIALS are ignored: {error}");
+            Self::load_with(&direct, vec![ConfigWarning::Variable { message }]).map_err(|_| error)
+        })
+    }
+
+    fn load_with(
+        sources: &ConfigSources,
+        warnings: Vec<ConfigWarning>,
+    ) -> Result<Self, ConfigError> {
+        let mut gathered = ConfigLoader { warnings, ..ConfigLoader::default() };
         let Translation { initial_users, failures, .. } = gathered.gather(sources);
         let ConfigLoader { settings, problems, mut warnings } = gathered;
         let mut reading = ConfigReader::new(&settings, problems);

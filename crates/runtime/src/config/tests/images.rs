@@ -1,5 +1,9 @@
 //! The variables of container images and of applications.
 
+use std::time::{Duration, SystemTime};
+
+use milena_auth::authority::Authority;
+
 use super::{TestConfig, broker_keys};
 use crate::config::Config;
 
@@ -73,6 +77,21 @@ fn a_credentials_file_supplies_a_password() {
 }
 
 #[test]
+fn credentials_that_do_not_fit_a_directly_set_keystore_are_ignored_with_a_warning() {
+    let (now, names) = (SystemTime::now(), ["localhost".to_owned()]);
+    let pem = Authority::create(now).unwrap().certify_node(&names, now, Duration::from_secs(600));
+    let directory = tempfile::tempdir().unwrap();
+    let [store, password] = ["store", "password"].map(|name| directory.path().join(name));
+    std::fs::write(&store, pem.unwrap()).unwrap();
+    std::fs::write(&password, "hush").unwrap();
+    let config = TestConfig::set(&["listeners=PLAINTEXT://:0,SSL://:0"])
+        .and_variable("KAFKA_SSL_KEYSTORE_LOCATION", store.to_str().unwrap())
+        .and_variable("KAFKA_SSL_KEYSTORE_CREDENTIALS", password.to_str().unwrap());
+    let warning = config.load().unwrap().warnings()[0].to_string();
+    assert!(warning.contains("CREDENTIALS are ignored"), "{warning}");
+}
+
+#[test]
 fn a_missing_credentials_file_is_reported_without_its_name() {
     let config = TestConfig::set(&["listeners=SSL://:0"]);
     let config = config.and_variable("KAFKA_SSL_KEY_CREDENTIALS", "hush");
@@ -119,6 +138,17 @@ fn bitnamis_users_reach_only_their_listeners() {
     assert_eq!(config.listener_security["CONTROLLER"].sasl.as_ref().unwrap().mechanisms.len(), 1);
     let with_scram: Vec<_> = config.initial_users.iter().map(|user| &user.name).collect();
     assert_eq!(with_scram, ["ann", "bob@shop"]);
+}
+
+#[test]
+fn a_dedicated_controller_creates_bitnamis_scram_users() {
+    let config = TestConfig::set(&[
+        "process.roles=controller",
+        "listeners=CONTROLLER://:0",
+        "controller.listener.names=CONTROLLER",
+    ]);
+    let config = config.and_variable("KAFKA_CLIENT_PASSWORDS", "a").load().unwrap();
+    assert_eq!(config.initial_users.len(), 1);
 }
 
 #[test]
