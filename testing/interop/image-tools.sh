@@ -56,6 +56,8 @@ milena topic create a.b a-b --partitions 1 > /dev/null
 ours configs --alter --entity-type topics --entity-name orders \
   --add-config 'cleanup.policy=[compact,delete],retention.ms=86400000'
 same "kafka-configs.sh sets a list" 1 "$(milena topic describe orders | grep -c compact,delete)"
+same "kafka-configs.sh describes the topic's own settings" 2 \
+  "$(ours configs --describe --topic orders | grep -c ' sensitive=false')"
 keyed=(--property parse.key=true --property key.separator=:)
 records | kafka console-producer --topic a.b "${keyed[@]}"
 records | ours console-producer --topic a-b "${keyed[@]}"
@@ -65,6 +67,9 @@ echo unkeyed | ours console-producer --topic a-b
 compare console-consumer --topic a-b --from-beginning --max-messages 4 --property print.key=true
 compare console-consumer --topic a-b --partition 0 --offset 1 --max-messages 2 \
   --property=print.{timestamp,partition,offset}=true --property key.separator=%
+compare console-consumer --topic a-b --from-beginning --max-messages 4 \
+  --value-deserializer org.apache.kafka.common.serialization.StringDeserializer
+same "--timeout-ms 0 ends" "" "$(ours console-consumer --topic a-b --timeout-ms 0)"
 compare get-offsets --topic orders
 compare topics --list
 compare topics --list --topic 'a.*'
@@ -88,4 +93,6 @@ compare consumer-groups --describe --group busy --state
 undo="milena group seek idle --topic orders --to end" compare consumer-groups --delete --group idle
 ours topics --delete --topic a.b
 same "a dot in a name is no wildcard" a-b "$(ours topics --list --topic 'a.*')"
+ours topics --delete --if-exists --topic '__.*'
+same "a pattern deletes no internal topic" __consumer_offsets "$(ours topics --list --topic '__con.*')"
 same "a missing topic fails" 1 "$(ours topics --describe --topic a.b 2> /dev/null || echo $?)"
