@@ -58,6 +58,7 @@ pub(super) fn evidence(
             promoted_at: Some(promotion.at),
             source_epoch: candidate.topic.partitions.iter().map(|it| it.leader_epoch.0).max()?,
             restarted: Vec::new(),
+            tails: Vec::new(),
             is_fenced: ledger::fence(image, local.id()).is_some(),
         }),
     };

@@ -32,8 +32,8 @@ const DELETING_SETTINGS: [&str; 3] = ["cleanup.policy", "retention.bytes", "rete
 
 type Offsets = OrdMap<TopicPartition, (Offset, LeaderEpoch)>;
 
-/// Makes the plan, and notes in `check` the partitions that share no record with the source. No
-/// leader epoch can show where those have diverged, so they are quarantined whole.
+/// Makes the plan, and notes in `check` where the partitions are cut. Those that share no record
+/// with the source are quarantined whole, because no leader epoch shows where they have diverged.
 pub(super) async fn plan(
     mirrors: &Mirrors,
     image: &MetadataImage,
@@ -120,7 +120,6 @@ impl ComparedLogs {
         let (their_names, own_names): (Vec<&str>, Vec<&str>) =
             reversed.map(|(name, topic)| (name.as_str(), topic.mirror.as_str())).unzip();
         let own = local.refresh(Topics::Named(&own_names), false).await.map_err(local_failure)?;
-        let (their_starts, their_settings) = read_starts(client, metadata, &their_names).await?;
         let (own_starts, own_settings) =
             read_starts(local, &own, &own_names).await.map_err(local_failure)?;
         let own_ends =
@@ -130,6 +129,8 @@ impl ComparedLogs {
             Some(LeaderEpoch(reversed.promoted_epoch.saturating_sub(1)))
         };
         let switches = read_epoch_ends(client, metadata, &before_switch).await.map_err(sentence)?;
+        // Afterwards, because a purge also moves the end of an epoch.
+        let (their_starts, their_settings) = read_starts(client, metadata, &their_names).await?;
         // This cluster may have lost records that were mirrored, and written others in their place.
         let renamed: OrdMap<&str, &str> = own_names.into_iter().zip(their_names).collect();
         let last_shared = |at: &TopicPartition| {
@@ -148,7 +149,7 @@ impl ComparedLogs {
         })
     }
 
-    /// Returns a topic's lines of the plan, and notes its restarts in `reversed`.
+    /// Returns a topic's lines of the plan, and notes its cuts in `reversed`.
     fn plan_topic(
         &self,
         link: &LinkSettings,
@@ -158,10 +159,10 @@ impl ComparedLogs {
     ) -> Result<Vec<String>, String> {
         let (name, mirror) = (reversed.source.name.as_str(), known.name().as_str());
         let mut lines = vec![format!("take over {mirror}: it becomes a read-only mirror")];
-        // Only a promotion's fence shows that nothing was written here since the switch.
-        let is_fenced =
-            fence.is_some_and(|it| it.attempt > 0 && it.cluster_id == reversed.source.cluster_id);
-        let is_planned = reversed.source.failover_epoch != Some(reversed.promoted_epoch);
+        // Only a completed promotion's fence shows that the other cluster has had every record.
+        let is_planned = reversed.source.failover_epoch != Some(reversed.promoted_epoch)
+            && fence
+                .is_some_and(|it| it.attempt > 0 && it.cluster_id == reversed.source.cluster_id);
         let has = |key, part: &str| {
             value(&self.own_settings, mirror, key).is_some_and(|it| it.contains(part))
         };
@@ -182,14 +183,16 @@ impl ComparedLogs {
             let has_expired = their_start > Offset::ZERO && epoch.0 >= reversed.promoted_epoch;
             let is_restarted = match has_expired {
                 // An archive stops at the gap instead.
-                true if link.keeps_history && is_fenced && is_planned => end > their_start,
-                true => end != their_start || !(is_fenced || start == end),
-                false => start == end && !is_fenced,
+                true if link.keeps_history && is_planned => end > their_start,
+                true => end != their_start || !(is_planned || start == end),
+                false => start == end && !is_planned,
             };
             reversed.restarted.extend((is_restarted && end.0 > 0).then_some((index.0, end.0)));
             let shared = self.shared_ends.get(&here).map_or(switch, |it| it.0.min(switch));
             let cut = if is_restarted { start } else { shared.max(start).min(end) };
             if cut < end {
+                let is_final = reversed.is_fenced && !is_restarted;
+                reversed.tails.extend(is_final.then_some((index.0, shared.0, end.0)));
                 let last = end.plus(-1);
                 lines.push(format!(
                     "truncate {here}: offsets {cut} to {last} are quarantined{rest}"

@@ -103,6 +103,10 @@ pub struct ReversedTopic {
     /// The partitions that share no record with the source and start again, with their ends here.
     #[serde(default)]
     pub restarted: Vec<(i32, i64)>,
+    /// The partition, first offset and end of each other diverged tail. A leader finds its tail
+    /// too, but only until the source deletes the last shared record.
+    #[serde(default)]
+    pub tails: Vec<(i32, i64, i64)>,
     /// Whether the topic was read-only when this was read. It must then still be.
     #[serde(default)]
     pub is_fenced: bool,

@@ -1,10 +1,14 @@
-//! A former source with several replicas follows its promoted mirror.
+//! A former source follows its promoted mirror.
 
-use milena_harness::process::broker::until;
+use milena_cluster::mirror::commands::MirrorCommand;
+use milena_cluster::mirror::ledger::ReadOnlyFence;
+use milena_harness::command::CommandLine;
+use milena_harness::process::broker::{delete_records, until};
 use milena_harness::process::cluster::{Cluster, FindBy};
 
 use super::fixture::{
-    COMPACTED, SETTINGS, has, log, quarantined, start, stored, texts, write, write_until,
+    COMPACTED, SETTINGS, has, log, mirrored, quarantined, start, stored, texts, until_equal, write,
+    write_until,
 };
 use super::link::{Link, from};
 
@@ -54,4 +58,25 @@ fn a_compacted_topic_is_copied_again_while_an_in_sync_replica_is_frozen() {
 
     Link::reverse_after(&old, &new, || follower.process().pause()).until_copied("t", 2);
     assert_eq!(texts(&log(&old, "t")), ["a=kept", "c=new"]);
+}
+
+/// The source's new log start is inside the tail, at its end, or beyond it.
+#[test]
+fn a_purge_after_the_check_neither_stops_a_reversal_nor_loses_its_tail() {
+    for log_start in [2, 3, 4] {
+        let (old, new, link) = mirrored(&[]);
+        link.fail_over("t");
+        write(&old, "t", "b=lost");
+        write(&old, "t", "c=lost");
+        while write(&new, "t", "d=new") < log_start {}
+        let topic_ids = vec![link.topic("t").unwrap().entry.source.topic_id];
+        let fence = MirrorCommand::Fence { topic_ids, fence: ReadOnlyFence::default() };
+        Link::at(&old.nodes[0].process().address).execute(fence);
+        old.until_prints("mirror list", "t: taken over");
+        Link::reverse_after(&old, &new, || {
+            assert!(delete_records(&mut new.connect(), "t", log_start).error_code.is_none());
+        });
+        until_equal(&new, &old, "t");
+        assert!(has(&quarantined(&old.nodes[0]), "b=lost"), "with the log start at {log_start}");
+    }
 }

@@ -188,7 +188,12 @@ impl CopyState {
         self.machine = self.machine.take().map(|machine| PartitionMirror::begin(machine.tip()));
     }
 
-    pub(super) fn stop(&mut self, partition: &Partition, reason: StopReason) {
+    pub(super) fn stop(&mut self, partition: &Partition, mut reason: StopReason) {
+        let may_restart = self.topic.reversed_epoch.is_some() && !self.plan.keeps_history;
+        if may_restart && matches!(reason, StopReason::Gap { .. }) {
+            // No shared record is left, so the reversal quarantines the whole log.
+            reason = StopReason::Diverged { offset: 0 };
+        }
         self.release(partition, STOPPED_PAUSE);
         if self.stop.as_ref().map(StopReason::name) != Some(reason.name()) {
             warn!(%partition, why = reason.describe(), "mirroring has stopped for this partition");

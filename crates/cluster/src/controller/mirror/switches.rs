@@ -117,13 +117,14 @@ impl<'a> LedgerEdit<'a> {
                 ));
             };
             self.raise_all(topic, raised);
-            let cut = |(index, end_offset): &(i32, i64)| {
-                let (end_offset, leader_epoch) = (*end_offset, raised.0);
-                (*index, TailCut { offset: 0, end_offset, leader_epoch, is_pending: true })
+            let cut = |(index, offset, end_offset): (i32, i64, i64)| {
+                let cut = TailCut { offset, end_offset, leader_epoch: raised.0, is_pending: true };
+                let exists = (0..topic.partition_count()).contains(&index);
+                (exists && (0..end_offset).contains(&offset)).then_some((index, cut))
             };
-            let exists = |it: &&(i32, i64)| (0..topic.partition_count()).contains(&it.0);
+            let whole = reversed.restarted.iter().map(|(index, end)| (*index, 0, *end));
             let entry = MirroredTopic {
-                cuts: reversed.restarted.iter().filter(exists).map(cut).collect(),
+                cuts: whole.chain(reversed.tails.iter().copied()).filter_map(cut).collect(),
                 link: link.to_owned(),
                 source: reversed.source.clone(),
                 created_at: reversed.promoted_at.unwrap_or(self.now.0),
