@@ -54,11 +54,12 @@ pub fn run(arguments: &Verify, out: &mut impl Write) -> CliResult {
     // A closed pipe must not hide a difference.
     let count =
         verification.partitions.iter().filter(|it| it.result != VerifyResult::Equal).count();
-    if count == 0 {
-        return Ok(written?);
-    }
     let all = counted(verification.partitions.len(), "partition");
-    Err(CliError::Cannot(format!("not found equal to the source: {count} of {all}")))
+    Err(CliError::Cannot(match (verification.result, count) {
+        (VerifyResult::Equal, _) => return Ok(written?),
+        (_, 0) => "selected topics are not copied; fix the cause, or exclude them".to_owned(),
+        _ => format!("not found equal to the source: {count} of {all}"),
+    }))
 }
 
 /// The environment and the profile are left out: their credentials are for the destination.

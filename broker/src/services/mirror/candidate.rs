@@ -10,7 +10,7 @@ use milena_cluster::mirror::commands::{NewMirror, SourceShape};
 use milena_cluster::mirror::epochs::MAX_SOURCE_EPOCH;
 use milena_cluster::mirror::ledger::{SourceTopic, TopicLinkage};
 use milena_cluster::mirror::selection::{
-    CopiedSettings, RETENTION_SETTINGS, SourceSetting, is_internal_topic,
+    CopiedSettings, OWN_MIRROR, RETENTION_SETTINGS, SourceSetting, is_internal_topic,
 };
 use milena_cluster::mirror::settings::LinkSettings;
 use milena_cluster::request_limits::MAX_CHANGES;
@@ -93,7 +93,7 @@ impl Candidate<'_> {
     ) -> Result<NewMirror, String> {
         let (name, source) = (format!("{}{}", link.prefix, self.topic.name), self.source());
         if source.upstream.contains(&mirrors.cluster_id) {
-            return Err("it is a mirror of this cluster".into());
+            return Err(OWN_MIRROR.into());
         }
         check_name(&name).map_err(sentence)?;
         let written = [broker_keys::MILENA_AUDIT_TOPIC, broker_keys::MILENA_CLIENT_METRICS_TOPIC];

@@ -14,6 +14,7 @@ use milena_client::ClientError;
 use milena_client::admin::{Admin, OffsetSpec};
 use milena_client::consumer::Isolation;
 use milena_cluster::mirror::ledger::SourceTopic;
+use milena_cluster::mirror::selection::OWN_MIRROR;
 use milena_protocol::error_code::ErrorCode;
 use milena_reports::format::size::format_bytes;
 use serde::Serialize;
@@ -48,6 +49,7 @@ pub enum VerifyResult {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Verification {
     pub link: String,
+    /// For a whole link, also `Different` if a selected topic is not copied.
     pub result: VerifyResult,
     pub partitions: Vec<VerifiedPartition>,
     /// The selected topics that are not compared, by their name at the source, with the reason.
@@ -116,6 +118,7 @@ pub async fn verify(
     let mut plans: Vec<TopicPlan<'_>> =
         stream::iter(planning).buffered(PARALLEL_READS).collect().await;
     let mut skipped_topics = status.skipped_topics.clone();
+    let lacks_topics = topics.is_empty() && skipped_topics.values().any(|why| why != OWN_MIRROR);
     for plan in plans.iter().filter(|plan| plan.partitions.is_empty()) {
         let why = "it is writable here, and the source has deleted it".to_owned();
         skipped_topics.insert(plan.status.source_name.clone(), why);
@@ -148,9 +151,10 @@ pub async fn verify(
         partitions.push(partition);
     }
     partitions.stable_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    let worst = partitions.iter().map(|it| it.result).max().unwrap_or_default();
     Ok(Verification {
         link: link.to_owned(),
-        result: partitions.iter().map(|it| it.result).max().unwrap_or_default(),
+        result: if lacks_topics { VerifyResult::Different } else { worst },
         partitions,
         skipped_topics,
     })

@@ -34,6 +34,9 @@ const NEVER_COMPARED: [&str; 3] = ["follower.replication.", "internal.", "leader
 /// The settings that a link with [`LinkSettings::keeps_history`] leaves to the operator.
 pub const RETENTION_SETTINGS: [&str; 2] = ["retention.bytes", "retention.ms"];
 
+/// Why a link skips a topic that has come from its destination.
+pub const OWN_MIRROR: &str = "it is a mirror of this cluster";
+
 /// Whether a topic holds a cluster's own state, which means nothing in another cluster.
 pub fn is_internal_topic(name: &str) -> bool {
     name.starts_with("__")

@@ -71,6 +71,8 @@ fn a_promoted_topic_that_is_deleted_is_reported() {
     for line in ["mirror status dr", "mirror verify dr", "cluster health"] {
         until_prints(&destination, line, "it was promoted and then deleted here");
     }
+    destination.assert_fails("mirror verify dr", &["selected topics are not copied"]);
+    destination.run("mirror verify dr --topic b");
 }
 
 #[test]

@@ -111,6 +111,7 @@ fn a_link_in_the_other_direction_returns_no_revoked_entry() {
         assert!(left.contains("bob") && !left.contains("alice"), "{left}");
     }
     east.assert_prints(&format!("mirror status {NAME}"), &["copies them from this cluster"]);
+    east.run(&format!("mirror verify {NAME}"));
 }
 
 #[test]
