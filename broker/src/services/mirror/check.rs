@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use milena_base::collections::OrdMap;
 use milena_client::ClientError;
-use milena_client::admin::{AclFilter, Admin};
+use milena_client::admin::Admin;
 use milena_client::client::Client;
 use milena_client::metadata::{Metadata, Topic};
 use milena_protocol::acl::AclOperation;
@@ -19,7 +19,7 @@ use milena_reports::mirror::{CheckRequest, CheckScope, CheckedTopic, ReversalChe
 use tokio::time::timeout;
 
 use super::candidate::{Candidate, select_topics};
-use super::coordinator::preview_reversal;
+use super::coordinator::preview_access;
 use super::coverage::{SourceAccess, survey};
 use super::product;
 use super::source::{self, EARLIEST, MIN_FETCH_VERSION, sentence};
@@ -83,12 +83,13 @@ impl Mirrors {
         if request.scope != CheckScope::Connection {
             self.check_topics(&client, request, check).await.map_err(sentence)?;
             let (source, settings) = (Admin::new(client), &request.settings);
-            self.check_access(&source, request, check).await;
-            if request.scope == CheckScope::Reversal
-                && (settings.copies_acls || settings.copies_quotas)
-            {
-                let preview = preview_reversal(self, &source, request, check).await;
-                let failure = |why| vec![format!("ACLs and quotas cannot be compared: {why}.")];
+            let access = SourceAccess::read(&source).await;
+            check.warnings.extend(access.omissions(settings).map(sentence));
+            check.users_without_password =
+                access.users_without_password(&self.metadata.image_owned());
+            if settings.copies_acls || settings.copies_quotas {
+                let preview = preview_access(self, &source, request, check).await;
+                let failure = |why| vec![format!("ACLs or quotas cannot be copied: {why}.")];
                 check.warnings.extend(preview.unwrap_or_else(failure));
             }
         }
@@ -182,25 +183,6 @@ impl Mirrors {
             let _ = timeout(FORMAT_TIMEOUT, check_formats(client, &topics, check)).await;
         }
         Ok(())
-    }
-
-    async fn check_access(&self, admin: &Admin, request: &CheckRequest, check: &mut SourceCheck) {
-        let mut warn = |what: &str, why: String| {
-            check.warnings.push(format!("{what} cannot be copied: {why}."));
-        };
-        if request.settings.copies_acls
-            && let Err(error) = admin.describe_acls(&AclFilter::default()).await
-        {
-            warn("ACLs", sentence(error));
-        }
-        if request.settings.copies_quotas
-            && let Err(error) = admin.quotas().await
-        {
-            warn("Quotas", sentence(error));
-        }
-        let (access, image) = (SourceAccess::read(admin).await, self.metadata.image_owned());
-        check.warnings.extend(access.omissions(&request.settings).map(sentence));
-        check.users_without_password = access.users_without_password(&image);
     }
 }
 

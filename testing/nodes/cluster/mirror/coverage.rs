@@ -3,6 +3,7 @@
 use milena_harness::command::{CommandLine, assert_contains, assert_exit, stdout};
 use milena_harness::process::broker::{keyed_with, now_ms, until, until_produced};
 use milena_harness::process::cluster::Cluster;
+use milena_harness::settings::{ANONYMOUS_ADMIN, AUTHORIZER};
 use milena_protocol::record::BatchOptions;
 
 use super::fixture::{mirrored, start, until_equal, write};
@@ -105,4 +106,29 @@ fn a_mirror_is_marked_until_it_is_promoted() {
     assert_eq!(destination.json("topic list")[0]["mirror_link"], "dr");
     destination.run("mirror promote dr");
     assert!(!destination.run("topic list").contains("MIRROR"));
+}
+
+#[test]
+fn schemas_acls_quotas_and_passwords_are_named_until_they_are_here() {
+    let [source, destination] = [(); 2].map(|()| start(1, &[AUTHORIZER, ANONYMOUS_ADMIN]));
+    let add_user = |it: &Cluster| it.run_with_input("user add alice --password-file -", "a-secret");
+    source.create("t", 1, 1, &[]);
+    source.create("_schemas", 1, 1, &[("cleanup.policy", "compact")]);
+    source.run("acl add alice read --topic t");
+    source.run("quota set producer_byte_rate=1000 --user alice");
+    add_user(&source);
+    let lines = ["lacks these schemas", "without --acls", "without --quotas", "alice"];
+    assert_contains(&create(&source, &destination, "--topics t"), &lines);
+    until_prints(&destination, "mirror status dr", "no password here: alice");
+    destination.assert_prints("mirror status dr", &lines);
+    add_user(&destination);
+    destination.run("mirror alter dr --topics t,_schemas --acls --quotas");
+    until("the report is empty", || !destination.run("mirror status dr").contains("Not copied"));
+}
+
+#[test]
+fn create_warns_that_a_destination_without_an_authorizer_takes_no_acls() {
+    let (source, destination) = (start(1, &[AUTHORIZER, ANONYMOUS_ADMIN]), start(1, &[]));
+    let printed = create(&source, &destination, "--acls --dry-run");
+    assert_contains(&printed, &["cannot be copied: in this cluster"]);
 }

@@ -9,11 +9,12 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::mirror::ledger::{self, FenceMethod, Link};
 use milena_cluster::mirror::selection::is_internal_topic;
+use milena_cluster::mirror::settings::LinkSettings;
 use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_reports::mirror::{
-    COPIED_FROM, CheckRequest, MirrorsQuery, NodeLink, NodeMirrors, SourceCheck,
+    COPIED_FROM, CheckRequest, CheckScope, MirrorsQuery, NodeLink, NodeMirrors, SourceCheck,
 };
 use milena_reports::status::query_over;
 
@@ -45,28 +46,35 @@ pub(super) async fn copy(
     acls.and(quotas)
 }
 
-/// Says which entries a reversal would change, and which would still differ.
-pub async fn preview_reversal(
+/// Says which entries a link would leave different, and which ones a reversal would change.
+pub async fn preview_access(
     mirrors: &Mirrors,
     source: &Admin,
     request: &CheckRequest,
     check: &SourceCheck,
 ) -> Result<Vec<String>, String> {
+    let image = mirrors.metadata.image_owned();
+    let kinds = |it: &LinkSettings| [it.copies_acls, it.copies_quotas];
+    let is_reversal = request.scope == CheckScope::Reversal;
+    let known = ledger::link(&image, &request.link)
+        .filter(|it| !is_reversal && kinds(&it.settings) == kinds(&request.settings));
     let link = Link {
         settings: request.settings.clone(),
         source_cluster_id: check.cluster_id.clone(),
-        is_reversal: true,
-        copies_access_since: i64::MAX,
+        is_reversal,
+        copies_access_since: known.map_or(i64::MAX, |it| it.copies_access_since),
         ..Link::default()
     };
     let local = Admin::new(mirrors.brokers.client().await.map_err(sentence)?);
-    let image = mirrors.metadata.image_owned();
     let mut comparison =
         Comparison::begin(mirrors, &image, (&request.link, &link), [source, &local]).await?;
     let topics = check.topics.iter().filter(|(_, topic)| topic.problem.is_none());
     let topics = topics.map(|(name, topic)| (name.clone(), topic.mirror.clone())).collect();
     let (acls, quotas) = (comparison.plan_acls(topics).await?, comparison.plan_quotas().await?);
     let mut lines = comparison.differences;
+    if !is_reversal {
+        return Ok(limited(lines));
+    }
     lines.extend(acls.removed.iter().map(|acl| format!("The link removes the ACL {acl}.")));
     lines.extend(acls.added.iter().map(|acl| format!("The link adds the ACL {acl}.")));
     lines.extend(quotas.changes.iter().map(|(entity, name, value)| match value {
@@ -160,7 +168,8 @@ impl<'a> Comparison<'a> {
         }
         let all = AclFilter::default();
         let mut theirs = self.source.describe_acls(&all).await.map_err(sentence)?;
-        let ours = self.local.describe_acls(&all).await.map_err(sentence)?;
+        let ours = self.local.describe_acls(&all).await;
+        let ours = ours.map_err(|error| sentence(format_args!("in this cluster, {error}")))?;
         let mut scope = AclScope {
             prefix: self.link.settings.prefix.clone(),
             mirrored: names.values().map(|it| (AclResourceType::Topic, it.clone())).collect(),

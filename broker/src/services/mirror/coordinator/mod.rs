@@ -16,6 +16,6 @@ mod rounds;
 mod topics;
 mod watch;
 
-pub(super) use access::{copied_from, preview_reversal};
+pub(super) use access::{copied_from, preview_access};
 pub(super) use groups::{find_denied, read_groups};
 pub(super) use rounds::run;
