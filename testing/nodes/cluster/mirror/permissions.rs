@@ -128,6 +128,21 @@ fn a_promoted_topic_and_its_group_keep_their_permissions() {
 }
 
 #[test]
+fn a_revocation_goes_back_with_one_application_while_the_first_link_continues() {
+    let [old, new] = clusters(&["acl add bob read --topic t --topic u --group g --prefixed"]);
+    let expected = entries(&old);
+    old.run("acl add alice read --topic t --group g --prefixed");
+    commit_without_membership(&mut old.connect(), "g", ("t", 0, 0));
+    follow(&new, "create", &old, "--acls");
+    promote(&new, "--topic t");
+    compare(&new);
+    new.run("acl remove alice read --topic t --group g --prefixed");
+    follow(&old, "reverse", &new, "");
+    promote(&old, "");
+    assert_eq!(entries(&old), expected);
+}
+
+#[test]
 fn a_link_ends_with_its_last_topic_until_it_selects_more() {
     let [old, new] = clusters(&["acl add alice write --txn x"]);
     follow(&new, "create", &old, "--acls --exclude-topics next");

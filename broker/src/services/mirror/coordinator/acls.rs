@@ -77,12 +77,23 @@ impl AclScope {
     pub(super) fn plan(&self, theirs: Vec<Acl>, ours: &OrdSet<Acl>, owned: &Ownership) -> AclPlan {
         let (mut plan, mut notes) = (AclPlan::default(), OrdSet::new());
         let theirs = self.translate(theirs);
+        let present: OrdSet<String> = theirs.iter().map(acl_key).collect();
+        let moved = theirs.iter().filter(|acl| {
+            !(is_denial(acl) || names_one_topic(acl))
+                && self.is_promoted(acl)
+                && owned.noted.contains(&acl_key(acl))
+        });
+        notes.extend(moved.map(moved_key));
         let revoked: OrdSet<String> =
             theirs.iter().filter(|acl| !ours.contains(*acl)).map(acl_key).collect();
         let mut wanted = self.select(theirs, ours);
         let sources: OrdMap<&String, &String> = self.names.iter().map(|(a, b)| (b, a)).collect();
         for acl in ours {
             let (key, owner, is_wanted) = (acl_key(acl), self.owner(acl), wanted.contains(acl));
+            if self.yields && !present.contains(&key) && owned.exported.contains(&moved_key(acl)) {
+                plan.removed.push(acl.clone());
+                continue;
+            }
             let source = sources.get(&acl.resource_name).filter(|_| names_one_topic(acl));
             let source_key = source.map_or_else(|| key.clone(), |it| acl_key(&literal(acl, it)));
             let is_adopted = owner == Owner::Source && owned.adopts([&key, &source_key], is_wanted);
@@ -120,13 +131,17 @@ impl AclScope {
         plan
     }
 
+    fn is_promoted(&self, acl: &Acl) -> bool {
+        acl.resource_name != "*"
+            && covered(&self.mirrored, acl).next().is_none()
+            && covered(&self.promoted, acl).next().is_some()
+    }
+
     fn owner(&self, acl: &Acl) -> Owner {
         let name = &acl.resource_name;
         let is_mirrored = covered(&self.mirrored, acl).next().is_some();
-        let is_promoted =
-            !is_mirrored && name != "*" && covered(&self.promoted, acl).next().is_some();
         match acl.resource_type {
-            _ if is_promoted => Owner::Destination,
+            _ if self.is_promoted(acl) => Owner::Destination,
             _ if names_one_topic(acl) => match is_mirrored {
                 true => Owner::Source,
                 false if self.exported.contains(name) => Owner::Destination,
@@ -255,6 +270,12 @@ pub(super) fn acl_key(acl: &Acl) -> String {
     let codes =
         [acl.resource_type.code(), acl.pattern.code(), acl.operation.code(), acl.permission.code()];
     format!("{ACL}{}", serde_json::json!([codes, acl.resource_name, acl.principal, acl.host]))
+}
+
+/// Notes a grant that has moved here with one application, while the link goes on. The reversal of
+/// that application yields, and must still learn that the grant was revoked.
+fn moved_key(acl: &Acl) -> String {
+    format!("{} moved", acl_key(acl))
 }
 
 fn late_key(acl: &Acl, name: &str) -> String {
