@@ -112,10 +112,11 @@ fn hide_in_coordination(view: &Visibility<'_>, report: &mut CoordinatorReport, h
     // These sentences may name any topic of the link, a local group, or any ACL.
     let waits = [&mut report.offsets_wait, &mut report.promotion_wait, &mut report.error];
     let waits = waits.into_iter().filter(|_| hides_waits);
-    report.access_differences.truncate(1);
-    for text in
-        waits.chain([&mut report.access_error]).flatten().chain(&mut report.access_differences)
-    {
+    if !report.access_differences.is_empty() {
+        let text = "ACLs or quotas differ; the details need DESCRIBE on all topics and groups";
+        report.access_differences = vec![text.to_owned()];
+    }
+    for text in waits.chain([&mut report.access_error]).flatten() {
         "the details need DESCRIBE on all topics and groups".clone_into(text);
     }
 }
