@@ -39,7 +39,7 @@ pub struct Describe {
 type Readers<'a> = OrdMap<&'a TopicPartition, String>;
 
 pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
-    let (group, progress, held, application, metadata) = arguments.connect.run(async |admin| {
+    let (group, progress, held, application, total) = arguments.connect.run(async |admin| {
         let group = groups::describe(&admin, &arguments.group).await?.group;
         let isolation = match arguments.read_committed {
             true => Isolation::ReadCommitted,
@@ -51,19 +51,21 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
             STREAMS => Some(admin.describe_streams_group(&arguments.group).await?),
             _ => None,
         };
-        Ok((group, progress, held, application, admin.client().metadata()))
+        let total = lag::summarize(admin.client(), &progress);
+        Ok((group, progress, held, application, total))
     })?;
     let readers = readers(&group);
     if arguments.json {
-        let shown = group_json(&group, &progress, &readers, &held, application.as_ref());
+        let mut shown = group_json(&group, &progress, &readers, &held, application.as_ref());
+        shown["lag_is_partial"] = total.is_partial().into();
         return Ok(write_json(&shown, out)?);
     }
-    let lag = match lag::total(&progress) {
-        Some(total) if lag::is_upper_bound(&progress) => {
-            format!("at most {}", counted(usize::try_from(total).unwrap_or(0), "record"))
-        }
+    let records = counted(usize::try_from(total.offsets.unwrap_or(0)).unwrap_or(0), "record");
+    let note = if total.is_partial() { " (partial)" } else { "" };
+    let lag = match total.offsets {
         None if progress.iter().any(PartitionLag::is_counted) => "unknown".to_owned(),
-        total => counted(usize::try_from(total.unwrap_or(0)).unwrap_or(0), "record"),
+        _ if total.is_upper_bound() => format!("at most {records}{note}"),
+        _ => format!("{records}{note}"),
     };
     let behind = lag::oldest(&progress).filter(|age| !age.is_zero());
     writeln!(
@@ -114,15 +116,14 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
                 one.partition.1.to_string(),
                 shown(one.committed.map(|offset| offset.0)),
                 shown(one.range.map(|range| range.end.0)),
-                lag::format_total(std::slice::from_ref(one)),
+                lag::LagTotal::of_partition(one).format(),
                 one.age.map_or("–".to_owned(), format_duration),
                 readers.get(&one.partition).cloned().unwrap_or_default(),
             ]);
         }
         table.write("", out)?;
     }
-    let partition_count = |name: &str| metadata.topic(name).map_or(0, |it| it.partitions.len());
-    lag::caveats(&progress, &partition_count).into_iter().for_each(print_stderr);
+    total.caveats().into_iter().for_each(print_stderr);
     Ok(())
 }
 

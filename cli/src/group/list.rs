@@ -50,8 +50,9 @@ pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
                     "state": group.state,
                     "kind": group.kind,
                     "protocol_type": group.protocol_type,
-                    "lag": lag::total(lag),
-                    "lag_is_upper_bound": lag::is_upper_bound(lag),
+                    "lag": lag.offsets,
+                    "lag_is_upper_bound": lag.is_upper_bound(),
+                    "lag_is_partial": lag.is_partial(),
                 })
             })
             .collect();
@@ -64,7 +65,7 @@ pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
     }
     let mut table = Table::new(&["GROUP", "STATE", "KIND", ">LAG"]);
     for (group, lag) in groups.iter().zip(lags) {
-        let lag = lag::format_total(&lag);
+        let lag = lag.format();
         table.row([group.group.clone(), group.state.clone(), group.kind.clone(), lag]);
     }
     if !groups.is_empty() {
@@ -73,8 +74,8 @@ pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
     whole
 }
 
-/// Returns the lags of each group.
-async fn lags(admin: &Admin, groups: &[ListedGroup]) -> Vec<Vec<PartitionLag>> {
+/// Returns the total lag of each group.
+async fn lags(admin: &Admin, groups: &[ListedGroup]) -> Vec<lag::LagTotal> {
     let (mut partitions, mut counts) = (Vec::new(), Vec::new());
     for batch in groups.chunks(MAX_REQUESTS) {
         let requests = batch.iter().map(|group| timeout(LAG_TIMEOUT, progress(admin, group)));
@@ -92,13 +93,15 @@ async fn lags(admin: &Admin, groups: &[ListedGroup]) -> Vec<Vec<PartitionLag>> {
     let ages = lag::add_ages(admin, small, Isolation::ReadUncommitted, WallClock.now());
     let _ = timeout(LAG_TIMEOUT, ages).await;
     let mut partitions = partitions.into_iter();
-    counts.into_iter().map(|count| partitions.by_ref().take(count).collect()).collect()
+    let totals = counts.into_iter().map(|count| {
+        let own: Vec<PartitionLag> = partitions.by_ref().take(count).collect();
+        lag::summarize(admin.client(), &own)
+    });
+    totals.collect()
 }
 
-/// Returns the partitions that count toward a group's lag.
+/// Returns the partitions in which a group has an offset or a consumer.
 async fn progress(admin: &Admin, group: &ListedGroup) -> Option<Vec<PartitionLag>> {
     let described = groups::describe(admin, &group.group).await.ok()?.group;
-    let mut lags = lag::progress(admin, &described).await.ok()?;
-    lags.retain(PartitionLag::is_counted);
-    Some(lags)
+    lag::progress(admin, &described).await.ok()
 }

@@ -205,6 +205,24 @@ fn assigned_partitions_without_an_offset_count_everywhere() {
 }
 
 #[test]
+fn a_total_that_omits_partitions_is_marked_everywhere() {
+    let rest = start("t", 2);
+    let mut connection = rest.process.connect();
+    produce(&mut connection, "t", batch(&[now_ms(); 7]), -1);
+    let run = |line: &str| stdout_of(&mut milena_at(&rest.process.address, line));
+    for (partition, is_partial) in [(1, true), (0, false)] {
+        commit_without_membership(&mut connection, "g", ("t", partition, 0));
+        let summary = resource(&rest, "/consumer-groups/g/lag-summary");
+        assert_eq!(summary.get("lag_is_partial").is_some(), is_partial, "{summary}");
+        let paths = ["/console/groups", "/console/groups/g", "/console/topics/t/groups"];
+        let pages = paths.map(|path| rest.page(path));
+        for text in pages.into_iter().chain([run("group list"), run("group describe g")]) {
+            assert_eq!(text.contains("(partial)"), is_partial, "{text}");
+        }
+    }
+}
+
+#[test]
 fn a_scrape_lists_each_assigned_partition_once_across_pages() {
     let rest = start("t", 600);
     let mut connection = rest.process.connect();

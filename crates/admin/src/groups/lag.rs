@@ -25,36 +25,70 @@ pub fn total(lags: &[PartitionLag]) -> Option<i64> {
     lags.reduce(|sum, lag| Some(sum?.saturating_add(lag?)))?
 }
 
-/// Returns whether the [`total`] includes records that consumers may have skipped.
-pub fn is_upper_bound(lags: &[PartitionLag]) -> bool {
-    lags.iter().any(PartitionLag::is_upper_bound)
+/// The [`total`], and how it treats partitions without a committed offset.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LagTotal {
+    pub offsets: Option<i64>,
+    /// The number of partitions that have a consumer, and count from the start of their logs.
+    estimated: usize,
+    /// The number of partitions of the same topics that have no consumer, and do not count.
+    omitted: usize,
 }
 
-/// Formats the [`total`] for a table.
-pub fn format_total(lags: &[PartitionLag]) -> String {
-    let bound = if is_upper_bound(lags) { "≤ " } else { "" };
-    total(lags).map_or_else(|| "–".to_owned(), |total| format!("{bound}{}", format_count(total)))
-}
-
-/// Explains how the [`total`] treats partitions without a committed offset, if there are any.
-/// `partition_count` returns the size of a topic.
-pub fn caveats(lags: &[PartitionLag], partition_count: &dyn Fn(&str) -> usize) -> Vec<String> {
-    let mut omitted: OrdMap<&str, usize> = OrdMap::new();
-    for topic in lags.iter().map(|lag| lag.partition.0.as_str()) {
-        let left = omitted.entry(topic).or_insert_with(|| partition_count(topic));
-        *left = left.saturating_sub(1);
+impl LagTotal {
+    /// Sums lags. `partition_count` returns the size of a topic.
+    pub fn of(lags: &[PartitionLag], partition_count: &dyn Fn(&str) -> usize) -> Self {
+        let mut omitted: OrdMap<&str, usize> = OrdMap::new();
+        for topic in lags.iter().map(|lag| lag.partition.0.as_str()) {
+            let left = omitted.entry(topic).or_insert_with(|| partition_count(topic));
+            *left = left.saturating_sub(1);
+        }
+        let estimated = lags.iter().filter(|lag| lag.is_upper_bound()).count();
+        Self { offsets: total(lags), estimated, omitted: omitted.values().sum() }
     }
-    let bounded = lags.iter().filter(|lag| lag.is_upper_bound()).count();
-    let cases = [
-        ("counts all records of", bounded, "a consumer but no committed offset"),
-        ("omits", omitted.values().sum(), "neither a consumer nor a committed offset"),
-    ];
-    let cases = cases.into_iter().filter(|(_, count, _)| *count > 0);
-    cases
-        .map(|(verb, count, state)| {
-            format!("the lag {verb} {} with {state}", counted(count, "partition"))
-        })
-        .collect()
+
+    /// Returns the lag of one partition.
+    pub fn of_partition(lag: &PartitionLag) -> Self {
+        Self::of(std::slice::from_ref(lag), &|_| 1)
+    }
+
+    /// Returns whether it includes records that consumers may have skipped.
+    pub fn is_upper_bound(self) -> bool {
+        self.estimated > 0
+    }
+
+    /// Returns whether it omits partitions of the group's topics.
+    pub fn is_partial(self) -> bool {
+        self.omitted > 0
+    }
+
+    /// Formats it for a table.
+    pub fn format(self) -> String {
+        let Some(offsets) = self.offsets else { return "–".to_owned() };
+        let bound = if self.is_upper_bound() { "≤ " } else { "" };
+        let note = if self.is_partial() { " (partial)" } else { "" };
+        format!("{bound}{}{note}", format_count(offsets))
+    }
+
+    /// Explains why it is an upper bound or partial.
+    pub fn caveats(self) -> Vec<String> {
+        let cases = [
+            ("counts all records of", self.estimated, "a consumer but no committed offset"),
+            ("omits", self.omitted, "neither a consumer nor a committed offset"),
+        ];
+        let cases = cases.into_iter().filter(|(_, count, _)| *count > 0);
+        cases
+            .map(|(verb, count, state)| {
+                format!("the lag {verb} {} with {state}", counted(count, "partition"))
+            })
+            .collect()
+    }
+}
+
+/// Sums lags whose ranges this client has requested, so that it knows their topics.
+pub fn summarize(client: &Client, lags: &[PartitionLag]) -> LagTotal {
+    let metadata = client.metadata();
+    LagTotal::of(lags, &|name| metadata.topic(name).map_or(0, |it| it.partitions.len()))
 }
 
 /// Returns the highest known age.
@@ -199,7 +233,7 @@ mod tests {
     #[test]
     fn partitions_that_the_total_omits_are_reported() {
         let expected = "the lag omits 8 partitions with neither a consumer nor a committed offset";
-        assert_eq!(caveats(&[lag(Some(15), None)], &|_| 9), [expected]);
+        assert_eq!(LagTotal::of(&[lag(Some(15), None)], &|_| 9).caveats(), [expected]);
     }
 
     #[test]

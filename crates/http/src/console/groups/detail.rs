@@ -8,7 +8,7 @@ use milena_client::admin::GroupMember;
 use milena_reports::history::Metric;
 
 use super::header::{GroupTab, group_page, state_badge};
-use super::progress::{GroupProgress, TotalLag, format_age, format_offset};
+use super::progress::{GroupProgress, format_age, format_offset};
 use super::{delete, reset};
 use crate::console::fields::PathName;
 use crate::console::ui::format::{NONE, count, number};
@@ -28,8 +28,9 @@ pub async fn show(context: HttpRequestContext, id: PathName, query: TableQuery) 
     let progress = GroupProgress::load(&context, &id, TIME_LIMIT).await?;
     let history = context.lag_series(&id, HISTORY_TIMEOUT).await.points(Metric::Lag);
     let group = &progress.group;
+    let total = context.total_lag(&progress.partitions);
     let mut figures = vec![
-        Stat::new("Lag", progress.lag()),
+        Stat::new("Lag", total.format()),
         Stat::new("Time lag", progress.time_lag()).note("Age of the oldest unread record"),
         Stat::new("Members", number(group.members.len())),
         Stat::new("Coordinator", format!("Node {}", group.coordinator)),
@@ -42,11 +43,9 @@ pub async fn show(context: HttpRequestContext, id: PathName, query: TableQuery) 
         let due = waiting::format_due(found?, context.broker.clock.now());
         Some(Stat::new(label, number(found?.records)).note(format!("Due {due}")))
     }));
-    let image = context.broker.metadata.image_owned();
-    let partition_count = |name: &str| image.topic(name).map_or(0, |it| it.partitions().count());
     let content = html! {
         (stats(&figures))
-        @for caveat in lag::caveats(&progress.partitions, &partition_count) {
+        @for caveat in total.caveats() {
             p.quiet { (sentence(&caveat)) }
         }
         (Chart::new("Consumer lag", Unit::Count).series("Lag", history).render())
@@ -112,7 +111,7 @@ fn partitions(
                 html! { (index) },
                 html! { (format_offset(row.committed.map(|offset| offset.0))) },
                 html! { (format_offset(row.range.map(|range| range.end.0))) },
-                html! { (TotalLag::of(std::slice::from_ref(row)).format()) },
+                html! { (lag::LagTotal::of_partition(row).format()) },
                 html! { (format_age(row.age)) },
                 match consumers.as_slice() {
                     [] => html! { span.quiet { (NONE) } },

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use maud::{Markup, html};
 use milena_admin::groups::GroupListing;
+use milena_admin::groups::lag::LagTotal;
 use milena_admin::join::join_all;
 use milena_base::collections::OrdMap;
 use milena_broker::access::AclResource;
@@ -13,7 +14,7 @@ use tokio::time::timeout;
 
 use super::header::{group_path, state_badge};
 use super::offsets::GroupOffsets;
-use super::progress::{TimeLag, TotalLag};
+use super::progress::TimeLag;
 use crate::console::ui::format::{NONE, count, number};
 use crate::console::ui::{Page, PageResult, Section, Table, TableQuery, Tone, alert, user_link};
 use crate::context::request_context::HttpRequestContext;
@@ -29,7 +30,7 @@ const CONCURRENT_GROUPS: usize = 64;
 #[derive(Clone, Copy, Debug)]
 struct GroupTotals {
     members: usize,
-    lag: TotalLag,
+    lag: LagTotal,
     age: TimeLag,
 }
 
@@ -114,7 +115,7 @@ async fn totals_of(
         let measured = timeout(ROW_TIMEOUT, context.lags_for_page(lags, &listed.kind)).await;
         lags = measured.ok().and_then(Result::ok).unwrap_or_default();
     }
-    let (lag, age) = (TotalLag::of(&lags), TimeLag::of(&lags));
+    let (lag, age) = (context.total_lag(&lags), TimeLag::of(&lags));
     (listed.group.clone(), GroupTotals { members: members.len(), lag, age })
 }
 
@@ -134,7 +135,7 @@ fn table(query: &TableQuery, rows: Vec<GroupRow>) -> Table<GroupRow> {
         .number("Members")
         .sort("members", |(totals, _)| totals.map_or(0, |it| it.members).into())
         .number("Lag")
-        .sort("lag", |(totals, _)| totals.map_or(-1, |it| it.lag.offsets()).into())
+        .sort("lag", |(totals, _)| totals.map_or(-1, |it| it.lag.offsets.unwrap_or(-1)).into())
         .number("Time lag")
         .sort("time", |(totals, _)| totals.map_or(-1.0, |it| it.age.seconds()).into())
         .empty("No groups", hint)

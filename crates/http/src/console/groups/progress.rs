@@ -51,38 +51,9 @@ impl GroupProgress {
         Ok(Self { group, partitions, lag_error })
     }
 
-    pub fn lag(&self) -> String {
-        TotalLag::of(&self.partitions).format()
-    }
-
     /// Formats the age of the oldest unconsumed record.
     pub fn time_lag(&self) -> String {
         TimeLag::of(&self.partitions).format()
-    }
-}
-
-/// The sum of the lags of partitions.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct TotalLag {
-    offsets: Option<i64>,
-    is_upper_bound: bool,
-}
-
-impl TotalLag {
-    pub fn of(lags: &[PartitionLag]) -> Self {
-        Self { offsets: lag::total(lags), is_upper_bound: lag::is_upper_bound(lags) }
-    }
-
-    /// Returns the offsets to sort by, which are negative if the sum is unknown.
-    pub fn offsets(self) -> i64 {
-        self.offsets.unwrap_or(-1)
-    }
-
-    pub fn format(self) -> String {
-        match self.offsets {
-            Some(offsets) if self.is_upper_bound => format!("≤ {}", number(offsets)),
-            offsets => format_offset(offsets),
-        }
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
+use milena_admin::groups::lag::LagTotal;
 use milena_admin::join::join_all;
 use milena_broker::access::AclResource;
 use milena_client::admin::{Admin, ListedGroup};
@@ -14,7 +15,7 @@ use super::lookup::find_topic;
 use crate::console::fields::PathName;
 use crate::console::groups::header::{group_path, state_badge};
 use crate::console::groups::offsets::GroupOffsets;
-use crate::console::groups::progress::{TimeLag, TotalLag};
+use crate::console::groups::progress::TimeLag;
 use crate::console::ui::format::{count, number};
 use crate::console::ui::{PageResult, Table, TableQuery, Tone, alert, user_link};
 use crate::context::error::Failure;
@@ -29,7 +30,7 @@ struct GroupRow {
     group: ListedGroup,
     /// The number of members that have a partition of the topic.
     members: usize,
-    lag: TotalLag,
+    lag: LagTotal,
     age: TimeLag,
 }
 
@@ -83,7 +84,7 @@ async fn find_consumer(
     }
     // The lag is unknown while a leader does not respond, but the group still belongs in the list.
     let lags = context.lags_for_page(committed, &listed.kind).await.unwrap_or_default();
-    let (lag, age) = (TotalLag::of(&lags), TimeLag::of(&lags));
+    let (lag, age) = (context.total_lag(&lags), TimeLag::of(&lags));
     Ok(Some(GroupRow { group: listed.clone(), members, lag, age }))
 }
 
@@ -100,7 +101,7 @@ fn table(query: &TableQuery, rows: Vec<GroupRow>) -> Markup {
         .number("Members")
         .optional()
         .number("Lag")
-        .sort("lag", |row| row.lag.offsets().into())
+        .sort("lag", |row| row.lag.offsets.unwrap_or(-1).into())
         .number("Time lag")
         .sort("time", |row| row.age.seconds().into())
         .empty("No group consumes this topic", hint)

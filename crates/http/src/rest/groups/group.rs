@@ -58,6 +58,9 @@ pub struct TotalLag {
     /// Present if the sum counts all records of assigned partitions without a committed offset.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     lag_is_upper_bound: bool,
+    /// Present if the sum omits partitions with neither a consumer nor a committed offset.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    lag_is_partial: bool,
     /// The age of the oldest record left to read, in seconds; null if it is unknown.
     max_lag_seconds: Option<f64>,
 }
@@ -70,10 +73,12 @@ impl TotalLag {
         isolation: Isolation,
     ) -> Option<Self> {
         let lags = call.lags(group, isolation, None).await.ok()?;
+        let total = call.total_lag(&lags);
         let max_lag_seconds = lag::oldest(&lags).map(|age| age.as_secs_f64());
         Some(Self {
-            total_lag: lag::total(&lags)?,
-            lag_is_upper_bound: lag::is_upper_bound(&lags),
+            total_lag: total.offsets?,
+            lag_is_upper_bound: total.is_upper_bound(),
+            lag_is_partial: total.is_partial(),
             max_lag_seconds,
         })
     }

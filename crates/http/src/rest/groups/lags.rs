@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use axum::Json;
 use axum::extract::Query;
 use milena_admin::groups::SHARE;
-use milena_admin::groups::lag;
+use milena_admin::groups::lag::{self, LagTotal};
 use milena_base::sort::StableSort;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::api::Broker;
@@ -90,6 +90,9 @@ pub struct ConsumerGroupLagSummary {
     /// Present if the sum counts all records of assigned partitions without a committed offset.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     lag_is_upper_bound: bool,
+    /// Present if the sum omits partitions with neither a consumer nor a committed offset.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    lag_is_partial: bool,
     /// The age of the oldest record left to read in any partition, in seconds.
     max_lag_seconds: Option<f64>,
     /// A link to that member, or to all members if the partition is unassigned.
@@ -197,6 +200,12 @@ impl HttpRequestContext {
         kind: &str,
     ) -> Result<Vec<PartitionLag>, Failure> {
         self.measure_lags(committed, kind, Isolation::ReadUncommitted, PAGE_AGE_BUDGET).await
+    }
+
+    /// Sums a group's lags, and notes the partitions of their topics that are missing.
+    pub fn total_lag(&self, lags: &[PartitionLag]) -> LagTotal {
+        let image = self.broker.metadata.image();
+        LagTotal::of(lags, &|name| image.topic(name).map_or(0, |it| it.partitions().count()))
     }
 
     async fn measure_lags(
@@ -373,7 +382,7 @@ pub async fn summary(
 ) -> Result<Json<ConsumerGroupLagSummary>, Failure> {
     let id = at.path.consumer_group_id.as_str();
     let (group, lags) = requested_lags(&at, id, query, None).await?;
-    let most = largest(&at, &group, &lags)?;
+    let (most, total) = (largest(&at, &group, &lags)?, at.total_lag(&lags));
     let path = format!("/consumer-groups/{}", encode_path_segment(id));
     let consumer = match most.consumer_id.as_str() {
         "" => format!("{path}/consumers"),
@@ -386,8 +395,9 @@ pub async fn summary(
         metadata: at.resource(&format!("{path}/lag-summary"), &name),
         cluster_id: most.cluster_id,
         consumer_group_id: most.consumer_group_id,
-        total_lag: lag::total(&lags).unwrap_or(0),
-        lag_is_upper_bound: lag::is_upper_bound(&lags),
+        total_lag: total.offsets.unwrap_or(0),
+        lag_is_upper_bound: total.is_upper_bound(),
+        lag_is_partial: total.is_partial(),
         max_lag_seconds: lag::oldest(&lags).map(|age| age.as_secs_f64()),
         max_lag_consumer: at.link(&consumer),
         max_lag_partition: at.link(&format!("/topics/{topic}/partitions/{index}")),
