@@ -21,6 +21,9 @@ pub struct Dev {
     /// Creates a topic unless it exists. May be repeated.
     #[arg(long, value_name = "NAME[:PARTITIONS]", value_parser = parse_topic)]
     pub(super) topic: Vec<NewTopic>,
+    /// Registers a schema and its imports, as in `orders-value=order.avsc`. May be repeated.
+    #[arg(long, value_name = "SUBJECT=FILE", value_parser = parse_schema)]
+    pub(super) schema: Vec<(String, PathBuf)>,
     /// Applies a file with topics, schemas, ACLs and quotas, as `milena apply` does. May be
     /// repeated.
     #[arg(long, value_name = "FILE")]
@@ -45,4 +48,9 @@ fn parse_topic(text: &str) -> Result<NewTopic, String> {
         Some(Ok(count @ 1..)) => Ok(NewTopic::new(name).partitions(count)),
         Some(_) => Err(format!("expected a positive number of partitions, as in {name}:3")),
     }
+}
+
+fn parse_schema(text: &str) -> Result<(String, PathBuf), String> {
+    let parts = text.split_once('=').map(|(subject, file)| (subject.to_owned(), file.into()));
+    parts.ok_or_else(|| "expected a subject and a file, as in orders-value=order.avsc".to_owned())
 }

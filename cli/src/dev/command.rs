@@ -44,17 +44,16 @@ pub async fn run(line: &[OsString], cluster: &DevCluster, signals: &mut Signals)
     Ok(code.or(status.signal().map(signal_exit_code)).unwrap_or(1))
 }
 
-/// Runs `milena apply`, which prints its own errors.
-pub async fn apply(file: &Path, cluster: &DevCluster) -> CliResult {
-    let mut line = ["/proc/self/exe", "apply", "--bootstrap", &cluster.bootstrap_servers]
-        .map(OsString::from)
-        .to_vec();
-    line.push_mut("--file=".into()).push(file);
+/// Runs `milena WORDS FILE`, which prints its own errors.
+pub async fn load_file(words: &[&str], file: &Path, cluster: &DevCluster) -> CliResult {
+    let mut line: Vec<_> = ["/proc/self/exe"].iter().chain(words).map(OsString::from).collect();
+    line.push(file.into());
     let (_guard, mut child) = start(&line, &|command| {
         command.stdout(Stdio::null());
         for name in ignored_variables() {
             command.env_remove(name);
         }
+        command.env("MILENA_BOOTSTRAP", &cluster.bootstrap_servers);
     })?;
     match child.wait().await?.success() {
         true => Ok(()),

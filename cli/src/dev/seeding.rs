@@ -20,7 +20,11 @@ pub async fn seed(arguments: &Dev, cluster: &DevCluster) -> CliResult {
     // The default replication factor depends on the number of brokers.
     await_agreement(cluster).await?;
     for file in &arguments.apply {
-        command::apply(file, cluster).await?;
+        command::load_file(&["apply", "--file"], file, cluster).await?;
+    }
+    for (subject, file) in &arguments.schema {
+        command::load_file(&["schema", "register", "--yes", "--", subject.as_str()], file, cluster)
+            .await?;
     }
     if !arguments.topic.is_empty() {
         let client = Client::connect(ClientOptions::new(&cluster.bootstrap_servers)).await?;

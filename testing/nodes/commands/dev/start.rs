@@ -31,6 +31,14 @@ fn every_node_has_the_topics_and_schemas_once_the_line_is_printed() {
 }
 
 #[test]
+fn a_flag_registers_a_schema() {
+    let file = tempfile::NamedTempFile::with_suffix(".avsc").unwrap();
+    fs::write(&file, r#""string""#).unwrap();
+    let dev = Dev::start(&format!("--schema a-value={}", file.path().display()));
+    assert_contains(&dev.run("schema get a-value"), &["string"]);
+}
+
+#[test]
 fn the_variables_of_an_application_do_not_configure_the_nodes() {
     let names = ["KAFKA_NUM_PARTITIONS", "CLUSTER_ID", "MILENA_JOIN", "MILENA_SECURE"];
     let dev = Dev::launch(dev_line("--topic t").envs(names.map(|name| (name, "not: valid"))));
