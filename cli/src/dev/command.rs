@@ -29,6 +29,11 @@ pub async fn run(line: &[OsString], cluster: &DevCluster, signals: &mut Signals)
         command.env("MILENA_CONTROL_URL", &cluster.control_url);
         // These are for another cluster.
         command.env_remove("MILENA_COMMAND_CONFIG").env_remove("MILENA_JOIN");
+        for name in ignored_variables() {
+            if name.as_encoded_bytes().starts_with(b"MILENA_CLIENT_") {
+                command.env_remove(name);
+            }
+        }
     })?;
     let status = loop {
         tokio::select! {

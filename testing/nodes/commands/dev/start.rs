@@ -64,6 +64,12 @@ fn a_command_gets_the_addresses() {
 }
 
 #[test]
+fn a_command_does_not_get_the_client_settings_of_another_cluster() {
+    let name = "MILENA_CLIENT_SCHEMA_REGISTRY_URL";
+    assert!(!stdout_of(dev_line("-- env").env(name, "http://127.0.0.1:1")).contains(name));
+}
+
+#[test]
 fn the_exit_code_is_that_of_the_command() {
     for (script, code) in [("exit 0", 0), ("exit 7", 7), ("kill -9 $$", 137)] {
         assert_exit(&milena_line("dev -- sh -c").arg(script).output().unwrap(), code, &[]);
