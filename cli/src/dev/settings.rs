@@ -4,6 +4,8 @@ use std::ffi::OsString;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
+use milena_base::spelling::did_you_mean;
+use milena_cluster::configs;
 use milena_reports::dev::cluster::{DevNode, NodeState};
 use tokio::net::TcpSocket;
 
@@ -64,10 +66,18 @@ pub fn check_overrides(overrides: &[String]) -> CliResult {
                 "--set needs KEY=VALUE, as in num.partitions=3".to_owned(),
             ));
         };
-        if RESERVED_KEYS.contains(&key.trim()) {
+        let key = key.trim();
+        if RESERVED_KEYS.contains(&key) {
             return Err(CliError::Usage(format!(
                 "`milena dev` chooses {key} itself; use --port, --nodes and --data, or run \
                  `milena serve`"
+            )));
+        }
+        // A node would only warn, and test runners hide the output of tests that pass.
+        if configs::broker(key).is_none() && !key.starts_with("config.providers") {
+            let suggestion = did_you_mean(key, configs::of_brokers().iter().map(|it| it.name));
+            return Err(CliError::Usage(format!(
+                "{key} is not a broker setting (topic settings need --apply){suggestion}"
             )));
         }
     }

@@ -45,6 +45,7 @@ const TIPS: &[(&str, &str, &str)] = &[
     ("cluster", "quotas", "milena quota"),
     ("cluster", "txn", "milena txn"),
     ("config", "--alter --describe --entity-type", "milena cluster config, or milena topic alter"),
+    ("dev", "--brokers -n", "--nodes COUNT"),
     ("", "--add-config", "--set KEY=VALUE, once for each setting"),
     ("", "--delete-config", "--unset KEY, once for each setting"),
     ("", "--execute", "--dry-run for a preview; without it, the command takes effect"),
@@ -95,6 +96,9 @@ fn find_tip(command: &Command, path: &str, word: &str) -> Option<String> {
     });
     if let Some((.., ours)) = row {
         return Some(format!("use {ours}"));
+    }
+    if path == "dev " && !word.starts_with('-') {
+        return Some("use milena dev -- COMMAND".to_owned());
     }
     let name = word.strip_prefix('-')?.trim_start_matches('-');
     if let Some(inner) = command.find_subcommand(name) {
