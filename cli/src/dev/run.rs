@@ -61,6 +61,9 @@ pub fn run(arguments: &Dev, log: &LogOptions) -> CliResult<u8> {
             () = lifetime::parent_exit(parent) => Ok(u8::from(has_command)),
         };
         supervisor.stop(directory)?;
+        if !arguments.json && std::os::unix::process::parent_id() != parent {
+            print_failure("stopped with the parent process; `milena serve` would keep running");
+        }
         result
     })
 }

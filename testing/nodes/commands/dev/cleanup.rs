@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use milena_harness::command::{CommandLine, stdout_of};
+use milena_harness::command::{CommandLine, assert_contains, stderr, stdout_of};
 use milena_harness::milena;
 use milena_harness::process::broker::{in_parallel, until, until_ok};
 
@@ -51,6 +51,13 @@ fn sigkill_of_the_parent_leaves_nothing() {
         let script = format!("\"$0\" dev --json {command} < /dev/null & wait");
         kill_and_await_cleanup(Dev::launch(Command::new("sh").args(["-c", &script, milena()])));
     });
+}
+
+#[test]
+fn a_cluster_that_ends_with_its_shell_says_so() {
+    let script = r#""$0" dev -- sh -c "kill $$; sleep 600" & wait"#;
+    let output = Command::new("sh").args(["-c", script, milena()]).output().unwrap();
+    assert_contains(&stderr(&output), &["stopped with the parent process"]);
 }
 
 #[test]
