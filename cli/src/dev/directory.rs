@@ -108,13 +108,14 @@ fn open_kept(path: &Path, nodes: Option<u16>) -> io::Result<(File, ClusterIdenti
         TryLockError::Error(error) => error,
     })?;
     let file = path.join(IDENTITY_FILE);
-    if !file.try_exists()? {
-        if fs::read_dir(path)?.flatten().any(|entry| entry.file_name() != "lost+found") {
-            return Err(io::Error::other("it has files that `milena dev --data` did not create"));
-        }
+    // Until a node has started, a failed start may have left any identity, or a part of one.
+    let is_data = |entry: fs::DirEntry| entry.path() != file && entry.file_name() != "lost+found";
+    if !fs::read_dir(path)?.flatten().any(is_data) {
         let mut file = File::create(&file)?;
         file.write_all(&serde_json::to_vec(&ClusterIdentity::new(nodes))?)?;
         file.sync_all()?;
+    } else if !file.try_exists()? {
+        return Err(io::Error::other("it has files that `milena dev --data` did not create"));
     }
     match serde_json::from_slice(&fs::read(file)?) {
         Ok(identity @ ClusterIdentity { nodes: 1..=9, .. }) => Ok((lock, identity)),

@@ -101,6 +101,14 @@ fn kept_data_opens_again_on_other_ports() {
 }
 
 #[test]
+fn a_directory_stays_usable_after_a_first_start_on_a_full_disk() {
+    let data = tempfile::tempdir().unwrap();
+    fs::write(data.path().join("milena-dev.json"), "").unwrap();
+    let output = dev_line("--data").arg(data.path()).args(["--", "true"]).output().unwrap();
+    assert_exit(&output, 0, &[]);
+}
+
+#[test]
 fn a_failed_start_gives_its_reason_and_leaves_nothing() {
     let (temporary, foreign) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     fs::write(foreign.path().join("notes"), "").unwrap();
