@@ -2,7 +2,7 @@
 
 /** The options of `start`. */
 export interface Options {
-  /** The number of nodes, 1 by default. Their ids start at 1. */
+  /** The number of nodes: by default 1, or as many as `data` has. Their ids start at 1. */
   nodes?: number;
   /** Topics to create, each as "NAME" or "NAME:PARTITIONS". */
   topics?: readonly string[];

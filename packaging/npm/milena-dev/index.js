@@ -50,13 +50,14 @@ async function start({ timeoutMs = TIMEOUT_MS, ...options } = {}) {
  * @param {import("./index").Options} options
  * @returns {string[]}
  */
-function commandLine({ nodes = 1, topics = [], settings = {}, apply, data, ...unknown }) {
+function commandLine({ nodes, topics = [], settings = {}, apply, data, ...unknown }) {
   const [name] = Object.keys(unknown);
   if (name !== undefined) {
     throw new TypeError(`no option ${name}: use nodes, topics, apply, settings, data or timeoutMs`);
   }
   return [
-    ["dev", "--json", `--nodes=${nodes}`],
+    ["dev", "--json"],
+    nodes === undefined ? [] : [`--nodes=${nodes}`],
     [topics].flat().map((topic) => `--topic=${topic}`),
     Object.entries(settings).map(([key, value]) => `--set=${key}=${value}`),
     apply === undefined ? [] : [`--apply=${apply}`],

@@ -114,7 +114,7 @@ class Fault:
 
 def start(
     *,
-    nodes: int = 1,
+    nodes: int | None = None,
     topics: str | Iterable[str] = (),
     apply: str | os.PathLike[str] | None = None,
     settings: Mapping[str, str | int | bool] | None = None,
@@ -124,10 +124,11 @@ def start(
     """Run `milena dev`, and return once the cluster is ready.
 
     Each topic is "NAME" or "NAME:PARTITIONS". `apply` is a file of `milena apply`, `settings` are
-    broker settings, and `data` is a directory that is kept. Raises MilenaError if the start fails
-    or takes longer than `timeout` seconds.
+    broker settings, and `data` is a directory that is kept. `nodes` defaults to 1, or to as many as
+    `data` has. Raises MilenaError if the start fails or takes longer than `timeout` seconds.
     """
-    command = [find_binary(), "dev", "--json", f"--nodes={nodes}"]
+    command = [find_binary(), "dev", "--json"]
+    command += [] if nodes is None else [f"--nodes={nodes}"]
     command += [f"--topic={topic}" for topic in ([topics] if isinstance(topics, str) else topics)]
     for key, value in (settings or {}).items():
         command.append(f"--set={key}={value if isinstance(value, str) else json.dumps(value)}")
