@@ -68,5 +68,6 @@ export interface Cluster extends AsyncDisposable {
 /**
  * Runs `milena dev`, and resolves once the cluster is ready. Rejects with the reason if the start
  * fails or times out. The variable MILENA_BIN selects another binary than that of this package.
+ * The nodes' warnings go to standard error.
  */
 export function start(options?: Options): Promise<Cluster>;

@@ -39,6 +39,8 @@ async function start({ timeoutMs = TIMEOUT_MS, ...options } = {}) {
   if (line === undefined || child.killed) {
     throw new Error(`milena dev ${outcome}\n${errors}`.trim());
   }
+  process.stderr.write(errors);
+  child.stderr.on("data", (chunk) => process.stderr.write(chunk));
   // A cluster that was not stopped must not keep the tests from exiting.
   for (const handle of [child, child.stdin, child.stdout, child.stderr]) {
     /** @type {{ unref?(): void }} */ (handle).unref?.();

@@ -6,13 +6,14 @@ import json
 import os
 import selectors
 import subprocess
+import sys
 import tempfile
 from collections.abc import Iterable, Mapping
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection
 from importlib import metadata
 from pathlib import Path
-from typing import Any, Literal
+from typing import IO, Any, Literal
 from urllib.parse import urlsplit
 
 __all__ = ["Cluster", "Fault", "MilenaError", "find_binary", "start"]
@@ -27,8 +28,11 @@ class MilenaError(RuntimeError):
 class Cluster:
     """A running cluster. It stops with `stop()`, its `with` block or this process."""
 
-    def __init__(self, process: subprocess.Popen[bytes], ready: Mapping[str, Any]) -> None:
+    def __init__(
+        self, process: subprocess.Popen[bytes], errors: IO[bytes], ready: Mapping[str, Any]
+    ) -> None:
         self._process = process
+        self._errors = errors
         self.bootstrap_servers: str = ready["bootstrap_servers"]
         self.schema_registry_url: str = ready["schema_registry_url"]
         self.console_url: str = ready["console_url"]
@@ -42,8 +46,13 @@ class Cluster:
         self.stop()
 
     def stop(self) -> None:
-        """Stop all nodes, and delete temporary data. Further calls do nothing."""
+        """Stop all nodes, delete temporary data, and copy their warnings to standard error.
+
+        Further calls do nothing.
+        """
         _stop(self._process)
+        if not self._errors.closed:
+            sys.stderr.write(_read_and_close(self._errors))
 
     def kill(self, node: int) -> None:
         """Kill a node with SIGKILL. Node ids start at 1."""
@@ -135,7 +144,8 @@ def start(
     for option, path in (("apply", apply), ("data", data)):
         if path is not None:
             command.append(f"--{option}={os.fspath(path)}")
-    with tempfile.TemporaryFile() as errors:
+    with ExitStack() as on_failure:
+        errors = on_failure.enter_context(tempfile.TemporaryFile())
         pipe = subprocess.PIPE
         # In a session of its own, Ctrl-C in a debugger does not stop it.
         process = subprocess.Popen(
@@ -144,14 +154,15 @@ def start(
         try:
             line = _read_line(process, timeout)
             if line:
-                return Cluster(process, json.loads(line))
+                cluster = Cluster(process, errors, json.loads(line))
+                on_failure.pop_all()
+                return cluster
         except BaseException:
             _stop(process)
             raise
         _stop(process)
-        errors.seek(0)
         outcome = f"was not ready within {timeout} s" if line is None else "failed"
-        raise MilenaError(f"milena dev {outcome}\n{errors.read().decode(errors='replace')}".strip())
+        raise MilenaError(f"milena dev {outcome}\n{_read_and_close(errors)}".strip())
 
 
 def find_binary() -> str:
@@ -174,6 +185,12 @@ def _read_line(process: subprocess.Popen[bytes], timeout: float) -> bytes | None
     with selectors.DefaultSelector() as selector:
         selector.register(process.stdout, selectors.EVENT_READ)
         return process.stdout.readline() if selector.select(timeout) else None
+
+
+def _read_and_close(file: IO[bytes]) -> str:
+    with file:
+        file.seek(0)
+        return file.read().decode(errors="replace")
 
 
 def _stop(process: subprocess.Popen[bytes]) -> None:
