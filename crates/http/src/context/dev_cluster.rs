@@ -42,7 +42,7 @@ pub fn remove_rule(control: &dyn DevControl, id: &str) -> Result<(), Failure> {
     find_rule(control, id).map(|rule| control.rules().remove(rule.id))
 }
 
-/// Acts on a node. After a restart, waits until it serves, unless it needs more nodes for that.
+/// Acts on a node. After a restart, waits until no node is starting, unless they lack a quorum.
 pub async fn act_on_node(
     control: &dyn DevControl,
     id: &str,
@@ -67,7 +67,9 @@ pub async fn act_on_node(
             let message = format!("node {id} has not started; see the output of `milena dev`");
             return Err(Failure::not_ready(message));
         }
-        if node.state != NodeState::Starting || !cluster.has_quorum() {
+        // Nodes that were restarted earlier may have been waiting for this one.
+        let is_starting = cluster.nodes.iter().any(|it| it.state == NodeState::Starting);
+        if action != NodeAction::Restart || !is_starting || !cluster.has_quorum() {
             return Ok(node.clone());
         }
         sleep(POLL_INTERVAL).await;

@@ -114,3 +114,12 @@ fn serve_has_no_faults() {
     }
     assert!(!rest.page("/console/topics").contains("/console/faults"));
 }
+
+#[test]
+fn the_restart_that_restores_the_quorum_waits_for_the_earlier_one() {
+    let dev = Dev::start("--nodes 2");
+    for action in ["kill 2", "restart 1", "restart 2"] {
+        dev.run(&format!("fault {action}"));
+    }
+    assert_eq!(dev.call("GET /cluster", "").json()["nodes"][0]["state"], "running");
+}
