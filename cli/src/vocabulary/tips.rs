@@ -72,6 +72,10 @@ pub fn add(error: &mut clap::Error, root: &Command, arguments: &[String]) {
             path = format!("{path}{} ", inner.get_name());
         }
     }
+    // Following Clap's tip, `topic delete NAME -- --dry-run`, would delete the topic.
+    if word.starts_with("--") {
+        error.remove(ContextKind::Suggested);
+    }
     let similar = error.remove(ContextKind::SuggestedSubcommand);
     if let Some(tip) = find_tip(command, &path, &word) {
         error.remove(ContextKind::SuggestedArg);

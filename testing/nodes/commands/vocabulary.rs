@@ -113,3 +113,9 @@ fn a_distant_word_does_not_suggest_a_deletion() {
     let error = failed(milena_line("topic reset t").output().unwrap());
     assert!(!error.contains("delete"), "{error}");
 }
+
+#[test]
+fn an_unknown_option_is_not_suggested_as_a_name() {
+    let error = failed(milena_line("topic delete t --dry-run").output().unwrap());
+    assert!(error.contains("unexpected") && !error.contains("-- --dry-run"), "{error}");
+}
