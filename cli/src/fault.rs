@@ -116,13 +116,15 @@ impl From<AddRule> for FaultRule {
 pub fn run(arguments: Fault, out: &mut impl Write) -> CliResult {
     let url = arguments.url.and_then(|url| HttpUrl::parse(&url).ok());
     let url = &url.ok_or_else(|| CliError::Usage(URL_ADVICE.to_owned()))?;
+    // Every command starts with this, because the console's URL is easily mistaken for this one.
+    let nodes: Vec<DevNode> = parse(&send(url, Method::GET, "cluster", None)?.1["nodes"])?;
     let (response, text) = match arguments.command {
         FaultCommand::Add(rule) => {
             let added = call(url, Method::POST, "faults", Some(json!(FaultRule::from(rule))))?;
             let id = parse::<RuleReport>(&added)?.id;
             (added, format!("added rule {id}\n"))
         }
-        FaultCommand::List => list(url)?,
+        FaultCommand::List => list(url, &nodes)?,
         FaultCommand::Remove { id: Some(id), .. } => (
             call(url, Method::DELETE, &format!("faults/{id}"), None)?,
             format!("removed rule {id}\n"),
@@ -141,13 +143,12 @@ pub fn run(arguments: Fault, out: &mut impl Write) -> CliResult {
 /// A command's result, as JSON and as text.
 type Output = (Value, String);
 
-fn list(url: &HttpUrl) -> CliResult<Output> {
-    let nodes = &call(url, Method::GET, "cluster", None)?["nodes"];
+fn list(url: &HttpUrl, nodes: &[DevNode]) -> CliResult<Output> {
     let rules = call(url, Method::GET, "faults", None)?;
     let mut text = Vec::new();
     let mut table = Table::new(&["NODE", "STATE", "ADDRESS"]);
-    for node in parse::<Vec<DevNode>>(nodes)? {
-        table.row([node.id.to_string(), node.state.name().to_owned(), node.address]);
+    for node in nodes {
+        table.row([node.id.to_string(), node.state.name().to_owned(), node.address.clone()]);
     }
     table.write("", &mut text)?;
     writeln!(text)?;
@@ -164,7 +165,8 @@ fn act(url: &HttpUrl, node: u16, action: NodeAction) -> CliResult<Output> {
     Ok((response, format!("node {node} is {state}\n")))
 }
 
-fn call(url: &HttpUrl, method: Method, path: &str, body: Option<Value>) -> CliResult<Value> {
+/// Returns the status and the body of a response.
+fn send(url: &HttpUrl, method: Method, path: &str, body: Option<Value>) -> CliResult<(u16, Value)> {
     let mut request = HttpRequest::new(method, url.append_path(path));
     request.body = body.map(|body| body.to_string()).unwrap_or_default().into();
     let response = block_on(async {
@@ -172,11 +174,16 @@ fn call(url: &HttpUrl, method: Method, path: &str, body: Option<Value>) -> CliRe
         sent.map_err(|error| CliError::Cannot(format!("cannot reach {url}: {error}; {URL_ADVICE}")))
     })?;
     let body: Value = serde_json::from_slice(&response.body).unwrap_or_else(|_| json!({}));
-    if response.is_success() {
+    Ok((response.status, body))
+}
+
+fn call(url: &HttpUrl, method: Method, path: &str, body: Option<Value>) -> CliResult<Value> {
+    let (status, body) = send(url, method, path, body)?;
+    if status < 300 {
         return Ok(body);
     }
     let message = printable(parse(&body["message"])?);
-    Err(if response.status == 400 { CliError::Usage(message) } else { CliError::Cannot(message) })
+    Err(if status == 400 { CliError::Usage(message) } else { CliError::Cannot(message) })
 }
 
 fn parse<T: DeserializeOwned>(value: &Value) -> CliResult<T> {

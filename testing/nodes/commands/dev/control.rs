@@ -123,3 +123,10 @@ fn the_restart_that_restores_the_quorum_waits_for_the_earlier_one() {
     }
     assert_eq!(dev.call("GET /cluster", "").json()["nodes"][0]["state"], "running");
 }
+
+#[test]
+fn the_url_of_another_server_is_recognized() {
+    let dev = Dev::start("");
+    let error = dev.error(&format!("fault kill 1 --url {}", dev.text("schema_registry_url")));
+    assert!(error.contains("is not `milena dev`"), "{error}");
+}
