@@ -123,8 +123,10 @@ fn late_writes_after_a_failover_are_reported_and_kept_by_a_reversal() {
     assert_eq!(late["which"], json!(["orders of link east: 1 offset"]));
 
     let (from, cut) = (&west.process.address, "truncate orders-0: offsets 1 to 1");
-    let form = format!("name=west&from={from}");
-    assert_response(&east.submit("/console/cluster/reversal", &form), 400, cut);
+    for (planned, typed, status) in [("other", "west", 200), ("west", "typo", 400)] {
+        let form = format!("name=west&from={from}&planned={from}/{planned}/&confirmation={typed}");
+        assert_response(&east.submit("/console/cluster/reversal", &form), status, cut);
+    }
     let dry_run = json!({"settings": {"bootstrap": from}, "validate_only": true});
     let planned = change(&east, "/links/west/mirrors:reverse", &dry_run, 200);
     assert_contains(&planned["plan"].to_string(), &[cut]);

@@ -17,7 +17,7 @@ pub fn form<'a>(context: &HttpRequestContext, input: &'a FormInput) -> Form<'a> 
             Field::text("name", "Name").required(),
             Field::text("from", "Source brokers").placeholder("HOST:PORT").required(),
         ])
-        .field(Field::text("file", "Client properties").help(file))
+        .field(Field::text("file", "Client properties file").help(file))
         .row(&[
             Field::text("topics", "Topics").placeholder("All").help("Patterns, with commas."),
             Field::text("excluded", "Excluded topics").placeholder("None"),
