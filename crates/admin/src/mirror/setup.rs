@@ -304,10 +304,11 @@ impl LinkSetup {
             coordinator.skipped_topics.get_key_value(source_name)
         };
         let missing = || self.topics.keys().filter(|name| !ledger.topics.contains_key(*name));
-        if missing().all(|name| skipped(name).is_some()) {
+        if missing().filter(|name| skipped(name).is_none()).count() <= ledger.hidden_topics {
             let reasons = missing().filter_map(|name| skipped(name));
             self.skipped_topics.extend(reasons.map(|(name, why)| (name.clone(), why.clone())));
-            self.topics.retain(|name, _| ledger.topics.contains_key(name));
+            self.topics
+                .retain(|name, _| ledger.topics.contains_key(name) || skipped(name).is_none());
             self.has_listed_topics = true;
         }
         listed

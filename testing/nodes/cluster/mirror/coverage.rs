@@ -1,8 +1,11 @@
 //! What a link copies besides records, and how it reports the rest.
 
-use milena_harness::command::{CommandLine, assert_contains, assert_exit, stdout};
+use milena_harness::command::{
+    CommandLine, assert_contains, assert_exit, milena_line, stdout, stdout_of,
+};
 use milena_harness::process::broker::{keyed_with, now_ms, until, until_produced};
 use milena_harness::process::cluster::Cluster;
+use milena_harness::process::secure_node::SecureNode;
 use milena_harness::settings::{ANONYMOUS_ADMIN, AUTHORIZER};
 use milena_protocol::record::BatchOptions;
 
@@ -131,4 +134,17 @@ fn create_warns_that_a_destination_without_an_authorizer_takes_no_acls() {
     let (source, destination) = (start(1, &[AUTHORIZER, ANONYMOUS_ADMIN]), start(1, &[]));
     let printed = create(&source, &destination, "--acls --dry-run");
     assert_contains(&printed, &["cannot be copied: in this cluster"]);
+}
+
+#[test]
+fn create_does_not_wait_for_mirrors_that_its_user_may_not_describe() {
+    let (source, destination) = (start(1, &[]), SecureNode::founder(&[]));
+    let file = destination.file("operator.properties").display().to_string();
+    source.run("topic create a b");
+    let add = format!("user add operator --password-file - --client-config={file}");
+    destination.run_with_input(&add, "a-secret");
+    destination.run("acl add operator alter --cluster");
+    let line = format!("mirror create dr --from {} --command-config {file}", source.address());
+    let printed = stdout_of(&mut milena_line(&line));
+    assert!(printed.contains("2 topics") && !printed.contains("do not exist"), "{printed}");
 }
