@@ -22,11 +22,12 @@ impl NodeLink {
             all.push(Omission::new(None, Some(id), &format!("its offsets are not copied: {why}")));
         }
         let access = report.access_error.iter().map(|why| format!("ACLs and quotas: {why}"));
+        let access = access.chain(report.access_differences.iter().cloned());
         all.extend(access.map(|why| Omission::new(None, None, &why)));
         all
     }
 
-    /// The part that may be intended. Health has a finding of its own for each of the others.
+    /// The part that may be intended. Health reports the others in its own words.
     pub(crate) fn minor_omissions(&self) -> Vec<Omission> {
         if self.link.is_switched {
             return Vec::new();
@@ -44,8 +45,6 @@ impl NodeLink {
                 all.push(Omission::new(Some(name), None, why));
             }
         }
-        let differences = self.coordinator.iter().flat_map(|report| &report.access_differences);
-        all.extend(differences.map(|it| Omission::new(None, None, it)));
         for id in self.coordinator.iter().flat_map(|report| &report.local_groups) {
             all.push(Omission::new(None, Some(id), "its members here keep their own offsets"));
         }

@@ -70,6 +70,10 @@ impl MirrorProblems {
                 let detail = if group.is_some() { format!("a group: {detail}") } else { detail };
                 check.add(MirrorProblemKind::Omitted, topic.as_deref(), detail);
             }
+            // The details name users and resources that a reader may not describe.
+            if link.coordinator.iter().any(|it| !it.access_differences.is_empty()) {
+                check.add(MirrorProblemKind::Omitted, None, "ACLs or quotas differ".to_owned());
+            }
             for (topic_name, topic) in &link.topics {
                 check.check_topic(topic_name, topic);
             }

@@ -148,3 +148,13 @@ fn create_does_not_wait_for_mirrors_that_its_user_may_not_describe() {
     let printed = stdout_of(&mut milena_line(&line));
     assert!(printed.contains("2 topics") && !printed.contains("do not exist"), "{printed}");
 }
+
+#[test]
+fn health_does_not_name_the_quotas_that_differ() {
+    let (source, destination) = (start(1, &[]), start(1, &[]));
+    source.run("quota set producer_byte_rate=1000 --user alice");
+    destination.run("quota set producer_byte_rate=2000 --user alice");
+    assert_contains(&create(&source, &destination, "--quotas"), &["of user alice differs"]);
+    until_prints(&destination, "cluster health", "ACLs or quotas differ");
+    assert!(!stdout(&destination.output("cluster health")).contains("alice"));
+}

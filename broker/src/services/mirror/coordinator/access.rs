@@ -265,11 +265,8 @@ impl<'a> Comparison<'a> {
                 plan.noted.extend((!is_noted && there.is_some()).then(|| key.clone()));
                 plan.changes.extend((!is_equal).then(|| (entity.clone(), name.clone(), there)));
             } else if !is_equal && (there.is_some() || self.owned.is_reversal) {
-                let [here, there] =
-                    [here, there].map(|it| it.map_or("unset".into(), |it| it.to_string()));
                 self.differences.push(format!(
-                    "The quota {name} of {entity} is {here} here and {there} at the source. Remove \
-                     it here to follow the source."
+                    "The quota {name} of {entity} differs. Remove it here to follow the source."
                 ));
             }
         }
