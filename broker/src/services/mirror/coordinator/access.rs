@@ -3,8 +3,8 @@
 //! name no single topic.
 
 use milena_base::collections::{OrdMap, OrdSet};
-use milena_client::Refused;
 use milena_client::admin::{Acl, AclFilter, AclResourceType, Admin, QuotaEntity, Quotas};
+use milena_client::{ClientError, Refused};
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::mirror::ledger::{self, FenceMethod, Link};
@@ -167,7 +167,7 @@ impl<'a> Comparison<'a> {
             return Ok(AclPlan::default());
         }
         let all = AclFilter::default();
-        let mut theirs = self.source.describe_acls(&all).await.map_err(sentence)?;
+        let mut theirs = self.source.describe_acls(&all).await.map_err(source_failure)?;
         let ours = self.local.describe_acls(&all).await;
         let ours = ours.map_err(|error| sentence(format_args!("in this cluster, {error}")))?;
         let mut scope = AclScope {
@@ -254,7 +254,7 @@ impl<'a> Comparison<'a> {
         {
             return Ok(plan);
         }
-        let theirs = by_key(self.source.quotas().await.map_err(sentence)?);
+        let theirs = by_key(self.source.quotas().await.map_err(source_failure)?);
         let ours = by_key(self.local.quotas().await.map_err(sentence)?);
         let only_ours = ours.iter().filter(|(key, _)| !theirs.contains_key(*key));
         for (key, (entity, name, _)) in theirs.iter().chain(only_ours) {
@@ -274,6 +274,12 @@ impl<'a> Comparison<'a> {
         plan.forgotten = self.owned.noted.iter().filter(is_gone).cloned().collect();
         Ok(plan)
     }
+}
+
+fn source_failure(error: ClientError) -> String {
+    let is_denied = error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+    let remedy = "; allow DESCRIBE on that cluster, and DESCRIBE_CONFIGS for quotas";
+    sentence(format_args!("at the source, {error}{}", if is_denied { remedy } else { "" }))
 }
 
 /// Reads a report of a Milena source. It is empty for a user who may not read its ACLs either.
