@@ -85,14 +85,8 @@ pub(super) async fn survey(
     let (all_ids, mut found) = (all_ids.into_inner(), Vec::new());
     let mut failure = groups.failure.as_deref();
     // The rounds of an existing link report its groups.
-    if view.is_none() {
-        for (id, why) in &groups.skipped {
-            found.push(Omission::new(
-                None,
-                Some(id),
-                &format!("its offsets are not copied: {why}"),
-            ));
-        }
+    for (id, why) in groups.skipped.iter().filter(|_| view.is_none()) {
+        found.push(Omission::new(None, Some(id), &format!("its offsets are not copied: {why}")));
     }
     let any = [ANY_GROUP.to_owned()];
     if groups.is_empty() && find_denied(source, &any).await.is_ok_and(|it| !it.is_empty()) {
@@ -177,10 +171,7 @@ impl SourceAccess {
     }
 
     pub(super) fn users_without_password(&self, image: &MetadataImage) -> Vec<String> {
-        self.users
-            .iter()
-            .filter(|user| image.credentials_of(user).next().is_none())
-            .cloned()
-            .collect()
+        let lacks_password = |user: &&String| image.credentials_of(user).next().is_none();
+        self.users.iter().filter(lacks_password).cloned().collect()
     }
 }
