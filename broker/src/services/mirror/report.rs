@@ -113,11 +113,11 @@ fn hide_in_coordination(view: &Visibility<'_>, report: &mut CoordinatorReport, h
     let waits = [&mut report.offsets_wait, &mut report.promotion_wait, &mut report.error];
     let waits = waits.into_iter().filter(|_| hides_waits);
     if !report.access_differences.is_empty() {
-        let text = "ACLs or quotas differ; the details need DESCRIBE on all topics and groups";
+        let text = "ACLs or quotas differ; a super user can see the details";
         report.access_differences = vec![text.to_owned()];
     }
     for text in waits.chain([&mut report.access_error]).flatten() {
-        "the details need DESCRIBE on all topics and groups".clone_into(text);
+        "a super user can see the details".clone_into(text);
     }
 }
 
