@@ -9,8 +9,9 @@ const CLIENT_KEYS: &str = "\
     sasl.oauthbearer.client.secret sasl.oauthbearer.config sasl.oauthbearer.extensions \
     sasl.oauthbearer.grant.type sasl.oauthbearer.metadata. sasl.oauthbearer.method sasl.password \
     sasl.plain.password sasl.plain.username sasl.user sasl.username security.protocol ssl.ca \
-    ssl.ca. ssl.cafile ssl.cert ssl.certfile ssl.certificate.location ssl.certificate.pem \
-    ssl.check.hostname ssl.engine.id ssl.engine.location ssl.key ssl.key.location ssl.key.pem \
+    ssl.ca. ssl.cafile ssl.cert ssl.cert.file ssl.cert.location ssl.cert.path ssl.certfile \
+    ssl.certificate.location ssl.certificate.pem ssl.check.hostname ssl.engine.id \
+    ssl.engine.location ssl.key ssl.key.file ssl.key.location ssl.key.path ssl.key.pem \
     ssl.keyfile ssl.password ssl.reject.unauthorized";
 
 /// Whether a variable with this key and value configures a client, and not a broker.

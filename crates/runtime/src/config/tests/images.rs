@@ -45,6 +45,7 @@ fn variables_of_clients_are_ignored_with_a_warning() {
         ("KAFKA_SASL_USERNAME", "app"),
         ("KAFKA_SASL_PASSWORD", ""),
         ("KAFKA_SSL_CA_LOCATION", "/ca.pem"),
+        ("KAFKA_SSL_CERT_FILE", "/client.pem"),
         ("KAFKA_SSL_ENABLED", "false"),
         ("KAFKA_COMPRESSION_TYPE", "none"),
     ] {
