@@ -197,7 +197,8 @@ fn write_partitions(status: &LinkStatus, out: &mut impl Write) -> io::Result<()>
 /// Names the offsets, and the command that exports the files of one replica.
 fn describe_tail(tail: &KeptTail) -> String {
     let offsets = format!("offsets {} to {}", tail.offset, tail.end_offset - 1);
-    let Some((broker, files)) = tail.files.first_key_value() else {
+    let complete = tail.leader.and_then(|id| tail.files.get_key_value(&id));
+    let Some((broker, files)) = complete.or(tail.files.first_key_value()) else {
         return format!(
             "{offsets}; no broker reports files, as when these records had been deleted before"
         );
@@ -207,7 +208,8 @@ fn describe_tail(tail: &KeptTail) -> String {
         files => files.first().and_then(|file| Path::new(file).parent()),
     };
     let (path, offset) = (path.unwrap_or(Path::new(".")).display(), tail.offset);
-    let export = format!("on broker {broker}, run `milena mirror export {path}");
+    let doubt = if complete.is_some() { "" } else { ", which lacks some if it was out of sync" };
+    let export = format!("on broker {broker}{doubt}, run `milena mirror export {path}");
     match offset {
         _ if tail.has_earlier_records => format!("{offsets}, and maybe earlier ones; {export}`"),
         0 => format!("{offsets}, of which the other cluster may have received some; {export}`"),

@@ -223,6 +223,8 @@ pub struct KeptTail {
     pub has_earlier_records: bool,
     /// The quarantined files, by node id.
     pub files: BTreeMap<i32, Vec<String>>,
+    /// The leader at that time, if it is known. The files of other nodes may lack records.
+    pub leader: Option<i32>,
 }
 
 impl LinkStatus {

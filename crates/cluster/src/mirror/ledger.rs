@@ -165,6 +165,8 @@ pub struct TailCut {
     /// Whether replicas, the bucket or group offsets may have yet to follow. Nothing is copied
     /// until they have.
     pub is_pending: bool,
+    /// The leader when it began. A replica that was out of sync has only a part of the tail.
+    pub leader: Option<i32>,
 }
 
 /// A topic that is or was a mirror.

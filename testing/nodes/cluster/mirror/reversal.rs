@@ -80,3 +80,23 @@ fn a_purge_after_the_check_neither_stops_a_reversal_nor_loses_its_tail() {
         assert!(has(&quarantined(&old.nodes[0]), "b=lost"), "with the log start at {log_start}");
     }
 }
+
+#[test]
+fn the_status_does_not_recommend_a_replica_that_has_only_a_part_of_the_tail() {
+    let (mut old, new) = (start(3, &[]), start(1, &[]));
+    old.create("t", 1, 3, &[]);
+    let link = Link::create(&new, from(&old));
+    link.until_copied("t", write(&old, "t", "a=shared") + 1);
+    link.fail_over("t");
+    // The second record tells the followers that the first is committed.
+    write(&old, "t", "b=lost");
+    write(&old, "t", "c=lost");
+    old.node(1).stop();
+    write(&old, "t", "d=lost");
+    Link::reverse(&old, &new);
+    let expected = format!("on broker {}, run", old.leader("t").id);
+    old.node(1).start();
+    old.until_in_sync("t", 3);
+    until("the quarantine", || !quarantined(&old.nodes[0]).is_empty());
+    old.assert_prints("mirror status dr", &[&expected]);
+}

@@ -39,5 +39,6 @@ pub(super) fn note_tail<'a>(
         end_offset: cut.end_offset,
         has_earlier_records,
         files: files.collect(),
+        leader: cut.leader,
     });
 }

@@ -119,7 +119,8 @@ fn a_source_that_returns_shows_what_a_failover_has_lost() {
 fn a_failover_loses_what_a_truncation_has_not_copied_again() {
     for (is_pending, end, lag) in [(true, 0, Some(107)), (false, 7, Some(100)), (false, 107, None)]
     {
-        let cut = TailCut { offset: 107, end_offset: 150, leader_epoch: 1, is_pending };
+        let cut =
+            TailCut { offset: 107, end_offset: 150, leader_epoch: 1, is_pending, leader: None };
         let topic = NodeTopic {
             partition_count: 1,
             entry: MirroredTopic { cuts: [(0, cut)].into(), ..MirroredTopic::default() },

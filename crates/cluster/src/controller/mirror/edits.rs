@@ -170,7 +170,9 @@ impl<'a> LedgerEdit<'a> {
             return;
         }
         if let Some(epoch) = self.raise(topic, PartitionIndex(partition), LeaderEpoch(0)) {
-            let cut = TailCut { offset, end_offset, leader_epoch: epoch.0, is_pending: true };
+            let leader = topic.partition(PartitionIndex(partition)).map(|it| it.leader.0);
+            let cut =
+                TailCut { offset, end_offset, leader, leader_epoch: epoch.0, is_pending: true };
             entry.cuts.insert(partition, cut);
             entry.accepted_gaps.remove(&partition);
         }

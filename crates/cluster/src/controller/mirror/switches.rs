@@ -2,7 +2,7 @@
 
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, Uuid};
+use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Uuid};
 
 use super::edits::{Entry, LedgerEdit, highest_epoch, invalid};
 use crate::controller::machine::ControllerError;
@@ -118,9 +118,15 @@ impl<'a> LedgerEdit<'a> {
             };
             self.raise_all(topic, raised);
             let cut = |(index, offset, end_offset): (i32, i64, i64)| {
-                let cut = TailCut { offset, end_offset, leader_epoch: raised.0, is_pending: true };
-                let exists = (0..topic.partition_count()).contains(&index);
-                (exists && (0..end_offset).contains(&offset)).then_some((index, cut))
+                let leader = Some(topic.partition(PartitionIndex(index))?.leader.0);
+                let cut = TailCut {
+                    offset,
+                    end_offset,
+                    leader,
+                    leader_epoch: raised.0,
+                    is_pending: true,
+                };
+                (0..end_offset).contains(&offset).then_some((index, cut))
             };
             let whole = reversed.restarted.iter().map(|(index, end)| (*index, 0, *end));
             let entry = MirroredTopic {

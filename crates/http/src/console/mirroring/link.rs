@@ -153,7 +153,11 @@ fn tails(query: &TableQuery, link: &LinkStatus) -> Markup {
                 @if tail.files.is_empty() { (NONE) }
                 @for (node, files) in &tail.files {
                     @let files: Vec<String> = files.iter().map(|it| command::quoted(it)).collect();
-                    p { (node_link(NodeId(*node))) ": " code { (export) " " (files.join(" ")) } }
+                    p {
+                        (node_link(NodeId(*node)))
+                        @if tail.leader != Some(*node) { " (may lack records)" }
+                        ": " code { (export) " " (files.join(" ")) }
+                    }
                 }
             };
             vec![
