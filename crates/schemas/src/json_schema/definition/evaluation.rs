@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use super::comparison::{Comparison, Progress};
-use super::writer::Writer;
+use super::writer::{Writer, skip_references};
 use crate::json_schema::{JsonSchema, NodeId};
 
 /// Which subschemas count.
@@ -76,6 +76,7 @@ impl Comparison<'_> {
 
     fn is_shared(&mut self, written: &Conditional<'_>, all: &[Conditional<'_>]) -> Progress<bool> {
         self.spend(all.len())?;
+        let mut changed = Vec::new();
         for read in all.iter().filter(|it| it.property == written.property) {
             let has_condition = match (read.condition, written.condition) {
                 (Some(one), Some(other)) => {
@@ -86,8 +87,31 @@ impl Comparison<'_> {
             if has_condition && self.is_unchanged(read.node, written.node)? {
                 return Ok(true);
             }
+            changed.extend(has_condition.then_some(read.node));
+        }
+        for read in changed {
+            if self.is_widened(read, written.node)? {
+                return Ok(true);
+            }
         }
         Ok(false)
+    }
+
+    /// Returns true only if `read` accepts the values of `written`, and evaluates all that it does.
+    fn is_widened(&mut self, read: NodeId, written: NodeId) -> Progress<bool> {
+        let [wide, narrow] = [(self.reader, read), (self.writer, written)]
+            .map(|(schema, id)| &schema.nodes[skip_references(schema, id)]);
+        let (Some(declared), Some(rules)) = (&wide.object, &narrow.object) else {
+            return Ok(false);
+        };
+        self.spend(rules.properties.keys().map(|name| 1 + name.len() / 64).sum())?;
+        let is_covered = narrow.reference.or(rules.additional).or(rules.unevaluated).is_none()
+            && narrow.logic.is_none()
+            && narrow.array.is_none()
+            && rules.patterns.is_empty()
+            && rules.dependent_schemas.is_empty()
+            && rules.properties.keys().all(|name| declared.properties.contains_key(name));
+        Ok(is_covered && self.written(&[written]).and_then(|it| self.accepts(read, it))?)
     }
 }
 

@@ -124,6 +124,18 @@ fn unevaluated_properties_close_an_object_with_its_subschemas() {
 }
 
 #[test]
+fn a_branch_may_be_widened_beside_unevaluated_properties() {
+    let closed = |properties| {
+        json!({"$schema": DRAFT_2020, "anyOf": [{"properties": properties}, {"required": ["b"]}],
+            "unevaluatedProperties": false})
+    };
+    let [narrow, wide] = ["integer", "number"].map(|name| closed(json!({"a": typed(name)})));
+    assert_eq!(kinds(&narrow, &wide, Backward), [""; 0]);
+    assert!(!kinds(&wide, &narrow, Backward).is_empty());
+    assert!(!kinds(&narrow, &closed(json!({})), Backward).is_empty());
+}
+
+#[test]
 fn a_property_may_be_added_beside_unchanged_branches_and_unevaluated_properties() {
     let [x, y] = ["x", "y"].map(|name| json!({"required": [name], "properties": {name: {}}}));
     let closed = |properties| {
