@@ -3,6 +3,7 @@
 
 pub mod assignor;
 pub mod classic;
+mod classic_assignment;
 mod classic_requests;
 pub mod consumer;
 mod consumer_requests;

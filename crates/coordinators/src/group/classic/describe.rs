@@ -1,14 +1,10 @@
 //! The description of a classic group for DescribeGroups and monitoring.
 
-use bytes::Bytes;
-use milena_cluster::coordinator::record;
 use milena_protocol::api::describe_groups::{DescribeGroupsGroup, DescribeGroupsMember};
-use milena_protocol::codec::Reader;
-use milena_protocol::consumer_protocol::ConsumerProtocolAssignment;
-use milena_protocol::message::Message;
 use milena_protocol::partition::TopicPartition;
 
 use super::group::{ClassicGroup, ClassicGroupState};
+use crate::group::classic_assignment::parse_assignment;
 
 impl ClassicGroup {
     /// Returns the partitions in the members' latest assignments, if they are consumers.
@@ -50,14 +46,4 @@ impl ClassicGroup {
             ..Default::default()
         }
     }
-}
-
-/// Parses a consumer's assignment. Empty bytes are an empty assignment.
-pub(crate) fn parse_assignment(bytes: &Bytes) -> Option<ConsumerProtocolAssignment> {
-    if bytes.is_empty() {
-        return Some(ConsumerProtocolAssignment::default());
-    }
-    let (version, rest) = record::split(bytes)?;
-    let version = version.clamp(0, ConsumerProtocolAssignment::VERSIONS.max);
-    ConsumerProtocolAssignment::read(&mut Reader::new(rest), version).ok()
 }

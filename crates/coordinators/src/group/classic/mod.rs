@@ -15,7 +15,6 @@ mod protocol_support;
 mod session;
 mod sync;
 
-pub(crate) use describe::parse_assignment;
 pub(crate) use group::join_error_response;
 pub use group::{ClassicGroup, ClassicGroupState};
 pub use member::ClassicGroupMember;

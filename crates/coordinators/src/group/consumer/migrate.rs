@@ -31,7 +31,7 @@ use super::record::{
 use super::rules::ConsumerGroupRules;
 use super::settings::ConsumerGroupSettings;
 use crate::group::assignor::PartitionsByTopic;
-use crate::group::classic::parse_assignment;
+use crate::group::classic_assignment::parse_assignment;
 use crate::group::decision::GroupError;
 use crate::group::membership::{MemberState, MetadataHash, to_millis};
 
