@@ -7,10 +7,10 @@ mod check;
 mod defaults;
 mod encoding;
 mod form;
-#[cfg(test)]
-mod properties;
 mod schema;
 mod syntax;
+#[cfg(test)]
+mod tests;
 mod union;
 
 pub use schema::AvroSchema;

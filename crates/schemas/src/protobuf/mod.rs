@@ -18,8 +18,6 @@ mod form;
 mod link;
 mod message;
 mod pool;
-#[cfg(test)]
-mod properties;
 mod scalar;
 mod scopes;
 mod syntax;

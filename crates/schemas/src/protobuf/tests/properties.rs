@@ -2,10 +2,10 @@
 
 use milena_seeds::{Rng, quick_or_long};
 
-use super::definition::ProtobufDefinition;
-use super::types::ProtobufSchema;
-use super::wire::{WireValue, put_tag};
 use crate::language::{Direction, WorkBudget};
+use crate::protobuf::definition::ProtobufDefinition;
+use crate::protobuf::types::ProtobufSchema;
+use crate::protobuf::wire::{WireValue, put_tag};
 use crate::sources::Source;
 
 /// Neighbours have similar encodings. `M` stands for the next message.

@@ -1,5 +1,7 @@
 //! Tests of parsing and decoding together.
 
+mod properties;
+
 use super::{ProtobufSchema, built_in};
 use crate::sources::Source;
 
