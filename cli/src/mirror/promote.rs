@@ -89,6 +89,9 @@ pub fn run(arguments: &Promote, out: &mut impl Write) -> CliResult {
             warn_of_omissions(&before);
             let question = format!("Promote {}", selection.describe(name));
             confirmation.confirm(&link.connect, &question)?;
+        } else if before.hidden_topics > 0 && !before.is_switched && selection.topics.is_empty() {
+            let problem = "waiting for a promotion needs DESCRIBE on the link's topics";
+            return Err(CliError::Cannot(format!("{problem}; grant it with `milena acl add`")));
         }
         let started_at = Instant::now();
         let update = switch(&admin, arguments).await?;

@@ -137,7 +137,7 @@ fn create_warns_that_a_destination_without_an_authorizer_takes_no_acls() {
 }
 
 #[test]
-fn create_does_not_wait_for_mirrors_that_its_user_may_not_describe() {
+fn hidden_mirrors_are_neither_reported_as_missing_nor_as_promoted() {
     let (source, destination) = (start(1, &[]), SecureNode::founder(&[]));
     let file = destination.file("operator.properties").display().to_string();
     source.run("topic create a b");
@@ -147,6 +147,8 @@ fn create_does_not_wait_for_mirrors_that_its_user_may_not_describe() {
     let line = format!("mirror create dr --from {} --command-config {file}", source.address());
     let printed = stdout_of(&mut milena_line(&line));
     assert!(printed.contains("2 topics") && !printed.contains("do not exist"), "{printed}");
+    let promotion = milena_line(&format!("mirror promote dr --command-config {file}")).output();
+    assert_exit(&promotion.unwrap(), 1, &["needs DESCRIBE"]);
 }
 
 #[test]
