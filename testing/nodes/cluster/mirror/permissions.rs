@@ -193,3 +193,17 @@ fn a_promotion_waits_while_copied_permissions_cannot_be_compared() {
     new.run(&format!("mirror alter {NAME} --acls=false"));
     promote(&new, "");
 }
+
+#[test]
+fn a_source_that_returns_after_a_failover_grants_nothing() {
+    let [mut old, new] = clusters(&["acl add alice read --group g"]);
+    follow(&new, "create", &old, "--acls");
+    let frozen = old.node(1).pause();
+    // This begins a comparison, which waits for the source.
+    new.run(&format!("mirror alter {NAME} --connections 7"));
+    new.run(&format!("mirror failover {NAME} --yes"));
+    new.run("acl remove alice read --group g");
+    frozen.resume();
+    Link::at(new.address()).until_next_round();
+    assert!(!entries(&new).contains("alice"), "the revoked ACL is back");
+}

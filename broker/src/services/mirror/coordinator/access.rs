@@ -36,7 +36,6 @@ pub(super) async fn copy(
     differences: &mut Vec<String>,
 ) -> Result<(), String> {
     let Round { mirrors, view, local, .. } = round;
-    // A failover may have come since the round began.
     let image = mirrors.metadata.image_owned();
     let mut comparison =
         Comparison::begin(mirrors, &image, (&view.name, &view.link), [source, local]).await?;
@@ -296,7 +295,18 @@ async fn read_report(source: &Admin, name: &str) -> Result<NodeMirrors, String> 
     }
 }
 
+/// A round that has waited for a lost source continues when that returns, long after the failover.
+fn require_no_failover(round: Round<'_>) -> Result<(), String> {
+    let image = round.mirrors.metadata.image_owned();
+    let mut mirrors = round.view.topics.iter().filter(|(_, topic)| topic.entry.is_mirror());
+    match mirrors.all(|(id, _)| ledger::topic(&image, *id).is_some_and(|it| it.is_mirror())) {
+        true => Ok(()),
+        false => Err("the link's topics have changed during the comparison".to_owned()),
+    }
+}
+
 async fn apply_acls(round: Round<'_>, plan: AclPlan) -> Result<(), String> {
+    require_no_failover(round)?;
     round.note(plan.noted, true).await?;
     // A grant that fails must not hold up revocations, and needs its denials to be in place.
     let mut added = Ok(());
@@ -317,6 +327,7 @@ async fn apply_acls(round: Round<'_>, plan: AclPlan) -> Result<(), String> {
 }
 
 async fn apply_quotas(round: Round<'_>, plan: QuotaPlan) -> Result<(), String> {
+    require_no_failover(round)?;
     round.note(plan.noted, true).await?;
     for (entity, name, value) in plan.changes {
         round.local.alter_quotas(&entity, &[(name, value)], false).await.map_err(sentence)?;
