@@ -102,7 +102,8 @@ pub fn run(arguments: &GuardArguments) -> CliResult<u8> {
         // A supervisor may signal every process. The command decides whether that ends it.
         let _ignored = Signals::listen()?;
         let mut exits = unix::signal(SignalKind::child())?;
-        let descendants = Descendants::adopt()?;
+        // qemu-user may lack subreapers. `milena lock` has failed then, but `milena dev` can run.
+        let descendants = Descendants::adopt().unwrap_or_default();
         let pipe = File::open(format!("/proc/self/fd/{}", arguments.orders))?;
         nix::unistd::close(arguments.orders).map_err(io::Error::from)?;
         let mut orders = BufReader::new(Receiver::from_file(pipe)?).lines();

@@ -15,6 +15,7 @@ use tokio::time::sleep;
 const KILL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The processes that this one starts from now on, and all that they start.
+#[derive(Default)]
 pub struct Descendants {
     /// The children that this process had before `exec`.
     inherited: Vec<Pid>,
