@@ -63,6 +63,11 @@ fn key_of(name: &str) -> Option<(u8, String)> {
         return Some((0, "cluster.id".to_owned()));
     }
     let rest = name.strip_prefix("KAFKA_")?;
+    // Bitnami's name for a protection, which must not be ignored.
+    if let Some(listener) = rest.strip_prefix("TLS_").and_then(|it| it.strip_suffix("_CLIENT_AUTH"))
+    {
+        return Some((0, format!("listener.name.{}.ssl.client.auth", listener.to_lowercase())));
+    }
     if NOT_SETTINGS.contains(&name)
         || NOT_SETTINGS_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
     {
@@ -103,6 +108,7 @@ mod tests {
         assert_eq!(keys(&["KAFKA_LOG_DIRS"]), ["log.dirs"]);
         assert_eq!(keys(&["KAFKA_CFG_NODE_ID"]), ["node.id"]);
         assert_eq!(keys(&["KAFKA_A__B_C___D"]), ["a_b.c-d"]);
+        assert_eq!(keys(&["KAFKA_TLS_A_B_CLIENT_AUTH"]), ["listener.name.a_b.ssl.client.auth"]);
         assert_eq!(keys(&["CLUSTER_ID"]), ["cluster.id"]);
         assert_eq!(keys(&["KAFKA_KRAFT_CLUSTER_ID"]), ["cluster.id"]);
     }
