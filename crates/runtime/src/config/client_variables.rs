@@ -3,7 +3,7 @@
 /// The keys of librdkafka, kafka-python and the Java clients that no broker reads. With a dot at
 /// the end, an entry is a prefix. Other keys of clients do not look like security settings.
 const CLIENT_KEYS: &str = "\
-    sasl.jaas.config sasl.kerberos.domain.name sasl.kerberos.keytab sasl.kerberos.principal \
+    sasl.kerberos.domain.name sasl.kerberos.keytab sasl.kerberos.principal \
     sasl.mechanism sasl.mechanisms sasl.oauthbearer.assertion.jwt. \
     sasl.oauthbearer.assertion.private.key.pem sasl.oauthbearer.client.id \
     sasl.oauthbearer.client.secret sasl.oauthbearer.config sasl.oauthbearer.extensions \
