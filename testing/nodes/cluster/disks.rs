@@ -37,7 +37,7 @@ fn replicas_move_to_the_disk_that_is_named() {
     for (line, expected) in [
         ("cluster disks move orders --to /x", "--broker ID"),
         ("cluster disks move orders --broker 1 --to /x", "has no such directory"),
-        ("cluster disks move missing --broker 1 --to /x", "has no such replicas"),
+        ("cluster disks move missing --broker 1 --to /x", "there is no topic missing"),
     ] {
         broker.assert_fails(line, &[expected]);
     }
