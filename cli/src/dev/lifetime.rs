@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 /// The signal for a parent's death would not do: it comes when the spawning thread ends.
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Completes when this process is no longer a child of `parent`.
+/// Completes when this process stops being a child of `parent`.
 pub async fn parent_exit(parent: u32) {
     while parent_id() == parent {
         tokio::time::sleep(PARENT_CHECK_INTERVAL).await;
