@@ -89,7 +89,7 @@ Examples:
   milena topic consume orders --offset -10 --format '%p@%o %k: %s\\n'
   milena topic consume orders --offset s@2h --key ann --header source=web
   milena topic consume orders --decode --json")]
-    Consume(consume::Consume),
+    Consume(Box<consume::Consume>),
     /// Show dead-letter records, or send them back to their original topics.
     #[command(after_help = "\
 Examples:

@@ -165,9 +165,10 @@ impl SourceAccess {
             (link.copies_acls, self.has_acls, "ACLs are not copied without --acls"),
             (link.copies_quotas, self.has_quotas, "quotas are not copied without --quotas"),
         ];
-        kinds.into_iter().filter_map(|(is_copied, has_any, text)| {
-            (!is_copied && has_any != Some(false)).then(|| note(text))
-        })
+        kinds
+            .into_iter()
+            .filter(|(is_copied, has_any, _)| !is_copied && *has_any != Some(false))
+            .map(|(_, _, text)| note(text))
     }
 
     pub(super) fn users_without_password(&self, image: &MetadataImage) -> Vec<String> {
