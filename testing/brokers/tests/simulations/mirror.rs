@@ -74,3 +74,9 @@ fn group_offsets_are_copied_again_after_a_partition_within_the_destination() {
 fn a_reversal_leaves_no_group_ahead_of_the_output_that_it_has_removed() {
     assert_eq!(violation(&mut simulation(275)), None);
 }
+
+/// In this seed, a quota is set shortly before a failover.
+#[test]
+fn a_reversal_names_a_quota_that_was_never_copied() {
+    assert_eq!(violation(&mut simulator(&["regions", "5"])), None);
+}

@@ -110,7 +110,7 @@ impl Pair {
                 Item::Topic(_) => true,
                 Item::Offset(..) => !self.model.items.contains_key(&item),
                 Item::Acl(acl) => printed.contains(&format!("{acl}. Remove it")),
-                Item::Quota(user) => printed.contains(&format!("{user} is ")),
+                Item::Quota(user) => printed.contains(&format!("{user} differs. Remove it")),
                 _ => false,
             };
             if is_left_to_operator && value.is_some() {
