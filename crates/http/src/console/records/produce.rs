@@ -46,12 +46,16 @@ pub async fn button(context: &HttpRequestContext, topic: &str) -> Markup {
     form.dialog("Produce record", ButtonStyle::Primary)
 }
 
-/// Returns the fields that choose a topic's subjects; `None` if the registry does not respond.
+/// Returns the fields that choose a topic's subjects; `None` if they are not known yet.
 async fn subjects(context: &HttpRequestContext, topic: &str) -> Option<FormInput> {
-    if Availability::of(context) == Availability::Off {
-        return Some(FormInput::default());
+    match Availability::of(context) {
+        Availability::Off => Some(FormInput::default()),
+        // A page of records must not make this node follow the topic of another registry.
+        Availability::ReadOnly => None,
+        Availability::On => {
+            timeout(SUBJECT_TIMEOUT, SchemaChoice::suggest(context, topic)).await.ok()
+        }
     }
-    timeout(SUBJECT_TIMEOUT, SchemaChoice::suggest(context, topic)).await.ok()
 }
 
 fn form<'a>(
