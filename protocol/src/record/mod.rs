@@ -4,6 +4,7 @@ pub mod batch;
 pub mod builder;
 pub mod compression;
 pub mod control;
+pub mod deliver_at;
 pub mod expansion;
 pub mod expected_offset;
 mod lz4;

@@ -33,6 +33,10 @@ keys! { ALL =>
     /// How long after a record was appended a share group first receives it.
     MILENA_SHARE_DELIVERY_DELAY_MS: Duration = long("milena.share.delivery.delay.ms").default("0")
         .between(0, LONGEST_WAIT_MS).at_run_time().unlisted();
+    /// With key, a share group receives a record only after it has finished the partition's earlier
+    /// records with the same key. Records without a key are unordered.
+    MILENA_SHARE_ORDERING: String = string("milena.share.ordering").default("none")
+        .one_of(&["none", "key"]).at_run_time().unlisted();
     /// The largest fraction of a retry backoff that is added to it at random.
     MILENA_SHARE_RETRY_BACKOFF_JITTER: f64 = double("milena.share.retry.backoff.jitter")
         .default("0.2").fraction(0.0, 1.0).at_run_time().unlisted();

@@ -27,6 +27,7 @@ pub mod group_keys;
 mod key;
 mod kind;
 mod offset_reset;
+pub mod queues;
 mod reasons;
 mod resolve;
 mod rules;

@@ -1,5 +1,7 @@
 //! Topic settings.
 
+use std::time::Duration;
+
 use milena_protocol::record::batch::TimestampType;
 use milena_protocol::record::expected_offset::ConditionalAppend;
 use milena_protocol::record::schema_validation::SchemaValidationLevel;
@@ -8,6 +10,9 @@ use super::broker_keys;
 use super::declaration::{boolean, double, int, list, long, string};
 use super::key::keys;
 use super::values::{CleanupPolicy, CompressionType, SUBJECT_NAME_STRATEGIES, SubjectNameStrategy};
+
+/// The longest time for which a record can be scheduled: 366 days.
+const LONGEST_SCHEDULE_MS: i64 = 366 * 24 * 3_600_000;
 
 keys! { ALL =>
     /// The cleanup policy for old records: delete, compact or both. An empty value disables
@@ -112,6 +117,14 @@ keys! { ALL =>
     /// With full, it must also decode with that schema.
     MILENA_KEY_SCHEMA_VALIDATION: SchemaValidationLevel = string("milena.key.schema.validation")
         .default("none").one_of(&["none", "id", "full"]).at_run_time().unlisted();
+    /// How far ahead the time in a record's header milena.deliver.at may be. Share groups receive
+    /// the record from that time on. With 0, the header has no effect.
+    MILENA_SCHEDULE_MAX_MS: Duration = long("milena.schedule.max.ms").default("0")
+        .between(0, LONGEST_SCHEDULE_MS).at_run_time().unlisted();
+    /// The topic to which each record is copied when it is due, at least once. Needs
+    /// milena.schedule.max.ms.
+    MILENA_SCHEDULE_TARGET: String = string("milena.schedule.target").default("").at_run_time()
+        .unlisted();
     /// With id, a value that is not null must carry a schema id that is registered for its subject.
     /// With full, it must also decode with that schema.
     MILENA_VALUE_SCHEMA_VALIDATION: SchemaValidationLevel = string("milena.value.schema.validation")
