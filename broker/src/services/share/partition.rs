@@ -242,10 +242,6 @@ impl LiveSharePartition {
         result
     }
 
-    pub(super) fn member_left(self: &Arc<Self>, member: &Text) {
-        self.step(ShareInput::MemberLeft(member.clone()));
-    }
-
     /// Notes whether the group has members on this broker. Without members, the share partition
     /// ends as soon as its changes are stored and its dead letters are written.
     pub(super) fn want(&self, is_wanted: bool) {

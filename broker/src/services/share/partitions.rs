@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_coordinators::share::partition::AppendTimes;
+use milena_base::collections::OrdMap;
+use milena_coordinators::share::partition::{AppendTimes, ShareInput};
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -34,11 +34,23 @@ pub struct SharePartitions {
 #[derive(Default)]
 struct ShareTable {
     entries: OrdMap<SharePartitionKey, ShareEntry>,
-    /// The groups that have members here.
-    groups: OrdSet<Text>,
+    /// The number of holds of each group that has any.
+    groups: OrdMap<Text, usize>,
     /// What was known of the log when the last member of a group with a delivery delay left.
     /// Otherwise the delay would start again, and brief members would never get a record.
     append_times: OrdMap<SharePartitionKey, (LeaderEpoch, AppendTimes)>,
+}
+
+/// Keeps the share partitions of a group loaded. Dropping it releases no records.
+pub struct GroupHold {
+    partitions: Arc<SharePartitions>,
+    group: Text,
+}
+
+impl Drop for GroupHold {
+    fn drop(&mut self) {
+        self.partitions.release(&self.group);
+    }
 }
 
 enum ShareEntry {
@@ -116,7 +128,7 @@ impl SharePartitions {
             let mut table = self.table.lock();
             let entry = table.entries.get(&key);
             assert!(matches!(entry, Some(ShareEntry::Loading)), "a share partition loads twice");
-            let is_wanted = table.groups.contains(&key.group);
+            let is_wanted = table.groups.contains_key(&key.group);
             match loaded {
                 Ok(machine) => {
                     let context = Arc::clone(&self.context);
@@ -154,33 +166,38 @@ impl SharePartitions {
         }
     }
 
-    /// Keeps the share partitions of a group that has a member here.
-    pub(super) fn member_came(&self, group: &Text) {
-        if self.table.lock().groups.insert(group.clone()) {
-            self.of_group(group).iter().for_each(|live| live.want(true));
+    /// Keeps the share partitions of a group for one of its members.
+    pub fn hold(self: &Arc<Self>, group: &Text) -> GroupHold {
+        let mut table = self.table.lock();
+        let holds = table.groups.entry(group.clone()).or_default();
+        *holds += 1;
+        if *holds == 1 {
+            table.of_group(group).iter().for_each(|live| live.want(true));
         }
+        GroupHold { partitions: Arc::clone(self), group: group.clone() }
     }
 
-    /// Releases the records of a member that has left. `is_last` means that the group has no other
-    /// member here.
-    pub(super) fn member_left(&self, group: &Text, member: &Text, is_last: bool) {
-        let mut append_times = Vec::new();
-        for live in self.of_group(group) {
-            live.member_left(member);
-            if is_last {
-                append_times.extend(live.append_times().map(|times| (live.key().clone(), times)));
-                live.want(false);
-            }
+    fn release(&self, group: &Text) {
+        let mut table = self.table.lock();
+        if let Some(holds) = table.groups.get_mut(group).filter(|holds| **holds > 1) {
+            *holds -= 1;
+            return;
         }
-        if is_last {
-            let mut table = self.table.lock();
-            table.append_times.extend(append_times);
-            table.append_times.retain(|key, (epoch, _)| self.is_delayed_in(key, *epoch));
-            table.groups.remove(group);
-            table.entries.retain(|key, entry| {
-                key.group != *group || !matches!(entry, ShareEntry::Failed(..))
-            });
+        table.groups.remove(group);
+        for live in table.of_group(group) {
+            table.append_times.extend(live.append_times().map(|times| (live.key().clone(), times)));
+            live.want(false);
         }
+        table.append_times.retain(|key, (epoch, _)| self.is_delayed_in(key, *epoch));
+        table
+            .entries
+            .retain(|key, it| key.group != *group || !matches!(it, ShareEntry::Failed(..)));
+    }
+
+    /// Passes an input to each share partition of a group.
+    pub(super) fn step_all(&self, group: &Text, input: &ShareInput) {
+        let all = self.table.lock().of_group(group);
+        all.iter().for_each(|live| drop(live.step(input.clone())));
     }
 
     /// Whether the group has a delivery delay, and the leader epoch has not ended.
@@ -207,15 +224,16 @@ impl SharePartitions {
         }
         groups
     }
+}
 
+impl ShareTable {
     fn of_group(&self, group: &Text) -> Vec<Arc<LiveSharePartition>> {
         let first = SharePartitionKey {
             group: group.clone(),
             topic_id: Uuid::ZERO,
             partition: PartitionIndex(i32::MIN),
         };
-        let table = self.table.lock();
-        let of_group = table.entries.range(first..).take_while(|(key, _)| key.group == *group);
+        let of_group = self.entries.range(first..).take_while(|(key, _)| key.group == *group);
         of_group.filter_map(|(_, entry)| entry.live()).collect()
     }
 }

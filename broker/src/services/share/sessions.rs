@@ -8,12 +8,13 @@
 use std::sync::Arc;
 
 use milena_base::collections::OrdMap;
+use milena_coordinators::share::partition::ShareInput;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::partition::TopicIdPartition;
 use parking_lot::Mutex;
 
-use super::partitions::SharePartitions;
+use super::partitions::{GroupHold, SharePartitions};
 
 /// The epoch that opens a session.
 pub const FIRST_EPOCH: i32 = 0;
@@ -50,6 +51,7 @@ struct ShareSession {
     next_place: u64,
     /// The connection with which it ends.
     connection: u64,
+    _hold: GroupHold,
 }
 
 #[derive(Debug)]
@@ -102,16 +104,17 @@ impl ShareSessions {
         let mut table = self.table.lock();
         if epoch == FIRST_EPOCH {
             // The member keeps the records of its last session.
-            let had_session = table.remove(member);
+            let last_session = table.remove(member);
             if table.sessions.len() >= self.slots {
-                if had_session {
-                    self.member_left(&table, member);
+                if last_session.is_some() {
+                    self.partitions
+                        .step_all(&member.group, &ShareInput::MemberLeft(member.id.clone()));
                 }
                 return Err(ErrorCode::SHARE_SESSION_LIMIT_REACHED);
             }
-            table.sessions.insert(member.clone(), ShareSession::new(connection));
+            let hold = self.partitions.hold(&member.group);
+            table.sessions.insert(member.clone(), ShareSession::new(connection, hold));
             assert!(table.sessions.len() <= self.slots, "more share sessions than slots");
-            self.partitions.member_came(&member.group);
         }
         let room = MAX_PARTITIONS - table.partitions;
         let session = table.sessions.get_mut(member).ok_or(ErrorCode::SHARE_SESSION_NOT_FOUND)?;
@@ -154,10 +157,7 @@ impl ShareSessions {
 
     /// Ends a session and releases the member's records.
     pub fn close(&self, member: &ShareMember) {
-        let mut table = self.table.lock();
-        if table.remove(member) {
-            self.member_left(&table, member);
-        }
+        self.end(member, ShareInput::MemberLeft);
     }
 
     /// Ends the sessions of a connection that was closed.
@@ -167,25 +167,27 @@ impl ShareSessions {
             let ended = table.sessions.iter().filter(|(_, it)| it.connection == connection);
             ended.map(|(member, _)| member.clone()).collect()
         };
-        ended.iter().for_each(|member| self.close(member));
+        ended.iter().for_each(|member| self.end(member, ShareInput::MemberLeft));
     }
 
-    /// The table stays locked, so that no other member of the group comes or leaves meanwhile.
-    fn member_left(&self, table: &SessionTable, member: &ShareMember) {
-        assert!(!table.sessions.contains_key(member), "a member with a session loses its records");
-        let is_last = table.of_group(&member.group).next().is_none();
-        self.partitions.member_left(&member.group, &member.id, is_last);
+    /// The table stays locked, so that the member opens no new session meanwhile.
+    fn end(&self, member: &ShareMember, input: fn(Text) -> ShareInput) {
+        let mut table = self.table.lock();
+        if let Some(_session) = table.remove(member) {
+            self.partitions.step_all(&member.group, &input(member.id.clone()));
+        }
     }
 }
 
 impl ShareSession {
-    fn new(connection: u64) -> Self {
+    fn new(connection: u64, hold: GroupHold) -> Self {
         Self {
             next_epoch: FIRST_EPOCH,
             order: OrdMap::new(),
             places: OrdMap::new(),
             next_place: 0,
             connection,
+            _hold: hold,
         }
     }
 
@@ -212,12 +214,11 @@ impl ShareSession {
 }
 
 impl SessionTable {
-    /// Removes a session and returns whether it existed.
-    fn remove(&mut self, member: &ShareMember) -> bool {
+    fn remove(&mut self, member: &ShareMember) -> Option<ShareSession> {
         let removed = self.sessions.remove(member);
         self.partitions -= removed.as_ref().map_or(0, |session| session.places.len());
         assert!(self.partitions == 0 || !self.sessions.is_empty(), "partitions without a session");
-        removed.is_some()
+        removed
     }
 
     fn of_group(&self, group: &Text) -> impl Iterator<Item = &ShareMember> {
