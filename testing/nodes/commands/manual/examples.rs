@@ -27,8 +27,8 @@ fn the_schema_examples_work() {
 }
 
 #[test]
-fn the_group_examples_work() {
-    Session::single_node(&[]).follow(&Page::read("docs/develop/groups.md"));
+fn the_queue_examples_work() {
+    Session::single_node(&[]).follow(&Page::read("docs/develop/queues.md"));
 }
 
 #[test]
