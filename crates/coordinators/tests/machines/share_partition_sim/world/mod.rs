@@ -1,0 +1,265 @@
+//! A share partition, its members and the share coordinator under faults, compared with the model.
+
+mod acknowledgements;
+mod changes;
+mod fetches;
+mod writes;
+
+use std::ops::Range;
+use std::time::Duration;
+
+use milena_base::collections::{OrdMap, OrdSet};
+use milena_cluster::time::{ClockReading, MonotonicTime};
+use milena_coordinators::share::partition::{
+    AcknowledgeType, Acknowledgement, AcquiredRange, AppendTimes, ShareInput, ShareOutput,
+    SharePartition, SharePartitionStart, ShareRules, ShareSettings,
+};
+use milena_coordinators::share::state::ShareStateChange;
+use milena_protocol::codec::Text;
+use milena_protocol::ids::{Offset, Timestamp};
+use milena_seeds::Rng;
+use milena_seeds::simulation::Report;
+
+use crate::share_partition_sim::letters::DeadLetterTracker;
+use crate::share_partition_sim::log::SimulatedLog;
+use crate::share_partition_sim::model::Model;
+use crate::share_partition_sim::store::StateStore;
+use crate::share_partition_sim::waits::{random_backoff, random_wait};
+
+/// The number of steps with faults.
+const BAD_STEPS: usize = 300;
+/// The number of fault-free rounds within which all records must be finished.
+const HEALING_ROUNDS: usize = 2_000;
+const MEMBERS: usize = 4;
+
+struct Request {
+    member: usize,
+    acknowledgements: Vec<Acknowledgement>,
+    /// The records that the member had, with their delivery counts.
+    held: Vec<(i64, i16, AcknowledgeType)>,
+}
+
+pub struct SharePartitionSimulation<R: ShareRules> {
+    rng: Rng,
+    now: u64,
+    log: SimulatedLog,
+    store: StateStore,
+    machine: SharePartition<R>,
+    model: Model,
+    /// The records that each member believes it holds.
+    members: [Vec<Range<i64>>; MEMBERS],
+    requests: OrdMap<u64, Request>,
+    last_request: u64,
+    write: Option<ShareStateChange>,
+    letters: DeadLetterTracker,
+    /// Records that a member has finished, or that were delivered too often.
+    ended: OrdSet<i64>,
+    /// Records whose completion was confirmed to a member.
+    confirmed: OrdSet<i64>,
+    /// Since when the leader has timed all appends with the current delay.
+    observed_since: u64,
+    is_traced: bool,
+    report: Report,
+}
+
+fn settings(rng: &mut Rng) -> ShareSettings {
+    ShareSettings {
+        max_record_locks: rng.within(5, 60) as i64,
+        delivery_limit: rng.within(2, 8) as i16,
+        lock_duration: Duration::from_secs(30),
+        may_renew: !rng.chance(200),
+        is_committed_only: false,
+        has_dead_letters: rng.chance(700),
+        backoff: random_backoff(rng),
+        delay: random_wait(rng, 300),
+    }
+}
+
+fn clock(now: u64) -> ClockReading {
+    ClockReading { instant: MonotonicTime(now), wall: Timestamp(now as i64) }
+}
+
+fn name(member: usize) -> Text {
+    format!("m{member}").into()
+}
+
+impl<R: ShareRules> SharePartitionSimulation<R> {
+    pub fn new(seed: u64, is_traced: bool) -> Self {
+        let mut rng = Rng::new(seed);
+        let settings = settings(&mut rng);
+        let mut store = StateStore::default();
+        let state = store.read(true);
+        let begin = SharePartitionStart {
+            state,
+            start: Offset::ZERO,
+            log: Offset::ZERO..Offset::ZERO,
+            settings,
+            now: clock(0),
+            append_times: AppendTimes::default(),
+        };
+        Self {
+            rng,
+            now: 1_000,
+            log: SimulatedLog::default(),
+            store,
+            machine: SharePartition::begin(begin),
+            model: Model::new(settings),
+            members: Default::default(),
+            requests: OrdMap::new(),
+            last_request: 0,
+            write: None,
+            letters: DeadLetterTracker::default(),
+            ended: OrdSet::new(),
+            confirmed: OrdSet::new(),
+            observed_since: 0,
+            is_traced,
+            report: Report::default(),
+        }
+    }
+
+    /// Runs with faults, then without.
+    pub fn run(&mut self) -> Result<(), String> {
+        for _ in 0..BAD_STEPS {
+            self.chance()?;
+        }
+        for _ in 0..HEALING_ROUNDS {
+            if self.machine.start().0 == self.log.end && self.write.is_none() {
+                return self.check_all_ended();
+            }
+            self.heal()?;
+        }
+        Err(format!("{} of {} is never finished", self.machine.start(), self.log.end))
+    }
+
+    pub fn report(self) -> Report {
+        Report { millis: self.now, ..self.report }
+    }
+
+    fn trace(&mut self, line: impl FnOnce() -> String) {
+        if self.is_traced {
+            let line = format!("{:>8} {}", self.now, line());
+            self.report.transcript.push(line);
+        }
+    }
+
+    fn meet(&mut self, what: &'static str) {
+        *self.report.met.entry(what).or_default() += 1;
+    }
+
+    fn chance(&mut self) -> Result<(), String> {
+        let member = self.rng.below(MEMBERS as u64) as usize;
+        match self.rng.below(100) {
+            0..20 => {
+                self.log.append(&mut self.rng, self.now);
+                self.report_log_end()
+            }
+            20..45 => self.fetch(member),
+            45..70 => self.acknowledge(member),
+            70..85 => self.end_write(),
+            85..92 => {
+                let most = if self.rng.chance(200) { 40_000 } else { 3_000 };
+                self.pass_time(most)
+            }
+            92 | 93 => self.leave(member),
+            94 => {
+                // A consumer hangs.
+                self.members[member].clear();
+                Ok(())
+            }
+            95 => self.change_leader(),
+            96 => self.delete_records(),
+            97 => self.configure(),
+            _ => self.end_letters(),
+        }
+    }
+
+    fn report_log_end(&mut self) -> Result<(), String> {
+        if !self.model.settings.delay.is_zero() {
+            self.step(ShareInput::LogEnd(Offset(self.log.end)), |_| {})?;
+        }
+        Ok(())
+    }
+
+    /// Runs one fault-free round in which every member accepts what it receives.
+    fn heal(&mut self) -> Result<(), String> {
+        if self.write.is_some() {
+            self.finish_write(true, true)?;
+        }
+        for member in 0..MEMBERS {
+            self.fetch(member)?;
+            let held = std::mem::take(&mut self.members[member]);
+            for span in held {
+                self.send(member, vec![acknowledgement(span, AcknowledgeType::Accept)])?;
+            }
+        }
+        if self.write.is_some() {
+            self.finish_write(true, true)?;
+        }
+        self.write_letters(true)?;
+        self.pass_time(5_000)
+    }
+
+    /// Steps the machine. The model is updated before the outputs are checked.
+    fn step(
+        &mut self,
+        input: ShareInput,
+        follow: impl FnOnce(&mut Self),
+    ) -> Result<Vec<AcquiredRange>, String> {
+        self.trace(|| format!("{input:?}"));
+        let mut outputs = Vec::new();
+        self.machine.step(MonotonicTime(self.now), input, &mut outputs);
+        self.machine.check_invariants();
+        self.report.steps += 1;
+        follow(self);
+        let mut acquired = Vec::new();
+        for output in outputs {
+            self.trace(|| format!("  {output:?}"));
+            match output {
+                ShareOutput::Acquired(ranges) => acquired = ranges,
+                ShareOutput::Acknowledged(id, result) => self.on_response(id, result)?,
+                ShareOutput::Write(change) => {
+                    if self.write.replace(change).is_some() {
+                        return Err("two writes at a time".to_owned());
+                    }
+                    self.model.write();
+                }
+                ShareOutput::WriteLetters(letters) => {
+                    self.letters.begin(letters, &self.model, &self.store)?;
+                }
+                ShareOutput::Wake => {}
+                ShareOutput::Retire(code) => return Err(format!("retired: {code:?}")),
+            }
+        }
+        Ok(acquired)
+    }
+
+    fn pass_time(&mut self, most: u64) -> Result<(), String> {
+        let until = self.now + self.rng.below(most);
+        while let Some(MonotonicTime(at)) = self.machine.deadline().filter(|at| at.0 <= until) {
+            self.now = self.now.max(at);
+            self.step(ShareInput::Tick, |world| {
+                world.model.tick(world.now);
+                world.note_spent();
+            })?;
+            if self.machine.deadline().is_some_and(|next| next.0 <= at) {
+                return Err(format!("the deadline {at} stays"));
+            }
+        }
+        self.now = until;
+        Ok(())
+    }
+
+    /// Records that were delivered too often are finished, too.
+    fn note_spent(&mut self) {
+        let limit = self.model.settings.delivery_limit;
+        for offset in 0..self.model.entries.len() as i64 {
+            if self.model.is_given_up(offset) && self.model.entry(offset).count >= limit {
+                self.ended.insert(offset);
+            }
+        }
+    }
+}
+
+fn acknowledgement(span: Range<i64>, kind: AcknowledgeType) -> Acknowledgement {
+    Acknowledgement { span: Offset(span.start)..Offset(span.end), kind }
+}

@@ -1,0 +1,91 @@
+//! Writes of the state and of dead letters end, and no record may be lost by them.
+
+use milena_coordinators::share::partition::{ShareInput, ShareRules};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Offset;
+
+use super::SharePartitionSimulation;
+
+impl<R: ShareRules> SharePartitionSimulation<R> {
+    pub(super) fn end_write(&mut self) -> Result<(), String> {
+        if self.write.is_none() {
+            return Ok(());
+        }
+        match self.rng.below(10) {
+            0 => self.finish_write(false, false),
+            1 => self.finish_write(true, false),
+            _ => self.finish_write(true, true),
+        }
+    }
+
+    pub(super) fn finish_write(
+        &mut self,
+        is_stored: bool,
+        is_notified: bool,
+    ) -> Result<(), String> {
+        let Some(change) = self.write.take() else { return Ok(()) };
+        if is_stored {
+            self.store.write(&change, self.now);
+        }
+        self.meet(match (is_stored, is_notified) {
+            (_, true) => "stored",
+            (true, false) => "write lost",
+            (false, false) => "write failed",
+        });
+        let result = if is_notified { Ok(()) } else { Err(ErrorCode::COORDINATOR_NOT_AVAILABLE) };
+        self.step(ShareInput::Written(result), |world| {
+            world.model.written(world.now, is_notified);
+            world.note_spent();
+        })?;
+        self.check_start()
+    }
+
+    pub(super) fn end_letters(&mut self) -> Result<(), String> {
+        let is_ok = self.rng.chance(700);
+        self.write_letters(is_ok)
+    }
+
+    /// Completes a dead-letter write, in which only some may be written and fewer confirmed.
+    pub(super) fn write_letters(&mut self, is_ok: bool) -> Result<(), String> {
+        let Some(letters) = self.letters.begun.take() else { return Ok(()) };
+        let [first, .., end] = [letters.first(), letters.last()]
+            .map(|letters| letters.map_or(Offset::ZERO, |letters| letters.span.end));
+        let (mut written, mut known) = (end.0, end.0);
+        if !is_ok {
+            written = self.rng.within(first.0 as u64 - 1, end.0 as u64) as i64;
+            known = self.rng.within(0, written as u64) as i64;
+        }
+        self.letters.write(&letters, written);
+        self.meet(if is_ok { "letters written" } else { "letters failed" });
+        self.step(ShareInput::LettersWritten(Offset(known)), |world| {
+            let offsets = letters.iter().flat_map(|it| it.span.start.0..it.span.end.0);
+            world.model.archive(offsets.filter(|offset| *offset < known));
+        })?;
+        self.check_start()
+    }
+
+    /// Checks that no record is skipped, in memory or in the stored state.
+    pub(super) fn check_start(&self) -> Result<(), String> {
+        for start in [self.machine.start().0, self.store.start] {
+            let is_lost = |at: &i64| self.log.is_record(*at) && !self.ended.contains(at);
+            if let Some(lost) = (0..start).find(is_lost) {
+                return Err(format!("{lost} is lost: the start is {start}"));
+            }
+        }
+        let is_dropped = |at: &i64| {
+            self.log.is_record(*at) && self.store.is_finished(*at) && !self.ended.contains(at)
+        };
+        if let Some(lost) = (self.store.start..self.machine.end().0).find(is_dropped) {
+            return Err(format!("{lost} is lost: it is stored as finished"));
+        }
+        self.letters.check(self.machine.start().0, &self.log, &self.model)
+    }
+
+    pub(super) fn check_all_ended(&self) -> Result<(), String> {
+        let is_lost = |at: &i64| self.log.is_record(*at) && !self.ended.contains(at);
+        match (0..self.log.end).find(is_lost) {
+            Some(lost) => Err(format!("{lost} was never finished")),
+            None => Ok(()),
+        }
+    }
+}
