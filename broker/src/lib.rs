@@ -37,7 +37,7 @@ pub mod server {
         make_secure, make_secure_by_token, restore_secure_files,
     };
     pub use crate::services::tiering::TieringBug;
-    pub use milena_replication::replicas::planted::{DurabilityBug, MirrorBug};
+    pub use milena_replication::replicas::planted::{DurabilityBug, MirrorBug, QueueBug};
     pub use milena_runtime::system::environment::{NodeEnvironment, ThreadingMode};
 }
 

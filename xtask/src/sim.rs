@@ -148,6 +148,13 @@ const SUITES: &[SimulationSuite] = &[
         prefix: "REGIONS",
         seeds: 20,
     },
+    SimulationSuite {
+        name: "queues",
+        target: "simulations",
+        test: "queues::records_arrive_in_key_order_and_on_time_under_faults",
+        prefix: "QUEUES",
+        seeds: 20,
+    },
 ];
 
 const USAGE: &str = "usage: cargo xtask sim [--seeds N] [--first S] [--seconds N] [--suite NAME] \

@@ -21,6 +21,7 @@
 //! | [`steps`] | or a power cut and a full disk at every step of an operation |
 //! | [`bucket`] | another simulation: a cluster with a bucket, and an operator's actions as faults |
 //! | [`mirror`] | another one: two clusters that mirror each other in turn |
+//! | [`queues`] | and one of share groups with key order and delivery times |
 //!
 //! A run is reproducible only in the binary `simulate-brokers`, which replaces the clock and the
 //! entropy of its process.
@@ -43,6 +44,7 @@ pub mod plan;
 pub mod planted;
 pub mod processes;
 pub mod progress;
+pub mod queues;
 mod registry_workload;
 pub mod run;
 pub mod steps;

@@ -6,8 +6,8 @@
 //! `simulate-brokers steps [PATTERN [N [BUG]]]`: the same for the faults at every step of an
 //! operation. `step CASE [BUG]` prints the transcript of one case, and `step SCENARIO` its cases.
 //!
-//! `simulate-brokers bucket|mirror|regions SEED [BUG]`: runs one seed of the simulation with a
-//! bucket, or of one with two clusters. `cargo xtask sim` runs many seeds.
+//! `simulate-brokers bucket|mirror|regions|queues SEED [BUG]`: runs one seed of that
+//! simulation. `cargo xtask sim` runs many seeds.
 //!
 //! `mad_turmoil` replaces `getrandom` and `clock_gettime` in this process. The order of hash maps,
 //! tokio's random choices and every `Instant` therefore follow from the seed, in the product and in
@@ -25,6 +25,7 @@ use milena_brokers::bucket::{self, BucketBug};
 use milena_brokers::enumeration::{self, Selection};
 use milena_brokers::mirror;
 use milena_brokers::planted::PlantedBug;
+use milena_brokers::queues;
 use milena_brokers::run::{self, SimulationOutcome};
 use milena_brokers::steps::{self, StepBug};
 use milena_nemesis::operator::Plan;
@@ -35,7 +36,7 @@ use tracing_subscriber::fmt::format::Writer;
 
 const USAGE: &str = "usage: simulate-brokers SEED [BUG], enumerate [PATTERN [N]], \
                      steps [PATTERN [N [BUG]]], step CASE|SCENARIO [BUG], or \
-                     bucket|mirror|regions SEED [BUG]";
+                     bucket|mirror|regions|queues SEED [BUG]";
 const STACK_BYTES: usize = 16 << 20;
 
 type CommandResult = Result<ExitCode, Box<dyn Error>>;
@@ -60,6 +61,7 @@ fn main() -> CommandResult {
         "steps" => run_steps(arguments),
         "step" => run_step(arguments, directory.path()),
         "bucket" => run_bucket(arguments, directory.path()),
+        "queues" => run_queues(arguments, directory.path()),
         suite @ ("mirror" | "regions") => run_mirror(suite, arguments, directory.path()),
         seed => run_seed(seed.parse().map_err(|_| USAGE)?, arguments.next(), directory.path()),
     }
@@ -111,6 +113,13 @@ fn run_bucket(mut arguments: impl Iterator<Item = String>, directory: &Path) -> 
     let bug = arguments.next().map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
     let plan = Plan::new(seed, std::env::var("BUCKET_ACTIONS").ok().as_deref())?;
     Ok(print_outcome(with_seed(seed, || bucket::simulate(plan, bug, directory))?))
+}
+
+fn run_queues(mut arguments: impl Iterator<Item = String>, directory: &Path) -> CommandResult {
+    let seed: u64 = arguments.next().and_then(|seed| seed.parse().ok()).ok_or(USAGE)?;
+    let find_bug = |name: String| queues::BUGS.into_iter().find(|bug| bug.name == name);
+    let bug = arguments.next().map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
+    Ok(print_outcome(with_seed(seed, || queues::simulate(seed, bug, directory))?))
 }
 
 fn run_mirror(

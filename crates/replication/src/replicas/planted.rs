@@ -63,7 +63,21 @@ pub enum DurabilityBug {
     DeletedTopicIsKept,
 }
 
+/// A rule of the code around a share partition that a simulation can break.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QueueBug {
+    /// A scan reports no keys.
+    KeysIgnored,
+    /// A scan reports no delivery times.
+    TimesIgnored,
+    /// A response is cut to its size limit after its records were acquired.
+    ResponseCut,
+    /// Waiting fetches are not notified of records.
+    WakeUpLost,
+}
+
 thread_local! {
+    static PLANTED_QUEUE: std::cell::Cell<Option<QueueBug>> = const { std::cell::Cell::new(None) };
     static PLANTED_DURABILITY: std::cell::Cell<Option<DurabilityBug>> =
         const { std::cell::Cell::new(None) };
     static PLANTED: std::cell::Cell<Option<MirrorBug>> = const { std::cell::Cell::new(None) };
@@ -88,5 +102,16 @@ impl DurabilityBug {
 
     pub fn is_planted(self) -> bool {
         cfg!(debug_assertions) && PLANTED_DURABILITY.get() == Some(self)
+    }
+}
+
+impl QueueBug {
+    /// Plants the bug in the simulated nodes of this thread.
+    pub fn plant(self) {
+        PLANTED_QUEUE.set(Some(self));
+    }
+
+    pub fn is_planted(self) -> bool {
+        cfg!(debug_assertions) && PLANTED_QUEUE.get() == Some(self)
     }
 }

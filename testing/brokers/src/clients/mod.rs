@@ -13,10 +13,10 @@ mod zookeeper;
 
 pub use administrator::administer;
 pub use auditor::{audit_leaders, audit_replicas};
-pub(crate) use bootstrap::{allow_fast_writes, options_for};
+pub(crate) use bootstrap::{allow_fast_writes, connect, options_for};
 pub use copier::copy;
 pub(crate) use copier::{Copier, GROUP as COPIER_GROUP};
 pub use records::{read, write};
-pub(crate) use watcher::set_features;
+pub(crate) use watcher::{check_health, set_features};
 pub use watcher::{monitor_isr, watch};
 pub use zookeeper::append_to_znode;

@@ -122,7 +122,7 @@ pub(crate) async fn set_features(
     allow_fast_writes(admin).await
 }
 
-async fn check_health(admin: &Admin, topics: &[(&str, usize)]) -> Result<(), String> {
+pub(crate) async fn check_health(admin: &Admin, topics: &[(&str, usize)]) -> Result<(), String> {
     let brokers = admin.describe_cluster().await.map_err(|error| error.to_string())?.brokers.len();
     if brokers < NODES {
         return Err(format!("{brokers} brokers are in"));

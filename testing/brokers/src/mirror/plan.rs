@@ -117,7 +117,14 @@ impl Plan {
             "mirror" => Course::Mirror(choose(&ACTIONS, seed, ACTION_COUNT, actions)?),
             // The quick tests run seed 0.
             "regions" if seed == 0 => Course::Regions(choose(&STEPS, seed, 1, actions)?),
-            "regions" => Course::Regions(choose(&STEPS, seed, ACTION_COUNT, actions)?),
+            "regions" => {
+                let mut steps = choose(&STEPS, seed, ACTION_COUNT, actions)?;
+                // It raises the feature level, so the other seeds test links below that.
+                if actions.is_none() && seed % 3 == 1 {
+                    steps.insert(seed as usize % ACTION_COUNT, Step::MoveQueue);
+                }
+                Course::Regions(steps)
+            }
             _ => return Err(format!("no such suite: {suite}")),
         };
         Ok(Self { seed, sizes: SIZES[(seed % SIZES.len() as u64) as usize], course })

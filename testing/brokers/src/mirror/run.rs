@@ -20,6 +20,7 @@ use crate::host::{ClusterSetup, SMALL_WRITES, SimulatedHost, simulation};
 use crate::panics;
 use crate::plan::{Fault, Mount};
 use crate::processes::limit_cpu_time;
+use crate::queues;
 use crate::run::{SimulationOutcome, note_segments};
 
 /// The interval between two network deliveries.
@@ -100,6 +101,7 @@ fn setup(site: &Site, cluster: usize) -> ClusterSetup {
     ];
     if matches!(site.plan.course, Course::Regions(_)) {
         settings.extend(regions::broker_settings(cluster));
+        settings.extend(queues::broker_settings(nodes));
     }
     let seed = site.plan.seed * 2 + cluster as u64;
     ClusterSetup { first_host, seed, ..ClusterSetup::new(nodes, SMALL_WRITES, settings) }

@@ -49,10 +49,12 @@ pub(super) enum Step {
     Retreat,
     /// A second link copies in the opposite direction.
     BothWays,
+    /// A switch with a key-ordered share group whose first record waits for its delivery time.
+    MoveQueue,
 }
 
 /// Each step with its name and its frequency.
-pub(super) const STEPS: [(Step, &str, usize); 30] = [
+pub(super) const STEPS: [(Step, &str, usize); 31] = [
     (Step::Kill, "kill", 2),
     (Step::Sever, "sever", 2),
     (Step::RestartHome, "restart-home", 2),
@@ -83,6 +85,8 @@ pub(super) const STEPS: [(Step, &str, usize); 30] = [
     (Step::Relink, "relink", 1),
     (Step::Retreat, "retreat", 1),
     (Step::BothWays, "both-ways", 1),
+    // The plan inserts it.
+    (Step::MoveQueue, "move-queue", 0),
 ];
 
 impl Step {

@@ -8,6 +8,7 @@ mod machines;
 mod mirror;
 #[cfg(feature = "long")]
 mod planted_bugs;
+mod queues;
 #[cfg(feature = "long")]
 mod replays;
 mod slow_disks;

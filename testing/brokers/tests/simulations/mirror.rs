@@ -80,3 +80,8 @@ fn a_reversal_leaves_no_group_ahead_of_the_output_that_it_has_removed() {
 fn a_reversal_names_a_quota_that_was_never_copied() {
     assert_eq!(violation(&mut simulator(&["regions", "5"])), None);
 }
+
+#[test]
+fn a_queue_keeps_its_order_times_and_finished_records_in_the_other_cluster() {
+    assert_eq!(violation(&mut example_of("regions", 0, "move-queue")), None);
+}

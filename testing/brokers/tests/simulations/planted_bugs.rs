@@ -7,7 +7,7 @@ use milena_brokers::steps::StepBug;
 use milena_seeds::simulation::finds_among;
 
 use crate::command::{simulator, violation};
-use crate::{brokers, bucket, mirror};
+use crate::{brokers, bucket, mirror, queues};
 
 /// The number of schedules within which each bug of three brokers must be found.
 const BROKERS_SEEDS: u64 = 40;
@@ -56,6 +56,15 @@ fn each_bug_of_two_clusters_violates_its_invariant() {
         let seed = (0..mirror::EXAMPLE_SEEDS).map(|it| it * mirror::SIZE_PERIOD).find(is_found);
         let seed = seed.unwrap_or_else(|| panic!("{} is not found: {:?}", bug.name, run(0)));
         assert_eq!(violation(&mut example(seed)), None, "without {}", bug.name);
+    }
+}
+
+/// The module `queues` runs this seed without a bug.
+#[test]
+fn each_bug_of_queues_violates_its_invariant() {
+    for bug in milena_brokers::queues::BUGS {
+        let found = violation(queues::simulation(0).arg(bug.name)).unwrap_or_default();
+        assert!(found.starts_with(bug.violates), "{}: {found:?}", bug.name);
     }
 }
 

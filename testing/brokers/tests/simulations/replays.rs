@@ -5,7 +5,7 @@ use std::process::Command;
 use milena_seeds::on_all_cores;
 
 use crate::command::{simulator, transcript};
-use crate::{brokers, bucket, mirror};
+use crate::{brokers, bucket, mirror, queues};
 
 /// Returns the transcript. The replay runs with logging, which must not change the run.
 fn replay(mut command: Command) -> String {
@@ -35,6 +35,11 @@ fn a_seed_with_a_bucket_replays_exactly() {
 fn a_seed_of_two_clusters_replays_exactly() {
     on_all_cores(3..8, |seed| _ = replay(mirror::example(seed, "ambush,split,reverse,promote")));
     on_all_cores(0..2, |seed| _ = replay(mirror::example_of("regions", seed, "kill,lose-region")));
+}
+
+#[test]
+fn a_seed_with_queues_replays_exactly() {
+    on_all_cores(0..4, |seed| _ = replay(queues::simulation(seed)));
 }
 
 #[test]

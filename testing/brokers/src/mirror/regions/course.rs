@@ -133,6 +133,7 @@ impl Pair {
             }
             Step::Relink => Box::pin(self.relink()),
             Step::Retreat => Box::pin(self.retreat()),
+            Step::MoveQueue => Box::pin(self.move_queue()),
             Step::BothWays => Box::pin(self.link_both_ways()),
         }
     }

@@ -8,6 +8,7 @@
 //! | `region` | reads and changes the items of one cluster |
 //! | `pair` | both clusters with the model, and the invariants between them |
 //! | `changes`, `switches`, `exercises` | what users do, the commands, and sequences of both |
+//! | `queues` | a share group and a target topic across a switch |
 //! | `course` | the setup, the steps of a plan, and the last round trip |
 
 mod changes;
@@ -15,6 +16,7 @@ mod course;
 mod exercises;
 mod model;
 mod pair;
+mod queues;
 mod region;
 mod switches;
 

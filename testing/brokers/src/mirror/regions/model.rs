@@ -13,6 +13,8 @@ pub(super) const PAYMENTS: &str = "app-payments";
 pub(super) const CLICKS: &str = "app-clicks";
 /// The topic whose records are deleted before they are copied. The model leaves it out.
 pub(super) const REPARTITION: &str = "app-repartition";
+/// The prefix of the topics of queues, which are not in the model.
+pub(super) const QUEUES: &str = "app-queue-";
 pub(super) const SCHEMAS: &str = "_schemas";
 /// The name of a topic, a group and a user that belong to one cluster. No link selects them.
 pub(super) const OWN: [&str; 2] = ["own-a", "own-b"];

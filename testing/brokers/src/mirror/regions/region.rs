@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::super::observer::CLUSTER_NAMES;
 use super::super::site::{CLIENT_TIMEOUT, Site};
 use super::model::{
-    GROUPS, Item, Items, Model, OWN, PRESENT, QUOTA_USERS, REPARTITION, SCHEMAS, SELECTED,
+    GROUPS, Item, Items, Model, OWN, PRESENT, QUEUES, QUOTA_USERS, REPARTITION, SCHEMAS, SELECTED,
 };
 use crate::progress::REST;
 use crate::registry_workload::call_registry;
@@ -214,7 +214,8 @@ impl Region {
 
     async fn try_read(&self, model: &Model) -> Outcome<Items> {
         let (mut items, topics) = (Items::new(), self.topics().await?);
-        for topic in topics.iter().filter(|it| it.starts_with(SELECTED) && *it != REPARTITION) {
+        let selected = topics.iter().filter(|it| it.starts_with(SELECTED));
+        for topic in selected.filter(|it| *it != REPARTITION && !it.starts_with(QUEUES)) {
             items.insert(Item::Topic(topic.clone()), PRESENT);
             self.read_records(topic, model.start(topic), &mut items).await?;
             let values = self.settings(topic).await?;

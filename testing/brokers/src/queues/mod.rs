@@ -1,0 +1,18 @@
+//! Simulates three brokers with queues that have key order, delivery times and a target topic. The
+//! checks see only what clients see, so they cover the code around the share partition's machine.
+//!
+//! | Module | Purpose |
+//! | --- | --- |
+//! | `queue` | one topic with its share group, as clients use them |
+//! | `workload`, `ledger` | producers and workers under faults, and the invariants of their history |
+//! | `wakeups` | after the faults: each event that frees a record must end a long poll |
+//! | `run` | runs one seed |
+
+mod ledger;
+mod queue;
+mod run;
+mod wakeups;
+mod workload;
+
+pub(crate) use queue::{Queue, allow_queues, broker_settings, check_not_early, wall_ms};
+pub use run::{BUGS, PlantedQueueBug, simulate};

@@ -1,0 +1,148 @@
+//! Runs one seed, with the faults that it has in the suite `brokers`, except those of disks.
+
+use std::io;
+use std::path::Path;
+use std::rc::Rc;
+use std::time::{Duration, SystemTime};
+
+use milena_broker::server::QueueBug;
+use milena_client::admin::Admin;
+use milena_seeds::Rng;
+use tokio::time::sleep;
+
+use super::queue::{Queue, allow_queues, broker_settings};
+use super::wakeups::{self, EVENTS};
+use super::workload::Workload;
+use crate::check::InvariantViolation;
+use crate::clients::{check_health, connect, set_features};
+use crate::faults::FaultInjector;
+use crate::history::RunHistory;
+use crate::host::{ClusterSetup, SMALL_WRITES, SimulatedHost, simulation};
+use crate::panics;
+use crate::plan::{FAULT_PERIOD, Fault, NODES, faults_for_seed};
+use crate::processes::limit_cpu_time;
+use crate::progress::{REST, RunPhase, RunProgress};
+use crate::run::{SimulationOutcome, note_segments};
+
+/// The interval between two network deliveries.
+const TICK: Duration = Duration::from_millis(10);
+const LONGEST: Duration = Duration::from_secs(600);
+/// It ends a run in which a fetch spins.
+const CPU_SECONDS: u64 = 60;
+/// The start of every run, in seconds since the Unix epoch.
+const EPOCH: u64 = 4_000_000_000;
+const CLIENTS: &str = "clients";
+const JOBS: &str = "jobs";
+
+#[derive(Clone, Copy, Debug)]
+pub struct PlantedQueueBug {
+    pub name: &'static str,
+    switch: QueueBug,
+    /// How its violation begins.
+    pub violates: &'static str,
+}
+
+pub const BUGS: [PlantedQueueBug; 4] = [
+    PlantedQueueBug { name: "keys-ignored", switch: QueueBug::KeysIgnored, violates: "order" },
+    PlantedQueueBug { name: "times-ignored", switch: QueueBug::TimesIgnored, violates: "time" },
+    PlantedQueueBug { name: "response-cut", switch: QueueBug::ResponseCut, violates: "loss" },
+    PlantedQueueBug { name: "wake-up-lost", switch: QueueBug::WakeUpLost, violates: "wake-up" },
+];
+
+/// Runs a seed, with the nodes' files in an empty directory.
+///
+/// # Errors
+/// If the directory cannot be used, or the CPU time of this process cannot be limited.
+pub fn simulate(
+    seed: u64,
+    bug: Option<PlantedQueueBug>,
+    directory: &Path,
+) -> io::Result<SimulationOutcome> {
+    limit_cpu_time(CPU_SECONDS)?;
+    panics::watch();
+    milena_client::simulation::seed(seed);
+    bug.inspect(|bug| bug.switch.plant());
+    let mut sim = simulation(seed, TICK, LONGEST)
+        .epoch(SystemTime::UNIX_EPOCH + Duration::from_secs(EPOCH))
+        .max_message_latency(TICK)
+        .build();
+    let (history, progress) = (RunHistory::default(), RunProgress::default());
+    let setup = ClusterSetup::new(NODES, SMALL_WRITES, broker_settings(NODES));
+    let setup = ClusterSetup { seed, ..setup };
+    let hosts = (0..NODES).map(|it| SimulatedHost::new(&mut sim, directory, it, &setup, &history));
+    let mut faults = FaultInjector::new(hosts.collect::<Result<_, _>>()?, vec![CLIENTS.to_owned()]);
+    sim.client(CLIENTS, run_clients(seed, progress.clone(), history.clone()));
+    let (mut plan, mut began_at) = (faults_for_seed(seed), None);
+    let violation = loop {
+        match sim.step() {
+            _ if panics::first().is_some() => break panics::first(),
+            Ok(false) => {}
+            Ok(true) => break None,
+            Err(error) => break Some(error.to_string()),
+        }
+        if progress.phase() != RunPhase::Faulty {
+            continue;
+        }
+        for host in &mut faults.hosts {
+            if host.take_exit().is_some() {
+                host.kill(&mut sim);
+            }
+        }
+        let now = sim.elapsed();
+        let elapsed = now - *began_at.get_or_insert(now);
+        for fault in plan.extract_if(.., |it| it.0 <= elapsed).flat_map(|it| without_disk(it.1)) {
+            history.note(Some(now), format_args!("{fault:?}"));
+            faults.inflict(&mut sim, fault)?;
+        }
+        if elapsed >= FAULT_PERIOD {
+            faults.heal(&mut sim)?;
+            history.note(Some(now), "no more faults");
+            progress.advance_to(RunPhase::Healing);
+        }
+    };
+    let ended_at = sim.elapsed();
+    drop((sim, faults));
+    let mut seen = history.into_observations();
+    seen.ended_at = ended_at;
+    note_segments(directory, directory, &mut seen.transcript)?;
+    Ok(SimulationOutcome { seen, violation: violation.map(InvariantViolation) })
+}
+
+/// Replaces a fault that could lose data with kills, and drops the other faults of disks.
+fn without_disk(fault: Fault) -> Vec<Fault> {
+    match fault {
+        Fault::CutPower(node, _)
+        | Fault::TearStep(node, _)
+        | Fault::FailStep(node, _)
+        | Fault::FailSync(node, _) => vec![Fault::Kill(node)],
+        Fault::Blackout => (0..NODES).map(Fault::Kill).collect(),
+        Fault::Disk(..) | Fault::Fill(_) | Fault::Empty(_) => Vec::new(),
+        _ => vec![fault],
+    }
+}
+
+async fn run_clients(seed: u64, progress: RunProgress, history: RunHistory) -> turmoil::Result {
+    let admin = Admin::new(connect().await);
+    await_health(&admin, &[]).await;
+    set_features(&admin, None).await?;
+    allow_queues(&admin).await?;
+    let queue = Queue { client: admin.client().clone(), name: JOBS.to_owned() };
+    let workload =
+        Workload { queue, progress, history: history.clone(), ledger: Default::default() };
+    Rc::new(workload).run(Rng::new(!seed)).await?;
+    await_health(&admin, &[(JOBS, 1), ("__share_group_state", 2)]).await;
+    let (client, mut missed) = (connect().await, Vec::new());
+    // One at a time, because any change of the metadata may wake a fetch.
+    for event in EVENTS {
+        history.note(None, format_args!("== {event:?}"));
+        let error = wakeups::check(&client, event).await.err();
+        missed.extend(error.map(|error| format!("{event:?}: {error}")));
+    }
+    if missed.is_empty() { Ok(()) } else { Err(format!("wake-up: {}", missed.join("; ")).into()) }
+}
+
+async fn await_health(admin: &Admin, topics: &[(&str, usize)]) {
+    while check_health(admin, topics).await.is_err() {
+        sleep(REST).await;
+    }
+}
