@@ -5,6 +5,7 @@
 //! truncated later, the replay starts anew.
 
 use milena_protocol::ids::{LeaderEpoch, Offset, Uuid};
+use milena_protocol::record::Batch;
 use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::Partition;
@@ -61,20 +62,21 @@ impl Standby {
         is_current.then_some(&self.replay)
     }
 
-    /// Replays the rest of a follower's log, committed or not, if that is too little to block.
+    /// Replays the rest of a follower's log, committed or not, if it is short and in memory.
     pub(super) fn catch_up(&mut self, partition: &Partition) {
         let (topic_id, log) = (partition.topic_id(), partition.reader());
         let end = log.offsets().log_end_offset;
-        let is_near = |position: Position| {
-            position.topic_id == topic_id
-                && position.end < end
-                && position.is_in(log)
-                && log.read(position.end, ReadLimit::new(end, CATCH_UP_BYTES)).is_ok_and(|read| {
-                    read.records.len() <= CATCH_UP_BYTES
-                        && Batches::new(&read.records).any(|batch| batch.next_offset() == end)
-                })
+        let is_behind = |it: &Position| it.topic_id == topic_id && it.end < end && it.is_in(log);
+        let Some(from) = self.position.filter(is_behind).map(|it| it.end) else { return };
+        let Ok(Some(read)) = log.read_in_memory(from, ReadLimit::new(end, CATCH_UP_BYTES)) else {
+            return;
         };
-        if self.position.is_some_and(is_near) && self.advance(topic_id, log, end).is_err() {
+        let batches = || Batches::new(&read.records).filter(|batch| batch.last_offset() >= from);
+        if read.records.len() > CATCH_UP_BYTES || !batches().any(|it| it.next_offset() == end) {
+            return;
+        }
+        let applied = batches().try_for_each(|batch| self.apply(topic_id, log, &batch));
+        if applied.is_err() || read.ensure_intact().is_err() {
             *self = Self::default();
         }
     }
@@ -105,25 +107,26 @@ impl Standby {
             *self = Self::default();
         }
         let from = self.position.map_or_else(|| log.offsets().log_start_offset, |it| it.end);
-        each_batch_below(log, from, end, |batch| {
-            let last_epoch = batch.leader_epoch();
-            if self.position.is_some_and(|it| it.last_epoch != last_epoch && !it.is_in(log)) {
-                return Err("the log was truncated during the replay".to_owned());
+        each_batch_below(log, from, end, |batch| self.apply(topic_id, log, batch)).map(drop)
+    }
+
+    fn apply(&mut self, topic_id: Uuid, log: &LogReader, batch: &Batch<'_>) -> Result<(), String> {
+        let last_epoch = batch.leader_epoch();
+        if self.position.is_some_and(|it| it.last_epoch != last_epoch && !it.is_in(log)) {
+            return Err("the log was truncated during the replay".to_owned());
+        }
+        for record in Records::new(batch.records_bytes(), batch.record_count()) {
+            let record = record.map_err(|error| error.to_string())?;
+            let offset = batch.base_offset().0 + i64::from(record.offset_delta);
+            // Earlier releases let WriteTxnMarkers append to this log.
+            if batch.attributes().is_control() {
+                self.replay.advance_past(offset);
+                continue;
             }
-            for record in Records::new(batch.records_bytes(), batch.record_count()) {
-                let record = record.map_err(|error| error.to_string())?;
-                let offset = batch.base_offset().0 + i64::from(record.offset_delta);
-                // Earlier releases let WriteTxnMarkers append to this log.
-                if batch.attributes().is_control() {
-                    self.replay.advance_past(offset);
-                    continue;
-                }
-                let applied = self.replay.apply(offset, record.value.unwrap_or_default());
-                applied.map_err(|error| error.to_string())?;
-            }
-            self.position = Some(Position { topic_id, end: batch.next_offset(), last_epoch });
-            Ok(())
-        })?;
+            let applied = self.replay.apply(offset, record.value.unwrap_or_default());
+            applied.map_err(|error| error.to_string())?;
+        }
+        self.position = Some(Position { topic_id, end: batch.next_offset(), last_epoch });
         Ok(())
     }
 }
