@@ -48,6 +48,8 @@ pub struct DiskSpace {
     pub total_bytes: u64,
     /// The space available to this process.
     pub usable_bytes: u64,
+    /// Free space that the file system keeps for privileged users.
+    pub withheld_bytes: u64,
 }
 
 /// The inodes of a file system.
@@ -64,6 +66,11 @@ const MAX_RESERVED_BYTES: u64 = 64 << 20;
 pub(crate) const BATCH_BYTES: u64 = (1 << 20) + (128 << 10);
 
 impl DiskSpace {
+    /// Returns the used and the usable space together, from which `df` computes its percentage.
+    pub fn capacity_bytes(&self) -> u64 {
+        self.total_bytes.saturating_sub(self.withheld_bytes)
+    }
+
     /// Returns the space that client records may not use, so that topics can be deleted on a full
     /// disk.
     pub fn reserved_bytes(&self) -> u64 {

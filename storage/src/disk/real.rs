@@ -176,6 +176,10 @@ impl Disk for RealDisk {
         Ok((space.f_blocks > 0).then(|| DiskSpace {
             total_bytes: space.f_blocks.saturating_mul(space.f_frsize),
             usable_bytes: space.f_bavail.saturating_mul(space.f_frsize),
+            withheld_bytes: space
+                .f_bfree
+                .saturating_sub(space.f_bavail)
+                .saturating_mul(space.f_frsize),
         }))
     }
 

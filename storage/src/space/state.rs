@@ -165,7 +165,8 @@ impl SpaceTracker {
             let percent = if was_fine { begins } else { ends };
             u128::from(free) * 100 < u128::from(total) * u128::from(percent)
         };
-        let (free, total) = (measured.record_bytes, measured.disk.map_or(0, |it| it.total_bytes));
+        let free = measured.record_bytes;
+        let total = measured.disk.map_or(0, |it| it.capacity_bytes());
         let soon = if was_fine { LOW_TIME[0] } else { LOW_TIME[1] };
         let is_filling = self.time_until_full().is_some_and(|time| time < soon);
         if is_below(free, total, LOW_PERCENT)

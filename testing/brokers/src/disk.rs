@@ -127,7 +127,7 @@ impl Disk for SimulatedDisk {
     fn space(&self, path: &Path) -> io::Result<Option<DiskSpace>> {
         let is_full = self.disk.space(path)?.is_some_and(|space| space.usable_bytes == 0);
         let usable_bytes = if is_full { 0 } else { DISK_BYTES };
-        Ok(Some(DiskSpace { total_bytes: DISK_BYTES, usable_bytes }))
+        Ok(Some(DiskSpace { total_bytes: DISK_BYTES, usable_bytes, withheld_bytes: 0 }))
     }
 
     fn mount_identity(&self, path: &Path) -> Option<MountIdentity> {

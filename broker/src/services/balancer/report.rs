@@ -40,7 +40,7 @@ pub fn own_load(balancer: &Balancer) -> BrokerLoad {
     let mut load = BrokerLoad { is_degraded, ..BrokerLoad::default() };
     for usage in balancer.replicas.directories().iter().map(|directory| directory.usage()) {
         if let Some(space) = usage.space.filter(|_| usage.offline_reason.is_none()) {
-            load.total_bytes += space.total_bytes;
+            load.total_bytes += space.capacity_bytes();
             load.free_bytes += space.usable_bytes;
         }
     }

@@ -154,7 +154,7 @@ impl DirectoryReport {
         }
         let space = self.total_bytes.zip(self.free_bytes).filter(|_| !self.is_offline);
         space.is_some_and(|(total_bytes, usable_bytes)| {
-            DiskSpace { total_bytes, usable_bytes }.is_full()
+            DiskSpace { total_bytes, usable_bytes, withheld_bytes: 0 }.is_full()
         })
     }
 

@@ -35,6 +35,8 @@ struct SmallDisk {
     root: PathBuf,
     /// What other programs use.
     foreign_bytes: AtomicU64,
+    /// The part of `foreign_bytes` that is free for privileged users.
+    withheld_bytes: AtomicU64,
     foreign_inodes: AtomicU64,
     /// The most that the directory may use, which the file system does not report.
     quota_bytes: AtomicU64,
@@ -105,7 +107,9 @@ impl Disk for SmallDisk {
         Ok(())
     }
     fn space(&self, _: &Path) -> io::Result<Option<DiskSpace>> {
-        Ok(Some(DiskSpace { total_bytes: TOTAL_BYTES, usable_bytes: self.usable_bytes() }))
+        let (usable_bytes, withheld_bytes) =
+            (self.usable_bytes(), self.withheld_bytes.load(SeqCst));
+        Ok(Some(DiskSpace { total_bytes: TOTAL_BYTES, usable_bytes, withheld_bytes }))
     }
     fn inodes(&self, _: &Path) -> io::Result<Option<DiskInodes>> {
         let free = TOTAL_INODES - self.foreign_inodes.load(SeqCst);
@@ -126,6 +130,7 @@ impl Fixture {
             inner: RealDisk,
             root: root.path().to_owned(),
             foreign_bytes: AtomicU64::new(0),
+            withheld_bytes: AtomicU64::new(0),
             foreign_inodes: AtomicU64::new(0),
             quota_bytes: AtomicU64::new(u64::MAX),
             rejects_renames: AtomicBool::new(false),
@@ -198,6 +203,13 @@ fn each_state_ends_at_a_higher_level_than_it_begins_at() {
         .map(|percent| fixture.state_with(RESERVED_BYTES + TOTAL_BYTES * percent / 100));
     assert_eq!(states, [Fine, Low, Low, Fine, Full, Full, Fine]);
     assert_eq!(*changes.lock().unwrap(), [Low, Fine, Full, Fine]);
+}
+
+#[test]
+fn space_for_privileged_users_does_not_count_as_used() {
+    let fixture = Fixture::new();
+    fixture.disk.withheld_bytes.store(TOTAL_BYTES * 3 / 4, SeqCst);
+    assert_eq!(fixture.state_with(RESERVED_BYTES + TOTAL_BYTES * 9 / 100), SpaceState::Fine);
 }
 
 #[test]
