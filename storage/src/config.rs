@@ -67,6 +67,8 @@ pub struct LogConfig {
     pub record_validation: RecordValidation,
     /// `milena.conditional.append`.
     pub conditional_append: ConditionalAppend,
+    /// `milena.schedule.max.ms`: how far ahead a delivery time may be. With 0, none is checked.
+    pub schedule_max_ms: i64,
     /// `milena.value.schema.validation` and its relatives. The log does not know the schemas, so
     /// its caller enforces them with a [`ContentCheck`](crate::ContentCheck).
     pub schema_validation: Option<Arc<SchemaValidation>>,
@@ -114,6 +116,7 @@ impl Default for LogConfig {
             producer_id_expiration_ms: 24 * 3600 * 1000,
             record_validation: RecordValidation::Records,
             conditional_append: ConditionalAppend::Off,
+            schedule_max_ms: 0,
             schema_validation: None,
             local_retention: None,
         }

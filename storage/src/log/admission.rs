@@ -12,6 +12,7 @@ use milena_protocol::record::compression::{
     Compression, CompressionError, recompress as recompress_records,
 };
 use milena_protocol::record::control::ControlType;
+use milena_protocol::record::deliver_at::check_delivery_times;
 use milena_protocol::record::expected_offset::{ConditionalAppend, expected_base_offset};
 use milena_protocol::record::outline::{Outline, Outlines};
 use milena_protocol::record::record::Records;
@@ -75,7 +76,7 @@ pub struct AdmittedBatch<'a> {
     pub(crate) form: StoredForm,
     /// The only base offset at which the batch may be stored, for a conditional append.
     pub(crate) expected_offset: Option<Offset>,
-    /// Why a [`ContentCheck`] admits it only as the retry of a stored batch.
+    /// Why its contents admit it only as the retry of a stored batch.
     pub(crate) rejection: Option<Box<Invalid>>,
 }
 
@@ -167,6 +168,7 @@ pub(crate) fn admit<'a>(
         return Ok(AdmittedBatch { batch, form, expected_offset: None, rejection: None });
     }
     let is_conditional = config.conditional_append != ConditionalAppend::Off;
+    let is_scheduled = config.schedule_max_ms > 0;
     let rules = Rules {
         now,
         timestamp_type: match config.timestamp_type {
@@ -177,12 +179,20 @@ pub(crate) fn admit<'a>(
         after_max_ms: config.timestamp_after_max_ms,
         is_compacted: config.cleanup.compact,
         max_plain_record_bytes: config.max_decompressed_message_bytes as usize,
-        walk_records: config.record_validation == RecordValidation::Records || is_conditional,
+        walk_records: config.record_validation == RecordValidation::Records
+            || is_conditional
+            || is_scheduled,
     };
-    let (validated, rejection) = SCRATCH.with_borrow_mut(|scratch| match check {
+    let (validated, mut rejection) = SCRATCH.with_borrow_mut(|scratch| match check {
         None => validate(&batch, &rules, scratch).map(|validated| (validated, None)),
         Some(check) => check(&batch, &rules, scratch).map(|(it, why)| (it, why.map(Box::new))),
     })?;
+    if is_scheduled && rejection.is_none() {
+        // The limit may have been lowered since the first attempt of a stored batch.
+        rejection = SCRATCH.with_borrow_mut(|scratch| {
+            check_delivery_times(&batch, now, config.schedule_max_ms, scratch).err().map(Box::new)
+        });
+    }
     let expected_offset = if is_conditional {
         let is_required = config.conditional_append == ConditionalAppend::Required;
         SCRATCH.with_borrow_mut(|scratch| expected_base_offset(&batch, is_required, scratch))?

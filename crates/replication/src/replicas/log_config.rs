@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_cluster::configs::queues::schedule_limit;
 use milena_cluster::configs::{
     CompressionType, ConfigKey, ConfigResolver, StaticValues, TopicTiering, broker_keys,
     schema_validation, topic_keys as keys,
@@ -116,6 +117,8 @@ fn resolve(
         producer_id_expiration_ms: resolver.broker(broker_keys::PRODUCER_ID_EXPIRATION_MS),
         record_validation,
         conditional_append: resolver.topic(topic, keys::MILENA_CONDITIONAL_APPEND),
+        schedule_max_ms: schedule_limit(resolver.image, topic)
+            .map_or(0, |it| it.as_millis() as i64),
         schema_validation: overrides
             .and_then(|it| schema_validation(resolver, topic, it))
             .map(Arc::new),

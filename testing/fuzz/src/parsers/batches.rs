@@ -5,6 +5,7 @@ use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::{Batch, crc32c};
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use milena_protocol::record::compression::Compression;
+use milena_protocol::record::deliver_at::check_delivery_times;
 use milena_protocol::record::expansion::estimate_plain_bytes;
 use milena_protocol::record::expected_offset::{EXPECTED_OFFSET_HEADER, expected_base_offset};
 use milena_protocol::record::outline::{Outlines, Scratch};
@@ -58,6 +59,7 @@ fn read(bytes: &Bytes, scratch: &mut Scratch) -> Outcome {
     ProducerSnapshot::default().apply(bytes);
     let Ok((batch, _)) = Batch::parse(bytes) else { return Ok(false) };
     let _ = estimate_plain_bytes(&batch);
+    let _ = check_delivery_times(&batch, batch.max_timestamp(), 1_000, scratch);
     let _ = expected_base_offset(&batch, true, scratch);
     let _ = remote_batches::find_record(&batch, Offset(1), NOW);
     let _ = Outlines::of(&batch, PLAIN_BYTES, scratch).map(Iterator::count);
