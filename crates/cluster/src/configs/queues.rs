@@ -1,14 +1,21 @@
 //! The settings for key order and scheduled delivery, which need [`QUEUES_LEVEL`].
-//!
-//! Apache Kafka's controllers can store keys that they do not know, so readers check the level too.
 
 use std::time::Duration;
 
+use milena_base::collections::OrdMap;
+use milena_protocol::codec::Text;
+
+use super::resolve::ConfigResolver;
 use super::{group_keys, topic_keys};
-use crate::metadata::image::{ConfigResource, MetadataImage, QUEUES_LEVEL};
+use crate::metadata::image::{
+    ConfigOverrides, ConfigResource, INTERNAL_TOPICS, MetadataImage, QUEUES_LEVEL,
+};
+use crate::metadata::topic_names::check_name;
 
 /// The share group that copies due records to the `milena.schedule.target` of their topics.
 pub const SCHEDULE_GROUP: &str = "__milena_schedule";
+/// The most targets that a record may pass through.
+const MAX_HOPS: usize = 16;
 
 /// Whether a share group has `milena.share.ordering=key`.
 pub fn has_key_order(image: &MetadataImage, group: &str) -> bool {
@@ -29,6 +36,129 @@ pub fn schedule_target<'a>(image: &'a MetadataImage, topic: &str) -> Option<&'a 
     entry(image, ConfigResource::TOPIC, topic, key).filter(|target| !target.is_empty())
 }
 
+/// The topics that have a `milena.schedule.target`.
+pub fn schedule_sources(image: &MetadataImage) -> Vec<Text> {
+    let key = topic_keys::MILENA_SCHEDULE_TARGET.name();
+    let sources = image.configs().filter(|(_, overrides)| overrides.contains_key(key));
+    sources.map(|(topic, _)| topic.name.clone()).collect()
+}
+
 fn entry<'a>(image: &'a MetadataImage, kind: i8, name: &str, key: &str) -> Option<&'a str> {
     image.config_entry(kind, name, key).filter(|_| image.milena_version() >= QUEUES_LEVEL)
+}
+
+/// Rejects these settings of a topic or a group while a node might ignore them.
+pub(crate) fn check_level(
+    image: &MetadataImage,
+    overrides: &ConfigOverrides,
+) -> Result<(), String> {
+    let keys = [
+        group_keys::MILENA_SHARE_ORDERING.name(),
+        topic_keys::MILENA_SCHEDULE_MAX_MS.name(),
+        topic_keys::MILENA_SCHEDULE_TARGET.name(),
+    ];
+    match keys.into_iter().find(|key| overrides.contains_key(*key)) {
+        Some(key) if image.milena_version() < QUEUES_LEVEL => Err(format!(
+            "{key} needs a higher feature level; run `milena cluster features upgrade \
+             milena.version={QUEUES_LEVEL}`, which cannot be undone"
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Describes how a topic's settings contradict scheduled delivery, if they do.
+pub(crate) fn schedule_conflict(
+    resolver: &ConfigResolver<'_>,
+    topic: &str,
+    overrides: &ConfigOverrides,
+) -> Option<String> {
+    use topic_keys::{CLEANUP_POLICY, MILENA_SCHEDULE_MAX_MS as MAX, RETENTION_MS};
+    let own = |name: &str| overrides.get(name).map(Text::as_str);
+    let (max, max_ms) = (MAX.name(), resolver.with_own(own(MAX.name()), MAX).as_millis());
+    if max_ms == 0 {
+        return target_in(overrides).map(|_| format!("milena.schedule.target needs {max} above 0"));
+    }
+    let cleanup = resolver.with_own(own(CLEANUP_POLICY.name()), CLEANUP_POLICY);
+    let retention_ms = resolver.with_own(own(RETENTION_MS.name()), RETENTION_MS);
+    if INTERNAL_TOPICS.contains(&topic) {
+        Some(format!("An internal topic cannot have {max}"))
+    } else if cleanup.compact {
+        Some(format!(
+            "A topic with {max} needs cleanup.policy=delete, because compaction would remove \
+             records before they are due"
+        ))
+    } else if cleanup.delete && u128::try_from(retention_ms).is_ok_and(|ms| ms <= max_ms) {
+        Some(format!(
+            "A topic's retention.ms ({retention_ms}) must exceed its {max} ({max_ms}), or records \
+             would be deleted before they are due"
+        ))
+    } else {
+        None
+    }
+}
+
+/// Describes a conflict that a change of the brokers' defaults would cause in any topic.
+pub(crate) fn inherited_conflict(
+    before: &ConfigResolver<'_>,
+    after: &ConfigResolver<'_>,
+) -> Option<String> {
+    let key = topic_keys::MILENA_SCHEDULE_MAX_MS.name();
+    before.image.configs().filter(|it| it.1.contains_key(key)).find_map(|(topic, overrides)| {
+        let conflict = |resolver| schedule_conflict(resolver, &topic.name, overrides);
+        conflict(after).filter(|_| conflict(before).is_none())
+    })
+}
+
+fn target_in(overrides: &ConfigOverrides) -> Option<&Text> {
+    overrides.get(topic_keys::MILENA_SCHEDULE_TARGET.name()).filter(|target| !target.is_empty())
+}
+
+/// The targets that a request has set so far, which the image does not have yet.
+#[derive(Debug, Default)]
+pub struct ScheduleTargets(OrdMap<Text, Text>);
+
+impl ScheduleTargets {
+    /// Checks and notes the target among a topic's new overrides. It need not exist.
+    pub(crate) fn admit(
+        &mut self,
+        image: &MetadataImage,
+        topic: &Text,
+        overrides: &ConfigOverrides,
+    ) -> Result<(), String> {
+        let is_new = |target: &&Text| schedule_target(image, topic) != Some(target.as_str());
+        let Some(target) = target_in(overrides).filter(is_new) else { return Ok(()) };
+        check_name(target).map_err(|why| format!("Invalid milena.schedule.target: {why}"))?;
+        if target.starts_with("__") {
+            return Err("milena.schedule.target cannot be an internal topic".to_owned());
+        }
+        self.check_acyclic(image, topic, target)?;
+        self.0.insert(topic.clone(), target.clone());
+        Ok(())
+    }
+
+    /// Checks that the copies of a record end.
+    ///
+    /// # Errors
+    /// The message for the client. It names no other topic, which the client may not see.
+    pub fn check_acyclic(
+        &self,
+        image: &MetadataImage,
+        source: &str,
+        target: &str,
+    ) -> Result<(), String> {
+        let mut topic = target;
+        for _ in 0..MAX_HOPS {
+            if topic == source {
+                return Err(format!(
+                    "milena.schedule.target leads back to {source}, so records would be copied in \
+                     a cycle; choose another target"
+                ));
+            }
+            match self.0.get(topic).map(Text::as_str).or_else(|| schedule_target(image, topic)) {
+                Some(next) => topic = next,
+                None => return Ok(()),
+            }
+        }
+        Err(format!("milena.schedule.target leads through more than {MAX_HOPS} topics"))
+    }
 }

@@ -16,6 +16,7 @@ use super::features::ELIGIBLE_LEADERS;
 use super::isr::renewed;
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::client_metrics::ClientPatterns;
+use crate::configs::queues::{self, SCHEDULE_GROUP, ScheduleTargets};
 use crate::configs::{
     self, BrokenRule, ConfigDeclaration, ConfigEffect, ConfigResolver, ConfigType,
     ConfigUpdateMode, TopicTiering, broken_group_rules, broken_rules, client_metrics_keys,
@@ -66,6 +67,7 @@ impl Controller {
             return ControllerDecision { records: Vec::new(), response };
         }
         let mut records = Vec::new();
+        let mut targets = ScheduleTargets::default();
         let mut counts: OrdMap<&ConfigResource, usize> = OrdMap::new();
         for alteration in alterations {
             *counts.entry(&alteration.resource).or_default() += 1;
@@ -77,7 +79,7 @@ impl Controller {
                     let message = "Each resource must appear at most once.";
                     return Err(ControllerError::new(ErrorCode::INVALID_REQUEST, message));
                 }
-                records.extend(self.alter(alteration)?);
+                records.extend(self.alter(alteration, &mut targets)?);
                 Ok(())
             })
             .collect();
@@ -163,6 +165,13 @@ impl Controller {
                  milena.version={OWN_FORMATS_LEVEL}`"
             )));
         }
+        queues::check_level(&self.image, overrides).map_err(invalid_config)?;
+        // A conflict with a default from a node's file must not prevent unrelated changes.
+        let conflict = |overrides| queues::schedule_conflict(&resolver, topic, overrides);
+        if let Some(why) = conflict(overrides).filter(|why| conflict(before).as_ref() != Some(why))
+        {
+            return Err(invalid_config(why));
+        }
         self.check_schema_validation(topic, before, overrides)?;
         TopicTiering::check(&resolver, before, overrides).map_err(invalid_config)
     }
@@ -179,9 +188,16 @@ impl Controller {
             ConfigResource::BROKER => {
                 let node = resource.name.parse().map_or(NodeId::NONE, NodeId);
                 let image = self.image.with_config(resource, after.clone());
-                broken_rules(&ConfigResolver { node, image: &image, ..self.resolver() })
+                let current = ConfigResolver { node, ..self.resolver() };
+                let changed = ConfigResolver { image: &image, ..current };
+                if let Some(why) = queues::inherited_conflict(&current, &changed) {
+                    let message = format!("{why}. Set the value on such topics first.");
+                    return Err(invalid(resource, message));
+                }
+                broken_rules(&changed)
             }
             ConfigResource::GROUP => {
+                queues::check_level(&self.image, after).map_err(invalid_config)?;
                 let resolver = self.resolver();
                 broken_group_rules(&resolver, |declaration| {
                     let own = after.get(declaration.name).map(|value| value.to_string());
@@ -199,7 +215,11 @@ impl Controller {
         }
     }
 
-    fn alter(&self, alteration: &ConfigAlteration) -> Result<Vec<MetadataRecord>, ControllerError> {
+    fn alter(
+        &self,
+        alteration: &ConfigAlteration,
+        targets: &mut ScheduleTargets,
+    ) -> Result<Vec<MetadataRecord>, ControllerError> {
         let resource = &alteration.resource;
         self.check_resource(resource)?;
         let current = self.image.config(resource).map(|entries| (**entries).clone());
@@ -224,6 +244,7 @@ impl Controller {
         }
         if resource.kind == ConfigResource::TOPIC {
             self.check_topic(&resource.name, &current, &after)?;
+            targets.admit(&self.image, &resource.name, &after).map_err(invalid_config)?;
         }
         if resource.kind == ConfigResource::CLIENT_METRICS {
             let clients = after.get(client_metrics_keys::MATCH.name()).map_or("", Text::as_str);
@@ -343,6 +364,9 @@ impl Controller {
             },
             ConfigResource::GROUP if name.is_empty() => {
                 invalid("Default group resources are not allowed. Specify a group.".to_owned())
+            }
+            ConfigResource::GROUP if *name == SCHEDULE_GROUP => {
+                invalid(format!("The settings of group {SCHEDULE_GROUP} are fixed."))
             }
             ConfigResource::CLIENT_METRICS if name.is_empty() => {
                 invalid("Subscription name can't be empty".to_owned())

@@ -14,6 +14,7 @@ use milena_protocol::metadata_record::{
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use super::mutation_quota::MutationQuota;
 use crate::balance::ledger;
+use crate::configs::queues::ScheduleTargets;
 use crate::configs::{ConfigDescription, TopicTiering, broker_keys, describe_topic_with};
 use crate::metadata::image::{ConfigOverrides, ConfigResource, TopicImage};
 use crate::metadata::topic_names::{METADATA_TOPIC, ambiguous_metric_name};
@@ -137,6 +138,7 @@ impl Controller {
             quota: if validate_only { &mut unlimited } else { quota },
             records: Vec::new(),
             taken: OrdMap::new(),
+            targets: ScheduleTargets::default(),
             next_broker: self
                 .balanced_start()
                 .unwrap_or_else(|| topics.first().map_or(0, |topic| usize::from(topic.id.0[15]))),
@@ -164,7 +166,9 @@ impl Controller {
         quota: &mut MutationQuota,
     ) -> ControllerDecision<Result<CreatedTopic, ControllerError>> {
         let (records, taken) = Default::default();
-        let mut run = TopicCreation { controller: self, quota, records, taken, next_broker: 0 };
+        let targets = ScheduleTargets::default();
+        let mut run =
+            TopicCreation { controller: self, quota, records, taken, targets, next_broker: 0 };
         let response = run.restore(name, id);
         ControllerDecision { records: run.records, response }
     }
@@ -449,6 +453,7 @@ struct TopicCreation<'a> {
     records: Vec<MetadataRecord>,
     /// The topics of this request, keyed by their names in metrics.
     taken: OrdMap<String, Text>,
+    targets: ScheduleTargets,
     next_broker: usize,
 }
 
@@ -457,6 +462,7 @@ impl TopicCreation<'_> {
         let metric_name = self.check_unused(&topic.name)?;
         let mut configs = self.controller.topic_overrides(&topic.name, &topic.configs)?;
         TopicTiering::apply_default(&self.controller.resolver(), &topic.name, &mut configs)
+            .and_then(|()| self.targets.admit(&self.controller.image, &topic.name, &configs))
             .map_err(|message| ControllerError::new(ErrorCode::INVALID_CONFIG, message))?;
         let assignments =
             if topic.assignments.is_empty() { self.place(topic)? } else { self.given(topic)? };
