@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 
 use clap::ArgMatches;
 use milena_client::ClientError;
+use milena_cluster::configs::topic_keys::MILENA_SCHEDULE_TARGET;
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_protocol::error_code::ErrorCode;
 
@@ -84,6 +85,10 @@ pub fn next_step_after(error: &ClientError) -> Option<String> {
         let step = "no client may read or write this topic, whatever its ACLs; `milena zookeeper` \
                     reads and changes znodes";
         return Some(step.to_owned());
+    }
+    let message = refused.message.as_deref().unwrap_or_default();
+    if refused.code == TOPIC && message.contains(MILENA_SCHEDULE_TARGET.name()) {
+        return Some("an administrator can allow both with `milena acl add`".to_owned());
     }
     next_step(refused.code)
 }

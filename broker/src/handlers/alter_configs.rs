@@ -8,6 +8,7 @@ use milena_cluster::metadata::image::ConfigResource;
 use milena_protocol::api::alter_configs::{
     AlterConfigsRequest, AlterConfigsResource, AlterConfigsResourceResponse, AlterConfigsResponse,
 };
+use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_runtime::request::RequestContext;
 
@@ -56,9 +57,10 @@ async fn decide(
         (ConfigResource { kind, name }, configs.collect())
     };
     let wanted = request.resources.into_iter().map(replacement).collect();
-    let results = alter_authorized(&broker, &context, wanted, move |controller, wanted| {
-        controller.replace_configs(&wanted, validate_only)
-    });
+    let results =
+        alter_authorized(&broker, &context, wanted, setting, move |controller, wanted| {
+            controller.replace_configs(&wanted, validate_only)
+        });
     let responses = results.await.into_iter().map(|(resource, error_code, error_message)| {
         AlterConfigsResourceResponse {
             error_code,
@@ -68,4 +70,8 @@ async fn decide(
         }
     });
     AlterConfigsResponse { responses: responses.collect(), ..Default::default() }
+}
+
+fn setting((key, value): &(Text, Option<Text>)) -> (&str, Option<&str>) {
+    (key, value.as_deref())
 }

@@ -29,7 +29,7 @@ use milena_runtime::system::entropy::new_uuid;
 
 use super::execute_command;
 use crate::broker::Broker;
-use crate::request_steps::{client_change, forward, resolve, throttle};
+use crate::request_steps::{client_change, forward, resolve, schedule_target, throttle};
 
 /// Creates topics, or only checks whether that is possible.
 pub async fn handle(
@@ -107,8 +107,21 @@ async fn create(
         let resource = AclResource::Topic(name);
         broker.security.authorizer.sees(requester, AclOperation::DescribeConfigs, resource)
     };
-    let (allowed, rejected): (Vec<_>, Vec<_>) =
-        request.topics.into_iter().partition(|topic| may_create(&topic.name));
+    let denied = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+    let (mut allowed, mut rejected) = (Vec::new(), Vec::new());
+    for topic in request.topics {
+        let denial = match may_create(&topic.name) {
+            true => topic.configs.iter().find_map(|it| {
+                let setting = (&*it.name, it.value.as_deref());
+                schedule_target::denial(&broker, &context, &topic.name, setting)
+            }),
+            false => Some(denied.text().unwrap_or_default().to_owned()),
+        };
+        match denial {
+            None => allowed.push(topic),
+            message => rejected.push(fault(topic.name, denied, message)),
+        }
+    }
     let names: Vec<Text> = allowed.iter().map(|topic| topic.name.clone()).collect();
     let new: Vec<NewTopic> = allowed.into_iter().map(new_topic).collect();
     let keys = new.iter().flat_map(|topic| &topic.configs).map(|(name, _)| &**name);
@@ -140,9 +153,7 @@ async fn create(
     if !validate_only && topics.iter().any(|topic| topic.error_code.is_none()) {
         without_effect.iter().for_each(ConfigWarning::log);
     }
-    let denied = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-    let message = || denied.text().map(str::to_owned);
-    topics.extend(rejected.into_iter().map(|topic| fault(topic.name, denied, message())));
+    topics.extend(rejected);
     CreateTopicsResponse { throttle_time_ms: throttle::millis(wait), topics }
 }
 

@@ -27,7 +27,7 @@ use milena_runtime::telemetry::broker_loggers::{self, BROKER_LOGGER};
 
 use super::execute_command;
 use crate::broker::Broker;
-use crate::request_steps::{client_change, forward};
+use crate::request_steps::{client_change, forward, schedule_target};
 
 /// Changes configurations. If one change to a resource is rejected, that resource stays unchanged.
 pub async fn handle(
@@ -195,11 +195,13 @@ async fn decide(
         (ConfigResource { kind, name }, resource.configs.into_iter().map(change).collect())
     };
     let wanted = request.resources.into_iter().map(alteration).collect();
-    let results = alter_authorized(&broker, &context, wanted, move |controller, wanted| {
-        let wanted =
-            wanted.into_iter().map(|(resource, changes)| ConfigAlteration { resource, changes });
-        controller.incremental_alter_configs(&wanted.collect::<Vec<_>>(), validate_only)
-    });
+    let results =
+        alter_authorized(&broker, &context, wanted, setting, move |controller, wanted| {
+            let wanted = wanted
+                .into_iter()
+                .map(|(resource, changes)| ConfigAlteration { resource, changes });
+            controller.incremental_alter_configs(&wanted.collect::<Vec<_>>(), validate_only)
+        });
     let responses: Vec<_> = results
         .await
         .into_iter()
@@ -216,18 +218,28 @@ async fn decide(
     IncrementalAlterConfigsResponse { responses, ..Default::default() }
 }
 
+fn setting((key, change, value): &(Text, Option<Change>, Option<Text>)) -> (&str, Option<&str>) {
+    (key, value.as_deref().filter(|_| *change != Some(Change::Delete)))
+}
+
 /// Passes the changes of the resources that the client may alter to the controller. Returns the
-/// error code and message of each resource, in order.
+/// error code and message of each resource, in order. `setting` returns what a change sets.
 pub(super) async fn alter_authorized<C: Send + 'static>(
     broker: &Broker,
     context: &RequestContext,
-    mut wanted: Vec<(ConfigResource, C)>,
-    decide: impl FnOnce(&Controller, Vec<(ConfigResource, C)>) -> AlterDecision + Send + 'static,
+    mut wanted: Vec<(ConfigResource, Vec<C>)>,
+    setting: fn(&C) -> (&str, Option<&str>),
+    decide: impl FnOnce(&Controller, Vec<(ConfigResource, Vec<C>)>) -> AlterDecision + Send + 'static,
 ) -> Vec<(ConfigResource, ErrorCode, Option<Text>)> {
     let mut results = Vec::with_capacity(wanted.len());
-    wanted.retain(|(resource, _)| {
-        let denied = may_alter(broker, context, resource.kind, &resource.name).err();
-        let message = denied.and_then(ErrorCode::text).map(Into::into);
+    wanted.retain(|(resource, changes)| {
+        let mut denied = may_alter(broker, context, resource.kind, &resource.name).err();
+        let mut message: Option<Text> = denied.and_then(ErrorCode::text).map(Into::into);
+        if denied.is_none() && resource.kind == ConfigResource::TOPIC {
+            let denial = |it| schedule_target::denial(broker, context, &resource.name, setting(it));
+            message = changes.iter().find_map(denial).map(Into::into);
+            denied = message.is_some().then_some(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+        }
         results.push((resource.clone(), denied.unwrap_or(ErrorCode::NONE), message));
         denied.is_none()
     });

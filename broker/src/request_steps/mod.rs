@@ -7,5 +7,6 @@ pub mod forward;
 pub mod groups;
 pub mod leader_hint;
 pub mod resolve;
+pub mod schedule_target;
 pub mod throttle;
 pub mod transactions;

@@ -15,7 +15,8 @@ groups and transactional ids in its request, or on the cluster. They are checked
 The first missing one determines the error, whether or not the resource exists. Read, Write, \
 Delete and Alter imply Describe, and AlterConfigs implies DescribeConfigs. APIs that are not \
 listed require no permission. CallSchemaRegistry needs those of the \
-[schema registry](../develop/schema-registry.md#permissions).
+[schema registry](../develop/schema-registry.md#permissions). Setting `milena.schedule.target` \
+also needs Read on the topic and Write on the target.
 
 | Key | API | Request | Requires any of | Result if denied |
 | --- | --- | --- | --- | --- |
