@@ -26,6 +26,7 @@ mod record_kinds;
 pub mod record_style;
 mod relocate;
 mod restore;
+mod schedule;
 mod schema_source;
 mod schemas;
 mod share_reader;
@@ -79,6 +80,7 @@ Examples:
 Examples:
   echo 'ann:tea' | milena topic produce orders --key-delimiter :
   echo 'withdraw 30' | milena topic produce ledger --expect-offset 7
+  echo 'remind ann' | milena topic produce jobs --delay 15m
   milena topic produce orders --encode < orders.jsonl
   milena topic consume orders --exit --json | milena topic produce copy --input json")]
     Produce(Box<produce::Produce>),

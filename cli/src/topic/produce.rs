@@ -31,6 +31,7 @@ use super::lines::{self, InputLine, TextOptions};
 use super::pretty_values;
 use super::produce_notices::ProduceNotices;
 use super::record_kinds::{AcceptedKinds, RecordKind};
+use super::schedule::Schedule;
 use super::tombstones::{self, KeyIndex};
 use crate::connect::{Connect, block_on};
 use crate::denial;
@@ -87,6 +88,8 @@ pub struct Produce {
     #[arg(long, value_name = "OFFSET", conflicts_with_all = ["acks", "repartition"],
         value_parser = clap::value_parser!(i64).range(0..))]
     expect_offset: Option<i64>,
+    #[command(flatten)]
+    schedule: Schedule,
     /// Turns empty keys and values into null.
     #[arg(short = 'Z', long)]
     null: bool,
@@ -252,6 +255,7 @@ impl ProduceCounts {
 
 async fn produce(arguments: &Produce, out: &mut impl Write) -> CliResult<ProduceCounts> {
     let client = arguments.connect.client().await?;
+    arguments.schedule.check_topic(&client, &arguments.name).await?;
     let encoder = &arguments.encoding.encoder(&arguments.name, &arguments.connect, &client).await?;
     let Produce { name, encoding, connect, .. } = arguments;
     let notices = ProduceNotices::prepare(&client, name, &encoding.registry, connect).await;
@@ -386,7 +390,7 @@ fn parse_line(
         false => Some(record(arguments, template, line)),
     };
     counts.aborted += usize::from(parsed.is_none());
-    parsed.map(|record| encoder.encode(record)).transpose()
+    parsed.map(|record| encoder.encode(arguments.schedule.apply(record))).transpose()
 }
 
 /// Sends records and reports their results.
