@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use milena_base::collections::OrdMap;
+use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_coordinators::group::share;
 use milena_coordinators::share::partition::Acknowledgement;
 use milena_coordinators::share::state::SharePartitionKey;
@@ -37,6 +38,10 @@ pub fn check(
     groups::check_share_protocol(broker)?;
     let group = group.ok_or(ErrorCode::INVALID_REQUEST)?;
     groups::check(broker, context, AclOperation::Read, group)?;
+    // A record that a client accepted would never reach its target.
+    if *group == SCHEDULE_GROUP {
+        return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED);
+    }
     let member = member.filter(|id| share::is_member_id(id)).ok_or(ErrorCode::INVALID_REQUEST)?;
     // Copies: slices would keep the request's frame in memory.
     Ok(ShareMember { group: group.detach(), id: member.detach() })

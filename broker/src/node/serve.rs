@@ -177,6 +177,8 @@ impl Node {
         if broker.faults.get().is_none() {
             broker.readiness.open_fast_path();
         }
+        // After a restore, which sets where the copies continue.
+        tasks.spawn("schedule targets", broker.share.copier.clone().run(broker.replicas.clone()));
         tasks.spawn("metadata backup", backup::keep_metadata_saved(broker.clone()));
         if broker.tiering.store().is_some() {
             tasks.spawn("offsets backup", backup::keep_state_saved(broker.clone()));

@@ -26,6 +26,8 @@ pub struct MetadataCache {
     unclean_elections: AtomicU64,
     /// The number of images that changed ACLs, credentials, tokens or quotas.
     security_version: AtomicU64,
+    /// The number of images that changed settings.
+    configs_version: AtomicU64,
     /// When each registered broker was last seen to become fenced.
     fenced_at: Mutex<OrdMap<NodeId, Instant>>,
 }
@@ -45,6 +47,7 @@ impl MetadataCache {
             replaced: Notify::new(),
             unclean_elections: AtomicU64::new(0),
             security_version: AtomicU64::new(0),
+            configs_version: AtomicU64::new(0),
             fenced_at: Mutex::default(),
         }
     }
@@ -82,6 +85,7 @@ impl MetadataCache {
         if changes.security {
             self.security_version.fetch_add(1, Ordering::Release);
         }
+        self.configs_version.fetch_add(u64::from(!changes.configs.is_empty()), Ordering::Release);
         self.replaced.notify_waiters();
         unclean
     }
@@ -102,6 +106,11 @@ impl MetadataCache {
     /// reads it before it is authorized, and is authorized again if it differs after the wait.
     pub fn security_version(&self) -> u64 {
         self.security_version.load(Ordering::Acquire)
+    }
+
+    /// A number that changes after any resource's settings have.
+    pub fn configs_version(&self) -> u64 {
+        self.configs_version.load(Ordering::Acquire)
     }
 
     /// Waits for the next image.

@@ -19,6 +19,7 @@ mod mirror;
 mod positions;
 mod profiles;
 mod records;
+mod schedule;
 mod schemas;
 mod shell_docs;
 mod slips;

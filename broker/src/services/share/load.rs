@@ -3,6 +3,7 @@
 use std::iter::once;
 use std::sync::Arc;
 
+use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_cluster::configs::{ShareOffsetReset, group_keys};
 use milena_coordinators::share::partition::{AppendTimes, SharePartition, SharePartitionStart};
 use milena_coordinators::share::state::{SharePartitionKey, ShareState, ShareStateChange};
@@ -56,7 +57,9 @@ async fn begin_group(
     partition: &Arc<Partition>,
     state: &ShareState,
 ) -> Result<Offset, ErrorCode> {
-    let reset = {
+    let reset = if key.group == SCHEDULE_GROUP {
+        ShareOffsetReset::Earliest
+    } else {
         let image = context.metadata.image();
         let resolver = context.resolver(&image);
         resolver.group_override(&key.group, group_keys::SHARE_AUTO_OFFSET_RESET).unwrap_or_default()

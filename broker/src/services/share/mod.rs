@@ -12,6 +12,8 @@ mod log_batches;
 pub mod partition;
 pub mod partitions;
 pub mod persister;
+mod schedule_copier;
+mod schedule_writer;
 pub mod sessions;
 mod state;
 pub mod state_changes;

@@ -255,6 +255,12 @@ impl LiveSharePartition {
         self.changed.notify_one();
     }
 
+    /// Drops the locks and the index. The next request reads the stored state again.
+    pub(super) fn end(&self) {
+        self.state.lock().ended = Some(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        self.changed.notify_one();
+    }
+
     /// The number of records waiting to be dead-lettered.
     pub(super) fn archiving_records(&self) -> i64 {
         self.state.lock().machine.archiving_records()

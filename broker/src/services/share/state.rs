@@ -17,6 +17,7 @@ use super::dead_letter_recovery::write_pending_dead_letters;
 use super::dead_letter_writer::DeadLetterWriter;
 use super::partitions::SharePartitions;
 use super::persister::SharePersister;
+use super::schedule_copier::ScheduleCopier;
 use super::sessions::ShareSessions;
 use crate::coordinators::{CoordinatorResources, CoordinatorShards, follow_leadership, load_all};
 use crate::services::tiering::Tiering;
@@ -28,6 +29,7 @@ pub struct ShareGroups {
     /// Reads and writes that state, on whichever broker it is stored.
     pub states: Arc<SharePersister>,
     pub partitions: Arc<SharePartitions>,
+    pub copier: Arc<ScheduleCopier>,
     pub sessions: ShareSessions,
 }
 
@@ -55,9 +57,11 @@ impl ShareGroups {
             clock: SteadyClock::default(),
             wall_clock: WallClock,
         }));
+        let network = BrokerConnector::new(PeerPurpose::ScheduleTargets, config, metadata.clone());
+        let copier = Arc::new(ScheduleCopier::new(partitions.clone(), network));
         let slots = config.get(broker_keys::GROUP_SHARE_MAX_SHARE_SESSIONS).unsigned_abs();
         let sessions = ShareSessions::new(slots as usize, partitions.clone());
-        Self { coordinators, states, partitions, sessions }
+        Self { coordinators, states, partitions, copier, sessions }
     }
 
     /// Starts the tasks that load share coordinators and write pending dead-letter records.

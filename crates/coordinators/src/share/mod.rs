@@ -9,4 +9,5 @@ pub mod batches;
 pub mod coordinator;
 pub mod letter_route;
 pub mod partition;
+pub mod schedule_route;
 pub mod state;

@@ -50,6 +50,8 @@ pub enum PeerPurpose {
     Audit,
     /// Dead letters of share groups.
     DeadLetters,
+    /// Due records for the `milena.schedule.target` of their topic.
+    ScheduleTargets,
     /// Metrics of clients for their topic.
     Metrics,
     /// The requests of ZooKeeper clients, for the leader of that service.
@@ -159,6 +161,7 @@ impl PeerPurpose {
             Self::HttpAdministration => format!("broker-{node}-administration"),
             Self::Audit => format!("broker-{node}-audit"),
             Self::DeadLetters => format!("broker-{node}-dead-letters"),
+            Self::ScheduleTargets => format!("broker-{node}-schedule"),
             Self::Metrics => format!("broker-{node}-client-metrics"),
             Self::ZooKeeperRelay => format!("broker-{node}-zookeeper"),
             Self::SchemaRegistry => format!("broker-{node}-schema-registry"),
@@ -196,6 +199,7 @@ impl PeerPurpose {
             | Self::Repair
             | Self::Audit
             | Self::DeadLetters
+            | Self::ScheduleTargets
             | Self::Mirror
             | Self::Metrics => Duration::from_secs(15),
             Self::VoterCheck | Self::VoterSearch | Self::Formation => Duration::from_secs(1),

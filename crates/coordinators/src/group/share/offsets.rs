@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use milena_base::collections::{OrdMap, OrdSet};
+use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_cluster::coordinator::RequestTicket;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::ClockReading;
@@ -257,7 +258,9 @@ impl ShareGroup {
 
     /// Returns whether the group has been empty for longer than its retention.
     pub fn is_expired(&self, now: Timestamp, settings: &ShareGroupSettings) -> bool {
-        let Some(retention) = settings.retention.filter(|_| self.is_deserted()) else {
+        // The brokers use their group without being members.
+        let is_unused = self.is_deserted() && self.id != SCHEDULE_GROUP;
+        let Some(retention) = settings.retention.filter(|_| is_unused) else {
             return false;
         };
         // If the group never had members, its offsets were set for future ones.

@@ -12,9 +12,9 @@ pub trait ShareRules {
     }
 
     /// Returns whether a record with this delivery count is not delivered again after it is
-    /// released.
+    /// released. The count saturates, and the largest limit means none.
     fn is_spent(delivery_count: i16, limit: i16) -> bool {
-        delivery_count >= limit
+        delivery_count >= limit && limit < i16::MAX
     }
 
     /// Returns whether new records may be delivered while `unfinished` records are in flight.

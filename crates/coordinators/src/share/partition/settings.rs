@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_cluster::configs::{ConfigResolver, broker_keys, group_keys};
 
 use crate::share::backoff::RetryBackoff;
@@ -32,6 +33,26 @@ impl ShareSettings {
     /// Returns the effective settings of a group. A value that was set before the brokers' limits
     /// were narrowed is clamped to them.
     pub fn of(resolver: &ConfigResolver<'_>, group: &str) -> Self {
+        let configured = Self::configured(resolver, group);
+        if group != SCHEDULE_GROUP {
+            return configured;
+        }
+        // The copy to a target gives up no record, and cannot be aborted later.
+        Self {
+            delivery_limit: i16::MAX,
+            lock_duration: Duration::from_secs(600),
+            is_committed_only: true,
+            backoff: RetryBackoff {
+                initial: Duration::from_millis(500),
+                max: Duration::from_secs(30),
+                multiplier_permille: 2_000,
+                jitter_permille: 0,
+            },
+            ..configured
+        }
+    }
+
+    fn configured(resolver: &ConfigResolver<'_>, group: &str) -> Self {
         let locks = resolver
             .group_override(group, group_keys::SHARE_PARTITION_MAX_RECORD_LOCKS)
             .unwrap_or_else(|| resolver.broker(broker_keys::GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS))

@@ -1,0 +1,211 @@
+//! Writes copies of acquired records to the target of their topic.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_base::collections::OrdMap;
+use milena_client::error::ClientError;
+use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+use milena_coordinators::share::schedule_route::ScheduleTarget;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Offset;
+use milena_protocol::record::Batch;
+use milena_protocol::record::compression::{Compression, decompress};
+use milena_protocol::record::record::Records;
+use milena_protocol::record::validate::MAX_PLAIN_BYTES;
+use milena_replication::peers::BrokerConnector;
+use milena_runtime::system::blocking::run_in_place_if;
+use tokio::sync::Mutex;
+
+use super::partition::AcquiredRecords;
+
+/// How long a copy is retried before its record is released.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
+/// The largest record that is sent, and the memory of a producer, in bytes.
+const MAX_RECORD_BYTES: usize = 64 << 20;
+/// A larger batch can take milliseconds to decompress.
+const LARGE_BATCH_BYTES: usize = 64 << 10;
+
+/// The records that were not copied, each with the reason.
+pub(super) type FailedCopies = OrdMap<Offset, String>;
+
+pub(super) struct ScheduleWriter {
+    pub(super) network: BrokerConnector,
+    /// Each target has its own producers, so that an unavailable one delays no other.
+    producers: Mutex<Vec<(ScheduleTarget, Compression, Weak<Producer>)>>,
+}
+
+impl ScheduleWriter {
+    pub(super) fn new(network: BrokerConnector) -> Self {
+        Self { network, producers: Mutex::default() }
+    }
+
+    /// Copies the records in order. `used` keeps the producers connected for the next call.
+    pub(super) async fn copy(
+        &self,
+        target: &ScheduleTarget,
+        acquired: &AcquiredRecords,
+        used: &mut Vec<Arc<Producer>>,
+    ) -> FailedCopies {
+        let offsets = acquired.ranges.iter().flat_map(|range| range.first.0..=range.last.0);
+        let offsets: Vec<Offset> = offsets.map(Offset).collect();
+        let all_failed = |why: String| offsets.iter().map(|it| (*it, why.clone())).collect();
+        let batches = match verified_batches(&acquired.records) {
+            Ok(batches) => batches,
+            Err(why) => return all_failed(why),
+        };
+        // A record may fit into the target only if it is compressed again.
+        let mut codecs = batches.iter().filter_map(|batch| batch.attributes().codec());
+        let codec = codecs.find(|codec| *codec != Compression::None).unwrap_or_default();
+        let producer = match self.producer(target, codec).await {
+            Ok(producer) => producer,
+            Err(error) => return all_failed(error.to_string()),
+        };
+        if !used.iter().any(|known| Arc::ptr_eq(known, &producer)) {
+            used.push(Arc::clone(&producer));
+        }
+        let mut round = CopyRound {
+            producer: &producer,
+            topic: target.topic.as_str().into(),
+            failed: FailedCopies::new(),
+            rejected: Vec::new(),
+            outage: None,
+        };
+        round.send(&batches, &offsets, false).await;
+        // A broker rejects a whole batch for one record, so each gets a batch of its own.
+        let mut rejected = std::mem::take(&mut round.rejected);
+        rejected.sort_unstable();
+        round.send(&batches, &rejected, true).await;
+        round.failed
+    }
+
+    async fn producer(
+        &self,
+        target: &ScheduleTarget,
+        compression: Compression,
+    ) -> Result<Arc<Producer>, ClientError> {
+        let mut producers = self.producers.lock().await;
+        let mut same = producers.iter().filter(|it| it.0 == *target && it.1 == compression);
+        if let Some(known) = same.find_map(|(.., producer)| producer.upgrade()) {
+            return Ok(known);
+        }
+        let options = ProducerOptions {
+            compression,
+            linger: Duration::from_millis(1),
+            max_request_bytes: MAX_RECORD_BYTES,
+            buffer_bytes: MAX_RECORD_BYTES,
+            delivery_timeout: DELIVERY_TIMEOUT,
+            create_topics: false,
+            ..ProducerOptions::default()
+        };
+        let producer = Arc::new(Producer::new(self.network.client().await?, options));
+        producers.retain(|(.., producer)| producer.strong_count() > 0);
+        producers.push((target.clone(), compression, Arc::downgrade(&producer)));
+        Ok(producer)
+    }
+}
+
+struct CopyRound<'a> {
+    producer: &'a Producer,
+    topic: Arc<str>,
+    failed: FailedCopies,
+    /// The failed records whose batch the target has rejected for its contents.
+    rejected: Vec<Offset>,
+    /// An error that the remaining records would wait for too.
+    outage: Option<String>,
+}
+
+impl CopyRound<'_> {
+    /// Sends the records at these sorted offsets. An offset without a record needs no copy.
+    async fn send(&mut self, batches: &[Batch<'_>], offsets: &[Offset], is_one_by_one: bool) {
+        let mut in_flight = Vec::new();
+        for batch in batches {
+            let [start, end] = [batch.base_offset(), batch.next_offset()]
+                .map(|bound| offsets.partition_point(|offset| *offset < bound));
+            let Some(wanted @ [_, ..]) = offsets.get(start..end) else { continue };
+            let is_large = batch.total_bytes() > LARGE_BATCH_BYTES;
+            let Some(copies) = run_in_place_if(is_large, || copies(batch, wanted, &self.topic))
+            else {
+                let why = "its batch cannot be decoded";
+                self.failed.extend(wanted.iter().map(|offset| (*offset, why.to_owned())));
+                continue;
+            };
+            for (offset, copy) in copies {
+                if let Some(why) = &self.outage {
+                    self.failed.insert(offset, why.clone());
+                    continue;
+                }
+                match self.producer.send(copy).await {
+                    Ok(delivery) if is_one_by_one => self.note(offset, delivery.wait().await.err()),
+                    Ok(delivery) => in_flight.push((offset, delivery)),
+                    Err(error) => self.note(offset, Some(error)),
+                }
+            }
+        }
+        for (offset, delivery) in in_flight {
+            self.note(offset, delivery.wait().await.err());
+        }
+    }
+
+    fn note(&mut self, offset: Offset, error: Option<ClientError>) {
+        let Some(error) = error else {
+            self.failed.remove(&offset);
+            return;
+        };
+        match error.code() {
+            Some(
+                ErrorCode::INVALID_RECORD
+                | ErrorCode::MESSAGE_TOO_LARGE
+                | ErrorCode::RECORD_LIST_TOO_LARGE,
+            ) => self.rejected.push(offset),
+            _ if matches!(error, ClientError::Unwritable { .. }) => {}
+            _ => self.outage = Some(error.to_string()),
+        }
+        self.failed.insert(offset, error.to_string());
+    }
+}
+
+/// Splits acquired bytes into batches. A copy gets a new checksum, which must not cover damage.
+fn verified_batches(mut rest: &[u8]) -> Result<Vec<Batch<'_>>, String> {
+    let mut batches = Vec::new();
+    while !rest.is_empty() {
+        let parsed = Batch::parse(rest).and_then(|it| it.0.verify_crc().map(|()| it));
+        let (batch, next) = parsed.map_err(|error| format!("the log cannot be read: {error}"))?;
+        batches.push(batch);
+        rest = next;
+    }
+    Ok(batches)
+}
+
+/// Returns the copies of the wanted records, or `None` if the batch is unreadable. They get the
+/// current time, so that the wait does not count towards the target's retention.
+fn copies(
+    batch: &Batch<'_>,
+    wanted: &[Offset],
+    topic: &Arc<str>,
+) -> Option<Vec<(Offset, NewRecord)>> {
+    let mut plain = Vec::new();
+    match batch.attributes().codec()? {
+        Compression::None => plain.extend_from_slice(batch.records_bytes()),
+        codec => decompress(codec, batch.records_bytes(), MAX_PLAIN_BYTES, &mut plain).ok()?,
+    }
+    let plain = Bytes::from(plain);
+    let share = |bytes: Option<&[u8]>| bytes.map(|bytes| plain.slice_ref(bytes));
+    let mut copies = Vec::with_capacity(wanted.len());
+    for record in Records::new(&plain, batch.record_count()) {
+        let record = record.ok()?;
+        let offset = batch.base_offset().plus(i64::from(record.offset_delta));
+        if wanted.binary_search(&offset).is_err() {
+            continue;
+        }
+        let mut copy = NewRecord::new(Arc::clone(topic));
+        (copy.key, copy.value) = (share(record.key), share(record.value));
+        for header in record.headers() {
+            let (name, value) = header.ok()?;
+            copy.headers.push((name.into_owned(), share(value)));
+        }
+        copies.push((offset, copy));
+    }
+    Some(copies)
+}
