@@ -3,12 +3,15 @@
 //! The offsets come from the share coordinators. Version 1 adds the lag, which requires querying
 //! the partition leaders for their offsets. A partition without an offset has −1 and no error.
 //! Tagged fields report the records that wait for their retry backoff or delivery delay.
+//! A link requests the finished ranges instead.
 
 use std::sync::Arc;
 
+use futures_util::future::join_all;
+use milena_cluster::configs::queues::{SCHEDULE_GROUP, has_key_order};
 use milena_cluster::request_limits::check_partitions;
 use milena_coordinators::group::{GroupRequest, SharePartitions};
-use milena_coordinators::share::state::ShareStateSummary;
+use milena_coordinators::share::state::{SharePartitionKey, ShareStateSummary};
 use milena_protocol::api::node_share::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
     DescribeShareGroupOffsetsRequestTopic, DescribeShareGroupOffsetsResponse,
@@ -29,6 +32,9 @@ use crate::status::share_lag;
 
 /// The first version with the lag.
 const HAS_LAG: i16 = 1;
+/// Larger finished ranges need a request for their partition alone, which bounds the response.
+const MAX_LISTED_RANGES_BYTES: i32 = 4096;
+const READ_TOGETHER: usize = 1000;
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -36,6 +42,10 @@ pub async fn handle(
     request: DescribeShareGroupOffsetsRequest,
 ) -> DescribeShareGroupOffsetsResponse {
     let mut groups = Vec::with_capacity(request.groups.len());
+    let is_single = matches!(&request.groups[..], [group]
+        if matches!(group.topics.as_deref(), Some([topic]) if topic.partitions.len() == 1));
+    let limit = if is_single { i32::MAX } else { MAX_LISTED_RANGES_BYTES };
+    let max_ranges_bytes = request.max_ranges_bytes.clamp(0, limit);
     let mut named = NamedOffsets::default();
     for mut requested in request.groups {
         if requested.topics.is_none() && !named.add_whole_group(&requested.group_id) {
@@ -46,7 +56,7 @@ pub async fn handle(
             partitions.retain_new(&topic.topic_name, Uuid::ZERO, &mut topic.partitions);
         }
         let group_id = requested.group_id.clone();
-        let described = describe(&broker, &context, requested).await;
+        let described = describe(&broker, &context, requested, max_ranges_bytes).await;
         groups.push(described.unwrap_or_else(|error_code| {
             DescribeShareGroupOffsetsResponseGroup {
                 group_id,
@@ -63,10 +73,14 @@ async fn describe(
     broker: &Arc<Broker>,
     context: &RequestContext,
     requested: DescribeShareGroupOffsetsRequestGroup,
+    max_ranges_bytes: i32,
 ) -> Result<DescribeShareGroupOffsetsResponseGroup, ErrorCode> {
     let DescribeShareGroupOffsetsRequestGroup { group_id, topics } = requested;
     groups::check_share_protocol(broker)?;
-    groups::check(broker, context, AclOperation::Describe, &group_id)?;
+    // Which records were copied to a topic's target is a part of that topic.
+    if max_ranges_bytes == 0 || group_id != SCHEDULE_GROUP {
+        groups::check(broker, context, AclOperation::Describe, &group_id)?;
+    }
     let requested = match topics {
         Some(topics) => topics,
         None => known_topics(broker, context, &group_id).await?,
@@ -75,7 +89,7 @@ async fn describe(
     check_partitions(&group_id, sizes).map_err(|_| ErrorCode::INVALID_REQUEST)?;
     let mut topics = Vec::with_capacity(requested.len());
     for topic in requested {
-        topics.push(describe_topic(broker, context, &group_id, topic).await);
+        topics.push(describe_topic(broker, context, &group_id, topic, max_ranges_bytes).await);
     }
     Ok(DescribeShareGroupOffsetsResponseGroup { group_id, topics, ..Default::default() })
 }
@@ -102,6 +116,7 @@ async fn describe_topic(
     context: &RequestContext,
     group: &Text,
     requested: DescribeShareGroupOffsetsRequestTopic,
+    max_ranges_bytes: i32,
 ) -> DescribeShareGroupOffsetsResponseTopic {
     let DescribeShareGroupOffsetsRequestTopic { topic_name, partitions } = requested;
     if let Err(code) = resolve::check(broker, context, AclOperation::Describe, &topic_name) {
@@ -127,6 +142,22 @@ async fn describe_topic(
         };
     };
     let topic_id = topic.id();
+    if max_ranges_bytes > 0 {
+        let mut described = Vec::new();
+        for partitions in partitions.chunks(READ_TOGETHER) {
+            let mut reads = Vec::new();
+            for &partition in partitions {
+                let key = SharePartitionKey { group: group.clone(), topic_id, partition };
+                reads.push(with_finished(broker, key, max_ranges_bytes));
+            }
+            described.extend(join_all(reads).await);
+        }
+        return DescribeShareGroupOffsetsResponseTopic {
+            topic_name,
+            topic_id,
+            partitions: described,
+        };
+    }
     let summaries = share_lag::summaries(broker, group, topic, &partitions).await;
     let lags = if context.version >= HAS_LAG {
         share_lag::lags(broker, topic, &partitions, &summaries).await
@@ -147,6 +178,24 @@ async fn describe_topic(
     });
     let partitions = partitions.collect();
     DescribeShareGroupOffsetsResponseTopic { topic_name, topic_id, partitions }
+}
+
+async fn with_finished(
+    broker: &Broker,
+    key: SharePartitionKey,
+    max_bytes: i32,
+) -> DescribeShareGroupOffsetsResponsePartition {
+    let mut partition = without_offset(key.partition);
+    partition.has_key_order = has_key_order(&broker.metadata.image(), &key.group);
+    match broker.share.states.read_finished(&key, max_bytes).await {
+        Ok(state) => {
+            partition.start_offset = state.start.unwrap_or(Offset::NONE);
+            partition.finished_digest = state.finished.as_ref().map_or(-1, |it| it.digest);
+            partition.finished_ranges = state.finished.unwrap_or_default().packed;
+        }
+        Err(code) => partition.error_code = code,
+    }
+    partition
 }
 
 fn without_offset(partition_index: PartitionIndex) -> DescribeShareGroupOffsetsResponsePartition {

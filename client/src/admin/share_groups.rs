@@ -102,7 +102,8 @@ impl Admin {
         let (_, connection) = self.client.coordinator(group).await?;
         let requested =
             DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None };
-        let request = DescribeShareGroupOffsetsRequest { groups: vec![requested] };
+        let request =
+            DescribeShareGroupOffsetsRequest { groups: vec![requested], ..Default::default() };
         let response = connection.ask(&request).await?;
         let rejected = |rejected: Refused| rejected.of(format!("offsets of share group {group}"));
         let mut offsets = BTreeMap::new();

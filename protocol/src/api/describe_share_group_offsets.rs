@@ -8,11 +8,12 @@ use crate::error_code::ErrorCode;
 use crate::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 use crate::message;
 
-/// Declares the API, with further fields for each described partition.
-macro_rules! describe_offsets { ($($fields:tt)*) => { message! {
+/// Declares the API, with further fields for the request and each described partition.
+macro_rules! describe_offsets { ({ $($requested:tt)* } $($fields:tt)*) => { message! {
     /// The groups and partitions.
     pub struct DescribeShareGroupOffsetsRequest: 0..=1, flexible 0 {
         groups: Vec<DescribeShareGroupOffsetsRequestGroup> [0..],
+        $($requested)*
     }
 
     pub struct DescribeShareGroupOffsetsRequestGroup {
@@ -61,7 +62,7 @@ macro_rules! describe_offsets { ($($fields:tt)*) => { message! {
 } } }
 pub(super) use describe_offsets;
 
-describe_offsets! {}
+describe_offsets! { {} }
 
 request!(
     DescribeShareGroupOffsets,

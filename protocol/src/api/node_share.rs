@@ -3,6 +3,8 @@
 //!
 //! The types in the modules of these APIs are released, so they cannot gain a field.
 
+use bytes::Bytes;
+
 use super::describe_share_group_offsets::describe_offsets;
 use super::read_share_group_state::read_state;
 use super::read_share_group_state_summary::read_summary;
@@ -19,13 +21,25 @@ read_state! {
 }
 
 read_summary! {
+    {
+        /// If positive, requests the finished ranges in place of the retries.
+        max_ranges_bytes: i32 [0.., tag 10030],
+    }
     /// The number of records in their retry backoff; −1 if there are none.
     retry_records: i64 [0.., tag 10000, default -1],
     first_retry_at: Timestamp [0.., tag 10001, default Timestamp::NONE],
     last_retry_at: Timestamp [0.., tag 10002, default Timestamp::NONE],
+    /// The digest of the finished ranges; −1 unless they were requested.
+    finished_digest: i64 [0.., tag 10030, default -1],
+    /// Empty if they exceed `max_ranges_bytes`.
+    finished_ranges: Bytes [0.., tag 10031],
 }
 
 describe_offsets! {
+    {
+        /// If positive, requests the finished ranges in place of the lag and the waiting records.
+        max_ranges_bytes: i32 [0.., tag 10030],
+    }
     /// The number of records in their retry backoff; −1 if there are none.
     retry_records: i64 [0.., tag 10000, default -1],
     first_retry_at: Timestamp [0.., tag 10001, default Timestamp::NONE],
@@ -34,6 +48,12 @@ describe_offsets! {
     delayed_records: i64 [0.., tag 10003, default -1],
     first_delivery_at: Timestamp [0.., tag 10004, default Timestamp::NONE],
     last_delivery_at: Timestamp [0.., tag 10005, default Timestamp::NONE],
+    /// The digest of the finished ranges; −1 unless they were requested.
+    finished_digest: i64 [0.., tag 10030, default -1],
+    /// Empty if they exceed `max_ranges_bytes`.
+    finished_ranges: Bytes [0.., tag 10031],
+    /// Whether the group has key order, if the finished ranges were requested.
+    has_key_order: bool [0.., tag 10032],
 }
 
 /// Records that a share group does not get until they are due.

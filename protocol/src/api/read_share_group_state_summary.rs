@@ -9,8 +9,8 @@ use crate::error_code::ErrorCode;
 use crate::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 use crate::message;
 
-/// Declares the API, with further fields for each summary.
-macro_rules! read_summary { ($($fields:tt)*) => { message! {
+/// Declares the API, with further fields for each requested partition and each summary.
+macro_rules! read_summary { ({ $($requested:tt)* } $($fields:tt)*) => { message! {
     /// The share partitions.
     pub struct ReadShareGroupStateSummaryRequest: 0..=1, flexible 0 {
         group_id: Text [0..],
@@ -25,6 +25,7 @@ macro_rules! read_summary { ($($fields:tt)*) => { message! {
     pub struct ReadShareGroupStateSummaryPartition {
         partition: PartitionIndex [0..],
         leader_epoch: LeaderEpoch [0..],
+        $($requested)*
     }
 
     /// The summaries of the requested share partitions.
@@ -53,7 +54,7 @@ macro_rules! read_summary { ($($fields:tt)*) => { message! {
 } } }
 pub(super) use read_summary;
 
-read_summary! {}
+read_summary! { {} }
 
 request!(
     ReadShareGroupStateSummary,

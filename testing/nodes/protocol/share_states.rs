@@ -126,7 +126,7 @@ fn bad_requests_are_rejected() {
     let known = key(topic_id, 0);
     let missing = ask::<ReadShareGroupStateRequest>(connection, &known, LeaderEpoch(0));
     assert_eq!(missing, Err(ErrorCode::INVALID_REQUEST));
-    let summary = ask::<ReadShareGroupStateSummaryRequest>(connection, &known, LeaderEpoch(0));
+    let summary = ask::<ReadShareGroupStateSummaryRequest>(connection, &known, (LeaderEpoch(0), 0));
     assert_eq!(summary.map(|summary| summary.start), Ok(None));
     assert_eq!(ask::<DeleteShareGroupStateRequest>(connection, &known, ()), Ok(()));
 

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_cluster::finished_ranges::FinishedRanges;
 use milena_coordinators::share::coordinator::{
     ShareCoordinator, ShareStateApi, ShareStateRequest, ShareStateStart,
 };
@@ -29,6 +30,9 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// The initial backoff for a coordinator that the metadata names but that is not ready.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+
+/// The limit in bytes that omits no finished ranges.
+pub const ALL_RANGES: i32 = i32::MAX;
 
 #[derive(Debug)]
 pub struct SharePersister {
@@ -102,7 +106,40 @@ impl SharePersister {
         key: &SharePartitionKey,
         leader_epoch: LeaderEpoch,
     ) -> Result<ShareStateSummary, ErrorCode> {
-        self.call_coordinator(&self.clients.summary, key, leader_epoch).await
+        Ok(self.call_coordinator(&self.clients.summary, key, (leader_epoch, 0)).await?.summary())
+    }
+
+    /// Reads the start offset and the finished ranges, or only their digest if they exceed
+    /// `max_bytes`. A coordinator of an earlier release returns neither.
+    pub async fn read_finished(
+        &self,
+        key: &SharePartitionKey,
+        max_bytes: i32,
+    ) -> Result<ShareState, ErrorCode> {
+        self.call_coordinator(&self.clients.summary, key, (LeaderEpoch::NONE, max_bytes)).await
+    }
+
+    /// If there are ranges, adds those that a state lacks, and raises its start offset. The log
+    /// must hold their records on disk. It can be repeated after an error.
+    ///
+    /// # Errors
+    /// As [`SharePersister::write`].
+    pub async fn add_finished(
+        &self,
+        key: &SharePartitionKey,
+        leader_epoch: LeaderEpoch,
+        start: Offset,
+        ranges: &FinishedRanges,
+    ) -> Result<(), ErrorCode> {
+        if ranges.packed.is_empty() {
+            return Ok(());
+        }
+        let mut own = self.read_finished(key, ALL_RANGES).await?;
+        let missing = ranges.missing_in(start, &own.finished.take().unwrap_or_default());
+        for change in own.changes_to_add(leader_epoch, start, (&missing, ranges)) {
+            self.write(key, change).await?;
+        }
+        Ok(())
     }
 
     /// Deletes the state of a share partition. It succeeds if there is none.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
-use milena_coordinators::share::coordinator::ShareStateApi;
+use milena_coordinators::share::coordinator::{ShareStateApi, ShareStateOperation};
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::delete_share_group_state::DeleteShareGroupStateRequest;
@@ -37,12 +37,15 @@ impl<A: ShareStateApi> BatchedRequest for ShareStateBatch<A> {
 
     fn merge_items(mut items: Vec<Self::Item>) -> Vec<A> {
         // A single state with waiting records can fill most of a response.
-        if A::KEY == ApiKey::ReadShareGroupState {
-            let alone = |item: Self::Item| A::of_group(item.0.group.clone(), vec![item]);
-            return items.into_iter().map(alone).collect();
-        }
+        let alone = items.extract_if(.., |(_, input)| match A::KEY {
+            ApiKey::ReadShareGroupStateSummary => {
+                A::to_operation(input.clone()) == ShareStateOperation::Finished(i32::MAX as usize)
+            }
+            key => key == ApiKey::ReadShareGroupState,
+        });
+        let mut requests =
+            Vec::from_iter(alone.map(|it| A::of_group(it.0.group.clone(), vec![it])));
         items.stable_sort_by(|(left, _), (right, _)| left.cmp(right));
-        let mut requests = Vec::new();
         while let Some((first, _)) = items.first() {
             let group = first.group.clone();
             let others = items.split_off(items.partition_point(|(key, _)| key.group <= group));

@@ -7,6 +7,7 @@ pub mod backoff;
 mod batch_list;
 pub mod batches;
 pub mod coordinator;
+mod copy;
 pub mod letter_route;
 pub mod partition;
 pub mod schedule_route;

@@ -4,6 +4,7 @@
 use std::fmt;
 use std::ops::Range;
 
+use milena_cluster::finished_ranges::FinishedRanges;
 use milena_protocol::api::node_share::WaitingRecords;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
@@ -110,6 +111,8 @@ pub struct ShareState {
     pub batches: Vec<StateBatch>,
     /// The records in their retry backoff. Only a summary has them, in place of the batches.
     pub retries: Option<WaitingRecords>,
+    /// Only a reading for a mirror or a backup has them, in place of the batches.
+    pub finished: Option<FinishedRanges>,
 }
 
 impl ShareState {
@@ -121,6 +124,7 @@ impl ShareState {
         delivery_complete_count: None,
         batches: Vec::new(),
         retries: None,
+        finished: None,
     };
 
     /// Returns a change that adds these batches, and leaves all else as it is.

@@ -16,6 +16,7 @@ use milena_cluster::coordinator::{
     AtomicAppend, CoordinatorMachine, CoordinatorOutput, CoordinatorOutputs, CoordinatorRecord,
     OnFailure, ProducerIdentity, ReplayedRecord, RequestTicket,
 };
+use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::image::{MetadataImage, SNAPSHOT_PARTS_LEVEL};
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::error_code::ErrorCode;
@@ -103,6 +104,11 @@ impl ShareCoordinator {
             }
             ShareStateOperation::Summary => {
                 return Ok(stored.map_or(ShareState::ABSENT, |it| it.summarize(backoff(), now)));
+            }
+            ShareStateOperation::Finished(max_bytes) => {
+                let none =
+                    ShareState { finished: Some(FinishedRanges::default()), ..ShareState::ABSENT };
+                return Ok(stored.map_or(none, |it| it.read_finished(max_bytes)));
             }
             ShareStateOperation::Read(leader_epoch) => {
                 outputs.extend(fence(&key, existing?, leader_epoch)?.map(append));
@@ -280,9 +286,12 @@ impl CoordinatorMachine for ShareCoordinator {
 
     fn may_take_long(&self, _: ClockReading, request: Option<&ShareStateRequest>) -> bool {
         match request.map(|request| (&request.key, &request.ask)) {
-            Some((key, ShareStateOperation::Read(_) | ShareStateOperation::Summary)) => {
-                self.states.get(key).is_some_and(StoredState::is_large)
-            }
+            Some((
+                key,
+                ShareStateOperation::Read(_)
+                | ShareStateOperation::Summary
+                | ShareStateOperation::Finished(_),
+            )) => self.states.get(key).is_some_and(StoredState::is_large),
             Some(_) => false,
             None => self.states.values().any(StoredState::is_large),
         }

@@ -113,6 +113,7 @@ impl From<ShareSnapshotValue> for ShareSnapshot {
             delivery_complete_count: count(value.delivery_complete_count),
             batches: readable(value.state_batches),
             retries: None,
+            finished: None,
         };
         Self { epoch: value.snapshot_epoch, created_at: value.create_timestamp, state }
     }

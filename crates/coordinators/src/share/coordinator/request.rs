@@ -18,6 +18,8 @@ pub enum ShareStateOperation {
     Write(ShareStateChange),
     /// Reads the state for an administrator.
     Summary,
+    /// Reads the finished ranges, or only their digest if they take more than this many bytes.
+    Finished(usize),
     Delete,
 }
 

@@ -8,7 +8,10 @@
 //! No record has the time of a failure. Its bound is the timestamp of the first record that has the
 //! delivery count. A snapshot is therefore merged with the state, which it can only extend.
 
+use std::sync::OnceLock;
+
 use milena_cluster::coordinator::CoordinatorRecord;
+use milena_cluster::finished_ranges::FinishedRanges;
 use milena_protocol::api::node_share::WaitingRecords;
 use milena_protocol::ids::{Offset, Timestamp};
 
@@ -16,6 +19,7 @@ use super::record::{self, ShareSnapshot};
 use crate::share::backoff::RetryBackoff;
 use crate::share::batch_list::BatchList;
 use crate::share::batches::without_times;
+use crate::share::copy::finished_range;
 use crate::share::state::{SharePartitionKey, ShareState, ShareStateChange, StateBatch};
 
 /// The size of a record without state batches, as a number of batches.
@@ -30,6 +34,8 @@ pub(super) struct StoredState {
     /// All but the batches.
     pub(super) head: ShareSnapshot,
     batches: BatchList,
+    /// Kept until the batches change, because a link requests them twice a second.
+    finished: OnceLock<FinishedRanges>,
     /// The offset of the snapshot, or of the first update if there is no snapshot.
     pub(super) first_record: Offset,
     has_snapshot: bool,
@@ -47,6 +53,7 @@ impl StoredState {
         Self {
             head: ShareSnapshot { epoch, created_at: Timestamp::NONE, state: ShareState::ABSENT },
             batches: BatchList::default(),
+            finished: OnceLock::new(),
             first_record,
             has_snapshot: false,
             partial_snapshot: None,
@@ -62,7 +69,7 @@ impl StoredState {
             true => batches.extend(self.batches.iter()),
             false => batches.extend(without_times(self.batches.iter())),
         }
-        ShareState { batches, ..self.head.state }
+        ShareState { batches, ..self.head.state.clone() }
     }
 
     /// Returns the state without batches, but with the records that may not be due yet.
@@ -73,7 +80,16 @@ impl StoredState {
             WaitingRecords::new(records, earliest, latest).filter(|_| now < latest)
         });
         let retries = backoff.is_enabled().then(|| waiting.reduce(WaitingRecords::plus)).flatten();
-        ShareState { batches: Vec::new(), retries, ..self.head.state }
+        ShareState { retries, ..self.head.state.clone() }
+    }
+
+    pub(super) fn read_finished(&self, max_bytes: usize) -> ShareState {
+        let pack = || FinishedRanges::pack(&mut self.batches.iter().filter_map(finished_range));
+        let mut finished = self.finished.get_or_init(pack).clone();
+        if finished.packed.len() > max_bytes {
+            finished.packed.clear();
+        }
+        ShareState { finished: Some(finished), ..self.head.state.clone() }
     }
 
     /// Whether it takes long to read or to write all of it.
@@ -114,7 +130,7 @@ impl StoredState {
             let batches: Vec<StateBatch> = all.by_ref().take(PART_BATCHES).collect();
             let is_last = batches.len() < PART_BATCHES;
             records.push(if records.is_empty() {
-                let state = ShareState { batches, ..*state };
+                let state = ShareState { batches, ..state.clone() };
                 record::snapshot(key, &ShareSnapshot { epoch, state, ..self.head }, now)
             } else {
                 record::update(key, epoch, &state.change_of(batches))
@@ -176,6 +192,7 @@ impl StoredState {
         for batch in &mut batches {
             batch.failed_at = written_at.filter(|_| batch.has_failed());
         }
+        self.finished.take();
         self.batches.merge(&batches);
         if let Some(start) = self.head.state.start {
             self.batches.forget_before(start);

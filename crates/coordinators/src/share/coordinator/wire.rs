@@ -2,6 +2,7 @@
 //!
 //! A request is about one group, and about any number of its share partitions.
 
+use milena_cluster::finished_ranges::FinishedRanges;
 use milena_protocol::api::Request;
 use milena_protocol::api::delete_share_group_state::*;
 use milena_protocol::api::initialize_share_group_state::*;
@@ -12,9 +13,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
 use super::request::{ShareStateOperation, ShareStateStart};
-use crate::share::state::{
-    SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary, StateBatch,
-};
+use crate::share::state::{SharePartitionKey, ShareState, ShareStateChange, StateBatch};
 
 pub trait ShareStateApi: Request + Send + Sync + 'static {
     type Input: Clone + Send + Sync + 'static;
@@ -189,6 +188,7 @@ share_state_api!(
             delivery_complete_count: complete_count(&batches),
             batches,
             retries: None,
+            finished: None,
         })
     },
 );
@@ -240,14 +240,18 @@ share_state_api!(
     } => ReadShareGroupStateSummaryResponse {
         ReadShareGroupStateSummaryTopicResult, ReadShareGroupStateSummaryPartitionResult
     },
-    LeaderEpoch => ShareStateSummary,
-    ask: |_| ShareStateOperation::Summary,
-    response: |state: ShareState| state.summary(),
-    write_ask: |leader_epoch| ReadShareGroupStateSummaryPartition {
-        leader_epoch, ..Default::default()
+    // The leader epoch, and `max_ranges_bytes`.
+    (LeaderEpoch, i32) => ShareState,
+    ask: |(_, max_bytes): (LeaderEpoch, i32)| match usize::try_from(max_bytes) {
+        Ok(0) | Err(_) => ShareStateOperation::Summary,
+        Ok(max_bytes) => ShareStateOperation::Finished(max_bytes),
     },
-    read_ask: |wire: ReadShareGroupStateSummaryPartition| Ok(wire.leader_epoch),
-    write_answer: |summary: ShareStateSummary| {
+    response: std::convert::identity,
+    write_ask: |(leader_epoch, max_ranges_bytes)| ReadShareGroupStateSummaryPartition {
+        leader_epoch, max_ranges_bytes, ..Default::default()
+    },
+    read_ask: |it: ReadShareGroupStateSummaryPartition| Ok((it.leader_epoch, it.max_ranges_bytes)),
+    write_answer: |summary: ShareState| {
         let retries = summary.retries.unwrap_or(WaitingRecords::ABSENT);
         ReadShareGroupStateSummaryPartitionResult {
             state_epoch: summary.state_epoch,
@@ -257,15 +261,19 @@ share_state_api!(
             retry_records: retries.records,
             first_retry_at: retries.first_due_at,
             last_retry_at: retries.last_due_at,
+            finished_digest: summary.finished.as_ref().map_or(-1, |it| it.digest),
+            finished_ranges: summary.finished.unwrap_or_default().packed,
             ..Default::default()
         }
     },
-    read_answer: |wire: ReadShareGroupStateSummaryPartitionResult| Ok(ShareStateSummary {
+    read_answer: |wire: ReadShareGroupStateSummaryPartitionResult| Ok(ShareState {
         state_epoch: wire.state_epoch,
         leader_epoch: wire.leader_epoch,
         start: offset(wire.start_offset)?,
         delivery_complete_count: count(wire.delivery_complete_count),
         retries: WaitingRecords::new(wire.retry_records, wire.first_retry_at, wire.last_retry_at),
+        batches: Vec::new(),
+        finished: FinishedRanges::from_wire(wire.finished_digest, wire.finished_ranges),
     }),
 );
 

@@ -84,6 +84,7 @@ impl StateStore {
             delivery_complete_count: None,
             batches,
             retries: None,
+            finished: None,
         }
     }
 }

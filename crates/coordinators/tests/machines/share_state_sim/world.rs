@@ -222,7 +222,7 @@ impl ShareStateSimulation {
                 expected.offsets.merge(&change.batches);
                 expected.offsets.start_at(expected.start);
             }
-            ShareStateOperation::Summary => {}
+            ShareStateOperation::Summary | ShareStateOperation::Finished(_) => {}
         }
     }
 
