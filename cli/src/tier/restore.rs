@@ -25,7 +25,8 @@ const FENCE_ARGUMENT: &str = "--fence-old-cluster";
 /// What no bucket has.
 const NEVER_RESTORED: [&str; 12] = [
     "records that were not uploaded",
-    "the acknowledgements and delivery counts of share groups beyond their start offsets",
+    "the delivery counts of share groups, and below milena.version 5 their acknowledgements beyond \
+     the start offset",
     "transactions that were open at the last upload",
     "the state of transactional ids",
     "the members of groups",

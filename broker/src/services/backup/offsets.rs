@@ -2,9 +2,11 @@
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::finished_ranges::FinishedRanges;
+use milena_cluster::metadata::image::{MetadataImage, QUEUES_LEVEL};
 use milena_cluster::tier::{BucketOwner, SavedOffset};
 use milena_coordinators::group::{GroupRequest, Reply};
+use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::api::offset_fetch::OffsetFetchRequestGroup;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
@@ -13,7 +15,7 @@ use milena_tier::backup::{check_owner, save_offsets, stored_coordinators};
 use milena_tier::layout::GroupKind;
 
 use crate::broker::Broker;
-use crate::status::share_lag::summaries;
+use crate::services::share::persister::ALL_RANGES;
 
 /// The group coordinators on this broker, with their leader epochs.
 pub(super) fn led_coordinators(
@@ -106,6 +108,7 @@ async fn committed_offsets(
                 partition: partition.partition_index,
                 offset: partition.committed_offset,
                 metadata: partition.metadata.unwrap_or_default(),
+                finished: FinishedRanges::default(),
             }));
         }
         milena_runtime::system::tasks::yield_now().await;
@@ -113,7 +116,8 @@ async fn committed_offsets(
     Some(offsets)
 }
 
-/// For each share group, the first offsets whose delivery is not complete.
+/// For each share group, the first offsets whose delivery is not complete, and what it has finished
+/// beyond them.
 async fn share_start_offsets(
     broker: &Broker,
     image: &MetadataImage,
@@ -130,11 +134,21 @@ async fn share_start_offsets(
         for (topic_id, mut partitions) in known.0 {
             let Some(topic) = image.topic_by_id(topic_id) else { continue };
             partitions.retain(|index| topic.partition(*index).is_some());
-            let states = summaries(broker, &group, topic, &partitions).await;
-            for (partition, state) in partitions.into_iter().zip(states) {
-                let Some(offset) = state?.start else { continue };
-                let (group, metadata) = (group.clone(), Text::default());
-                offsets.push(SavedOffset { group, topic_id, partition, offset, metadata });
+            for partition in partitions {
+                let key = SharePartitionKey { group: group.clone(), topic_id, partition };
+                let state = broker.share.states.read_finished(&key, ALL_RANGES).await.ok()?;
+                let Some(offset) = state.start else { continue };
+                let finished = state.finished.filter(|_| image.milena_version() >= QUEUES_LEVEL);
+                let (group, metadata, finished) =
+                    (key.group, Text::default(), finished.unwrap_or_default());
+                offsets.push(SavedOffset {
+                    group,
+                    topic_id,
+                    partition,
+                    offset,
+                    metadata,
+                    finished,
+                });
             }
         }
     }

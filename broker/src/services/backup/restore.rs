@@ -7,9 +7,10 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use milena_cluster::controller::features::FeatureUpdate;
-use milena_cluster::metadata::image::MILENA_VERSION;
+use milena_cluster::metadata::image::{MILENA_VERSION, QUEUES_LEVEL};
 use milena_cluster::tier::{BucketOwner, SavedOffset, SavedTopic};
 use milena_coordinators::group::{GroupRequest, GroupRequestContext, OffsetCommitResults};
+use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::api::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
     AlterShareGroupOffsetsRequestTopic, AlterShareGroupOffsetsResponse,
@@ -57,7 +58,8 @@ pub async fn finish_restore(broker: &Broker) -> Result<(), String> {
                     restore has taken over the bucket"
             .to_owned());
     }
-    raise_level(broker, saved.required_level()).await?;
+    let has_ranges = plan.share_offsets.iter().any(|it| !it.finished.packed.is_empty());
+    raise_level(broker, if has_ranges { QUEUES_LEVEL } else { saved.required_level() }).await?;
     let controller = &broker.controllers.local;
     // The plan always has a record, that of the producer ids, and so sets the owner.
     for records in saved.records.chunks(BATCH_SIZE) {
@@ -195,9 +197,19 @@ async fn set_share_starts(
     let request = GroupRequest::AlterShareOffsets(request);
     let response: AlterShareGroupOffsetsResponse =
         groups::call_group_coordinator(broker, group, request).await?;
-    let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-    let mut codes = partitions.map(|it| it.error_code).chain([response.error_code]);
-    codes.find(|code| !code.is_none()).map_or(Ok(()), Err)
+    let results = response.responses.iter().flat_map(|topic| &topic.partitions).collect::<Vec<_>>();
+    let failed = results
+        .iter()
+        .map(|it| it.error_code)
+        .chain([response.error_code])
+        .find(|it| !it.is_none());
+    failed.map_or(Ok(()), Err)?;
+    for &SavedOffset { topic_id, partition, offset, ref finished, .. } in offsets {
+        let Some(found) = image.partition(topic_id, partition) else { continue };
+        let key = SharePartitionKey { group: group.clone(), topic_id, partition };
+        broker.share.states.add_finished(&key, found.leader_epoch, offset, finished).await?;
+    }
+    Ok(())
 }
 
 async fn commit(broker: &Broker, group: &Text, offsets: &[SavedOffset]) -> Result<(), ErrorCode> {

@@ -12,6 +12,9 @@ use crate::metadata::image::{
 };
 use crate::metadata::topic_names::check_name;
 
+/// The names of these settings.
+pub const SETTINGS: [&str; 3] =
+    ["milena.schedule.max.ms", "milena.schedule.target", "milena.share.ordering"];
 /// The share group that copies due records to the `milena.schedule.target` of their topics.
 pub const SCHEDULE_GROUP: &str = "__milena_schedule";
 /// The most targets that a record may pass through.

@@ -8,8 +8,11 @@ use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
 
 use super::registry::{self, BucketOwner};
 use super::saved_topic::SavedTopic;
-use crate::configs::{self, ConfigResolver, broker_keys};
-use crate::metadata::image::{ConfigResource, MIRROR_LEVEL, OWN_FORMATS_LEVEL, ZOOKEEPER_TOPIC};
+use crate::configs::{self, ConfigResolver, broker_keys, queues};
+use crate::finished_ranges::FinishedRanges;
+use crate::metadata::image::{
+    ConfigResource, MIRROR_LEVEL, OWN_FORMATS_LEVEL, QUEUES_LEVEL, ZOOKEEPER_TOPIC,
+};
 use crate::metadata::private::BUCKET;
 use crate::metadata::snapshot::image_records;
 use crate::mirror::ledger;
@@ -47,6 +50,8 @@ pub struct SavedOffset {
     pub offset: Offset,
     /// The text that the consumer committed with it.
     pub metadata: Text,
+    /// What a share group has finished beyond the offset.
+    pub finished: FinishedRanges,
 }
 
 impl SavedMetadata {
@@ -77,6 +82,16 @@ impl SavedMetadata {
 
     /// The level of `milena.version` that a restored cluster needs.
     pub fn required_level(&self) -> i16 {
+        let names_setting = |text: &str| queues::SETTINGS.iter().any(|key| text.contains(key));
+        // A deleted topic has its settings in the value.
+        let has_queues = |record: &MetadataRecord| {
+            matches!(record, MetadataRecord::Config(it) if names_setting(&it.name)
+                || (BUCKET.owns(it) && it.value.as_deref().is_some_and(names_setting)))
+        };
+        let mut keys = self.topics.iter().flat_map(|topic| topic.overrides.keys());
+        if self.records.iter().any(has_queues) || keys.any(|key| names_setting(key)) {
+            return QUEUES_LEVEL;
+        }
         let is_mirroring = |record: &MetadataRecord| match record {
             MetadataRecord::Config(config) => ledger::owns(config),
             _ => false,

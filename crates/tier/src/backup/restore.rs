@@ -51,7 +51,7 @@ pub struct RestorePlan {
     pub cluster: SavedCluster,
     /// Ordered by group, topic and partition.
     pub offsets: Vec<SavedOffset>,
-    /// The start offsets of share groups, in the same order.
+    /// The start offsets and finished ranges of share groups, in the same order.
     pub share_offsets: Vec<SavedOffset>,
 }
 
@@ -162,11 +162,12 @@ pub async fn prepare_restore(
         let end = match check.map(|check| (&check.manifest, check.damage.is_empty())) {
             Some((Some(manifest), _)) => manifest.end_offset,
             // The end is unknown until the manifest has been repaired.
-            Some((None, false)) => continue,
+            Some((None, false)) => saved.offset,
             _ => Offset::ZERO,
         };
         report.lowered_offset_count += usize::from(saved.offset > end);
         saved.offset = saved.offset.min(end);
+        saved.finished = saved.finished.below(end);
     }
     skip_producer_ids(&mut cluster);
     Ok((RestorePlan { cluster, offsets, share_offsets }, report))

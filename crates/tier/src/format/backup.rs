@@ -4,6 +4,7 @@
 use std::ops::Range;
 
 use bytes::{BufMut as _, Bytes};
+use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::batch::encode_records_at;
 use milena_cluster::tier::{
     BucketOwner, Checkpoint, SavedCluster, SavedMetadata, SavedOffset, SavedTopic, TierPartition,
@@ -89,6 +90,10 @@ pub(crate) fn encode_offsets(epoch: LeaderEpoch, offsets: &[SavedOffset]) -> Byt
             out.put_i64(saved.offset.0);
             put_text(out, &saved.metadata);
         });
+        // Release 0.4.0 takes an object with this part for a damaged one.
+        if offsets.iter().any(|saved| !saved.finished.packed.is_empty()) {
+            offsets.iter().for_each(|saved| put_bytes(out, &saved.finished.packed));
+        }
     })
 }
 
@@ -98,15 +103,21 @@ pub(crate) fn decode_offsets(
 ) -> Result<(LeaderEpoch, Vec<SavedOffset>), TierError> {
     envelope::decode(OFFSETS, key, bytes, |fields| {
         let epoch = LeaderEpoch(fields.i32()?);
-        let offsets = fields.list(|fields| {
+        let mut offsets = fields.list(|fields| {
             Some(SavedOffset {
                 group: read_text(fields)?,
                 topic_id: Uuid(fields.array()?),
                 partition: PartitionIndex(fields.i32()?),
                 offset: fields.offset()?,
                 metadata: read_text(fields)?,
+                finished: FinishedRanges::default(),
             })
         })?;
+        if !fields.0.is_empty() {
+            for saved in &mut offsets {
+                saved.finished = FinishedRanges::from_packed(bytes.slice_ref(fields.bytes()?));
+            }
+        }
         Some((epoch, offsets))
     })
 }

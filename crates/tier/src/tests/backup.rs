@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::tier::{BucketOwner, SavedCluster, SavedMetadata, SavedOffset, SavedTopic};
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 
@@ -34,6 +35,7 @@ fn committed(offset: i64) -> Vec<SavedOffset> {
         partition: PARTITION.index,
         offset: Offset(offset),
         metadata: "note".into(),
+        finished: FinishedRanges::default(),
     }]
 }
 

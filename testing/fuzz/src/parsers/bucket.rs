@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::private::BUCKET;
 use milena_cluster::tier::{
     AbortedRange, BucketOwner, Change, Checkpoint, Checkpoints, EpochStart, Fence, ManifestPage,
@@ -68,6 +69,7 @@ fn plan() -> RestorePlan {
         partition: PARTITION.index,
         offset: Offset(2),
         metadata: "m".into(),
+        finished: FinishedRanges::from_packed(vec![3, 1, 0].into()),
     }];
     let cluster = SavedCluster { owner: OWNER, metadata, ..SavedCluster::default() };
     RestorePlan { cluster, share_offsets: offsets.clone(), offsets }
