@@ -103,7 +103,8 @@ pub(super) fn new_broker(
     let registry = SchemaRegistry::new(config, shared, tiering.clone(), groups, &audit);
     let peers = InterBrokerClients::new(config, &metadata);
     let balancer = Balancer::new(node_id, config, &metadata, &replicas, controller, &peers);
-    let mirrors = Mirrors::new(node_id, &link.cluster_id, config, &metadata, &replicas);
+    let mirrors =
+        Mirrors::new(node_id, &link.cluster_id, config, &metadata, &replicas, &share.states);
     Broker::new(Subsystems {
         node_id,
         cluster_id: link.cluster_id.clone(),

@@ -98,6 +98,8 @@ pub struct CoordinatorReport {
     pub offsets_wait: Option<String>,
     /// The groups whose offsets cannot be read or committed, with the reason.
     pub skipped_groups: OrdMap<String, String>,
+    /// What the copies of share groups lack.
+    pub group_omissions: Vec<Omission>,
     /// The groups that have members here. They keep their own offsets.
     pub local_groups: Vec<String>,
     /// The groups that have members at the source.

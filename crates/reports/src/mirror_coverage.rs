@@ -33,6 +33,7 @@ impl NodeLink {
             return Vec::new();
         }
         let mut all = self.left_out.clone();
+        all.extend(self.coordinator.iter().flat_map(|it| &it.group_omissions).cloned());
         for (name, topic) in &self.topics {
             let missed = topic.partitions.iter().find_map(|it| Some((it.partition, it.missed?)));
             if let Some((index, (from, last))) = missed {

@@ -99,6 +99,7 @@ fn hide_in_coordination(view: &Visibility<'_>, report: &mut CoordinatorReport, h
     view.retain_topics(&mut report.topic_warnings);
     view.retain_topics(&mut report.source_ends);
     report.skipped_groups.retain(|group, _| sees(group));
+    report.group_omissions.retain(|it| it.group.iter().all(sees));
     report.differing_groups.retain(|group, why| {
         if hides_topics {
             "the details need DESCRIBE on all topics".clone_into(why);

@@ -36,8 +36,8 @@ pub(super) const LATEST: Timestamp = Timestamp(-1);
 /// A broker of Apache Kafka 2.8 responds while it replays its metadata. For this long, its topics
 /// may be missing and its settings outdated.
 pub(super) const STARTUP_GRACE: Duration = Duration::from_secs(15);
-/// The source of a setting that its topic overrides.
-const TOPIC_OVERRIDE: i8 = 1;
+/// The sources of a setting that its topic or its group overrides.
+const OVERRIDES: [i8; 2] = [1, 8];
 const DESCRIBED_TOGETHER: usize = 500;
 const MAX_MESSAGE_CHARACTERS: usize = 600;
 
@@ -92,13 +92,14 @@ pub(super) fn find<'m>(metadata: &'m Metadata, source: &SourceTopic) -> Option<&
 
 async fn describe(
     connection: &Connection,
+    resource_type: i8,
     names: &[&str],
     key: Option<&str>,
 ) -> Result<Vec<DescribeConfigsResult>, ClientError> {
     let mut results = Vec::new();
     for names in names.chunks(DESCRIBED_TOGETHER) {
         let resource = |name: &&str| DescribeConfigsResource {
-            resource_type: ConfigResource::TOPIC,
+            resource_type,
             resource_name: (*name).into(),
             configuration_keys: key.map(|key| vec![key.into()]),
         };
@@ -116,12 +117,24 @@ pub(super) async fn describe_settings(
     connection: &Connection,
     names: &[&str],
 ) -> Result<TopicSettings, ClientError> {
+    describe_settings_of(connection, ConfigResource::TOPIC, names).await
+}
+
+pub(super) async fn describe_settings_of(
+    connection: &Connection,
+    resource_type: i8,
+    names: &[&str],
+) -> Result<TopicSettings, ClientError> {
     let mut described = OrdMap::new();
-    for result in describe(connection, names, None).await? {
+    for result in describe(connection, resource_type, names, None).await? {
         let public = result.configs.iter().filter(|config| !config.is_sensitive);
         let settings = public.filter_map(|config| {
             let (key, value) = (config.name.to_string(), config.value.as_ref()?.to_string());
-            Some(SourceSetting { key, value, is_override: config.config_source == TOPIC_OVERRIDE })
+            Some(SourceSetting {
+                key,
+                value,
+                is_override: OVERRIDES.contains(&config.config_source),
+            })
         });
         let settings = match result.error_code {
             ErrorCode::NONE => Ok(settings.collect()),
@@ -148,7 +161,7 @@ pub(super) async fn read_linkage(
     if !is_milena(connection) {
         return Ok(reading);
     }
-    for result in describe(connection, names, Some(LINKAGE_SETTING)).await? {
+    for result in describe(connection, ConfigResource::TOPIC, names, Some(LINKAGE_SETTING)).await? {
         let (name, code) = (result.resource_name.to_string(), result.error_code);
         if !code.is_none() && code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
             reading.failures.insert(name, code);

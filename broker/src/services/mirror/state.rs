@@ -16,6 +16,7 @@ use milena_runtime::metadata::MetadataCache;
 use parking_lot::Mutex;
 
 use super::fetcher::LinkFetcher;
+use crate::services::share::persister::SharePersister;
 
 /// This broker's part in the cluster's links.
 pub struct Mirrors {
@@ -24,6 +25,7 @@ pub struct Mirrors {
     static_values: StaticValues,
     pub(super) metadata: Arc<MetadataCache>,
     pub(super) replicas: Arc<ReplicaManager>,
+    pub(super) share_states: Arc<SharePersister>,
     pub(super) sources: SourceConnector,
     pub(super) brokers: BrokerConnector,
     /// For requests to sync logs, which may take long.
@@ -46,6 +48,7 @@ impl Mirrors {
         config: &Config,
         metadata: &Arc<MetadataCache>,
         replicas: &Arc<ReplicaManager>,
+        share_states: &Arc<SharePersister>,
     ) -> Arc<Self> {
         let brokers = BrokerConnector::new(PeerPurpose::Mirror, config, metadata.clone());
         Arc::new(Self {
@@ -54,6 +57,7 @@ impl Mirrors {
             static_values: config.static_values().clone(),
             metadata: metadata.clone(),
             replicas: replicas.clone(),
+            share_states: share_states.clone(),
             sources: SourceConnector::new(config),
             syncs: BrokerConnectionPool::new(brokers.clone()),
             brokers,

@@ -95,6 +95,12 @@ impl LinkView {
         self.topics.values().filter(|topic| topic.entry.phase.is_copying())
     }
 
+    /// The name here of a topic of the source, if the link copies it or has done so.
+    pub(super) fn local_name(&self, source_name: &str) -> Option<&str> {
+        let topic = self.topics.values().find(|it| it.entry.source.name == source_name)?;
+        Some(topic.image.name().as_str())
+    }
+
     /// A partition's name, such as `orders-0`.
     pub(super) fn partition_name(&self, key: TopicIdPartition) -> String {
         let topic = self.topics.get(&key.topic_id).map_or("?", |it| it.image.name().as_str());

@@ -10,6 +10,7 @@ use milena_base::collections::OrdMap;
 use milena_client::admin::Admin;
 use milena_client::error::ClientError;
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
+use milena_cluster::mirror::ledger;
 use milena_coordinators::share::letter_route::dead_letter_topic;
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
@@ -80,6 +81,12 @@ async fn read_all(
         for (topic, index) in admin.share_group_offsets(&group).await?.into_keys() {
             let id = partitions.context().metadata.image().topic(&topic).map(|topic| topic.id());
             let Some(topic_id) = id else { continue };
+            // The source of a mirror writes its dead letters.
+            if ledger::topic(&partitions.context().metadata.image(), topic_id)
+                .is_some_and(|it| it.is_mirror())
+            {
+                continue;
+            }
             let Ok(partition) = replicas.leading(&topic_id, index) else { continue };
             let key = SharePartitionKey { group: group.clone(), topic_id, partition: index };
             let epoch = partition.leader_epoch();

@@ -3,8 +3,8 @@
 use milena_base::collections::OrdMap;
 
 use super::settings::LinkSettings;
-use crate::configs::{self, ConfigResolver};
-use crate::metadata::image::ConfigResource;
+use crate::configs::{self, ConfigResolver, queues, topic_keys};
+use crate::metadata::image::{ConfigResource, QUEUES_LEVEL};
 
 const UNLIMITED: &str = "9223372036854775807";
 const TIMESTAMP_LIMITS: [&str; 2] =
@@ -58,6 +58,8 @@ pub struct CopiedSettings {
     pub overrides: OrdMap<String, String>,
     /// The source's effective values that the mirror does not get, as `key=value`.
     pub unsupported: Vec<String>,
+    /// The source's name of the `milena.schedule.target`, which is not among the overrides.
+    pub target: Option<String>,
 }
 
 impl CopiedSettings {
@@ -91,7 +93,17 @@ impl CopiedSettings {
             let own = here.image.config_entry(ConfigResource::TOPIC, mirror, key);
             let own = own.filter(|_| !is_copied).and_then(|own| canonical(key, own));
             let own = own.or_else(|| Some(here.inherited(configs::topic(key)?)?.into_owned()));
+            let is_early =
+                here.image.milena_version() < QUEUES_LEVEL && queues::SETTINGS.contains(&key);
             match value {
+                Some(value) if setting.is_override && is_early => {
+                    copied
+                        .unsupported
+                        .push(format!("{key}={value} (needs milena.version {QUEUES_LEVEL})"));
+                }
+                Some(value) if key == topic_keys::MILENA_SCHEDULE_TARGET.name() => {
+                    copied.target = Some(value).filter(|name| !name.is_empty());
+                }
                 Some(value) if setting.is_override && is_copied => {
                     copied.overrides.insert(key.to_owned(), value);
                 }

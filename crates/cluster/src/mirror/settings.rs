@@ -91,8 +91,9 @@ impl LinkSettings {
         if !self.prefix.is_empty() && !is_valid_name(&format!("{}x", self.prefix)) {
             return Err("The prefix may contain only letters, digits, '.', '_' and '-'.".into());
         }
-        if let Some(key) = self.local_settings.iter().find(|key| configs::topic(key).is_none()) {
-            return Err(format!("{key:?} is not a topic setting."));
+        let is_unknown = |key: &&String| configs::topic(key).or(configs::group(key)).is_none();
+        if let Some(key) = self.local_settings.iter().find(is_unknown) {
+            return Err(format!("{key:?} is not a topic setting or a group setting."));
         }
         if self.replication_factor.is_some_and(|factor| factor < 1) {
             return Err("The replication factor must be at least 1.".into());

@@ -10,6 +10,7 @@ use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 
 use super::super::source::{self, EARLIEST, sentence};
 use super::super::view::LinkView;
+use super::group_reading::{link_filter, read_selected};
 use super::groups::{self, CommitOutcome, CommittedOffset, ListedGroup};
 use super::offsets::{OffsetCopier, read_local_groups};
 use super::round::{LinkProgress, Round};
@@ -114,7 +115,7 @@ async fn rewind_groups(
             // A share group may have acknowledged records above its start, and forgets them too.
             let cut = cuts.get(at).filter(|cut| is_share || committed.offset > **cut);
             let Some(offset) = cut.map(|cut| committed.offset.min(*cut)) else { return false };
-            *committed = bare(offset);
+            *committed = CommittedOffset::bare(offset);
             true
         });
         set_back(round, &id, &group).await?;
@@ -134,8 +135,7 @@ async fn discard_local_progress(round: Round<'_>, offsets: &OffsetCopier) -> Res
         let topic_id = *mirrors.get(at.topic.as_str())?;
         offsets.last_copied(group, TopicIdPartition::new(topic_id, at.partition))
     };
-    let mut groups = Vec::from_iter(read_local_groups(round, &|_| true).await?);
-    view.link.settings.group_selector()?.retain(&mut groups, |(id, _)| id)?;
+    let mut groups = read_selected(round.local, &view.image, &link_filter(view)?).await?;
     let mut unknown = OrdSet::new();
     for (id, group) in &mut groups {
         group.offsets.retain(|at, _| mirrors.contains_key(at.topic.as_str()));
@@ -146,13 +146,13 @@ async fn discard_local_progress(round: Round<'_>, offsets: &OffsetCopier) -> Res
     for (id, mut group) in groups {
         let mut previous = Vec::new();
         for (at, committed) in std::mem::take(&mut group.offsets) {
-            let safe = copied(&id, &at).or_else(|| Some(starts.get(&at)?.0));
+            let safe = copied(&id, &at).map(|it| it.0).or_else(|| Some(starts.get(&at)?.0));
             let safe = safe.ok_or_else(|| format!("in this cluster, {at} has no leader"))?;
             let is_ahead = committed.offset > safe;
             previous.extend(is_ahead.then(|| format!("{at}: {}", committed.offset)));
             // A share group may have acknowledged records above its start.
-            if is_ahead || group.is_share {
-                group.offsets.insert(at, bare(committed.offset.min(safe)));
+            if is_ahead || (group.is_share && copied(&id, &at) != Some(committed.position())) {
+                group.offsets.insert(at, CommittedOffset::bare(committed.offset.min(safe)));
             }
         }
         if !previous.is_empty() {
@@ -179,10 +179,6 @@ async fn read_starts(
     let client = round.local.client();
     let metadata = client.refresh(Topics::Named(names), false).await.map_err(sentence)?;
     source::read_offsets(client, &metadata, names, EARLIEST).await
-}
-
-fn bare(offset: Offset) -> CommittedOffset {
-    CommittedOffset { offset, leader_epoch: LeaderEpoch::NONE, metadata: None }
 }
 
 /// Commits the offsets of `group`, if it has any.

@@ -6,11 +6,14 @@
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::Admin;
 use milena_client::metadata::Metadata;
+use milena_cluster::configs::queues::{SCHEDULE_GROUP, schedule_target};
+use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::mirror::ledger;
 use milena_protocol::ids::{Timestamp, Uuid};
 use milena_runtime::system::clock::WallClock;
 
+use super::super::source::{is_milena, sentence};
 use super::super::view::{LinkView, LinkedTopic};
 use super::groups::{self, GroupFilter, GroupListing, ListedGroup};
 use super::round::{OFFSETS_TOPIC, Round};
@@ -19,29 +22,67 @@ use super::round::{OFFSETS_TOPIC, Round};
 const NOTE: &str = "offsets ";
 
 pub(super) type TopicsByName<'a> = OrdMap<&'a str, &'a LinkedTopic>;
+/// The large finished ranges of the last reading, by their digest.
+pub(super) type KnownRanges = OrdMap<i64, FinishedRanges>;
 
 /// The selected groups of both clusters.
 pub(super) struct GroupReading {
     pub(super) read_at: Timestamp,
     pub(super) source: GroupListing,
     pub(super) local: OrdMap<String, ListedGroup>,
+    /// Whether the groups of this cluster could be read.
+    pub(super) has_local: bool,
     notes: OrdSet<String>,
 }
 
 impl GroupReading {
     /// Reads both clusters. An error makes the reading incomplete.
-    pub(super) async fn read(round: Round<'_>, source: &Admin, is_promoting: bool) -> Self {
+    pub(super) async fn read(
+        round: Round<'_>,
+        source: &Admin,
+        is_promoting: bool,
+        known: &mut KnownRanges,
+    ) -> Self {
         let notes = ledger::copied_entries(&round.view.image, &round.view.name).into_iter();
         let mut reading = Self {
             read_at: WallClock.now(),
             source: GroupListing::default(),
             local: OrdMap::new(),
+            has_local: false,
             notes: notes.filter(|key| key.starts_with(NOTE)).collect(),
         };
         if let Err(why) = reading.fill(round, source, is_promoting).await {
             reading.source.failure = Some(why);
         }
+        reading.read_large_ranges(round.view, source, known).await;
         reading
+    }
+
+    async fn read_large_ranges(
+        &mut self,
+        view: &LinkView,
+        source: &Admin,
+        known: &mut KnownRanges,
+    ) {
+        let (before, mut large) = (std::mem::take(known), Vec::new());
+        for (id, group) in &self.source.groups {
+            for (at, it) in group.offsets.iter().filter(|(_, it)| it.finished.is_omitted()) {
+                let mut followed = view.topics.values().filter(|it| it.follows_offsets());
+                if followed.any(|topic| topic.entry.source.name == at.topic.as_str()) {
+                    large.push((id.clone(), at.clone(), before.get(&it.finished.digest)));
+                }
+            }
+        }
+        for (id, at, unchanged) in large {
+            if unchanged.is_none() {
+                self.source.read_share(source, &id, Some(&at)).await;
+            }
+            if let Some(it) = self.source.groups.get_mut(&id).and_then(|it| it.offsets.get_mut(&at))
+            {
+                it.finished = unchanged.unwrap_or(&it.finished).clone();
+                known.insert(it.finished.digest, it.finished.clone());
+            }
+        }
     }
 
     async fn fill(
@@ -50,14 +91,21 @@ impl GroupReading {
         source: &Admin,
         is_promoting: bool,
     ) -> Result<(), String> {
-        let selector = round.view.link.settings.group_selector()?;
-        let filter = |ids: &mut Vec<String>| selector.retain(ids, |id| id);
+        let (view, filter) = (round.view, link_filter(round.view)?);
         self.source = groups::read_groups(source, &filter, is_promoting).await;
         self.local = read_selected(round.local, &round.view.image, &filter).await?;
+        self.has_local = true;
+        // A listing omits this group unless the link's user may describe it.
+        if !self.source.groups.contains_key(SCHEDULE_GROUP)
+            && view.copying().any(|it| schedule_target(&view.image, it.image.name()).is_some())
+            && is_milena(&*source.client().any().await.map_err(sentence)?)
+        {
+            self.source.look_up(source, &[(SCHEDULE_GROUP.to_owned(), true)]).await;
+        }
         let (mut copying, mut missing, mut noted) = (mirrors(round.view), Vec::new(), Vec::new());
         copying.retain(|_, topic| topic.entry.phase.is_copying());
         for (id, group) in &self.local {
-            if group.has_members || self.source.groups.contains_key(id) {
+            if group.has_members || id == SCHEDULE_GROUP || self.source.groups.contains_key(id) {
                 continue;
             }
             let topics = topic_ids(group, &copying);
@@ -127,6 +175,17 @@ impl GroupReading {
         round.note(added, true).await?;
         round.note(removed, false).await
     }
+}
+
+/// Keeps the groups that a link selects. The one that serves targets goes with its topics.
+pub(super) fn link_filter(
+    view: &LinkView,
+) -> Result<impl Fn(&mut Vec<String>) -> Result<(), String> + use<>, String> {
+    let selector = view.link.settings.group_selector()?;
+    Ok(move |ids: &mut Vec<String>| {
+        let internal = ids.extract_if(.., |id| id == SCHEDULE_GROUP).next();
+        selector.retain(ids, |id| id).map(|()| ids.extend(internal))
+    })
 }
 
 fn note(topic_id: Uuid, group: &str) -> String {

@@ -7,10 +7,15 @@ use milena_base::collections::OrdMap;
 use milena_client::admin::Admin;
 use milena_client::connection::Connection;
 use milena_client::{ClientError, Refused};
+use milena_cluster::finished_ranges::FinishedRanges;
 use milena_protocol::api::delete_share_group_offsets::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic,
 };
 use milena_protocol::api::list_groups::ListGroupsRequest;
+use milena_protocol::api::node_share::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
+    DescribeShareGroupOffsetsRequestTopic,
+};
 use milena_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -21,12 +26,15 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 use milena_protocol::partition::TopicPartition;
 
 use super::super::source::sentence;
+use crate::services::share::persister::ALL_RANGES;
 
 /// The last versions of OffsetFetch and OffsetCommit that name topics.
 const BY_NAME: i16 = 9;
 /// The first version of OffsetFetch that takes several groups.
 const BATCHED: i16 = 8;
 const GROUPS_PER_REQUEST: usize = 200;
+/// Larger finished ranges are requested only when their digest changes.
+const LISTED_RANGES_BYTES: i32 = 1024;
 pub(super) const DENIED: &str = "DESCRIBE on the group is denied";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +42,22 @@ pub struct CommittedOffset {
     pub(super) offset: Offset,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) metadata: Option<Text>,
+    /// What a share group has finished beyond the offset. A listing omits large ranges.
+    pub(super) finished: FinishedRanges,
+}
+
+/// An offset, and the digest of the finished ranges.
+pub(super) type Position = (Offset, i64);
+
+impl CommittedOffset {
+    pub(super) fn bare(offset: Offset) -> Self {
+        let finished = FinishedRanges::default();
+        Self { offset, leader_epoch: LeaderEpoch::NONE, metadata: None, finished }
+    }
+
+    pub(super) fn position(&self) -> Position {
+        (self.offset, self.finished.digest)
+    }
 }
 
 pub(super) type Offsets = OrdMap<TopicPartition, CommittedOffset>;
@@ -45,6 +69,11 @@ pub struct ListedGroup {
     pub offsets: Offsets,
     /// The topics with offsets that are pending in a transaction, or unavailable.
     pub(super) unstable: Vec<Text>,
+    /// The topics of a share group, including those in which it has no offset yet.
+    pub(super) share_topics: Vec<Text>,
+    pub(super) has_key_order: bool,
+    /// Whether its cluster reports no finished ranges.
+    pub(super) lacks_ranges: bool,
 }
 
 #[derive(Debug, Default)]
@@ -132,7 +161,7 @@ impl GroupListing {
     ) -> Result<(), ClientError> {
         self.groups.insert(id.to_owned(), ListedGroup { is_share, ..Default::default() });
         if is_share {
-            self.read_starts(admin, id).await;
+            self.read_share(admin, id, None).await;
             return Ok(());
         }
         let (_, connection) = admin.client().coordinator(id).await?;
@@ -168,23 +197,21 @@ impl GroupListing {
             self.read_offsets(&connection, ids, is_stable).await.map_err(sentence)?;
         }
         for id in shared {
-            self.read_starts(admin, &id).await;
+            self.read_share(admin, &id, None).await;
         }
         Ok(())
     }
 
-    async fn read_starts(&mut self, admin: &Admin, id: &str) {
-        let partitions = match admin.share_group_progress(id).await {
-            Ok(partitions) => partitions,
-            Err(error) => {
-                return self.reject(id, error.code().unwrap_or(ErrorCode::NETWORK_EXCEPTION));
-            }
-        };
-        for ((topic, index), it) in partitions {
-            let code =
-                if it.is_unavailable { ErrorCode::LEADER_NOT_AVAILABLE } else { ErrorCode::NONE };
-            let start = it.position.map_or(Offset(-1), |it| it.start);
-            self.add(id, TopicPartition::new(topic, index), code, (start, LeaderEpoch::NONE, None));
+    /// Reads a share group, or else one of its partitions with all finished ranges.
+    pub(super) async fn read_share(
+        &mut self,
+        admin: &Admin,
+        id: &str,
+        only: Option<&TopicPartition>,
+    ) {
+        let Some(group) = self.groups.get_mut(id) else { return };
+        if let Err(error) = group.read_share(admin, id, only).await {
+            self.reject(id, error.code().unwrap_or(ErrorCode::NETWORK_EXCEPTION));
         }
     }
 
@@ -251,7 +278,10 @@ impl GroupListing {
         match code {
             ErrorCode::NONE if offset >= Offset::ZERO => {
                 let metadata = metadata.as_ref().map(Text::detach);
-                group.offsets.insert(at, CommittedOffset { offset, leader_epoch, metadata });
+                group.offsets.insert(
+                    at,
+                    CommittedOffset { leader_epoch, metadata, ..CommittedOffset::bare(offset) },
+                );
             }
             ErrorCode::NONE => {}
             _ => group.unstable.push(at.topic),
@@ -273,6 +303,46 @@ impl GroupListing {
             }
             _ => drop(self.skipped.insert(id.to_owned(), code.to_string())),
         }
+    }
+}
+
+impl ListedGroup {
+    async fn read_share(
+        &mut self,
+        admin: &Admin,
+        id: &str,
+        only: Option<&TopicPartition>,
+    ) -> Result<(), ClientError> {
+        let topics = only.map(|at| {
+            self.offsets.remove(at);
+            let (topic_name, partitions) = (at.topic.clone(), vec![at.partition]);
+            vec![DescribeShareGroupOffsetsRequestTopic { topic_name, partitions }]
+        });
+        let request = DescribeShareGroupOffsetsRequest {
+            groups: vec![DescribeShareGroupOffsetsRequestGroup { group_id: id.into(), topics }],
+            max_ranges_bytes: if only.is_some() { ALL_RANGES } else { LISTED_RANGES_BYTES },
+        };
+        for group in admin.client().coordinator(id).await?.1.ask(&request).await?.groups {
+            Refused::check(group.error_code, None).map_err(|rejected| rejected.of(id))?;
+            for topic in group.topics {
+                for it in topic.partitions {
+                    self.has_key_order |= it.has_key_order;
+                    if !it.error_code.is_none() {
+                        self.unstable.push(topic.topic_name.clone());
+                    } else if it.start_offset >= Offset::ZERO {
+                        let ranges =
+                            FinishedRanges::from_wire(it.finished_digest, it.finished_ranges);
+                        self.lacks_ranges |= ranges.is_none();
+                        let mut found = CommittedOffset::bare(it.start_offset);
+                        found.finished = ranges.unwrap_or_default();
+                        let at = TopicPartition::new(topic.topic_name.clone(), it.partition_index);
+                        self.offsets.insert(at, found);
+                    }
+                }
+                self.share_topics.push(topic.topic_name);
+            }
+        }
+        Ok(())
     }
 }
 

@@ -13,6 +13,8 @@ mod offsets;
 mod promotion;
 mod round;
 mod rounds;
+mod share_settings;
+mod share_states;
 mod topics;
 mod watch;
 

@@ -17,8 +17,9 @@ use tokio::time::Instant;
 use super::super::source::{self, EndReading, LinkageReading};
 use super::super::view::{LinkView, LinkedTopic};
 use super::group_reading::{GroupReading, TopicsByName, mirrors, read_selected};
-use super::groups::{self, CommitOutcome, CommittedOffset, ListedGroup, Offsets};
+use super::groups::{self, CommitOutcome, CommittedOffset, ListedGroup, Offsets, Position};
 use super::round::{LinkProgress, Round};
+use super::share_states;
 
 /// An unchanged offset is committed again after this time, so that it does not expire here.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(600);
@@ -54,7 +55,7 @@ impl OffsetReading {
 pub(super) struct OffsetCopier {
     barrier: OffsetBarrier<OffsetReading>,
     /// By group, the source's offsets that were last committed here, and when.
-    copied: OrdMap<String, OrdMap<TopicIdPartition, (Offset, Instant)>>,
+    copied: OrdMap<String, OrdMap<TopicIdPartition, (Position, Instant)>>,
     /// By group, the source's offsets that a promoted topic ignores: it follows only their moves.
     seen: OrdMap<String, OrdMap<TopicIdPartition, Offset>>,
     has_read: bool,
@@ -82,7 +83,7 @@ impl OffsetCopier {
     }
 
     /// The source's offset of a group that has last passed the barrier.
-    pub(super) fn last_copied(&self, group: &str, key: TopicIdPartition) -> Option<Offset> {
+    pub(super) fn last_copied(&self, group: &str, key: TopicIdPartition) -> Option<Position> {
         self.copied.get(group)?.get(&key).map(|(offset, _)| *offset)
     }
 
@@ -171,10 +172,11 @@ impl OffsetCopier {
                 seen.insert(*key, committed.offset);
             }
             let Some(mirror) = mirror else { return seen.get(key) != Some(&committed.offset) };
-            let is_current = ours.get(key).is_some_and(|own| own.offset == committed.offset)
-                && copied.get(key).is_some_and(|(offset, at)| {
-                    *offset == committed.offset && at.elapsed() < RENEWAL_INTERVAL
-                });
+            let is_current =
+                ours.get(key).is_some_and(|own| own.position() == committed.position())
+                    && copied.get(key).is_some_and(|(offset, at)| {
+                        *offset == committed.position() && at.elapsed() < RENEWAL_INTERVAL
+                    });
             !has_members && (mirror.is_switching() || !is_current)
         });
         theirs
@@ -305,7 +307,10 @@ impl OffsetCopier {
                         let now = Instant::now();
                         let copied = committed.iter().map(|(key, offset)| (*key, (*offset, now)));
                         self.copied.entry(id.clone()).or_default().extend(copied);
-                        self.seen.entry(id.clone()).or_default().extend(committed);
+                        self.seen
+                            .entry(id.clone())
+                            .or_default()
+                            .extend(committed.iter().map(|(key, it)| (*key, it.0)));
                     }
                     CommitOutcome::HasMembers => {
                         failure = Some("a group has just started here".into())
@@ -330,7 +335,7 @@ impl DueGroup {
         id: &str,
         local: &ListedGroup,
         progress: &LinkProgress,
-    ) -> (CommitOutcome, Vec<(TopicIdPartition, Offset)>) {
+    ) -> (CommitOutcome, Vec<(TopicIdPartition, Position)>) {
         let (offsets, handled) = self.plan_commit(round.view, local, progress);
         let mut deleted = Vec::new();
         for (key, committed) in &self.deleted {
@@ -349,7 +354,12 @@ impl DueGroup {
             outcome = groups::delete(round.local, id, local, &deleted).await;
         }
         if !offsets.is_empty() && matches!(outcome, CommitOutcome::Committed) {
-            outcome = groups::commit(round.local, id, self.is_share, &offsets).await;
+            outcome = match self.is_share {
+                true => share_states::commit(round, id, local, &offsets)
+                    .await
+                    .unwrap_or_else(|code| CommitOutcome::Failed(code.to_string())),
+                false => groups::commit(round.local, id, false, &offsets).await,
+            };
         }
         (outcome, handled)
     }
@@ -359,31 +369,36 @@ impl DueGroup {
         view: &LinkView,
         local: &ListedGroup,
         progress: &LinkProgress,
-    ) -> (Offsets, Vec<(TopicIdPartition, Offset)>) {
+    ) -> (Offsets, Vec<(TopicIdPartition, Position)>) {
         let (mut offsets, mut handled) = (Offsets::new(), Vec::new());
         for (key, committed) in &self.offsets {
             let Some(topic) = view.topics.get(&key.topic_id) else { continue };
             let Some(partition) = topic.image.partition(key.partition) else { continue };
             let end = copied_end(topic, *key, progress).or_else(|| promoted_end(view, *key));
             // The source's offset can be in a gap at the end of its log.
-            let Some(offset) = end.map(|end| committed.offset.min(end)) else { continue };
+            let Some(end) = end else { continue };
+            let (offset, finished) = (committed.offset.min(end), committed.finished.below(end));
             let at = TopicPartition::new(topic.image.name().clone(), key.partition);
-            let own = local.offsets.get(&at).map(|it| it.offset);
+            let own = local.offsets.get(&at).map(CommittedOffset::position);
             let is_due = match topic.entry.is_mirror() && !MirrorBug::HigherOffsetWins.is_planted()
             {
                 // Setting a share group's start again would only forget its deliveries, unless a
                 // deletion removes the starts of the whole topic.
-                true => !self.is_share || own != Some(offset) || !self.deleted.is_empty(),
-                false => own < Some(offset),
+                true => {
+                    !self.is_share
+                        || own != Some((offset, finished.digest))
+                        || !self.deleted.is_empty()
+                }
+                false => own.map(|it| it.0) < Some(offset),
             };
             // A Java consumer waits for a leader whose epoch is at least that of its offset.
             let is_known =
                 committed.leader_epoch <= partition.leader_epoch && offset == committed.offset;
             let leader_epoch = if is_known { committed.leader_epoch } else { LeaderEpoch::NONE };
-            offsets.extend(
-                is_due.then(|| (at, CommittedOffset { offset, leader_epoch, ..committed.clone() })),
-            );
-            handled.push((*key, committed.offset));
+            offsets.extend(is_due.then(|| {
+                (at, CommittedOffset { offset, leader_epoch, finished, ..committed.clone() })
+            }));
+            handled.push((*key, committed.position()));
         }
         (offsets, handled)
     }

@@ -22,10 +22,11 @@ use super::super::source::{self, EndReading, LinkageReading, STARTUP_GRACE, sent
 use super::super::state::{LinkState, Mirrors};
 use super::super::view::{LinkView, LinkedTopic};
 use super::cuts::{self, CutKeeper};
-use super::group_reading::GroupReading;
+use super::group_reading::{GroupReading, KnownRanges};
 use super::offsets::OffsetCopier;
 use super::promotion::{Promoter, SwitchEvidence};
 use super::round::{Round, Schedule};
+use super::share_settings::ShareSettingsCopier;
 use super::topics::TopicKeeper;
 use super::{access, fence, watch};
 
@@ -53,6 +54,8 @@ struct Coordinator {
     circle: Option<String>,
     topics: TopicKeeper,
     offsets: OffsetCopier,
+    known_ranges: KnownRanges,
+    share_settings: ShareSettingsCopier,
     cuts: CutKeeper,
     promoter: Promoter,
     read_source: Schedule,
@@ -212,6 +215,7 @@ impl Coordinator {
     fn make_all_due(&mut self) {
         self.topics.retried.make_due();
         self.topics.configured.make_due();
+        self.share_settings.copied.make_due();
         self.copied_access.make_due();
     }
 
@@ -245,7 +249,8 @@ impl Coordinator {
             Some(why) => Err(why),
             None => self.promoter.begin(round, &source).await,
         };
-        let groups = GroupReading::read(round, &source, is_promoting(view)).await;
+        let groups =
+            GroupReading::read(round, &source, is_promoting(view), &mut self.known_ranges).await;
         let (linkage, metadata) = survey(view, &source).await?;
         if let Some(topic) = self.unlisted(view, &metadata) {
             self.report.offsets_wait = Some(format!("the source to list {}", topic.image.name()));
@@ -255,6 +260,7 @@ impl Coordinator {
         self.copy_access(round, &source, &metadata).await;
         let has_all_partitions =
             self.topics.sync(round, source.client(), &metadata, &mut self.report).await?;
+        self.share_settings.sync(round, &source, &groups, &mut self.report).await?;
         let offsets =
             self.offsets.select(round, groups, (&metadata, &linkage), &mut self.report).await;
         let mut ends = EndReading::default();

@@ -5,6 +5,7 @@ use std::time::Duration;
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::client::{Client, Topics};
 use milena_client::metadata::Metadata;
+use milena_cluster::configs::{queues, topic_keys};
 use milena_cluster::metadata::image::ConfigResource;
 use milena_cluster::mirror::commands::{LinkChange, NewMirror};
 use milena_cluster::mirror::epochs;
@@ -45,6 +46,10 @@ impl TopicKeeper {
         if self.configured.is_due(INTERVAL) && !round.view.topics.is_empty() {
             report.topic_warnings = configure(round, client, metadata).await?;
             self.configured.note_done();
+        }
+        if !has_all_topics {
+            // A new mirror may have a target, or be one.
+            self.configured.make_due();
         }
         Ok(has_all_topics && has_all_partitions)
     }
@@ -244,6 +249,14 @@ async fn configure(
                     copied
                         .overrides
                         .retain(|key, _| !key.contains("max.") || key.ends_with("bytes"));
+                }
+                if let Some(target) = copied.target.take() {
+                    // The source must not make this cluster write to a topic of its own.
+                    let key = topic_keys::MILENA_SCHEDULE_TARGET.name();
+                    match view.local_name(&target).or(queues::schedule_target(&view.image, &name)) {
+                        Some(local) => drop(copied.overrides.insert(key.into(), local.into())),
+                        None => copied.unsupported.push(format!("{key}={target} (not mirrored)")),
+                    }
                 }
                 if !copied.unsupported.is_empty() {
                     let settings = sentence(copied.unsupported.join(", "));
