@@ -60,6 +60,9 @@ impl RetryBackoff {
     /// together stay one range, and their batch is sent once more instead of once for each.
     pub(super) fn due_at(self, failed_at: Timestamp, failures: i16) -> Timestamp {
         let [earliest, latest] = self.due_between(failed_at, failures);
+        if earliest == latest {
+            return earliest;
+        }
         let jitter = mix(failed_at.0 as u64) % (latest.0.abs_diff(earliest.0) + 1);
         Timestamp(earliest.0 + jitter as i64)
     }

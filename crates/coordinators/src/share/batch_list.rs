@@ -31,6 +31,7 @@ pub(super) struct BatchList {
     chunks: OrdMap<Offset, Chunk>,
     len: usize,
     records: u64,
+    holes: usize,
     /// Orders `due`, which is empty without it.
     backoff: Option<RetryBackoff>,
     /// The first offsets of the chunks, by when their first retry is due.
@@ -52,6 +53,11 @@ impl BatchList {
         i64::try_from(self.records).unwrap_or(i64::MAX)
     }
 
+    /// The number of gaps between batches, except those between two chunks.
+    pub(super) fn holes(&self) -> usize {
+        self.holes
+    }
+
     pub(super) fn first(&self) -> Option<Offset> {
         self.chunks.first_key_value().map(|(first, _)| *first)
     }
@@ -60,11 +66,24 @@ impl BatchList {
         self.chunks.iter().flat_map(|(first, chunk)| unpack(*first, &chunk.bytes))
     }
 
+    /// Returns the batches from the chunk of this offset on.
+    fn near(&self, offset: Offset) -> impl Iterator<Item = StateBatch> + '_ {
+        self.chunks.range(self.chunk_at(offset)..).flat_map(|(first, it)| unpack(*first, &it.bytes))
+    }
+
+    /// Returns the batches that overlap `span`, clipped to it.
+    pub(super) fn within(&self, span: Range<Offset>) -> impl Iterator<Item = StateBatch> + '_ {
+        let (first, last) = (span.start, span.end.plus(-1));
+        self.near(first)
+            .take_while(move |it| it.first <= last)
+            .map(move |it| StateBatch { first: it.first.max(first), last: it.last.min(last), ..it })
+            .filter(|it| it.first <= it.last)
+    }
+
     /// Returns the ranges between the batches that overlap `span`, in their full length.
     pub(super) fn gaps(&self, span: Range<Offset>) -> impl Iterator<Item = Range<Offset>> + '_ {
         let Range { start, end } = span;
-        let from = self.chunks.range(..=start).next_back().map_or(start, |(first, _)| *first);
-        let near = self.chunks.range(from..).flat_map(|(first, it)| unpack(*first, &it.bytes));
+        let near = self.near(start);
         let taken = near.map(|batch| batch.span()).chain(once(Offset(i64::MAX)..Offset(i64::MAX)));
         let mut gap_start = Offset::ZERO;
         taken
@@ -91,6 +110,29 @@ impl BatchList {
             self.put(batches::merge(&old, now, None));
             rest = later;
         }
+    }
+
+    /// Removes and returns the records in these ordered spans.
+    pub(super) fn remove(&mut self, mut spans: &[Range<Offset>]) -> Vec<StateBatch> {
+        let mut found = Vec::new();
+        while let [head, tail @ ..] = spans {
+            let (from, mut old) = (self.chunk_at(head.start), Vec::new());
+            while let Some(first) = self.chunk_from(from).filter(|first| *first < head.end) {
+                old.extend(self.take(first));
+            }
+            let next = self.chunk_from(from);
+            let count = tail.partition_point(|it| next.is_none_or(|next| it.end <= next));
+            let (inside, outside) = batches::split(old, &spans[..=count]);
+            found.extend(inside);
+            self.put(outside);
+            spans = &tail[count..];
+        }
+        found
+    }
+
+    /// Removes and returns all records.
+    pub(super) fn take_all(&mut self) -> Self {
+        std::mem::replace(self, Self { backoff: self.backoff, ..Self::default() })
     }
 
     pub(super) fn forget_before(&mut self, start: Offset) {
@@ -139,6 +181,10 @@ impl BatchList {
         found
     }
 
+    fn chunk_at(&self, offset: Offset) -> Offset {
+        self.chunks.range(..=offset).next_back().map_or(offset, |(first, _)| *first)
+    }
+
     fn chunk_from(&self, offset: Offset) -> Option<Offset> {
         self.chunks.range(offset..).next().map(|(first, _)| *first)
     }
@@ -148,7 +194,9 @@ impl BatchList {
         if let Some(due_at) = chunk.due_at {
             self.due.remove(&(due_at, first));
         }
-        let batches: Vec<StateBatch> = unpack(first, &chunk.bytes).collect();
+        let mut batches = Vec::with_capacity(CHUNK_BATCHES.min(self.len));
+        batches.extend(unpack(first, &chunk.bytes));
+        self.holes -= holes_in(&batches);
         self.len -= batches.len();
         self.records -= batches.iter().map(records_in).sum::<u64>();
         batches
@@ -170,6 +218,7 @@ impl BatchList {
         while let Some(first) = rest.first().map(|batch| batch.first) {
             let chunks = rest.len().div_ceil(CHUNK_BATCHES);
             let (part, later) = rest.split_at(rest.len() / chunks);
+            self.holes += holes_in(part);
             let earliest = |backoff| part.iter().filter_map(|batch| due(backoff, batch)).min();
             let due_at = self.backoff.and_then(earliest);
             self.due.extend(due_at.map(|due_at| (due_at, first)));
@@ -191,6 +240,10 @@ impl BatchList {
 
 fn due(backoff: RetryBackoff, batch: &StateBatch) -> Option<Timestamp> {
     Some(backoff.due_at(batch.failed_at?, batch.delivery_count))
+}
+
+fn holes_in(batches: &[StateBatch]) -> usize {
+    batches.windows(2).filter(|pair| pair[0].last.plus(1) < pair[1].first).count()
 }
 
 fn records_in(batch: &StateBatch) -> u64 {

@@ -5,6 +5,7 @@
 //! A change that arrives late or twice cannot undo a newer one.
 
 use std::cmp::Reverse;
+use std::ops::Range;
 
 use milena_protocol::ids::Offset;
 
@@ -35,6 +36,39 @@ pub(super) fn without_times(
         }
         Some(batch)
     })
+}
+
+/// Returns the parts of batches inside the spans, and those outside. All are in order.
+pub(super) fn split(
+    batches: Vec<StateBatch>,
+    mut spans: &[Range<Offset>],
+) -> (Vec<StateBatch>, Vec<StateBatch>) {
+    if spans.is_empty() {
+        return (Vec::new(), batches);
+    }
+    let (mut inside, mut outside) = (Vec::new(), Vec::with_capacity(batches.len()));
+    for mut batch in batches {
+        while batch.first <= batch.last {
+            spans = &spans[spans.iter().take_while(|span| span.end <= batch.first).count()..];
+            let (parts, end) = match spans.first() {
+                Some(span) if span.start <= batch.first => (&mut inside, span.end),
+                next => (&mut outside, next.map_or(batch.span().end, |span| span.start)),
+            };
+            parts.push(StateBatch { last: batch.last.min(end.plus(-1)), ..batch });
+            batch.first = end;
+        }
+    }
+    (inside, outside)
+}
+
+/// Joins ascending offsets into ranges.
+pub(super) fn runs(offsets: impl Iterator<Item = Offset>) -> Vec<Range<Offset>> {
+    let mut runs: Vec<Range<Offset>> = Vec::new();
+    offsets.for_each(|offset| match runs.last_mut() {
+        Some(run) if run.end == offset => run.end = offset.plus(1),
+        _ => runs.push(offset..offset.plus(1)),
+    });
+    runs
 }
 
 /// The same batches in order and without overlap.

@@ -36,24 +36,28 @@ impl SharePartitionKey {
     }
 }
 
-/// The stored delivery state of a record, numbered as on the wire and in the log.
+/// The stored delivery state of a record, in the order in which one replaces another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DeliveryState {
     /// May be delivered (again).
-    Available = 0,
+    Available,
+    /// May be delivered again without a retry backoff. Only groups with a backoff store it, from
+    /// level 5 of `milena.version`. Kafka has no such state.
+    Due,
     /// Delivered, and accepted by a consumer.
-    Acknowledged = 2,
+    Acknowledged,
     /// Will not be delivered again, but has yet to be written to the dead letter topic.
-    Archiving = 3,
+    Archiving,
     /// Will not be delivered again.
-    Archived = 4,
+    Archived,
 }
 
 impl DeliveryState {
-    /// The state with this number; none if there is no such state, or if it is never stored.
+    /// The state with this number; none if there is no such state.
     pub fn from_number(number: i8) -> Option<Self> {
         match number {
             0 => Some(Self::Available),
+            7 => Some(Self::Due),
             2 => Some(Self::Acknowledged),
             3 => Some(Self::Archiving),
             4 => Some(Self::Archived),
@@ -66,9 +70,20 @@ impl DeliveryState {
         matches!(self, Self::Acknowledged | Self::Archived)
     }
 
+    /// Whether the record will be delivered (again).
+    pub fn is_deliverable(self) -> bool {
+        matches!(self, Self::Available | Self::Due)
+    }
+
     /// Its number on the wire and in the log.
     pub fn number(self) -> i8 {
-        self as i8
+        match self {
+            Self::Available => 0,
+            Self::Due => 7,
+            Self::Acknowledged => 2,
+            Self::Archiving => 3,
+            Self::Archived => 4,
+        }
     }
 }
 
@@ -85,11 +100,16 @@ pub struct StateBatch {
 }
 
 impl StateBatch {
+    pub(super) fn available(span: Range<Offset>, delivery_count: i16) -> Self {
+        let (first, last) = (span.start, span.end.plus(-1));
+        Self { first, last, state: DeliveryState::Available, delivery_count, failed_at: None }
+    }
+
     pub fn span(&self) -> Range<Offset> {
         self.first..self.last.plus(1)
     }
 
-    /// Whether its records were delivered, and will be again.
+    /// Whether its records were delivered, and will be again after a backoff.
     pub fn has_failed(&self) -> bool {
         self.state == DeliveryState::Available && self.delivery_count > 0
     }

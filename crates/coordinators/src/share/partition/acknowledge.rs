@@ -92,7 +92,7 @@ impl<R: ShareRules> SharePartition<R> {
             }
             AcknowledgeType::Release => {
                 let is_in_ranges = span.end > self.ranges.start();
-                self.free(span.clone());
+                self.free(span.clone(), true);
                 let releaser = RecordLock { member: member.clone(), until: now.plus(RETURN_PAUSE) };
                 self.ranges.update(span.clone(), |delivery| {
                     if delivery.phase == DeliveryPhase::Available {

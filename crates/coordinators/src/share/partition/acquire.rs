@@ -12,7 +12,7 @@ use super::rules::ShareRules;
 
 /// The maximum number of records of one batch that are delivered at a time. A larger batch is
 /// delivered in parts, which bounds the number of ranges.
-const MAX_BATCH_RECORDS: i64 = 10_000;
+pub(super) const MAX_BATCH_RECORDS: i64 = 10_000;
 
 #[derive(Default)]
 struct AcquiredRecords {
@@ -46,12 +46,18 @@ impl<R: ShareRules> SharePartition<R> {
     /// `upper` is the exclusive limit up to which the group may read. Returns `None` if there is
     /// nothing to deliver.
     pub fn next_offset(&self, upper: Offset) -> Option<Offset> {
-        let again = self.ranges.first_available();
+        let blocked = self.waiting.blocked.first().filter(|_| !R::offers_only_eligible());
+        let again = self.ranges.first_available().or(blocked).filter(|_| self.may_acquire());
         again.or(self.new_offset()).filter(|offset| *offset < upper)
     }
 
     fn new_offset(&self) -> Option<Offset> {
-        self.has_room().then(|| self.ranges.end())
+        (!self.settings.scans() && self.has_room()).then(|| self.ranges.end())
+    }
+
+    /// A scan can make more records available than the lock limit, which then applies here.
+    pub(super) fn may_acquire(&self) -> bool {
+        !self.settings.scans() || self.is_below_lock_limit()
     }
 
     /// Returns the range to read for a member. It ends early if other members hold the records that
@@ -62,9 +68,10 @@ impl<R: ShareRules> SharePartition<R> {
         upper: Offset,
         request: &AcquireRequest,
     ) -> Option<ReadRange> {
-        if request.has_others {
-            let is_for_it = |delivery: &Delivery| !delivery.is_returned_by(&request.member, now);
-            let start = self.ranges.find_available(is_for_it).or(self.new_offset());
+        if request.has_others && self.may_acquire() {
+            let again =
+                self.ranges.available().find(|it| !it.1.is_returned_by(&request.member, now));
+            let start = again.map(|(span, _)| span.start).or(self.new_offset());
             if let Some(start) = start.filter(|start| *start < upper) {
                 let offsets = self.range_from(start, upper, request.max_records);
                 return Some(ReadRange { offsets, leaves_returned: true });
@@ -75,8 +82,34 @@ impl<R: ShareRules> SharePartition<R> {
         Some(ReadRange { offsets, leaves_returned: false })
     }
 
+    /// Returns the offsets to read in a range from [`Self::next_range`], if the group scans. They
+    /// are in order, and at most as many as the member wants.
+    pub fn eligible(
+        &self,
+        now: MonotonicTime,
+        range: &ReadRange,
+        request: &AcquireRequest,
+    ) -> Vec<Range<Offset>> {
+        let (mut left, mut spans) = (request.max_records.clamp(1, MAX_BATCH_RECORDS), Vec::new());
+        for (span, delivery) in self.ranges.available() {
+            let span = overlap(&(span.start..span.end.min(span.start.plus(left))), &range.offsets);
+            let is_left = range.leaves_returned && delivery.is_returned_by(&request.member, now);
+            if !span.is_empty() && !is_left {
+                left -= count(&span);
+                spans.push(span);
+            }
+            if left == 0 {
+                break;
+            }
+        }
+        spans
+    }
+
     /// Returns the range from `start` that contains up to `max_records` available records.
     fn range_from(&self, start: Offset, upper: Offset, max_records: i64) -> Range<Offset> {
+        if self.settings.scans() {
+            return start..upper.min(self.ranges.end());
+        }
         let (mut left, mut skipped) = (max_records.max(1), 0);
         let mut end = start;
         for (span, delivery) in self.ranges.within(start..self.ranges.end()) {
@@ -103,13 +136,15 @@ impl<R: ShareRules> SharePartition<R> {
     pub(super) fn has_room(&self) -> bool {
         self.is_below_lock_limit()
             && self.delay.held_until().is_none()
-            && !self.has_too_many_waiting()
+            && !self.has_too_many_retries()
+            && !self.is_schedule_full()
     }
 
     pub(super) fn is_below_lock_limit(&self) -> bool {
         let (totals, limit) = (self.ranges.totals(), self.settings.max_record_locks);
+        let unlocked = if self.settings.scans() { totals.available } else { 0 };
         // Records that await their dead letter must not accumulate without bound.
-        R::has_room(totals.unfinished(), limit) && totals.archiving < limit
+        R::has_room(totals.unfinished() - unlocked, limit) && totals.archiving < limit
     }
 
     /// Gives the member records from the batches that were read for it.
@@ -145,6 +180,42 @@ impl<R: ShareRules> SharePartition<R> {
                 self.ranges.append(batch.end.min(part_end), Delivery::NEW);
             }
             if !self.acquire_from(now, batch, (wanted, &lock), &mut acquired) {
+                break;
+            }
+        }
+        acquired.ranges
+    }
+
+    /// Gives the member eligible records from the scattered batches that were read for it.
+    pub(super) fn acquire_eligible(
+        &mut self,
+        now: MonotonicTime,
+        wanted: &Acquisition,
+    ) -> Vec<AcquiredRange> {
+        let until = now.plus(self.settings.lock_duration);
+        let lock = RecordLock { member: wanted.request.member.clone(), until };
+        let mut acquired = AcquiredRecords::default();
+        for batch in &wanted.batches {
+            if !batch.is_for_consumers {
+                for (span, delivery) in self.ranges.within(batch.first..batch.end) {
+                    if delivery.phase == DeliveryPhase::Available && R::unblocks_after_compaction()
+                    {
+                        self.keys.finish(span);
+                    }
+                }
+                self.skip(batch.first..batch.end.min(self.ranges.end()));
+                continue;
+            }
+            let end = if R::acquires_only_what_was_read() { batch.end } else { self.ranges.end() };
+            if acquired.records >= wanted.request.max_records
+                || !self.may_acquire()
+                || !self.acquire_from(
+                    now,
+                    &LogBatch { end, ..*batch },
+                    (wanted, &lock),
+                    &mut acquired,
+                )
+            {
                 break;
             }
         }

@@ -13,8 +13,19 @@ use crate::share::state::ShareStateChange;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareInput {
-    /// A member wants records, and these were read for it.
+    /// A member wants records, and these were read for it. It gets none while the group
+    /// [scans](ShareSettings::scans).
     Acquire(Acquisition),
+    /// The same for a group that scans. The batches may be parts of those in the log, and the gaps
+    /// between them mean nothing. Absent offsets must be listed as not for consumers.
+    AcquireEligible(Acquisition),
+    /// The result of a scan. It is harmless if it is stale or repeated.
+    Scanned(Scan),
+    /// The wall clock at this step. With delivery times, it must precede every other input.
+    WallClock(Timestamp),
+    /// Sets the number of blocked records at which scans stop, from 1 to
+    /// [`MAX_LOOK_AHEAD`](super::MAX_LOOK_AHEAD).
+    LookAhead(i64),
     Acknowledge {
         /// The driver's number for the request.
         id: AcknowledgeId,
@@ -28,8 +39,10 @@ pub enum ShareInput {
     /// The dead letters of the last [`ShareOutput::WriteLetters`] were written up to this offset,
     /// exclusive. The rest must be retried.
     LettersWritten(Offset),
-    /// A member has left: its connection, its session or its membership has ended.
+    /// A member has lost its connection, its session or its membership.
     MemberLeft(Text),
+    /// A member has closed its session, or left the group on its own. This causes no backoff.
+    MemberClosed(Text),
     LogStart(Offset),
     /// The log has grown to this end offset. Only a delivery delay needs this input.
     LogEnd(Offset),
@@ -90,6 +103,33 @@ pub struct Acquisition {
     pub batch_size: i64,
     /// Whether `max_records` may be exceeded.
     pub mode: AcquireMode,
+}
+
+/// The offsets whose keys and delivery times are needed next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScanRange {
+    pub offsets: Range<Offset>,
+    /// Identifies results from before a change of the settings.
+    pub generation: u64,
+}
+
+/// What was read for a [`ScanRange`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Scan {
+    pub range: ScanRange,
+    /// Consecutive batches from its start. Offsets before and between them have no records.
+    pub batches: Vec<LogBatch>,
+    /// Their records, ordered by offset. Those with neither key nor time may be omitted.
+    pub records: Vec<ScannedRecord>,
+}
+
+/// What decides when a record is eligible.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ScannedRecord {
+    pub offset: Offset,
+    /// A uniform hash of its key; none for a null key.
+    pub key: Option<u64>,
+    pub deliver_at: Option<Timestamp>,
 }
 
 /// How strictly a member's record limit is enforced (KIP-1206).

@@ -8,7 +8,8 @@
 //! | no record is skipped | the stored start is the first offset that is not finished |
 //! | an undeliverable record is not lost | it is archived once its dead letter is written, if the group has dead letters |
 //! | a record is redelivered a limited number of times | the last attempt delivers it alone, so that it cannot cause others to fail |
-//! | no record is early | a backoff or a delay runs from a time by which the failure or the append had happened |
+//! | no record is early | a backoff or a delay runs from a time by which the failure or the append had happened, and a delivery time is compared with a fresh reading of the clock |
+//! | a key's records are delivered in order | with key order, each waits until the one before it is deleted or stored as not deliverable |
 //! | the number of ranges is bounded | by the lock limit, because finished and waiting neighbours are merged |
 
 use std::marker::PhantomData;
@@ -20,20 +21,25 @@ use milena_protocol::ids::{LeaderEpoch, Offset};
 
 use super::delay::{AppendTimes, DeliveryDelay};
 use super::input::{ShareInput, ShareOutput};
+use super::key_index::KeyIndex;
 use super::letter_queue::DeadLetterQueue;
 use super::letters::DeadLetterCause;
 use super::progress::StoredProgress;
 use super::ranges::{DeadLetterStep, Delivery, DeliveryPhase, DeliveryRanges};
 use super::rules::{KafkaShareRules, ShareRules};
+use super::scan_progress::{MAX_LOOK_AHEAD, ScanProgress};
 use super::settings::ShareSettings;
-use crate::share::batch_list::BatchList;
+use super::waiting_lists::WaitingLists;
+use crate::share::backoff::RetryBackoff;
 use crate::share::state::{DeliveryState, ShareState, StateBatch};
 
 /// A state with more batches has had a backoff. Its failed records are too many to be available at
 /// once, even if the backoff is disabled now.
 const MAX_PLAIN_BATCHES: usize = 50_000;
+/// A state with more undelivered records has had key order or delivery times. The same applies.
+const MAX_PLAIN_RECORDS: i64 = 50_000;
 /// The number of loaded batches that are packed at a time.
-const LOAD_STEP: usize = 4_096;
+pub(super) const LOAD_STEP: usize = 4_096;
 
 #[derive(Clone, Debug)]
 pub struct SharePartitionStart {
@@ -59,8 +65,12 @@ pub struct SharePartition<R = KafkaShareRules> {
     pub(super) ranges: DeliveryRanges,
     pub(super) stored: StoredProgress,
     pub(super) letters: DeadLetterQueue,
-    /// The records in their retry backoff.
-    pub(super) waiting: BatchList,
+    pub(super) waiting: WaitingLists,
+    pub(super) scan: ScanProgress,
+    /// Empty without key order.
+    pub(super) keys: KeyIndex,
+    /// Whether the current step must wake a fetch.
+    pub(super) has_news: bool,
     pub(super) delay: DeliveryDelay,
     /// Relates timestamps to the monotonic clock, so that setting the wall clock changes no wait.
     pub(super) origin: ClockReading,
@@ -80,16 +90,23 @@ impl<R: ShareRules> SharePartition<R> {
             ranges: DeliveryRanges::starting_at(start.max(log.start).min(log.end)),
             stored: StoredProgress::new(start),
             letters: DeadLetterQueue::default(),
-            waiting: BatchList::default(),
+            waiting: WaitingLists::default(),
+            scan: ScanProgress { look_ahead: MAX_LOOK_AHEAD, clock: now, ..Default::default() },
+            keys: KeyIndex::default(),
+            has_news: false,
             delay: DeliveryDelay::new(append_times),
             origin: now,
             rules: PhantomData,
         };
         let is_large = state.batches.len() > MAX_PLAIN_BATCHES;
         let do_failures_wait = (settings.backoff.is_enabled() || is_large) && R::resumes_backoff();
+        begun.waiting.scheduled.schedule(RetryBackoff::default());
+        begun.ranges.keep_from(Some(begun.start()));
         for batches in state.batches.chunks(LOAD_STEP) {
             begun.load(batches, log.end, do_failures_wait);
         }
+        begun.ranges.keep_from(begun.waiting.first());
+        begun.scan.end = begun.start();
         begun.configure(now.instant, settings);
         let seen_at = if R::resumes_delay() { now.instant } else { MonotonicTime::default() };
         begun.delay.appended(seen_at, log.end);
@@ -98,10 +115,10 @@ impl<R: ShareRules> SharePartition<R> {
 
     /// Appends stored batches, as far as they are in the log.
     fn load(&mut self, batches: &[StateBatch], log_end: Offset, do_failures_wait: bool) {
-        let mut waiting = Vec::new();
+        let (mut waiting, mut unscanned) = (Vec::new(), Vec::new());
         for batch in batches {
-            // Nothing is stored for records that were still in flight.
-            self.ranges.append(batch.first.min(log_end), Delivery::NEW);
+            // Nothing is stored for records that were still in flight, blocked or scheduled.
+            unscanned.extend(self.load_available(batch.first.min(log_end), 0));
             let (first, last) = (self.ranges.end(), batch.last.min(log_end.plus(-1)));
             if last < first {
                 continue;
@@ -111,14 +128,14 @@ impl<R: ShareRules> SharePartition<R> {
                 DeliveryState::Available if do_failures_wait && batch.has_failed() => {
                     let now = self.origin.wall;
                     let failed_at = Some(batch.failed_at.map_or(now, |at| at.min(now)));
-                    if waiting.is_empty() {
-                        self.ranges.keep_from(self.waiting.first().or(Some(first)));
-                    }
                     waiting.push(StateBatch { first, last, failed_at, ..*batch });
                     self.ranges.append(last.plus(1), Delivery::WAITING);
                     continue;
                 }
-                DeliveryState::Available => DeliveryPhase::Available,
+                DeliveryState::Available | DeliveryState::Due => {
+                    unscanned.extend(self.load_available(last.plus(1), count));
+                    continue;
+                }
                 DeliveryState::Archiving => {
                     self.letters.add(first..last.plus(1));
                     let cause = match R::is_spent(count, self.settings.delivery_limit) {
@@ -131,34 +148,67 @@ impl<R: ShareRules> SharePartition<R> {
             };
             self.ranges.append(last.plus(1), Delivery { count, phase, returned_by: None });
         }
-        self.waiting.merge(&waiting);
+        self.waiting.retries.merge(&waiting);
+        self.waiting.unscanned.merge(&unscanned);
+    }
+
+    /// Appends deliverable records up to `end`. Returns them if they must wait as unscanned.
+    fn load_available(&mut self, end: Offset, count: i16) -> Option<StateBatch> {
+        let first = self.ranges.end();
+        let are_many = end.0 - first.0 > MAX_PLAIN_RECORDS - self.ranges.totals().available;
+        let must_wait = are_many || (self.settings.scans() && R::scans_loaded_gaps());
+        let available = Delivery { count, ..Delivery::NEW };
+        self.ranges.append(end, if must_wait { Delivery::WAITING } else { available });
+        (must_wait && first < end).then(|| StateBatch::available(first..end, count))
     }
 
     pub fn step(&mut self, now: MonotonicTime, input: ShareInput, outputs: &mut Vec<ShareOutput>) {
-        let (available, had_room) = (self.ranges.totals().available, self.has_room());
+        let (available, were_open) = (self.ranges.totals().available, self.open_limits());
         self.delay.release_if_due(now);
         match input {
-            ShareInput::Acquire(wanted) => {
-                let acquired = self.acquire(now, &wanted);
-                outputs.push(ShareOutput::Acquired(acquired));
+            ShareInput::Acquire(wanted) if !self.settings.scans() => {
+                outputs.push(ShareOutput::Acquired(self.acquire(now, &wanted)));
             }
+            ShareInput::AcquireEligible(wanted) if self.settings.scans() => {
+                outputs.push(ShareOutput::Acquired(self.acquire_eligible(now, &wanted)));
+            }
+            // The settings have changed since the read.
+            ShareInput::Acquire(_) | ShareInput::AcquireEligible(_) => {
+                outputs.push(ShareOutput::Acquired(Vec::new()));
+            }
+            ShareInput::Scanned(scan) => self.scanned(now, &scan),
+            ShareInput::WallClock(wall) => self.set_wall_clock(now, wall),
+            ShareInput::LookAhead(limit) => self.scan.look_ahead = limit.clamp(1, MAX_LOOK_AHEAD),
             ShareInput::Acknowledge { id, member, acknowledgements } => {
                 self.acknowledge(now, (id, &member), &acknowledgements, outputs);
             }
             ShareInput::Written(result) => self.written(now, result, outputs),
             ShareInput::LettersWritten(end) => self.dead_letters_written(now, end),
-            ShareInput::MemberLeft(member) => self.free_records_of(now, &member),
+            ShareInput::MemberLeft(member) => self.free_records_of(now, &member, true),
+            ShareInput::MemberClosed(member) => {
+                self.free_records_of(now, &member, !R::skips_backoff_after_close())
+            }
             ShareInput::LogStart(offset) => self.forget_before(offset),
             ShareInput::LogEnd(offset) => self.delay.appended(now, offset),
             ShareInput::Configured(settings) => self.configure(now, settings),
             ShareInput::Tick => self.free_expired(now),
         }
-        let has_more = self.start_retries(now) || self.ranges.totals().available > available;
-        if has_more || (!had_room && self.has_room()) {
-            outputs.push(ShareOutput::Wake);
-        }
+        // A write without changes completes at once, and can end waits.
+        let wake_index = outputs.len();
         self.write(now, outputs);
+        self.end_waits(now);
+        let has_more = std::mem::take(&mut self.has_news)
+            || self.ranges.totals().available > available
+            || self.open_limits().into_iter().zip(were_open).any(|(is, was)| is && !was);
+        if has_more && (R::wakes_for_eligible() || !self.settings.scans()) {
+            outputs.insert(wake_index, ShareOutput::Wake);
+        }
         self.write_letters(now, outputs);
+    }
+
+    /// Whether each of the limits that can make a fetch wait allows progress.
+    fn open_limits(&self) -> [bool; 3] {
+        [self.has_room(), self.may_acquire(), self.may_scan()]
     }
 
     /// When the driver has to step with [`ShareInput::Tick`] unless another input comes first.
@@ -166,16 +216,21 @@ impl<R: ShareRules> SharePartition<R> {
         let lock = self.ranges.next_lock().map(|(until, _)| until);
         let (retry, delay) = (self.next_retry_at(), self.delay.held_until());
         let writes = self.stored.retry_at().into_iter().chain(self.letters.retry_at());
-        writes.chain(lock).chain(retry).chain(delay).min()
+        writes.chain(lock).chain(retry).chain(delay).chain(self.next_scheduled_at()).min()
     }
 
     pub fn settings(&self) -> ShareSettings {
         self.settings
     }
 
-    /// Whether records wait for their retry backoff or their delivery delay.
+    /// The state epoch with which the state was read.
+    pub fn state_epoch(&self) -> i32 {
+        self.state_epoch
+    }
+
+    /// Whether records wait for a backoff, a delay, their delivery time or their key.
     pub fn has_waiting_records(&self) -> bool {
-        self.waiting.len() > 0 || self.delay.held_until().is_some()
+        self.waiting.records() > 0 || self.delay.held_until().is_some()
     }
 
     /// When the log has grown; none if the group has no delivery delay.
@@ -188,7 +243,7 @@ impl<R: ShareRules> SharePartition<R> {
         self.ranges.start()
     }
 
-    /// The first offset that was never delivered.
+    /// The first offset that was never delivered or scanned.
     pub fn end(&self) -> Offset {
         self.ranges.end()
     }
@@ -203,14 +258,25 @@ impl<R: ShareRules> SharePartition<R> {
     }
 
     fn configure(&mut self, now: MonotonicTime, settings: ShareSettings) {
-        self.settings = settings;
-        self.waiting.schedule(settings.backoff);
+        let before = std::mem::replace(&mut self.settings, settings);
+        let view = |it: ShareSettings| {
+            it.scans().then_some((it.is_ordered, it.has_delivery_times, it.is_committed_only))
+        };
+        if view(before) != view(settings) && R::rescans_after_change() {
+            self.restart_scan();
+        }
+        self.waiting.retries.schedule(settings.backoff);
         self.delay.configure(now, settings.delay);
         self.configure_dead_letters();
     }
 
     fn forget_before(&mut self, offset: Offset) {
+        let scheduled = self.waiting.scheduled.records();
         self.waiting.forget_before(offset);
+        self.scan.removed_scheduled += scheduled - self.waiting.scheduled.records();
+        if R::unblocks_after_retention() {
+            self.keys.finish(Offset::ZERO..offset);
+        }
         self.ranges.keep_from(self.waiting.first());
         self.ranges.forget_before(offset);
     }
@@ -219,30 +285,45 @@ impl<R: ShareRules> SharePartition<R> {
         while let Some((until, span)) = self.ranges.next_lock()
             && R::is_over(until, now)
         {
-            self.free(span);
+            self.free(span, true);
         }
     }
 
-    /// Releases acquired records. They can be delivered again after the retry backoff, unless they
-    /// have reached the delivery limit.
-    pub(super) fn free(&mut self, span: Range<Offset>) {
+    /// Releases acquired records. Unless they have reached the delivery limit, they can be
+    /// delivered again, after the retry backoff if the delivery has failed.
+    pub(super) fn free(&mut self, span: Range<Offset>, has_failed: bool) {
         let (limit, given_up) = (self.settings.delivery_limit, self.given_up());
-        let retried = match self.settings.backoff.is_enabled() {
+        let has_backoff = self.settings.backoff.is_enabled();
+        // The next leader would take a higher count for a failure.
+        let is_uncounted = has_backoff && !has_failed && !self.settings.may_store_due;
+        let retried = match has_backoff && has_failed {
             true => DeliveryPhase::Failed(self.next_write()),
             false => DeliveryPhase::Available,
         };
         self.ranges.update(span.clone(), |delivery| {
             if let DeliveryPhase::Acquired(_) = delivery.phase {
+                delivery.count -= i16::from(is_uncounted);
                 delivery.phase = match R::is_spent(delivery.count, limit) {
                     true => given_up.clone(),
                     false => retried.clone(),
                 };
             }
         });
-        self.store(span);
+        self.store(span.clone());
+        if !R::unblocks_only_when_stored()
+            && self.ranges.within(span.clone()).all(|(_, it)| !it.phase.holds_key())
+        {
+            self.keys.finish(span.clone());
+        }
+        // They may have been acquired before the scan started again.
+        if self.settings.scans()
+            && (span.end > self.scan.end || self.keys.blocked(span.clone()).next().is_some())
+        {
+            self.readmit(span);
+        }
     }
 
-    fn free_records_of(&mut self, now: MonotonicTime, member: &Text) {
+    fn free_records_of(&mut self, now: MonotonicTime, member: &Text, has_failed: bool) {
         if !R::frees_records_of_former_members() {
             return;
         }
@@ -259,7 +340,7 @@ impl<R: ShareRules> SharePartition<R> {
         }
         for (span, is_acquired) in held {
             if is_acquired {
-                self.free(span);
+                self.free(span, has_failed);
                 continue;
             }
             // Records that the member has finished become available immediately if that cannot be
@@ -275,7 +356,7 @@ impl<R: ShareRules> SharePartition<R> {
     /// Checks the invariants, at a cost that grows with the number of ranges.
     pub fn check_invariants(&self) {
         self.ranges.check_invariants();
-        self.waiting.check_invariants();
+        self.waiting.all().into_iter().for_each(|list| list.check_invariants());
         let writes = || self.stored.waiting.iter().map(|(write, _)| *write);
         assert!(writes().is_sorted(), "acknowledgements would complete out of order");
         assert!(writes().all(|write| write <= self.next_write()), "a request awaits no write");

@@ -6,27 +6,34 @@ mod acknowledgement;
 mod acquire;
 mod dead_letters;
 mod delay;
+mod held;
 mod input;
+mod key_index;
 mod letter_queue;
 mod letters;
 mod machine;
 mod offset_spans;
 mod progress;
 mod ranges;
-mod retries;
 mod rules;
+mod scan;
+mod scan_progress;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod waiting;
+mod waiting_lists;
 mod write;
 
 pub use acknowledgement::{AcknowledgeType, Acknowledgement, acknowledgements};
 pub use delay::AppendTimes;
+pub use held::{BlockerState, HeldRecords, KeyBlocker};
 pub use input::{
     AcknowledgeId, AcquireMode, AcquireRequest, AcquiredRange, Acquisition, LogBatch, ReadRange,
-    ShareInput, ShareOutput,
+    Scan, ScanRange, ScannedRecord, ShareInput, ShareOutput,
 };
 pub use letters::{DeadLetterCause, DeadLetters};
 pub use machine::{SharePartition, SharePartitionStart};
 pub use rules::{KafkaShareRules, ShareRules};
+pub use scan_progress::MAX_LOOK_AHEAD;
 pub use settings::ShareSettings;

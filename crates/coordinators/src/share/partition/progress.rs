@@ -7,6 +7,7 @@ use milena_protocol::ids::Offset;
 
 use super::input::AcknowledgeId;
 use super::offset_spans::OffsetSpans;
+use crate::share::state::StateBatch;
 
 #[derive(Clone, Debug)]
 pub(super) struct StoredProgress {
@@ -28,6 +29,8 @@ pub(super) struct StateWrite {
     pub(super) start: Offset,
     /// The offsets whose state it stores.
     pub(super) spans: OffsetSpans,
+    /// With key order, those that it stores as not deliverable.
+    pub(super) ended: Vec<StateBatch>,
 }
 
 impl StoredProgress {

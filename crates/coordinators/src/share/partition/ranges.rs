@@ -44,7 +44,7 @@ pub(super) enum DeliveryPhase {
     },
     /// They will not be delivered again, but their dead letters are not written yet.
     Archiving(DeadLetterCause, DeadLetterStep),
-    /// They will not be delivered again, unless they are in the list of waiting records.
+    /// They will not be delivered again, unless they are in a waiting list.
     Finished(DeliveryState),
 }
 
@@ -57,6 +57,11 @@ pub(super) enum DeadLetterStep {
 }
 
 impl DeliveryPhase {
+    /// Whether the next leader might deliver them, so that later records of their keys must wait.
+    pub(super) fn holds_key(&self) -> bool {
+        !matches!(self, Self::Finished(_) | Self::Archiving(_, DeadLetterStep::Due))
+    }
+
     /// Whether nothing is left to do, unless the next write fails.
     pub(super) fn is_over(&self) -> bool {
         match self {
@@ -86,7 +91,7 @@ impl Delivery {
         returned_by: None,
     };
 
-    /// Records in their retry backoff. It does not change the finished ranges that it joins.
+    /// Records in a waiting list. It does not change the finished ranges that it joins.
     pub(super) const WAITING: Self = Self {
         count: 0,
         phase: DeliveryPhase::Finished(DeliveryState::Acknowledged),
@@ -122,7 +127,7 @@ pub(super) struct DeliveryRanges {
     available: OrdSet<Offset>,
     /// The first offsets of acquired ranges, by lock expiry.
     locks: OrdSet<(MonotonicTime, Offset)>,
-    /// The first record in its retry backoff, which the start must not pass.
+    /// The first waiting record, which the start must not pass.
     kept_from: Option<Offset>,
     totals: RecordTotals,
 }
@@ -196,11 +201,10 @@ impl DeliveryRanges {
         self.available.first().copied()
     }
 
-    pub(super) fn find_available(&self, is_wanted: impl Fn(&Delivery) -> bool) -> Option<Offset> {
-        let is_found = |first: &Offset| {
-            self.ranges.get(first).is_some_and(|(_, delivery)| is_wanted(delivery))
-        };
-        self.available.iter().copied().find(is_found)
+    pub(super) fn available(&self) -> impl Iterator<Item = (Range<Offset>, &Delivery)> {
+        self.available.iter().filter_map(|first| {
+            self.ranges.get(first).map(|(end, delivery)| (*first..*end, delivery))
+        })
     }
 
     /// Returns when the next lock expires, and a range that is locked until then.

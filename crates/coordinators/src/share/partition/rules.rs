@@ -72,6 +72,81 @@ pub trait ShareRules {
     fn resumes_delay() -> bool {
         true
     }
+
+    /// Whether the records of a member that closes are available at once.
+    fn skips_backoff_after_close() -> bool {
+        true
+    }
+
+    /// Whether they are also available at once for the next leader.
+    fn stores_close_as_due() -> bool {
+        true
+    }
+
+    /// Whether a record in its backoff blocks its key.
+    fn blocks_key_during_backoff() -> bool {
+        true
+    }
+
+    /// Whether a record at its delivery limit blocks its key until that is stored.
+    fn unblocks_only_when_stored() -> bool {
+        true
+    }
+
+    /// Whether the stored start stops at a blocked, scheduled or unscanned record.
+    fn keeps_start_at_held_records() -> bool {
+        true
+    }
+
+    /// Whether a stored finished range stops at such a record.
+    fn omits_held_records_from_writes() -> bool {
+        true
+    }
+
+    /// Whether a new leader scans the records without a stored state before it delivers them.
+    fn scans_loaded_gaps() -> bool {
+        true
+    }
+
+    /// Whether only eligible records are offered for reading.
+    fn offers_only_eligible() -> bool {
+        true
+    }
+
+    /// Whether a record before the log start ceases to block its key.
+    fn unblocks_after_retention() -> bool {
+        true
+    }
+
+    /// Whether a record that a read finds absent ceases to block its key.
+    fn unblocks_after_compaction() -> bool {
+        true
+    }
+
+    /// Whether records that are not for consumers block nothing.
+    fn ignores_aborted_keys() -> bool {
+        true
+    }
+
+    /// Whether delivery times are compared with a fresh reading of the wall clock.
+    fn follows_wall_clock() -> bool {
+        true
+    }
+
+    /// Whether a record that becomes eligible wakes a waiting fetch.
+    fn wakes_for_eligible() -> bool {
+        true
+    }
+
+    /// Whether new settings apply to the records that were scanned before.
+    fn rescans_after_change() -> bool {
+        true
+    }
+
+    /// Whether only records that the response can contain are acquired.
+    fn acquires_only_what_was_read() -> bool {
+        true
+    }
 }
 
 #[derive(Clone, Copy, Debug)]

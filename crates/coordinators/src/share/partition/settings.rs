@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
+use milena_cluster::configs::queues::{has_key_order, schedule_limit};
 use milena_cluster::configs::{ConfigResolver, broker_keys, group_keys};
+use milena_cluster::metadata::image::QUEUES_LEVEL;
 
 use crate::share::backoff::RetryBackoff;
 use crate::share::letter_route::dead_letter_topic;
@@ -27,6 +29,12 @@ pub struct ShareSettings {
     pub backoff: RetryBackoff,
     /// `milena.share.delivery.delay.ms`: how long a record waits after it was appended.
     pub delay: Duration,
+    /// `milena.share.ordering`: whether only the oldest unfinished record of a key is delivered.
+    pub is_ordered: bool,
+    /// `milena.schedule.max.ms` of the topic: whether records wait for their delivery times.
+    pub has_delivery_times: bool,
+    /// Whether the feature level allows storing that a delivered record needs no backoff.
+    pub may_store_due: bool,
 }
 
 impl ShareSettings {
@@ -81,6 +89,20 @@ impl ShareSettings {
             delay: resolver
                 .group_override(group, group_keys::MILENA_SHARE_DELIVERY_DELAY_MS)
                 .unwrap_or_default(),
+            is_ordered: has_key_order(resolver.image, group),
+            has_delivery_times: false,
+            may_store_due: resolver.image.milena_version() >= QUEUES_LEVEL,
         }
+    }
+
+    /// Adds the settings of the topic.
+    #[must_use]
+    pub fn for_topic(self, resolver: &ConfigResolver<'_>, topic: &str) -> Self {
+        Self { has_delivery_times: schedule_limit(resolver.image, topic).is_some(), ..self }
+    }
+
+    /// Whether records must be scanned for their keys or delivery times before they are delivered.
+    pub fn scans(&self) -> bool {
+        self.is_ordered || self.has_delivery_times
     }
 }

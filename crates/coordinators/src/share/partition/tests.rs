@@ -13,8 +13,8 @@ use super::input::{
     AcknowledgeId, AcquireMode, AcquireRequest, Acquisition, LogBatch, ShareInput, ShareOutput,
 };
 use super::machine::{SharePartition, SharePartitionStart};
-use super::retries::MAX_WAITING;
 use super::settings::ShareSettings;
+use super::waiting::MAX_WAITING;
 use crate::share::backoff::RetryBackoff;
 use crate::share::batch_list::BatchList;
 use crate::share::state::{ShareState, StateBatch};
@@ -39,6 +39,9 @@ const PLAIN: ShareSettings = ShareSettings {
         jitter_permille: 0,
     },
     delay: Duration::ZERO,
+    is_ordered: false,
+    has_delivery_times: false,
+    may_store_due: true,
 };
 
 fn millis(ms: i64) -> Duration {

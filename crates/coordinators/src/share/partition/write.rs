@@ -16,8 +16,10 @@ use super::letters::DeadLetterCause;
 use super::machine::SharePartition;
 use super::offset_spans::OffsetSpans;
 use super::progress::StateWrite;
-use super::ranges::{DeadLetterStep, Delivery, DeliveryPhase, count, overlap};
+use super::ranges::{DeadLetterStep, Delivery, DeliveryPhase, count};
 use super::rules::ShareRules;
+use super::waiting_lists::visit_gaps;
+use crate::share::batches::{merge, split};
 use crate::share::state::{DeliveryState, ShareStateChange, StateBatch};
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -44,12 +46,13 @@ impl<R: ShareRules> SharePartition<R> {
         }
         self.stored.retry_at = None;
         // The start also passes records that are skipped. It is stored with other changes, or when
-        // the members are done.
+        // the members are done. With key order, a key may be waiting for it.
         let is_behind = self.stored.start != self.ranges.start();
         let is_at_rest = self.ranges.totals().acquired == 0;
         let is_needed = !self.stored.unsaved.is_empty()
             || !self.stored.waiting.is_empty()
-            || is_behind && is_at_rest;
+            || self.scan.awaited_write.is_some()
+            || is_behind && (is_at_rest || self.settings.is_ordered);
         if !is_needed {
             return;
         }
@@ -59,14 +62,19 @@ impl<R: ShareRules> SharePartition<R> {
         assert!(batches.is_sorted_by(|a, b| a.last < b.first), "a record is stored twice");
         let has_changes = start != self.stored.start || !batches.is_empty();
         self.stored.writes += 1;
-        self.stored.write = Some(StateWrite { start, spans });
+        let mut ended = Vec::new();
+        if self.settings.is_ordered {
+            (ended, _) = split(batches.clone(), &spans.iter().collect::<Vec<_>>());
+            ended.retain(|batch| !batch.state.is_deliverable());
+        }
+        self.stored.write = Some(StateWrite { start, spans, ended });
         if !has_changes {
             self.written(now, Ok(()), outputs);
             return;
         }
         let totals = self.ranges.totals();
-        let retried = totals.failed + self.waiting.records();
-        let open = totals.available + totals.acquired + totals.archiving + retried;
+        let waiting = totals.failed + self.waiting.records();
+        let open = totals.available + totals.acquired + totals.archiving + waiting;
         let finished = count(&(start..self.ranges.end())) - open;
         outputs.push(ShareOutput::Write(ShareStateChange {
             state_epoch: self.state_epoch,
@@ -82,7 +90,11 @@ impl<R: ShareRules> SharePartition<R> {
         let mut all = self.ranges.within(self.ranges.start()..self.ranges.end());
         let open = all.find(|(_, delivery)| !R::may_pass(delivery.phase.is_over()));
         let start = open.map_or(self.ranges.end(), |(span, _)| span.start);
-        self.waiting.first().map_or(start, |waiting| waiting.min(start))
+        let waiting = match R::keeps_start_at_held_records() {
+            true => self.waiting.first(),
+            false => self.waiting.retries.first(),
+        };
+        waiting.map_or(start, |waiting| waiting.min(start))
     }
 
     /// The states to store. Finished neighbours are stored as one batch, so that the coordinator
@@ -90,15 +102,13 @@ impl<R: ShareRules> SharePartition<R> {
     fn batches_to_store(&self, spans: &OffsetSpans, start: Offset) -> Vec<StateBatch> {
         let mut batches: Vec<StateBatch> = Vec::new();
         let mut end = start;
-        // Waiting records look finished, and are stored already.
-        let without_waiting = |span: Range<Offset>| {
-            let wide = self.with_finished_neighbours(&span);
-            self.waiting.gaps(span).map(move |gap| overlap(&gap, &wide))
-        };
-        for span in spans.iter().flat_map(without_waiting) {
+        let available = self.available_state();
+        let mut add = |span: Range<Offset>| {
             for (found, delivery) in self.ranges.within(span.start.max(end)..span.end) {
                 end = found.end;
-                let Some((state, delivery_count)) = state_to_store(delivery) else { continue };
+                let Some((state, delivery_count)) = state_to_store(delivery, available) else {
+                    continue;
+                };
                 let last = found.end.plus(-1);
                 let batch =
                     StateBatch { first: found.start, last, state, delivery_count, failed_at: None };
@@ -108,8 +118,32 @@ impl<R: ShareRules> SharePartition<R> {
                     None => batches.push(batch),
                 }
             }
+        };
+        // Waiting records look finished.
+        let lists = self.waiting.all();
+        let lists = if R::omits_held_records_from_writes() { &lists[..] } else { &lists[..1] };
+        for span in spans.iter() {
+            visit_gaps(lists, &span, self.with_finished_neighbours(&span), &mut add);
+        }
+        // A released record may have been taken back before its delivery count was stored.
+        if self.scan.awaited_write.is_some() {
+            for list in [&self.waiting.unscanned, &self.waiting.blocked] {
+                let held = spans.iter().flat_map(|span| list.within(span));
+                let held = held.filter(StateBatch::has_failed);
+                let held: Vec<_> = held.map(|it| StateBatch { state: available, ..it }).collect();
+                batches = merge(&batches, &held, None);
+            }
         }
         batches
+    }
+
+    /// The state to store for records that need no backoff.
+    fn available_state(&self) -> DeliveryState {
+        let is_needed = self.settings.backoff.is_enabled() && R::stores_close_as_due();
+        match is_needed && self.settings.may_store_due {
+            true => DeliveryState::Due,
+            false => DeliveryState::Available,
+        }
     }
 
     /// A range with the finished ranges on both sides, if its own records there are finished too.
@@ -140,8 +174,8 @@ impl<R: ShareRules> SharePartition<R> {
         result: Result<(), ErrorCode>,
         outputs: &mut Vec<ShareOutput>,
     ) {
-        let Some(StateWrite { start, spans }) = self.stored.write.take() else { return };
-        let number = self.stored.writes;
+        let Some(StateWrite { start, spans, ended }) = self.stored.write.take() else { return };
+        let (number, passed_from) = (self.stored.writes, self.ranges.start());
         for span in spans.iter() {
             match result {
                 Ok(()) => self.finish(span, number),
@@ -151,6 +185,13 @@ impl<R: ShareRules> SharePartition<R> {
         match result {
             Ok(()) => {
                 self.stored.start = start;
+                self.scan.awaited_write.take_if(|awaited| *awaited <= number);
+                if self.settings.is_ordered {
+                    let from =
+                        if R::unblocks_after_retention() { Offset::ZERO } else { passed_from };
+                    self.keys.finish(from..start);
+                    ended.iter().for_each(|batch| self.keys.finish(batch.span()));
+                }
                 self.start_backoff(now, &spans, number);
             }
             Err(_) => {
@@ -226,12 +267,11 @@ impl<R: ShareRules> SharePartition<R> {
 
 /// Returns the state and delivery count to store for a range, or `None` if its records were never
 /// delivered. A delivery counts once the record has been released.
-fn state_to_store(delivery: &Delivery) -> Option<(DeliveryState, i16)> {
+fn state_to_store(delivery: &Delivery, available: DeliveryState) -> Option<(DeliveryState, i16)> {
     let (state, count) = match delivery.phase {
-        DeliveryPhase::Available | DeliveryPhase::Failed(_) => {
-            (DeliveryState::Available, delivery.count)
-        }
-        DeliveryPhase::Acquired(_) => (DeliveryState::Available, delivery.count - 1),
+        DeliveryPhase::Available => (available, delivery.count),
+        DeliveryPhase::Failed(_) => (DeliveryState::Available, delivery.count),
+        DeliveryPhase::Acquired(_) => (available, delivery.count - 1),
         DeliveryPhase::Finishing { outcome, .. } => return Some((outcome, delivery.count)),
         DeliveryPhase::Archiving(..) => return Some((DeliveryState::Archiving, delivery.count)),
         DeliveryPhase::Finished(outcome) => return Some((outcome, delivery.count)),
