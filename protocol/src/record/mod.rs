@@ -5,6 +5,7 @@ pub mod builder;
 pub mod compression;
 pub mod control;
 pub mod deliver_at;
+pub mod delivery_scan;
 pub mod expansion;
 pub mod expected_offset;
 mod lz4;

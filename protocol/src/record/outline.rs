@@ -134,13 +134,29 @@ impl<'a> Outlines<'a> {
         max_bytes: usize,
         visit: &mut dyn FnMut(&[u8]),
     ) -> Result<(), OutlineError> {
+        self.visit_key_and_header(&mut |_| {}, (name, max_bytes), visit).map(drop)
+    }
+
+    /// As [`Self::visit_header`], and returns the offset delta. Unless the key is null, `visit_key`
+    /// gets it in one or more parts, of which all but the last have the size of the window.
+    pub(super) fn visit_key_and_header(
+        &mut self,
+        visit_key: &mut dyn FnMut(&[u8]),
+        (name, max_bytes): (&str, usize),
+        visit: &mut dyn FnMut(&[u8]),
+    ) -> Result<i32, OutlineError> {
         self.left -= 1;
         let mut body = Body { window: &mut self.window, left: VARINT_BYTES };
         body.left = body.length()?;
         body.number(|cursor| cursor.byte())?;
         body.number(|cursor| cursor.varlong())?;
-        body.number(|cursor| cursor.varint())?;
-        body.pass_nullable()?;
+        let offset_delta = body.number(|cursor| cursor.varint())?;
+        let mut key_bytes = usize::try_from(body.number(|cursor| cursor.varint())?).ok();
+        while let Some(left) = key_bytes {
+            visit_key(body.ahead(left.min(WINDOW_BYTES))?);
+            body.pass(left.min(WINDOW_BYTES))?;
+            key_bytes = left.checked_sub(WINDOW_BYTES);
+        }
         body.pass_nullable()?;
         for _ in 0..body.length()? {
             let key_bytes = body.length()?;
@@ -152,7 +168,7 @@ impl<'a> Outlines<'a> {
             }
             body.pass(value_bytes)?;
         }
-        Ok(())
+        Ok(offset_delta)
     }
 }
 

@@ -19,6 +19,7 @@ use super::compression::{Compression, CompressionError, compress};
 use super::record::{Record, RecordError, Records, put_varint, varint_bytes};
 use crate::ids::Timestamp;
 
+pub mod excerpt;
 pub mod stream;
 
 const BASE_TIMESTAMP_POSITION: usize = 27;
