@@ -126,7 +126,7 @@ async fn fetch(
         quota.charge_ahead(sizes.sum::<usize>() as f64);
     }
     let settings = broker.share.partitions.context().settings(&member.group);
-    let local = found.values().flatten().filter(|acquired| !acquired.is_remote);
+    let local = found.values().flatten().filter(|acquired| !acquired.is_copy);
     let accounting = ResponseAccounting::of_views(local.map(|it| it.records.len()), false);
     let response = ShareFetchResponse {
         throttle_time_ms: throttle::millis(wait),

@@ -1,6 +1,7 @@
 //! State shared by all share partitions of a broker.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use milena_cluster::configs::{ConfigResolver, StaticValues};
 use milena_cluster::metadata::image::MetadataImage;
@@ -14,6 +15,7 @@ use milena_runtime::metadata::MetadataCache;
 use milena_runtime::system::clock::{SteadyClock, WallClock};
 
 use super::dead_letter_writer::DeadLetterWriter;
+use super::excerpts::ExcerptCache;
 use super::persister::SharePersister;
 use crate::services::tiering::Tiering;
 
@@ -32,6 +34,9 @@ pub struct ShareContext {
     pub clock: SteadyClock,
     /// The clock of the log's timestamps.
     pub wall_clock: WallClock,
+    /// The estimated size of all indexes of keys and delivery times.
+    pub index_bytes: AtomicUsize,
+    pub(super) excerpts: ExcerptCache,
 }
 
 impl ShareContext {
@@ -57,6 +62,15 @@ impl ShareContext {
         // In this order, so that a pause between the two makes no record early.
         let wall = self.wall_clock.now();
         ClockReading { instant: self.clock.now(), wall }
+    }
+
+    /// The settings of a group, with those that depend on the topic.
+    pub(super) fn partition_settings(&self, key: &SharePartitionKey) -> ShareSettings {
+        let image = self.metadata.image();
+        let resolver = self.resolver(&image);
+        let settings = ShareSettings::of(&resolver, &key.group);
+        let topic = image.topic_by_id(key.topic_id);
+        topic.map_or(settings, |topic| settings.for_topic(&resolver, topic.name()))
     }
 
     pub fn settings(&self, group: &str) -> ShareSettings {

@@ -15,6 +15,7 @@ use milena_replication::replicas::partition_waiters::WaiterRegistration;
 use milena_runtime::system::blocking::run_in_place_if;
 
 use super::context::ShareContext;
+use super::state_mark::StateMark;
 
 /// A state with more batches takes milliseconds to load.
 const LARGE_BATCHES: usize = 20_000;
@@ -30,11 +31,12 @@ pub(super) async fn load(
     partition: &Arc<Partition>,
     epoch: LeaderEpoch,
     append_times: AppendTimes,
-) -> Result<SharePartition, ErrorCode> {
+) -> Result<(SharePartition, StateMark), ErrorCode> {
     let state = context.states.read(key, epoch).await?;
+    let mut mark = StateMark::of(&state);
     let start = match state.start {
         Some(start) => start,
-        None => begin_group(context, key, partition, &state).await?,
+        None => begin_group(context, key, partition, &state, &mut mark).await?,
     };
     let offsets = partition.reader().offsets();
     let is_large = state.batches.len() > LARGE_BATCHES;
@@ -42,11 +44,11 @@ pub(super) async fn load(
         state,
         start,
         log: offsets.log_start_offset..offsets.log_end_offset,
-        settings: context.settings(&key.group),
+        settings: context.partition_settings(key),
         now: context.now(),
         append_times,
     };
-    Ok(run_in_place_if(is_large, || SharePartition::begin(begin)))
+    Ok((run_in_place_if(is_large, || SharePartition::begin(begin)), mark))
 }
 
 /// Chooses a new group's start offset. It is stored immediately, so that a later leader does not
@@ -56,6 +58,7 @@ async fn begin_group(
     key: &SharePartitionKey,
     partition: &Arc<Partition>,
     state: &ShareState,
+    mark: &mut StateMark,
 ) -> Result<Offset, ErrorCode> {
     let reset = if key.group == SCHEDULE_GROUP {
         ShareOffsetReset::Earliest
@@ -72,6 +75,7 @@ async fn begin_group(
         delivery_complete_count: Some(0),
         batches: Vec::new(),
     };
+    mark.apply(&change);
     context.store(key, partition, change).await?;
     Ok(start)
 }

@@ -5,6 +5,7 @@ use milena_coordinators::share::partition::{AcquiredRange, LogBatch};
 use milena_protocol::ids::Offset;
 use milena_protocol::record::Batch;
 use milena_protocol::record::batch::TimestampType;
+use milena_protocol::record::expansion::estimate_plain_bytes;
 use milena_replication::replicas::partition::Partition;
 use milena_storage::{AbortedTransaction, ReadError, ReadSlice, StorageError};
 
@@ -87,6 +88,12 @@ impl LogBatches {
         &self.batches
     }
 
+    /// Each batch with its bytes.
+    pub(super) fn views(&self) -> impl Iterator<Item = (LogBatch, Bytes)> + Send {
+        let mut rest = self.records.clone();
+        self.batches.iter().map(move |batch| (*batch, rest.split_to(batch.bytes)))
+    }
+
     /// The part of the view that holds these records.
     pub(super) fn cut(&self, acquired: &[AcquiredRange]) -> Bytes {
         let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else {
@@ -99,6 +106,11 @@ impl LogBatches {
         let end = bytes_while(&|batch| batch.first <= last.last);
         self.records.slice(start..end)
     }
+}
+
+/// Estimates the decompressed size of a batch.
+pub(super) fn plain_bytes(view: &[u8]) -> usize {
+    Batch::parse(view).map_or(0, |(batch, _)| estimate_plain_bytes(&batch)).max(view.len())
 }
 
 async fn aborted_in(

@@ -4,13 +4,14 @@
 use std::iter::once;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use milena_base::collections::OrdMap;
 use milena_cluster::time::MonotonicTime;
 use milena_coordinators::share::partition::{
     AcknowledgeId, Acknowledgement, AcquireMode, AcquireRequest, AcquiredRange, Acquisition,
-    AppendTimes, ShareInput, ShareOutput, SharePartition, ShareSettings,
+    AppendTimes, MAX_LOOK_AHEAD, ScanRange, ShareInput, ShareOutput, SharePartition, ShareSettings,
 };
 use milena_coordinators::share::state::{SharePartitionKey, ShareStateChange};
 use milena_protocol::codec::Text;
@@ -23,24 +24,36 @@ use milena_runtime::system::tasks;
 use milena_storage::{ReadError, ReadLimit, ReadSlice};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::sleep_until;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::context::ShareContext;
+use super::index_budget;
 use super::log_batches::LogBatches;
+use super::state_mark::StateMark;
 use super::waiters::ShareWaiters;
 use crate::services::tiering::TieredSlice;
 
 /// The size of a read if the size of the records is not known.
 const LEAST_READ_BYTES: usize = 256 << 10;
+/// How long an index is kept without members, so that short-lived ones do not each rebuild it.
+const LINGER: Duration = Duration::from_secs(300);
+/// How soon a fetch that waits for blocked or scheduled records notices what sends no signal: a
+/// change of the wall clock, the log start, the settings or the node's budget.
+const RECHECK: Duration = Duration::from_secs(1);
 
 pub struct LiveSharePartition {
     key: SharePartitionKey,
-    partition: Arc<Partition>,
+    pub(super) partition: Arc<Partition>,
     /// The leader epoch in which its state was read.
     epoch: LeaderEpoch,
     context: Arc<ShareContext>,
     state: Mutex<LiveState>,
-    waiters: ShareWaiters,
+    pub(super) waiters: ShareWaiters,
+    /// Held by the fetch that scans or reads eligible records. It has the seed of the keys' hashes.
+    pub(super) turn: tokio::sync::Mutex<Option<u64>>,
+    pub(super) scan_failure: Mutex<Option<ScanFailure>>,
+    /// Whether members have returned, and the stored state has yet to be compared with the mark.
+    is_resuming: AtomicBool,
     /// The size of a record in the log, as it was in the last read.
     record_bytes: AtomicUsize,
     /// Why dead letters cannot be written, if they cannot.
@@ -64,6 +77,17 @@ struct LiveState {
     ended: Option<ErrorCode>,
     /// Whether the group has members here.
     is_wanted: bool,
+    /// What the stored state is once all writes have succeeded.
+    mark: StateMark,
+    /// Its part of the node's `index_bytes`, and the look-ahead that the state machine knows.
+    index_bytes: usize,
+    look_ahead: i64,
+}
+
+pub(super) struct ScanFailure {
+    pub(super) offset: Offset,
+    pub(super) why: String,
+    pub(super) retry_at: Instant,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -79,12 +103,12 @@ pub struct ShareFetchLimits {
 
 #[derive(Clone, Debug, Default)]
 pub struct AcquiredRecords {
-    /// The batches from the first to the last acquired record: a view of the log.
+    /// Batches that contain all acquired records, and possibly others.
     pub records: bytes::Bytes,
     /// The records that are for the member.
     pub ranges: Vec<AcquiredRange>,
-    /// Whether the batches are from the remote tier, and so not in a mapped segment.
-    pub is_remote: bool,
+    /// Whether the batches are on the heap, and not a view of a mapped segment.
+    pub is_copy: bool,
 }
 
 impl LiveSharePartition {
@@ -93,7 +117,7 @@ impl LiveSharePartition {
         key: SharePartitionKey,
         (partition, epoch): (Arc<Partition>, LeaderEpoch),
         context: Arc<ShareContext>,
-        machine: SharePartition,
+        (machine, mark): (SharePartition, StateMark),
         is_wanted: bool,
     ) -> Self {
         let settings = machine.settings();
@@ -111,8 +135,14 @@ impl LiveSharePartition {
                 next_id: 0,
                 ended: None,
                 is_wanted,
+                mark,
+                index_bytes: 0,
+                look_ahead: MAX_LOOK_AHEAD,
             }),
             waiters: ShareWaiters::default(),
+            turn: tokio::sync::Mutex::default(),
+            scan_failure: Mutex::default(),
+            is_resuming: AtomicBool::new(false),
             record_bytes: AtomicUsize::new(0),
             letters_held_by: Mutex::default(),
             changed: Notify::new(),
@@ -133,7 +163,7 @@ impl LiveSharePartition {
         self.check().is_ok()
     }
 
-    fn check(&self) -> Result<(), ErrorCode> {
+    pub(super) fn check(&self) -> Result<(), ErrorCode> {
         let is_leader = self.partition.is_leading() && self.partition.leader_epoch() == self.epoch;
         match self.state.lock().ended {
             Some(code) => Err(code),
@@ -155,9 +185,17 @@ impl LiveSharePartition {
             self.check()?;
             let upper = self.upper();
             let now = self.context.clock.now();
-            let (range, has_waiting) = {
+            let next = {
                 let machine = &self.state.lock().machine;
-                (machine.next_range(now, upper, request), machine.has_waiting_records())
+                (!machine.settings().scans()).then(|| {
+                    (machine.next_range(now, upper, request), machine.has_waiting_records())
+                })
+            };
+            let Some((range, has_waiting)) = next else {
+                match Box::pin(self.acquire_eligible(request, limits)).await? {
+                    Some(acquired) => return Ok(acquired),
+                    None => continue,
+                }
             };
             let Some(range) = range else {
                 // A step applies a backoff or a delay that was lowered since the last one.
@@ -167,36 +205,12 @@ impl LiveSharePartition {
                 self.step(ShareInput::Tick);
                 continue;
             };
-            let from = range.offsets.start;
-            let read = async {
-                let Some(slice) = self.read_range(range.offsets.clone(), upper, limits).await?
-                else {
-                    return Ok(None);
-                };
-                let is_committed_only = self.is_committed_only();
-                LogBatches::new(slice, &self.partition, upper, is_committed_only).await.map(Some)
+            let size = (limits.max_bytes, limits.at_least_one_batch);
+            let batches = match self.read_batches(range.offsets.clone(), upper, size).await? {
+                Some(batches) => batches,
+                None if range.offsets.start < self.log_start() => continue,
+                None => return Ok(AcquiredRecords::default()),
             };
-            let batches = match read.await {
-                Ok(Some(batches)) => batches,
-                Ok(None) => return Ok(AcquiredRecords::default()),
-                // The records were deleted meanwhile.
-                Err(ReadError::OutOfRange { .. }) if from < self.log_start() => {
-                    self.step(ShareInput::LogStart(self.log_start()));
-                    continue;
-                }
-                Err(error) if error.is_offline() || matches!(error, ReadError::Corrupt { .. }) => {
-                    return Err(read_code(&error));
-                }
-                Err(error) => {
-                    let code = read_code(&error);
-                    error!(partition = %self.partition, %error, "cannot read the log");
-                    return Err(code);
-                }
-            };
-            if batches.is_empty() || !batches.is_intact() {
-                return Ok(AcquiredRecords::default());
-            }
-            self.record_bytes.store(batches.record_bytes(), Ordering::Relaxed);
             let ranges = self.step(ShareInput::Acquire(Acquisition {
                 request: request.clone(),
                 range,
@@ -205,12 +219,55 @@ impl LiveSharePartition {
                 mode: limits.mode,
             }));
             if !ranges.is_empty() {
-                let (records, is_remote) = (batches.cut(&ranges), batches.is_remote());
-                return Ok(AcquiredRecords { records, ranges, is_remote });
+                let (records, is_copy) = (batches.cut(&ranges), batches.is_remote());
+                return Ok(AcquiredRecords { records, ranges, is_copy });
             }
             // Other members were faster, or there was nothing for consumers.
             tokio::task::consume_budget().await;
         }
+    }
+
+    /// Reads at least one batch as [`Self::read_range`] does, or none if the first was deleted.
+    pub(super) async fn read_batches(
+        self: &Arc<Self>,
+        offsets: Range<Offset>,
+        upper: Offset,
+        size: (usize, bool),
+    ) -> Result<Option<LogBatches>, ErrorCode> {
+        let from = offsets.start;
+        let read = async {
+            let Some(slice) = self.read_range(offsets, upper, size).await? else {
+                return Ok(None);
+            };
+            let is_committed_only = self.is_committed_only();
+            LogBatches::new(slice, &self.partition, upper, is_committed_only).await.map(Some)
+        };
+        let batches = match read.await {
+            Ok(Some(batches)) => batches,
+            Ok(None) => return Ok(None),
+            // The records were deleted meanwhile.
+            Err(ReadError::OutOfRange { .. }) if from < self.log_start() => {
+                self.step(ShareInput::LogStart(self.log_start()));
+                return Ok(None);
+            }
+            Err(error) if error.is_offline() || matches!(error, ReadError::Corrupt { .. }) => {
+                return Err(read_code(&error));
+            }
+            Err(error) => {
+                let code = read_code(&error);
+                error!(partition = %self.partition, %error, "cannot read the log");
+                return Err(code);
+            }
+        };
+        if batches.is_empty() || !batches.is_intact() {
+            return Ok(None);
+        }
+        self.record_bytes.store(batches.record_bytes(), Ordering::Relaxed);
+        Ok(Some(batches))
+    }
+
+    pub(super) fn inspect<T>(&self, read: impl FnOnce(&SharePartition) -> T) -> T {
+        read(&self.state.lock().machine)
     }
 
     /// Whether the group's settings cannot have changed since the last step.
@@ -248,7 +305,10 @@ impl LiveSharePartition {
         let mut state = self.state.lock();
         // Without members the offsets of the group may have been set.
         if is_wanted && !state.is_wanted && state.machine.is_stored() {
-            state.ended = Some(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+            match state.settings.scans() {
+                true => self.is_resuming.store(true, Ordering::Release),
+                false => state.ended = Some(ErrorCode::NOT_LEADER_OR_FOLLOWER),
+            }
         }
         state.is_wanted = is_wanted;
         drop(state);
@@ -259,6 +319,31 @@ impl LiveSharePartition {
     pub(super) fn end(&self) {
         self.state.lock().ended = Some(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         self.changed.notify_one();
+    }
+
+    pub(super) fn is_resuming(&self) -> bool {
+        self.is_resuming.load(Ordering::Acquire)
+    }
+
+    /// Keeps an index for a while after [`Self::run`], and returns whether a member has come. The
+    /// share partition then continues, or ends if its stored state has changed.
+    pub(super) async fn linger(&self) -> bool {
+        let (until, scans) = (Instant::now() + LINGER, self.state.lock().settings.scans());
+        while scans
+            && self.is_current()
+            && self.is_over()
+            && timeout_at(until, self.changed.notified()).await.is_ok()
+        {}
+        if !self.is_resuming() {
+            return false;
+        }
+        let stored = self.context.states.read(&self.key, self.epoch).await;
+        let mut state = self.state.lock();
+        if !stored.is_ok_and(|stored| StateMark::of(&stored) == state.mark) {
+            state.ended = Some(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        self.is_resuming.store(false, Ordering::Release);
+        true
     }
 
     /// The number of records waiting to be dead-lettered.
@@ -279,7 +364,7 @@ impl LiveSharePartition {
         state.ended.is_some() || (!state.is_wanted && (is_done || !is_current))
     }
 
-    /// Whether there is something to deliver.
+    /// Whether there is something to deliver or to scan.
     pub fn has_records(&self) -> bool {
         let is_loading = |offset| self.context.tiering.is_loading(&self.partition, offset);
         self.next_offset(self.upper()).is_some_and(|offset| !is_loading(offset))
@@ -304,7 +389,7 @@ impl LiveSharePartition {
     }
 
     /// The offset before which the group may read.
-    fn upper(&self) -> Offset {
+    pub(super) fn upper(&self) -> Offset {
         match self.is_committed_only() {
             true => self.partition.last_stable_offset(),
             false => self.partition.reader().offsets().high_watermark,
@@ -316,7 +401,19 @@ impl LiveSharePartition {
     }
 
     fn next_offset(&self, upper: Offset) -> Option<Offset> {
-        self.state.lock().machine.next_offset(upper)
+        let (next, scans) = self.inspect(|it| (it.next_offset(upper), it.settings().scans()));
+        if next.is_some() || !scans {
+            return next;
+        }
+        self.next_scan(upper, 0).map(|range| range.offsets.start)
+    }
+
+    /// What to scan next, unless that has just failed.
+    pub(super) fn next_scan(&self, upper: Offset, wanted: i64) -> Option<ScanRange> {
+        let range = self.state.lock().machine.next_scan(upper, wanted)?;
+        let is_over =
+            |it: &ScanFailure| it.offset != range.offsets.start || it.retry_at <= Instant::now();
+        self.scan_failure.lock().as_ref().is_none_or(is_over).then_some(range)
     }
 
     /// Reads the batches of a range. If compaction has left none, reads the next one, so that the
@@ -325,7 +422,7 @@ impl LiveSharePartition {
         &self,
         Range { start: from, end }: Range<Offset>,
         upper: Offset,
-        limits: ShareFetchLimits,
+        (max_bytes, at_least_one_batch): (usize, bool),
     ) -> Result<Option<TieredSlice>, ReadError> {
         // A read checks that everything it may touch is in memory, so it should not request more
         // than it needs.
@@ -333,15 +430,15 @@ impl LiveSharePartition {
         let expected = records.saturating_mul(2 * self.record_bytes.load(Ordering::Relaxed));
         let limit = ReadLimit {
             upper: end,
-            max_bytes: limits.max_bytes.min(expected.saturating_add(LEAST_READ_BYTES)),
-            at_least_one_batch: limits.at_least_one_batch,
+            max_bytes: max_bytes.min(expected.saturating_add(LEAST_READ_BYTES)),
+            at_least_one_batch,
             skips_empty: false,
             includes_unconfirmed: false,
         };
         let tiering = &self.context.tiering;
         let found = tiering.try_read(&self.partition, from, limit).await?;
         let is_gap = found.as_ref().is_some_and(|found| found.slice.records.is_empty());
-        if !is_gap || end == upper || !limits.at_least_one_batch {
+        if !is_gap || end == upper || !at_least_one_batch {
             return Ok(found);
         }
         tiering.try_read(&self.partition, from, ReadLimit::new(upper, 1)).await
@@ -372,6 +469,7 @@ impl LiveSharePartition {
                         assert!(id.0 < state.next_id, "a result without an acknowledgement");
                         replies.extend(state.replies.remove(id).zip(Some(*result)));
                     }
+                    ShareOutput::Write(change) => state.mark.apply(change),
                     ShareOutput::Retire(code) => state.ended = Some(*code),
                     _ => {}
                 }
@@ -409,7 +507,11 @@ impl LiveSharePartition {
     fn prepare(&self, state: &mut LiveState, outputs: &mut Vec<ShareOutput>) -> MonotonicTime {
         // In this order, so that no record seems older than it is.
         let offsets = self.partition.reader().offsets();
+        let wall = state.settings.has_delivery_times.then(|| self.context.wall_clock.now());
         let now = self.context.clock.now();
+        if let Some(wall) = wall {
+            state.machine.step(now, ShareInput::WallClock(wall), outputs);
+        }
         let log_start = offsets.log_start_offset;
         if log_start > state.machine.start() {
             state.machine.step(now, ShareInput::LogStart(log_start), outputs);
@@ -417,10 +519,19 @@ impl LiveSharePartition {
         let metadata_at = self.context.metadata.image().offset();
         if metadata_at != state.settings_at {
             state.settings_at = metadata_at;
-            let settings = self.context.settings(&self.key.group);
+            let settings = self.context.partition_settings(&self.key);
             if settings != state.settings {
                 (state.settings, state.log_end) = (settings, Offset::NONE);
+                let wall = self.context.wall_clock.now();
+                state.machine.step(now, ShareInput::WallClock(wall), outputs);
                 state.machine.step(now, ShareInput::Configured(settings), outputs);
+            }
+        }
+        if state.settings.scans() || state.index_bytes > 0 {
+            let (total, held) = (&self.context.index_bytes, state.machine.held());
+            let look_ahead = index_budget::charge(total, &mut state.index_bytes, held);
+            if look_ahead != std::mem::replace(&mut state.look_ahead, look_ahead) {
+                state.machine.step(now, ShareInput::LookAhead(look_ahead), outputs);
             }
         }
         if !state.settings.delay.is_zero() && state.log_end != offsets.log_end_offset {
@@ -467,10 +578,14 @@ impl LiveSharePartition {
     pub(super) async fn run(self: &Arc<Self>) {
         // The last leader may have left dead letters.
         self.step(ShareInput::Tick);
+        let mut ticked_at = self.context.clock.now();
         loop {
             let (deadline, has_delay) = {
                 let state = self.state.lock();
-                (state.machine.deadline(), !state.settings.delay.is_zero())
+                let rechecks = state.settings.scans() && !self.waiters.is_empty();
+                let recheck_at = rechecks.then(|| ticked_at.plus(RECHECK));
+                let deadline = state.machine.deadline().into_iter().chain(recheck_at).min();
+                (deadline, !state.settings.delay.is_zero())
             };
             let timeout = async {
                 match deadline {
@@ -482,7 +597,7 @@ impl LiveSharePartition {
                 true => None,
                 false => Some(WaiterRegistration::on(once(self.partition.progress()))),
             };
-            if self.is_over() || !self.is_current() {
+            if self.is_over() || !self.is_current() || self.is_resuming() {
                 break;
             }
             // Records may have arrived before this task started waiting.
@@ -500,7 +615,10 @@ impl LiveSharePartition {
             };
             tokio::select! {
                 () = self.changed.notified() => {}
-                () = timeout => drop(self.step(ShareInput::Tick)),
+                () = timeout => {
+                    ticked_at = self.context.clock.now();
+                    self.step(ShareInput::Tick);
+                }
                 () = moved => {
                     if self.has_records() {
                         self.waiters.wake_for_news();
@@ -509,6 +627,12 @@ impl LiveSharePartition {
             }
         }
         self.waiters.wake_all();
+    }
+}
+
+impl Drop for LiveSharePartition {
+    fn drop(&mut self) {
+        self.context.index_bytes.fetch_sub(self.state.get_mut().index_bytes, Ordering::Relaxed);
     }
 }
 

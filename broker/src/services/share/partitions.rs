@@ -1,5 +1,5 @@
 //! The share partitions on this broker: loaded when a member first requests them, and dropped when
-//! the group has no member here.
+//! the group has no member here. One with an index of keys or delivery times stays a while longer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -108,7 +108,7 @@ impl SharePartitions {
             Some(ShareEntry::Loading) => return Ok(None),
             Some(ShareEntry::Failed(code, until)) if Instant::now() < *until => return Err(*code),
             Some(ShareEntry::Live(live)) if live.is_current() => {
-                return Ok(Some(Arc::clone(live)));
+                return Ok((!live.is_resuming()).then(|| Arc::clone(live)));
             }
             _ => {}
         }
@@ -154,6 +154,9 @@ impl SharePartitions {
         let Some(live) = live else { return };
         loop {
             live.run().await;
+            if live.linger().await {
+                self.settled.notify_waiters();
+            }
             let mut table = self.table.lock();
             // A member may have come since.
             if live.is_over() || !live.is_current() {

@@ -56,6 +56,8 @@ impl ShareGroups {
             ),
             clock: SteadyClock::default(),
             wall_clock: WallClock,
+            index_bytes: Default::default(),
+            excerpts: Default::default(),
         }));
         let network = BrokerConnector::new(PeerPurpose::ScheduleTargets, config, metadata.clone());
         let copier = Arc::new(ScheduleCopier::new(partitions.clone(), network));
