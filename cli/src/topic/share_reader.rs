@@ -74,7 +74,8 @@ async fn read_on(
             break;
         }
         let taken = usize::try_from(left).unwrap_or(usize::MAX).min(records.len());
-        let (printed, others) = records.split_at(taken);
+        // Closing returns the others. A release would start their retry backoff.
+        let printed = &records[..taken];
         for record in printed {
             manner.write(record, None, out).await?;
         }
@@ -82,9 +83,6 @@ async fn read_on(
         left -= taken as u64;
         for record in printed {
             consumer.acknowledge(record, Acknowledgement::Accept);
-        }
-        for record in others {
-            consumer.acknowledge(record, Acknowledgement::Release);
         }
     }
     Ok(())

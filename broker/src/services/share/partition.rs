@@ -305,7 +305,8 @@ impl LiveSharePartition {
         let mut state = self.state.lock();
         // Without members the offsets of the group may have been set.
         if is_wanted && !state.is_wanted && state.machine.is_stored() {
-            match state.settings.scans() {
+            // A link adds to the stored state of a mirror.
+            match state.settings.scans() && !self.partition.is_mirror() {
                 true => self.is_resuming.store(true, Ordering::Release),
                 false => state.ended = Some(ErrorCode::NOT_LEADER_OR_FOLLOWER),
             }

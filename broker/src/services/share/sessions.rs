@@ -3,7 +3,7 @@
 //!
 //! Epochs: 0 opens a session, replacing an old one; n ≥ 1 is the n-th request after that, wrapping
 //! from 2³¹−1 to 1; −1 ends the session. It also ends with its connection. The member's records are
-//! then released immediately.
+//! then released immediately, but count as failed only if the connection was lost.
 
 use std::sync::Arc;
 
@@ -155,9 +155,9 @@ impl ShareSessions {
         }
     }
 
-    /// Ends a session and releases the member's records.
+    /// Ends a session at its member's request, and releases its records without a backoff.
     pub fn close(&self, member: &ShareMember) {
-        self.end(member, ShareInput::MemberLeft);
+        self.end(member, ShareInput::MemberClosed);
     }
 
     /// Ends the sessions of a connection that was closed.
