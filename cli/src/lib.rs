@@ -269,7 +269,7 @@ Examples:
   milena apply -f cluster.toml --dry-run
   milena apply -f cluster.toml --prune acls,quotas")]
     Apply(Apply),
-    /// Print the topics, schemas, ACLs and quotas as a file for `milena apply`.
+    /// Print the topics, schemas, ACLs, quotas and group settings as a file for `milena apply`.
     #[command(after_help = "\
 Examples:
   milena export > cluster.toml

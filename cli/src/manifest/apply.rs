@@ -64,6 +64,7 @@ pub fn run(arguments: &Apply, out: &mut impl Write) -> CliResult {
     arguments.check_prune(&manifest)?;
     // The export of an empty cluster is such a file, so it is no error.
     let is_empty = manifest.topics.is_none()
+        && manifest.groups.is_empty()
         && manifest.acls.is_none()
         && manifest.quotas.is_none()
         && manifest.schemas.is_empty();
@@ -115,6 +116,7 @@ impl Apply {
     fn check_prune(&self, manifest: &Manifest) -> CliResult {
         for kind in &self.prune {
             let (key, is_declared) = match kind {
+                Prune::Configs if !manifest.groups.is_empty() => continue,
                 Prune::Topics | Prune::Configs => ("topic", manifest.topics.is_some()),
                 Prune::Acls => ("acl", manifest.acls.is_some()),
                 Prune::Quotas => ("quota", manifest.quotas.is_some()),

@@ -3,7 +3,9 @@
 use std::rc::Rc;
 
 use milena_client::ClientError;
-use milena_client::admin::{Acl, AclFilter, Admin, ConfigChange, NewTopic, QuotaEntity, Resource};
+use milena_client::admin::{
+    Acl, AclFilter, Admin, ConfigChange, ConfigResource, NewTopic, QuotaEntity, Resource,
+};
 
 use super::subjects::change::{Registration, SchemaChange};
 use crate::outage::await_controller;
@@ -17,6 +19,10 @@ pub enum Change {
     CreateTopic(NewTopic),
     Configure {
         topic: String,
+        settings: Vec<ValueChange<String>>,
+    },
+    ConfigureGroup {
+        group: String,
         settings: Vec<ValueChange<String>>,
     },
     AddPartitions {
@@ -92,6 +98,10 @@ impl Change {
             Self::Configure { topic, settings } => {
                 settings.iter().map(|it| it.describe(&format!("setting of {topic}"))).collect()
             }
+            Self::ConfigureGroup { group, settings } => settings
+                .iter()
+                .map(|it| it.describe(&format!("setting of group {group}")))
+                .collect(),
             Self::AddPartitions { topic, from, to } => {
                 vec![(Action::Update, format!("topic {topic}: {to} partitions (was {from})"))]
             }
@@ -116,6 +126,7 @@ impl Change {
         match self {
             Self::CreateTopic(_) => "CREATE on the topic",
             Self::Configure { .. } => "ALTER_CONFIGS on the topic",
+            Self::ConfigureGroup { .. } => "ALTER_CONFIGS on the group",
             Self::AddPartitions { .. } => "ALTER on the topic",
             Self::DeleteTopic(_) => "DELETE on the topic",
             Self::Quota { .. } => "ALTER_CONFIGS on the cluster",
@@ -163,15 +174,18 @@ impl Change {
                     result.map_err(|refused| refused.of(format!("topic {name}")))?;
                 }
             }
-            Self::Configure { topic, settings } => {
+            Self::Configure { topic: name, settings }
+            | Self::ConfigureGroup { group: name, settings } => {
                 let change = |setting: &ValueChange<String>| match &setting.new {
                     Some(value) => ConfigChange::Set(setting.name.clone(), value.clone()),
                     None => ConfigChange::Delete(setting.name.clone()),
                 };
                 let changes: Vec<_> = settings.iter().map(change).collect();
-                admin
-                    .alter_configs(&Resource::Topic(topic.clone()), &changes, validate_only)
-                    .await?;
+                let resource = match self {
+                    Self::Configure { .. } => ConfigResource::from(&Resource::Topic(name.clone())),
+                    _ => ConfigResource::group(name),
+                };
+                admin.change_configs(&resource, &changes, validate_only).await?;
             }
             Self::AddPartitions { topic, to, .. } => {
                 admin.grow_topic(topic, *to, validate_only).await?;

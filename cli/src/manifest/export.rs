@@ -7,7 +7,8 @@ use milena_admin::acls::{check_operations, find_mistake};
 use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 use milena_client::admin::{
-    Acl, AclFilter, AclPatternType, AclPermission, AclResourceType, Admin, QuotaEntity, Quotas,
+    Acl, AclFilter, AclPatternType, AclPermission, AclResourceType, Admin, ConfigEntry,
+    QuotaEntity, Quotas,
 };
 use milena_protocol::acl::WILDCARD;
 use milena_protocol::error_code::ErrorCode;
@@ -40,6 +41,7 @@ enum Kind {
     Schemas,
     Acls,
     Quotas,
+    Groups,
 }
 
 /// Prints nothing unless everything could be read: pruning with half a file would delete the rest.
@@ -50,7 +52,7 @@ pub fn run(arguments: &Export, out: &mut impl Write) -> CliResult {
     arguments.connect.run(async |admin| {
         let (mut subjects, mut is_built_in) = (Vec::new(), false);
         if includes(Kind::Schemas) {
-            let step = "to export the rest, use --only topics,acls,quotas";
+            let step = "to export the rest, use --only topics,acls,quotas,groups";
             let written = write_schemas(arguments, &admin, &mut subjects).await;
             is_built_in = written.map_err(|error| error.with_left_behind(step.to_owned()))?;
         }
@@ -69,6 +71,9 @@ pub fn run(arguments: &Export, out: &mut impl Write) -> CliResult {
             for (entity, limits) in admin.quotas().await.map_err(needs(READ_QUOTAS))? {
                 write_quota(&entity, &limits, &mut text)?;
             }
+        }
+        if includes(Kind::Groups) {
+            write_groups(&admin, &mut text).await?;
         }
         Ok(())
     })?;
@@ -125,10 +130,32 @@ async fn write_topics(admin: &Admin, has_registry: bool, text: &mut Vec<u8>) -> 
             ));
         }
         let settings = state::settings(admin, &topic.name).await.map_err(needs(READ_SETTINGS))?;
-        for (key, value) in state::overrides(&settings) {
-            let value = with_unit(&key, &value).unwrap_or(value);
-            writeln!(text, "config.{} = {}", quote(&key), quote(&value))?;
+        write_overrides(&settings, text)?;
+    }
+    Ok(())
+}
+
+async fn write_groups(admin: &Admin, text: &mut Vec<u8>) -> CliResult {
+    for group in state::configured_groups(admin).await.map_err(needs(READ_QUOTAS))? {
+        match admin.describe_group_configs(&group).await {
+            Err(error) if error.code() == Some(ErrorCode::GROUP_AUTHORIZATION_FAILED) => {
+                let why = format!("exporting group {} needs DESCRIBE_CONFIGS on it", quote(&group));
+                print_stderr(format_args!("warning: {why}"));
+                writeln!(text, "\n# Warning: {why}.")?;
+            }
+            settings => {
+                writeln!(text, "\n[[group]]\nname = {}", quote(&group))?;
+                write_overrides(&settings?, text)?;
+            }
         }
+    }
+    Ok(())
+}
+
+fn write_overrides(settings: &[ConfigEntry], text: &mut Vec<u8>) -> CliResult {
+    for (key, value) in state::overrides(settings) {
+        let value = with_unit(&key, &value).unwrap_or(value);
+        writeln!(text, "config.{} = {}", quote(&key), quote(&value))?;
     }
     Ok(())
 }

@@ -22,6 +22,8 @@ use super::subjects::declaration::{self, DeclaredScopes, ScopeEntry};
 #[derive(Debug, Default)]
 pub struct Manifest {
     pub topics: Option<OrdMap<String, DeclaredTopic>>,
+    /// The settings of groups, without units.
+    pub groups: OrdMap<String, (usize, BTreeMap<String, String>)>,
     pub acls: Option<OrdMap<Acl, usize>>,
     pub quotas: Option<OrdMap<QuotaEntity, (usize, Quotas)>>,
     /// Empty if it mentions neither a subject nor the registry.
@@ -45,6 +47,8 @@ pub struct DeclaredTopic {
 #[serde(deny_unknown_fields)]
 struct Document {
     topic: Option<Vec<Spanned<TopicEntry>>>,
+    #[serde(default)]
+    group: Vec<Spanned<GroupEntry>>,
     acl: Option<Vec<Spanned<AclEntry>>>,
     quota: Option<Vec<Spanned<QuotaEntry>>>,
     schema_registry: Option<Spanned<ScopeEntry>>,
@@ -59,8 +63,18 @@ struct TopicEntry {
     partitions: Option<i32>,
     replication_factor: Option<i16>,
     #[serde(default)]
-    config: OrdMap<Spanned<String>, Value>,
+    config: ConfigTable,
 }
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct GroupEntry {
+    name: String,
+    #[serde(default)]
+    config: ConfigTable,
+}
+
+type ConfigTable = OrdMap<Spanned<String>, Value>;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -139,6 +153,23 @@ pub fn parse(text: &str, directory: &Path) -> Result<Manifest, Vec<Problem>> {
         vec![Problem { line, message: format!("{}\n        {step}", error.message()) }]
     })?;
     let (mut manifest, mut problems) = (Manifest::default(), Vec::new());
+    let mut read_config = |line, table: ConfigTable, problems: &mut Vec<Problem>| {
+        let mut config = BTreeMap::new();
+        for (key, value) in table {
+            let line = line_of(key.span().start);
+            let added = add_setting(key.into_inner(), value, &mut config);
+            problems.extend(added.err().map(|message| Problem::at(line, message)));
+        }
+        let mut missing_units = OrdSet::new();
+        for (key, value) in &mut config {
+            if let Some(warning) = missing_unit_warning(key, value) {
+                manifest.warnings.push(Problem::at(line, warning));
+                missing_units.insert(key.clone());
+            }
+            *value = remove_unit(key, value).unwrap_or_else(|_| value.clone());
+        }
+        (config, missing_units)
+    };
     if let Some(entries) = document.topic {
         let topics = manifest.topics.insert(OrdMap::new());
         for entry in entries {
@@ -147,20 +178,7 @@ pub fn parse(text: &str, directory: &Path) -> Result<Manifest, Vec<Problem>> {
             if partitions.is_some_and(|it| it < 1) || replication_factor.is_some_and(|it| it < 1) {
                 problems.push(Problem::at(line, "partitions and replication_factor start at 1"));
             }
-            let mut config = BTreeMap::new();
-            for (key, value) in entry.config {
-                let line = line_of(key.span().start);
-                let added = add_setting(key.into_inner(), value, &mut config);
-                problems.extend(added.err().map(|message| Problem::at(line, message)));
-            }
-            let mut missing_units = OrdSet::new();
-            for (key, value) in &mut config {
-                if let Some(warning) = missing_unit_warning(key, value) {
-                    manifest.warnings.push(Problem::at(line, warning));
-                    missing_units.insert(key.clone());
-                }
-                *value = remove_unit(key, value).unwrap_or_else(|_| value.clone());
-            }
+            let (config, missing_units) = read_config(line, entry.config, &mut problems);
             let topic =
                 DeclaredTopic { line, partitions, replication_factor, config, missing_units };
             if let Some(first) = topics.insert(name.clone(), topic) {
@@ -169,6 +187,14 @@ pub fn parse(text: &str, directory: &Path) -> Result<Manifest, Vec<Problem>> {
             }
         }
         problems.extend(name_collisions(topics));
+    }
+    for entry in document.group {
+        let (line, GroupEntry { name, config }) = (line_of(entry.span().start), entry.into_inner());
+        let (config, _) = read_config(line, config, &mut problems);
+        if let Some((first, _)) = manifest.groups.insert(name.clone(), (line, config)) {
+            let message = format!("group {name} is already declared in line {first}");
+            problems.push(Problem::at(line, message));
+        }
     }
     if let Some(entries) = document.acl {
         let acls = manifest.acls.insert(OrdMap::new());

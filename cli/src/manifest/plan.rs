@@ -28,7 +28,7 @@ pub enum Prune {
     /// Topics with all their records, except the topics for audit events and client metrics, and
     /// those whose name starts with an underscore.
     Topics,
-    /// The settings of the topics in the file, which return to their defaults.
+    /// The settings of the topics and groups in the file, which return to their defaults.
     Configs,
     /// The ACLs of all principals.
     Acls,
@@ -56,6 +56,17 @@ impl Plan {
         let mut plan = Self::default();
         if let Some(topics) = &manifest.topics {
             plan.compare_topics(admin, topics, prune).await?;
+        }
+        for (group, (line, wanted)) in &manifest.groups {
+            let current = admin.describe_group_configs(group).await;
+            let current =
+                state::overrides(&current.map_err(needs("DESCRIBE_CONFIGS on the group"))?);
+            let mut settings = differences(&current, wanted, prune.contains(&Prune::Configs));
+            settings.retain(|setting| !is_only_respelled(setting));
+            if !settings.is_empty() {
+                let change = Change::ConfigureGroup { group: group.clone(), settings };
+                plan.changes.push((Some(*line), change));
+            }
         }
         if let Some(quotas) = &manifest.quotas {
             let existing = admin.quotas().await.map_err(needs(READ_QUOTAS))?.into_iter().collect();

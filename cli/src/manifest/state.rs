@@ -5,9 +5,11 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use milena_base::collections::{OrdMap, OrdSet};
-use milena_client::ClientError;
 use milena_client::admin::{Admin, ConfigEntry, ConfigSource, Resource};
 use milena_client::metadata::{Partition, Topic};
+use milena_client::{ClientError, Refused};
+use milena_cluster::metadata::image::ConfigResource;
+use milena_protocol::api::list_config_resources::ListConfigResourcesRequest;
 
 use crate::outage::await_controller;
 use crate::output::CliError;
@@ -73,16 +75,29 @@ pub async fn topics_of_brokers(admin: &Admin) -> Result<OrdSet<String>, ClientEr
     Ok(topics)
 }
 
+/// Lists the groups that override settings. Apache Kafka can list them from 4.1 on.
+pub async fn configured_groups(admin: &Admin) -> Result<OrdSet<String>, ClientError> {
+    let connection = admin.client().any().await?;
+    if connection.version_of::<ListConfigResourcesRequest>().unwrap_or(0) < 1 {
+        return Ok(OrdSet::new());
+    }
+    let request = ListConfigResourcesRequest { resource_types: vec![ConfigResource::GROUP] };
+    let listed = connection.ask(&request).await?;
+    Refused::check(listed.error_code, None).map_err(|it| it.of("the settings of groups"))?;
+    Ok(listed.config_resources.iter().map(|it| it.resource_name.to_string()).collect())
+}
+
 /// Returns all settings of a topic.
 pub async fn settings(admin: &Admin, topic: &str) -> Result<Vec<ConfigEntry>, ClientError> {
     admin.describe_configs(&Resource::Topic(topic.to_owned()), false).await
 }
 
-/// Selects the settings that a topic overrides, except those that a throttled reassignment sets
-/// while it runs.
+/// Selects the settings that a topic or a group overrides, except those that a throttled
+/// reassignment sets while it runs.
 pub fn overrides(settings: &[ConfigEntry]) -> BTreeMap<String, String> {
     let own = settings.iter().filter(|entry| {
-        entry.source == ConfigSource::Topic && !entry.name.ends_with(".throttled.replicas")
+        [ConfigSource::Topic, ConfigSource::GROUP].contains(&entry.source)
+            && !entry.name.ends_with(".throttled.replicas")
     });
     own.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect()
 }
