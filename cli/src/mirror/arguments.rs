@@ -78,7 +78,7 @@ pub struct LinkArguments {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_missing_value = "true")]
     keep_history: Option<bool>,
-    /// A topic setting that is not copied. Can be repeated.
+    /// A topic or group setting that is not copied. Can be repeated.
     #[arg(long, value_name = "KEY")]
     local_setting: Option<Vec<String>>,
     /// The replication factor of new mirrors. By default, or with -1, this cluster's default.
