@@ -6,5 +6,6 @@ mod cluster;
 mod commands;
 mod durability;
 mod protocol;
+mod queue_work;
 mod rest;
 mod security;

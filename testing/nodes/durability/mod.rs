@@ -9,6 +9,7 @@ mod hung_maintenance;
 mod lost_markers;
 mod lost_replicas;
 mod metadata_directory;
+mod queue_restore;
 mod released_formats;
 mod repair;
 mod resurrection;

@@ -13,6 +13,7 @@ mod offsets;
 mod other_sources;
 mod permissions;
 mod proxy;
+mod queues;
 mod reversal;
 mod reversed_groups;
 mod source_changes;

@@ -1,0 +1,88 @@
+//! Queues after a restore from the bucket, and after an export.
+
+use milena_harness::command::CommandLine;
+use milena_harness::process::Process;
+
+use super::bucket_restore::Site;
+use crate::queue_work::{
+    SCHEDULED, accept, assert_has_settings, begin_work, continue_work, finish_work, pass_through,
+    send,
+};
+
+const SETTINGS: [&str; 1] = ["share.coordinator.state.topic.num.partitions=2"];
+const TIERED: &str = "--config remote.storage.enable=true";
+
+fn start() -> (Site, Process) {
+    let site = Site::new();
+    let node = site.start("old", &SETTINGS);
+    node.run(&format!("topic create t due {SCHEDULED} {TIERED}"));
+    (site, node)
+}
+
+fn restore(site: &Site, old: Process, name: &str) -> Process {
+    old.run("tier flush");
+    old.kill();
+    site.restore(name);
+    site.start(name, &SETTINGS)
+}
+
+fn stop_uploads(node: &Process) {
+    node.run("tier flush");
+    node.run("topic alter t --set remote.log.copy.disable=true");
+}
+
+#[test]
+fn after_two_restores_no_record_is_repeated_early_or_out_of_order() {
+    let (site, old) = start();
+    begin_work(&old);
+    let new = restore(&site, restore(&site, old, "second"), "third");
+    assert_has_settings(&new);
+    finish_work(&new, "t");
+}
+
+#[test]
+fn a_record_at_a_finished_offset_that_was_not_uploaded_is_delivered() {
+    let (site, old) = start();
+    begin_work(&old);
+    stop_uploads(&old);
+    continue_work(&old, "t");
+    finish_work(&restore(&site, old, "new"), "t");
+}
+
+#[test]
+fn a_restored_target_gets_no_record_again_or_early() {
+    let (site, old) = start();
+    old.run("topic alter t --set milena.schedule.target=due");
+    send(&old, "t --delay 12h", "scheduled");
+    pass_through(&old, "t", "due", "one");
+    assert_eq!(pass_through(&restore(&site, old, "new"), "t", "due", "two"), "one,two,");
+}
+
+#[test]
+fn a_deleted_topic_returns_with_its_schedule_and_skips_no_record() {
+    let (_site, node) = start();
+    node.run("group config workers --set share.auto.offset.reset=earliest");
+    node.run("topic alter t --set milena.schedule.target=due");
+    send(&node, "t --delay 12h", "scheduled");
+    stop_uploads(&node);
+    pass_through(&node, "t", "due", "one");
+    accept(&node, "t", &["one"]);
+    node.run("topic alter t --unset milena.schedule.target");
+    node.run("topic delete t --yes");
+    node.run("topic restore t");
+    continue_work(&node, "t");
+    node.run("topic alter t --set milena.schedule.target=due");
+    assert_eq!(pass_through(&node, "t", "due", "two"), "one,new,two,");
+}
+
+#[test]
+fn an_export_carries_the_settings_of_groups_and_schedules() {
+    let [(_old_site, old), (_new_site, new)] = [start(), start()];
+    begin_work(&old);
+    old.run("topic alter t --set milena.schedule.target=due");
+    new.run("group config workers --set milena.share.retry.backoff.ms=5000");
+    let exported = old.run("export");
+    new.run_with_input("apply -f - --prune configs --yes", &exported);
+    assert_has_settings(&new);
+    assert_eq!(new.run("export"), exported);
+}
