@@ -14,6 +14,10 @@ use milena_protocol::partition::TopicIdPartition;
 
 use crate::group::assignor::{GroupAssignment, PartitionsByTopic};
 
+/// The start of the id of a broker that stands in for HTTP workers. They read every partition, and
+/// may stop at any time, so the other members are assigned as if it did not exist.
+pub const PROXY_MEMBER_PREFIX: &str = "milena-http-";
+
 #[derive(Clone, Copy, Debug)]
 pub struct ShareSubscription<'a> {
     pub topics: &'a OrdSet<Uuid>,
@@ -30,16 +34,21 @@ pub struct ShareGroupSpec<'a> {
 /// them, and each member gets a partition of each set of topics that it shares with others.
 pub fn assign(spec: &ShareGroupSpec<'_>) -> GroupAssignment {
     let mut subscribers: OrdMap<Uuid, Vec<usize>> = OrdMap::new();
-    for (at, member) in spec.members.values().enumerate() {
-        for topic in member.topics.iter().filter(|topic| spec.partitions.contains_key(*topic)) {
-            subscribers.entry(*topic).or_default().push(at);
+    let mut assigned = vec![PartitionsByTopic::new(); spec.members.len()];
+    for (at, ((id, member), assigned)) in spec.members.iter().zip(&mut assigned).enumerate() {
+        for (topic, all) in member.topics.iter().filter_map(|it| spec.partitions.get_key_value(it))
+        {
+            if id.starts_with(PROXY_MEMBER_PREFIX) {
+                assigned.insert(*topic, all.clone());
+            } else {
+                subscribers.entry(*topic).or_default().push(at);
+            }
         }
     }
     let mut alike: OrdMap<Vec<usize>, Vec<Uuid>> = OrdMap::new();
     for (topic, members) in subscribers {
         alike.entry(members).or_default().push(topic);
     }
-    let mut assigned = vec![PartitionsByTopic::new(); spec.members.len()];
     let mut loads = vec![0; spec.members.len()];
     for (members, topics) in alike {
         let share = TopicShare::of(spec, &members, &topics, &loads);

@@ -27,7 +27,7 @@ mod step;
 mod steps;
 mod timers;
 
-pub use assignor::{ShareGroupSpec, ShareSubscription, assign};
+pub use assignor::{PROXY_MEMBER_PREFIX, ShareGroupSpec, ShareSubscription, assign};
 pub use group::{ShareGroup, ShareGroupState};
 pub use heartbeat::is_member_id;
 pub use member::ShareGroupMember;

@@ -57,6 +57,9 @@ impl<R: ShareRules> SharePartition<R> {
         member: &Text,
         Acknowledgement { span, kind }: &Acknowledgement,
     ) -> Result<(), ErrorCode> {
+        if self.is_stale_receipt(member, span) {
+            return Err(ErrorCode::INVALID_RECORD_STATE);
+        }
         if span.end > self.ranges.end() {
             return Err(ErrorCode::INVALID_REQUEST);
         }

@@ -15,6 +15,7 @@ mod machine;
 mod offset_spans;
 mod progress;
 mod ranges;
+mod receipts;
 mod rules;
 mod scan;
 mod scan_progress;
@@ -34,6 +35,7 @@ pub use input::{
 };
 pub use letters::{DeadLetterCause, DeadLetters};
 pub use machine::{SharePartition, SharePartitionStart};
+pub use receipts::receipt_holder;
 pub use rules::{KafkaShareRules, ShareRules};
 pub use scan_progress::MAX_LOOK_AHEAD;
 pub use settings::ShareSettings;
