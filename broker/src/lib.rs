@@ -45,7 +45,7 @@ pub mod server {
 /// handlers of Kafka's APIs, and in-process clients.
 pub mod api {
     pub use crate::broker::Broker;
-    pub use crate::handlers::{fetch, metadata, produce};
+    pub use crate::handlers::{acknowledge_receipts, acquire_records, fetch, metadata, produce};
     pub use crate::in_process::{Reach, client, with_caller};
     pub use crate::network::dispatch;
     pub use crate::request_steps::throttle::HandlingTime;

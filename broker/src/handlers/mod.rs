@@ -1,6 +1,8 @@
 //! The handlers of Kafka's APIs, mostly one file for each.
 //! [`milena_runtime::request::api_table`] names the handler of every API.
 
+pub mod acknowledge_receipts;
+pub mod acquire_records;
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
 pub mod alter_client_quotas;
@@ -71,6 +73,7 @@ pub mod share_fetch;
 pub mod share_group_describe;
 pub mod share_group_heartbeat;
 mod share_member;
+mod share_proxy;
 pub mod share_state;
 pub mod streams_group_describe;
 pub mod streams_group_heartbeat;

@@ -359,11 +359,11 @@ impl ShareFetchOperation<'_> {
     }
 }
 
-fn record_count(range: &AcquiredRange) -> i64 {
+pub(super) fn record_count(range: &AcquiredRange) -> i64 {
     range.last.0 - range.first.0 + 1
 }
 
-fn acquired_range(range: &AcquiredRange) -> ShareFetchAcquiredRecords {
+pub(super) fn acquired_range(range: &AcquiredRange) -> ShareFetchAcquiredRecords {
     let AcquiredRange { first, last, delivery_count } = *range;
     ShareFetchAcquiredRecords { first_offset: first, last_offset: last, delivery_count }
 }

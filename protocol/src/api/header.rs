@@ -3,6 +3,8 @@
 //! Frame: `int32` length, header, body. In header version 2 the client id is still a non-compact
 //! string, so the header is decoded by hand instead of being declared as a flexible message.
 
+use super::acknowledge_receipts::AcknowledgeReceiptsRequest;
+use super::acquire_records::AcquireRecordsRequest;
 use super::describe_node_status::DescribeNodeStatusRequest;
 use super::execute_command::ExecuteCommandRequest;
 use super::resolve_transactions::ResolveTransactionsRequest;
@@ -51,6 +53,8 @@ impl RequestHeader {
         let client_id = Text::decode_nullable(reader, PLAIN)?;
         let header_version = match api_key {
             DescribeNodeStatusRequest::NUMBER
+            | AcknowledgeReceiptsRequest::NUMBER
+            | AcquireRecordsRequest::NUMBER
             | ExecuteCommandRequest::NUMBER
             | ResolveTransactionsRequest::NUMBER => 2,
             _ => {

@@ -1,5 +1,7 @@
 //! Kafka's APIs, one file each: the request, the response, and what its versions changed.
 
+pub mod acknowledge_receipts;
+pub mod acquire_records;
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
 pub mod add_raft_voter;

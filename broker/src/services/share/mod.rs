@@ -15,6 +15,7 @@ mod log_batches;
 pub mod partition;
 pub mod partitions;
 pub mod persister;
+pub mod proxies;
 mod scan;
 mod schedule_copier;
 mod schedule_writer;

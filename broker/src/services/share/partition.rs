@@ -347,6 +347,10 @@ impl LiveSharePartition {
         true
     }
 
+    pub(super) fn has_receipts(&self) -> bool {
+        self.state.lock().machine.has_receipts()
+    }
+
     /// The number of records waiting to be dead-lettered.
     pub(super) fn archiving_records(&self) -> i64 {
         self.state.lock().machine.archiving_records()

@@ -227,6 +227,12 @@ impl SharePartitions {
         }
         groups
     }
+
+    /// Whether an HTTP worker holds a record of the group.
+    pub fn has_receipts(&self, group: &Text) -> bool {
+        let all = self.table.lock().of_group(group);
+        all.iter().any(|live| live.has_receipts())
+    }
 }
 
 impl ShareTable {

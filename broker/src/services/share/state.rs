@@ -17,6 +17,7 @@ use super::dead_letter_recovery::write_pending_dead_letters;
 use super::dead_letter_writer::DeadLetterWriter;
 use super::partitions::SharePartitions;
 use super::persister::SharePersister;
+use super::proxies::ProxyMembers;
 use super::schedule_copier::ScheduleCopier;
 use super::sessions::ShareSessions;
 use crate::coordinators::{CoordinatorResources, CoordinatorShards, follow_leadership, load_all};
@@ -31,6 +32,7 @@ pub struct ShareGroups {
     pub partitions: Arc<SharePartitions>,
     pub copier: Arc<ScheduleCopier>,
     pub sessions: ShareSessions,
+    pub proxies: ProxyMembers,
 }
 
 impl ShareGroups {
@@ -63,7 +65,14 @@ impl ShareGroups {
         let copier = Arc::new(ScheduleCopier::new(partitions.clone(), network));
         let slots = config.get(broker_keys::GROUP_SHARE_MAX_SHARE_SESSIONS).unsigned_abs();
         let sessions = ShareSessions::new(slots as usize, partitions.clone());
-        Self { coordinators, states, partitions, copier, sessions }
+        Self {
+            coordinators,
+            states,
+            partitions,
+            copier,
+            sessions,
+            proxies: ProxyMembers::default(),
+        }
     }
 
     /// Starts the tasks that load share coordinators and write pending dead-letter records.

@@ -7,6 +7,7 @@ use milena_runtime::metadata::MetadataCache;
 
 use super::broker_connector::BrokerConnector;
 use super::connection_pool::BrokerConnectionPool;
+use super::exclusive_pool::ExclusivePool;
 use super::purpose::PeerPurpose;
 use super::record_forwarder::RecordForwarder;
 
@@ -18,6 +19,8 @@ pub struct InterBrokerClients {
     pub questions: BrokerConnectionPool,
     /// Reads of records over HTTP, to leaders of partitions.
     pub records: BrokerConnectionPool,
+    /// Requests for the HTTP workers of share groups.
+    pub queues: ExclusivePool,
     /// Records that were written over HTTP, to leaders of partitions.
     pub forwarder: RecordForwarder,
 }
@@ -29,6 +32,7 @@ impl InterBrokerClients {
         Self {
             questions: BrokerConnectionPool::new(to_brokers(PeerPurpose::HttpRequests)),
             records: BrokerConnectionPool::new(to_brokers(PeerPurpose::HttpFetch)),
+            queues: ExclusivePool::new(to_brokers(PeerPurpose::HttpQueues)),
             forwarder: RecordForwarder::new(
                 to_brokers(PeerPurpose::HttpProduce),
                 Arc::clone(metadata),

@@ -44,6 +44,8 @@ pub enum PeerPurpose {
     HttpFetch,
     /// Records that were written over HTTP.
     HttpProduce,
+    /// Requests for the HTTP workers of share groups.
+    HttpQueues,
     /// Cluster changes that were requested over HTTP and take several requests.
     HttpAdministration,
     /// Events for the audit topic.
@@ -143,7 +145,7 @@ impl PeerPurpose {
     }
 
     /// The client id under which the other node logs and counts this one.
-    fn client_id(self, node: NodeId) -> String {
+    pub fn client_id(self, node: NodeId) -> String {
         match self {
             Self::Quorum => Self::QUORUM_CLIENT_ID.to_owned(),
             Self::ActiveController => Self::controller_client_id(node),
@@ -159,6 +161,7 @@ impl PeerPurpose {
             Self::HttpFetch => format!("broker-{node}-records"),
             Self::HttpProduce => format!("broker-{node}-producer"),
             Self::HttpAdministration => format!("broker-{node}-administration"),
+            Self::HttpQueues => format!("broker-{node}-http-workers"),
             Self::Audit => format!("broker-{node}-audit"),
             Self::DeadLetters => format!("broker-{node}-dead-letters"),
             Self::ScheduleTargets => format!("broker-{node}-schedule"),
@@ -196,6 +199,7 @@ impl PeerPurpose {
             // The leader may have to read from its disk.
             Self::HttpFetch
             | Self::HttpProduce
+            | Self::HttpQueues
             | Self::Repair
             | Self::Audit
             | Self::DeadLetters

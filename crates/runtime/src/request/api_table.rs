@@ -266,6 +266,12 @@ macro_rules! with_api_rows {
         resolve_transactions::ResolveTransactionsRequest 0..=0 (is_listed false), Broker,
             [ClusterAction Cluster]
             => respond_later(resolve_transactions::handle);
+        acquire_records::AcquireRecordsRequest 0..=0 (is_listed false), Broker,
+            [ClusterAction Cluster]
+            => respond_later(acquire_records::handle);
+        acknowledge_receipts::AcknowledgeReceiptsRequest 0..=0 (is_listed false), Broker,
+            [ClusterAction Cluster]
+            => respond_later(acknowledge_receipts::handle);
     } };
 }
 pub use with_api_rows;

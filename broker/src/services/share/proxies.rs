@@ -1,0 +1,27 @@
+//! The memberships with which this broker stands in for the HTTP workers of share groups.
+
+use std::sync::Arc;
+
+use milena_base::collections::OrdMap;
+use milena_protocol::codec::Text;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Uuid;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+/// The members by group.
+pub type ProxyMembers = Mutex<OrdMap<Text, Arc<ProxyMember>>>;
+/// The number of partitions by topic id.
+pub type Subscription = OrdMap<Uuid, usize>;
+/// An error code, with a message unless a retry may succeed.
+pub type ProxyError = (ErrorCode, Option<Text>);
+
+pub struct ProxyMember {
+    /// What workers have requested, and when they last did.
+    pub requested: Mutex<(Subscription, Instant)>,
+    /// Signals a new subscription.
+    pub changed: Notify,
+    /// What the coordinator has assigned, and the error of the last heartbeat.
+    pub joined: watch::Sender<(Subscription, Option<ProxyError>)>,
+}
