@@ -9,6 +9,7 @@
 mod console;
 mod context;
 mod monitoring;
+mod queues;
 mod records;
 mod registry;
 mod rest;

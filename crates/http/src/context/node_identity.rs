@@ -16,11 +16,14 @@ use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_client::client::Client;
 use milena_client::producer::{AppendAtError, Delivered, Delivery, NewRecord};
-use milena_protocol::api::ApiKey;
+use milena_protocol::api::acknowledge_receipts::AcknowledgeReceiptsRequest;
+use milena_protocol::api::acquire_records::{AcquireRecordsRequest, AcquireRecordsResponse};
 use milena_protocol::api::fetch::FetchResponse;
 use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::api::node_fetch::FetchRequest;
-use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
+use milena_protocol::api::{ApiKey, Request};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::message::Message;
 
 use crate::context::error::Failure;
@@ -45,7 +48,7 @@ impl FetchConnections {
 }
 
 /// Access to other brokers as this node, for a caller whose permission was checked.
-pub struct NodeAccess<'a>(&'a Broker);
+pub struct NodeAccess<'a>(&'a Arc<Broker>);
 
 impl NodeAccess<'_> {
     /// Fetches from a leader. The route charges the caller's quota.
@@ -71,6 +74,51 @@ impl NodeAccess<'_> {
         records: Vec<NewRecord>,
     ) -> Result<Delivered, AppendAtError> {
         self.0.peers.forwarder.append_at(partition, expected, records).await
+    }
+
+    /// Acquires or awaits records of a share group. The route charges the caller's quota.
+    pub async fn acquire(
+        &self,
+        leader: NodeId,
+        request: &AcquireRecordsRequest,
+    ) -> AcquireRecordsResponse {
+        if leader == self.0.node_id {
+            return api::acquire_records::execute(self.0, request).await;
+        }
+        let response = self.send_to_leader(leader, request.topic_id, request).await;
+        response.unwrap_or_else(api::acquire_records::empty)
+    }
+
+    /// Acknowledges records of one topic, and returns the result of each receipt.
+    pub async fn acknowledge(
+        &self,
+        leader: NodeId,
+        topic: Uuid,
+        request: &AcknowledgeReceiptsRequest,
+    ) -> Vec<ErrorCode> {
+        if leader == self.0.node_id {
+            return api::acknowledge_receipts::execute(self.0, request).await;
+        }
+        let response = self.send_to_leader(leader, topic, request).await;
+        response.map_or_else(|code| vec![code; request.receipts.len()], |it| it.results)
+    }
+
+    /// Gives up once the broker leads no partition of the topic, since it may be frozen.
+    async fn send_to_leader<R: Request>(
+        &self,
+        leader: NodeId,
+        topic: Uuid,
+        request: &R,
+    ) -> Result<R::Response, ErrorCode> {
+        let replaced = self.0.metadata.until(|image| {
+            let topic = image.topic_by_id(topic);
+            topic.is_none_or(|topic| topic.partitions().all(|(_, it)| it.leader != leader))
+        });
+        let response = tokio::select! {
+            response = self.0.peers.queues.send(leader, request) => response,
+            () = replaced => None,
+        };
+        response.ok_or(ErrorCode::LEADER_NOT_AVAILABLE)
     }
 }
 

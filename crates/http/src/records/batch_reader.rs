@@ -27,8 +27,8 @@ pub struct BatchRecordReader<'a> {
 /// A record, or its size if it exceeds the limit.
 pub enum SizedRecord<'p> {
     Record(Record<'p>),
-    /// The record has this many bytes, more than the limit. Nothing can be read after it.
-    Large(usize),
+    /// The size and the offset delta of a record above the limit. Nothing can be read after it.
+    Large(usize, i32),
 }
 
 impl<'a> BatchRecordReader<'a> {
@@ -59,7 +59,7 @@ impl<'a> BatchRecordReader<'a> {
             }
             if length > room {
                 self.remaining = 0;
-                return Ok(Some(SizedRecord::Large(length)));
+                return Ok(Some(SizedRecord::Large(length, delta)));
             }
             self.read(rest)?;
             let record = Records::new(&self.record, 1).next();
@@ -67,6 +67,10 @@ impl<'a> BatchRecordReader<'a> {
             return Ok(Some(SizedRecord::Record(record.map_err(|error| error.to_string())?)));
         }
         Ok(None)
+    }
+
+    pub fn is_finished(&self) -> bool {
+        self.remaining <= 0
     }
 
     fn length(&mut self) -> Result<usize, String> {
@@ -138,7 +142,7 @@ mod tests {
                         assert_eq!(record.headers().count(), 1);
                         told.push((record.offset_delta, record.value.map_or(0, <[u8]>::len)));
                     }
-                    SizedRecord::Large(bytes) => told.push((-1, bytes - bytes % 1000)),
+                    SizedRecord::Large(bytes, _) => told.push((-1, bytes - bytes % 1000)),
                 }
                 // The large record in the middle is skipped.
                 from = if told.len() == 2 { 3 } else { 0 };

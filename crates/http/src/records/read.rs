@@ -37,18 +37,18 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::request_limits;
 
 /// The maximum bytes read for and returned in a page, apart from its first record.
-const PAGE_BYTES: usize = 1 << 20;
+pub const PAGE_BYTES: usize = 1 << 20;
 pub const MAX_LIMIT: usize = 1000;
 /// The largest record that is returned, in bytes.
-const MAX_RECORD_BYTES: usize = 16 << 20;
+pub const MAX_RECORD_BYTES: usize = 16 << 20;
 /// The maximum number of headers in a returned record. An empty header takes only two bytes in the
 /// log.
-const MAX_HEADERS: usize = 100_000;
+pub const MAX_HEADERS: usize = 100_000;
 /// The memory budget for the large records of all pages, in units of `BUDGET_UNIT_BYTES`.
 static LARGE_RECORD_BUDGET: Semaphore = Semaphore::const_new(MAX_RECORD_BYTES / BUDGET_UNIT_BYTES);
 /// Limits how many pages are filled at the same time, since each may need a decompression window of
 /// up to 8 MiB.
-static PAGE_PERMITS: Semaphore = Semaphore::const_new(4);
+pub static PAGE_PERMITS: Semaphore = Semaphore::const_new(4);
 const BUDGET_UNIT_BYTES: usize = 1 << 10;
 /// How long to wait for a partition to get a new leader, or for the leader to know a new topic.
 const LEADER_CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -351,7 +351,7 @@ fn fault(message: &str) -> Failure {
     Failure::from_error_code(ErrorCode::UNKNOWN_SERVER_ERROR, Some(&message.into()))
 }
 
-async fn reserve_memory(bytes: usize) -> Result<SemaphorePermit<'static>, Failure> {
+pub async fn reserve_memory(bytes: usize) -> Result<SemaphorePermit<'static>, Failure> {
     let units = u32::try_from(bytes.div_ceil(BUDGET_UNIT_BYTES)).unwrap_or(u32::MAX);
     match tokio::time::timeout(MEMORY_WAIT_TIMEOUT, LARGE_RECORD_BUDGET.acquire_many(units)).await {
         Ok(Ok(permit)) => Ok(permit),
@@ -454,7 +454,7 @@ impl PageBuilder {
                 let room = if self.shown.records.is_empty() { self.large } else { PAGE_BYTES };
                 let record = match pieces.next(from, room)? {
                     Some(SizedRecord::Record(record)) => record,
-                    Some(SizedRecord::Large(bytes)) => return Err(StopReason::Large(bytes)),
+                    Some(SizedRecord::Large(bytes, _)) => return Err(StopReason::Large(bytes)),
                     None => break,
                 };
                 if record.header_count() as usize > MAX_HEADERS {

@@ -13,6 +13,7 @@ use crate::context::known_nodes::KnownNodes;
 use crate::context::schema_cache::SchemaCache;
 use crate::context::{request_context, request_limits};
 use crate::monitoring::{cluster_health, probes, stop_check};
+use crate::queues::{acknowledge, receive};
 use crate::records::{batch, page, stream, watch};
 use crate::rest::configs::{all_brokers, broker, group as group_configs, topic};
 use crate::rest::groups::{alter, assignments, consumers, group, lags, offsets, share};
@@ -152,6 +153,8 @@ static RESOURCES: &[DocumentedRoute] = routes! {
     alter: alter, alter_share;
     offsets: delete_topic, delete_partition;
     share: list, one, delete, lags;
+    receive: receive;
+    acknowledge: acknowledge;
     topic: list, list_all, list_defaults, alter, one, set, reset;
     group_configs: list, alter, one, set, reset;
     broker: list, list_all, alter, one, set, reset;

@@ -80,6 +80,8 @@ fn body_of(template: &str) -> String {
         "users" => json!({"user_name": "new", "password": "new"}),
         "password" => json!({"password": "new"}),
         "quotas:alter" => json!({"clients": {"user": "bob"}, "limits": {"producer_byte_rate": 1}}),
+        "records:receive" => json!({"topic_name": SECRET}),
+        "records:acknowledge" => json!({"receipts": []}),
         "records:trim" => json!({"before": {"type": "LATEST"}}),
         "topics" => json!({"topic_name": "new"}),
         "{topic_name}" => json!({"partitions_count": 5}),

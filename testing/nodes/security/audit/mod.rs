@@ -5,6 +5,7 @@ mod audit_events;
 mod caller_fixture;
 mod console_identity;
 mod http_routes;
+mod queue_routes;
 mod relayed_requests;
 mod response_limits;
 mod scram_users;

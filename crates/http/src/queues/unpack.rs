@@ -1,0 +1,106 @@
+//! Extracts the acquired records from their batches, a page at a time.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use milena_protocol::record::run::Batches;
+use milena_protocol::record::{Batch, Compression};
+
+use crate::records::batch_reader::{BatchRecordReader, SizedRecord};
+use crate::records::read::{MAX_HEADERS, MAX_RECORD_BYTES, PAGE_BYTES};
+use crate::records::record_view::ShownRecord;
+
+/// Each offset moves from `pending` to `ready`, `unreadable` or `gaps`.
+#[derive(Default)]
+pub struct Unpacker {
+    pub topic: String,
+    pub partition: i32,
+    pub batches: Bytes,
+    pub pending: VecDeque<i64>,
+    pub ready: VecDeque<ShownRecord>,
+    /// Offsets, each with the reason.
+    pub unreadable: Vec<(i64, String)>,
+    /// The offsets whose records compaction has removed.
+    pub gaps: Vec<i64>,
+    /// The size of the next record if it exceeds a page, in bytes. The caller must reserve it.
+    pub large_bytes: Option<usize>,
+    /// The approximate size of `ready`.
+    pub page_bytes: usize,
+}
+
+impl Unpacker {
+    /// Whether a page may take too long for a thread of the runtime.
+    pub fn is_costly(&self) -> bool {
+        self.batches.len() > PAGE_BYTES
+            || Batches::new(&self.batches)
+                .any(|batch| batch.attributes().codec() != Some(Compression::None))
+    }
+
+    pub fn fill_page(&mut self) {
+        let (batches, room) = (self.batches.clone(), self.large_bytes.take().unwrap_or(PAGE_BYTES));
+        self.page_bytes = 0;
+        for batch in Batches::new(&batches) {
+            let end = batch.next_offset().0;
+            while self.pending.front().is_some_and(|offset| *offset < end) {
+                if self.page_bytes >= PAGE_BYTES || self.large_bytes.is_some() {
+                    return;
+                }
+                if let Err(why) = self.read_batch(&batch, room) {
+                    self.fail_before(end, &why);
+                }
+            }
+        }
+        self.skip_before(i64::MAX);
+    }
+
+    fn read_batch(&mut self, batch: &Batch<'_>, room: usize) -> Result<(), String> {
+        let (base, end) = (batch.base_offset().0, batch.next_offset().0);
+        let mut reader = BatchRecordReader::of(batch)?;
+        while let Some(from) = self.pending.front().copied().filter(|offset| *offset < end)
+            && self.page_bytes < PAGE_BYTES
+        {
+            let record = reader.next(from - base, room)?;
+            let offset = match &record {
+                Some(SizedRecord::Record(record)) => base + i64::from(record.offset_delta),
+                Some(SizedRecord::Large(_, offset_delta)) => base + i64::from(*offset_delta),
+                None => end,
+            };
+            self.skip_before(offset.min(end));
+            let is_acquired = self.pending.front() == Some(&offset);
+            let Some(record) = record.filter(|_| is_acquired) else {
+                if reader.is_finished() {
+                    break;
+                }
+                continue;
+            };
+            match record {
+                SizedRecord::Record(record) if record.header_count() as usize <= MAX_HEADERS => {
+                    let shown =
+                        ShownRecord::of(&self.topic, self.partition, batch, &record, offset);
+                    self.page_bytes += shown.bytes();
+                    self.ready.push_back(shown);
+                    self.pending.pop_front();
+                    continue;
+                }
+                SizedRecord::Large(bytes, _) if bytes <= MAX_RECORD_BYTES => {
+                    self.large_bytes = Some(bytes);
+                }
+                _ => {
+                    let limits = format!("{MAX_RECORD_BYTES} bytes or {MAX_HEADERS} headers");
+                    self.fail_before(offset + 1, &format!("the record has more than {limits}"));
+                }
+            }
+            break;
+        }
+        Ok(())
+    }
+
+    fn skip_before(&mut self, end: i64) {
+        self.gaps.extend(self.pending.drain(..self.pending.partition_point(|it| *it < end)));
+    }
+
+    fn fail_before(&mut self, end: i64, why: &str) {
+        let failed = self.pending.drain(..self.pending.partition_point(|it| *it < end));
+        self.unreadable.extend(failed.map(|offset| (offset, why.to_owned())));
+    }
+}
