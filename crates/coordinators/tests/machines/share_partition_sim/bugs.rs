@@ -129,3 +129,138 @@ impl ShareRules for ForgottenDelay {
         false
     }
 }
+
+/// An orderly close causes a backoff.
+pub enum CloseBacksOff {}
+
+impl ShareRules for CloseBacksOff {
+    fn skips_backoff_after_close() -> bool {
+        false
+    }
+}
+
+/// A new leader takes a close for a failure.
+pub enum CloseStoredAsFailure {}
+
+impl ShareRules for CloseStoredAsFailure {
+    fn stores_close_as_due() -> bool {
+        false
+    }
+}
+
+/// A record in its backoff unblocks its key.
+pub enum BackoffUnblocks {}
+
+impl ShareRules for BackoffUnblocks {
+    fn blocks_key_during_backoff() -> bool {
+        false
+    }
+}
+
+/// A key advances before that is stored.
+pub enum UnstoredEndUnblocks {}
+
+impl ShareRules for UnstoredEndUnblocks {
+    fn unblocks_only_when_stored() -> bool {
+        false
+    }
+}
+
+/// The stored start passes held records.
+pub enum StartPassesHeld {}
+
+impl ShareRules for StartPassesHeld {
+    fn keeps_start_at_held_records() -> bool {
+        false
+    }
+}
+
+/// A finished range covers held records.
+pub enum HeldStoredAsFinished {}
+
+impl ShareRules for HeldStoredAsFinished {
+    fn omits_held_records_from_writes() -> bool {
+        false
+    }
+}
+
+/// A new leader delivers before it scans.
+pub enum UnscannedGaps {}
+
+impl ShareRules for UnscannedGaps {
+    fn scans_loaded_gaps() -> bool {
+        false
+    }
+}
+
+/// Blocked records are offered for reading.
+pub enum BlockedOffered {}
+
+impl ShareRules for BlockedOffered {
+    fn offers_only_eligible() -> bool {
+        false
+    }
+}
+
+/// A deleted record blocks its key.
+pub enum DeletedBlocks {}
+
+impl ShareRules for DeletedBlocks {
+    fn unblocks_after_retention() -> bool {
+        false
+    }
+}
+
+/// A compacted record blocks its key.
+pub enum CompactedBlocks {}
+
+impl ShareRules for CompactedBlocks {
+    fn unblocks_after_compaction() -> bool {
+        false
+    }
+}
+
+/// Markers and aborted records block keys.
+pub enum AbortedBlocks {}
+
+impl ShareRules for AbortedBlocks {
+    fn ignores_aborted_keys() -> bool {
+        false
+    }
+}
+
+/// The wall clock is read once.
+pub enum StaleWallClock {}
+
+impl ShareRules for StaleWallClock {
+    fn follows_wall_clock() -> bool {
+        false
+    }
+}
+
+/// An eligible record wakes no fetch.
+pub enum LostWakeUp {}
+
+impl ShareRules for LostWakeUp {
+    fn wakes_for_eligible() -> bool {
+        false
+    }
+}
+
+/// New settings skip the scanned records.
+pub enum NoRescan {}
+
+impl ShareRules for NoRescan {
+    fn rescans_after_change() -> bool {
+        false
+    }
+}
+
+/// A response lacks acquired records.
+pub enum UnreadAcquired {}
+
+impl ShareRules for UnreadAcquired {
+    fn acquires_only_what_was_read() -> bool {
+        false
+    }
+}

@@ -1,6 +1,16 @@
 //! Simulates a share partition and its members with lost and failed writes, changes of the leader,
-//! slow, wrong and dying members, transactions, compacted and deleted records, retry backoffs
-//! and delivery delays. It is compared with a model that has one entry for each offset.
+//! slow, wrong and dying members, transactions, compacted and deleted records, retry backoffs,
+//! delivery delays, key order, delivery times and a wall clock that jumps. It is compared with a
+//! model that has one entry for each offset. Some violations name one of these invariants:
+//!
+//! | Name | Invariant |
+//! | --- | --- |
+//! | Q1 | With key order, no record is acquired while an earlier one of its key is |
+//! | Q2 | Nor before each earlier one is stored as finished, or deleted |
+//! | Q3 | No first delivery is early by the leader's wall clock |
+//! | Q4 | The stored state finishes no blocked or scheduled record |
+//! | Q5 | Every acquired record is in its response |
+//! | Q6 | An eligible record within the look-ahead wakes a waiting fetch |
 //!
 //! A seed determines the whole run: `SHARE_PARTITION_SEEDS=N` runs that many,
 //! `SHARE_PARTITION_SEED=S` shows one.
@@ -31,20 +41,29 @@ fn every_record_is_finished_once_and_held_by_one_member() {
     let expected = [
         "acquired",
         "acquired again",
+        "blocker named",
+        "clock set",
+        "compacted",
         "delayed",
         "deleted",
         "finished",
         "group came back",
         "in parts",
+        "key advanced",
         "last delivery",
         "leader changed",
         "letters failed",
         "letters written",
+        "look-ahead full",
+        "member closed",
         "member left",
         "refused",
         "renewed",
         "retried",
         "returned",
+        "scheduled",
+        "slow read",
+        "slow scan",
         "stored",
         "waiting across a failover",
         "window full",
@@ -81,6 +100,21 @@ fn planted_bugs_are_found() {
         found::<bugs::LostDeadLetters>("a dead letter that cannot be written is forgotten"),
         found::<bugs::ForgottenBackoff>("a new leader retries at once"),
         found::<bugs::ForgottenDelay>("a new leader takes all records for old"),
+        found::<bugs::CloseBacksOff>("an orderly close causes a backoff"),
+        found::<bugs::CloseStoredAsFailure>("a new leader takes a close for a failure"),
+        found::<bugs::BackoffUnblocks>("a record in its backoff unblocks its key"),
+        found::<bugs::UnstoredEndUnblocks>("a key advances before that is stored"),
+        found::<bugs::StartPassesHeld>("the stored start passes held records"),
+        found::<bugs::HeldStoredAsFinished>("a finished range covers held records"),
+        found::<bugs::UnscannedGaps>("a new leader delivers before it scans"),
+        found::<bugs::BlockedOffered>("blocked records are offered for reading"),
+        found::<bugs::DeletedBlocks>("a deleted record blocks its key"),
+        found::<bugs::CompactedBlocks>("a compacted record blocks its key"),
+        found::<bugs::AbortedBlocks>("markers and aborted records block keys"),
+        found::<bugs::StaleWallClock>("the wall clock is read once"),
+        found::<bugs::LostWakeUp>("an eligible record wakes no fetch"),
+        found::<bugs::NoRescan>("new settings skip the scanned records"),
+        found::<bugs::UnreadAcquired>("a response lacks acquired records"),
     ];
     assert!(found.iter().all(|found| *found), "a planted bug was not found");
 }

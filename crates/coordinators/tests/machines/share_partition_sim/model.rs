@@ -33,6 +33,10 @@ pub enum Phase {
     GivenUp {
         is_written: bool,
     },
+    /// The same without a dead letter. It holds its key, but no lock.
+    Dropped {
+        is_written: bool,
+    },
     Archiving,
     Finished,
 }
@@ -43,20 +47,25 @@ pub struct Entry {
     pub phase: Phase,
     /// The member that released it, and until when other members have priority.
     pub returned_by: Option<(usize, u64)>,
+    /// Whether this leader has delivered it.
+    pub was_delivered: bool,
 }
 
-const NEW: Entry = Entry { count: 0, phase: Phase::Available, returned_by: None };
+const NEW: Entry =
+    Entry { count: 0, phase: Phase::Available, returned_by: None, was_delivered: false };
 
 pub struct Model {
     pub entries: Vec<Entry>,
     pub settings: ShareSettings,
     /// When each offset last failed with each delivery count, under any leader.
     failures: OrdMap<(i64, i16), u64>,
+    /// The same for orderly closes, which no leader may take for failures.
+    closes: OrdMap<(i64, i16), u64>,
 }
 
 impl Model {
     pub fn new(settings: ShareSettings) -> Self {
-        Self { entries: Vec::new(), settings, failures: OrdMap::new() }
+        Self { entries: Vec::new(), settings, failures: OrdMap::new(), closes: OrdMap::new() }
     }
 
     pub fn grow(&mut self, end: i64) {
@@ -76,18 +85,17 @@ impl Model {
             let is_archiving = store.state(offset) == Some(DeliveryState::Archiving)
                 && self.settings.has_dead_letters
                 && offset >= log.start;
-            entry.returned_by = None;
-            entry.count = store.count(offset);
+            *entry = Entry { count: store.count(offset), ..NEW };
+            let has_failed = store.state(offset) == Some(DeliveryState::Available)
+                && self.failures.contains_key(&(offset, entry.count));
             entry.phase = match is_finished {
                 _ if is_archiving => Phase::Archiving,
                 true => Phase::Finished,
-                false if entry.count > 0 && self.settings.backoff.is_enabled() => {
-                    Phase::Waiting(Wait {
-                        failed_at: self.failures[&(offset, entry.count)],
-                        counted_from: counted_from.unwrap_or_else(|| store.failed_by(offset)),
-                        was_due: false,
-                    })
-                }
+                false if has_failed && self.settings.backoff.is_enabled() => Phase::Waiting(Wait {
+                    failed_at: self.failures[&(offset, entry.count)],
+                    counted_from: counted_from.unwrap_or_else(|| store.failed_by(offset)),
+                    was_due: false,
+                }),
                 false => Phase::Available,
             };
         }
@@ -98,7 +106,7 @@ impl Model {
         let (mut open, mut archiving) = (0, 0);
         for offset in (0..end).filter(|offset| log.is_record(*offset)) {
             match self.entry(offset).phase {
-                Phase::Finished | Phase::Waiting(_) => {}
+                Phase::Finished | Phase::Dropped { .. } | Phase::Waiting(_) => {}
                 Phase::Finishing { is_rejected: true, .. }
                 | Phase::GivenUp { .. }
                 | Phase::Archiving => archiving += 1,
@@ -108,23 +116,48 @@ impl Model {
         (open, archiving)
     }
 
+    /// Counts the delivered records that take up the lock limit, including removed ones.
+    pub fn locks(&self) -> i64 {
+        let (mut open, mut archiving) = (0, 0);
+        for entry in &self.entries {
+            match entry.phase {
+                Phase::Finishing { is_rejected: true, .. }
+                | Phase::GivenUp { .. }
+                | Phase::Archiving => archiving += 1,
+                Phase::Acquired { .. } | Phase::Finishing { .. } | Phase::Failed { .. } => {
+                    open += 1
+                }
+                _ => {}
+            }
+        }
+        open.max(archiving)
+    }
+
     /// Returns whether a record will not be delivered any more.
     pub fn is_given_up(&self, offset: i64) -> bool {
         let phase = self.entry(offset).phase;
-        matches!(phase, Phase::GivenUp { .. } | Phase::Archiving | Phase::Finished)
+        matches!(
+            phase,
+            Phase::GivenUp { .. } | Phase::Dropped { .. } | Phase::Archiving | Phase::Finished
+        )
     }
 
-    pub fn free(&mut self, now: u64, offset: i64) {
-        let limit = self.settings.delivery_limit;
-        if let Some(entry) = self.entries.get_mut(offset as usize) {
+    fn free(&mut self, now: u64, offset: i64, has_failed: bool) {
+        let (settings, entry) = (self.settings, &mut self.entries[offset as usize]);
+        let has_backoff = settings.backoff.is_enabled();
+        if has_failed || !has_backoff {
             self.failures.insert((offset, entry.count), now);
-            entry.phase = match entry.count >= limit {
-                true if self.settings.has_dead_letters => Phase::GivenUp { is_written: false },
-                true => Phase::Finished,
-                false if self.settings.backoff.is_enabled() => Phase::Failed { is_written: false },
-                false => Phase::Available,
-            };
+        } else if settings.may_store_due {
+            self.closes.insert((offset, entry.count), now);
+        } else {
+            entry.count -= 1;
         }
+        entry.phase = match entry.count >= settings.delivery_limit {
+            true if settings.has_dead_letters => Phase::GivenUp { is_written: false },
+            true => Phase::Dropped { is_written: false },
+            false if has_backoff && has_failed => Phase::Failed { is_written: false },
+            false => Phase::Available,
+        };
     }
 
     pub fn is_returned_by(&self, now: u64, member: usize, offset: i64) -> bool {
@@ -142,7 +175,7 @@ impl Model {
             return;
         }
         if kind == AcknowledgeType::Release {
-            self.free(now, offset);
+            self.free(now, offset, true);
             if let Some(entry) = self.entries.get_mut(offset as usize) {
                 entry.returned_by = Some((member, now + 1_000));
             }
@@ -162,15 +195,15 @@ impl Model {
     pub fn tick(&mut self, now: u64) {
         for offset in 0..self.entries.len() as i64 {
             if matches!(self.entry(offset).phase, Phase::Acquired { until, .. } if until <= now) {
-                self.free(now, offset);
+                self.free(now, offset, true);
             }
         }
     }
 
-    pub fn leave(&mut self, now: u64, former: usize) {
+    pub fn leave(&mut self, now: u64, former: usize, is_orderly: bool) {
         for offset in 0..self.entries.len() as i64 {
             if self.holds(former, offset) {
-                self.free(now, offset);
+                self.free(now, offset, !is_orderly);
             }
         }
         for entry in &mut self.entries {
@@ -186,6 +219,7 @@ impl Model {
         for entry in &mut self.entries {
             if let Phase::Finishing { is_written, .. }
             | Phase::GivenUp { is_written }
+            | Phase::Dropped { is_written }
             | Phase::Failed { is_written } = &mut entry.phase
             {
                 *is_written = true;
@@ -213,6 +247,8 @@ impl Model {
                 }
                 Phase::GivenUp { is_written: true } if is_ok => Phase::Archiving,
                 Phase::GivenUp { .. } => Phase::GivenUp { is_written: false },
+                Phase::Dropped { is_written: true } if is_ok => Phase::Finished,
+                Phase::Dropped { .. } => Phase::Dropped { is_written: false },
                 other => other,
             };
         }
@@ -240,8 +276,16 @@ impl Model {
         }
         self.settings = settings;
         for entry in self.entries.iter_mut().filter(|_| !settings.has_dead_letters) {
-            if matches!(entry.phase, Phase::GivenUp { .. } | Phase::Archiving) {
-                entry.phase = Phase::Finished;
+            entry.phase = match entry.phase {
+                Phase::GivenUp { is_written } => Phase::Dropped { is_written },
+                Phase::Archiving => Phase::Finished,
+                other => other,
+            };
+        }
+        // These settings store a close like a failure.
+        if !settings.backoff.is_enabled() || !settings.may_store_due {
+            for (attempt, at) in std::mem::take(&mut self.closes) {
+                self.failures.entry(attempt).or_insert(at);
             }
         }
     }

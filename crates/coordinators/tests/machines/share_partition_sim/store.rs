@@ -37,7 +37,7 @@ impl StateStore {
     /// Returns whether a record will not be delivered by a new leader.
     pub fn is_finished(&self, offset: i64) -> bool {
         let entry = self.entries.get(&offset);
-        offset < self.start || entry.is_some_and(|(_, state)| *state != DeliveryState::Available)
+        offset < self.start || entry.is_some_and(|(_, state)| !state.is_deliverable())
     }
 
     pub fn state(&self, offset: i64) -> Option<DeliveryState> {
@@ -54,12 +54,13 @@ impl StateStore {
     }
 
     /// A coordinator of an earlier release has no times.
-    pub fn read(&mut self, has_times: bool) -> ShareState {
+    pub fn read(&mut self, has_times: bool, clock_offset: i64) -> ShareState {
         self.leader_epoch += 1;
         let mut batches: Vec<StateBatch> = Vec::new();
         for (offset, (delivery_count, state)) in &self.entries {
             let has_time = has_times && *state == DeliveryState::Available;
-            let failed_at = has_time.then(|| Timestamp(self.failed_by(*offset) as i64));
+            let failed_at =
+                has_time.then(|| Timestamp(self.failed_by(*offset) as i64 + clock_offset));
             match batches.last_mut() {
                 Some(last)
                     if last.last.0 + 1 == *offset

@@ -149,11 +149,12 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         }
     }
 
-    pub(super) fn leave(&mut self, member: usize) -> Result<(), String> {
+    pub(super) fn leave(&mut self, member: usize, is_orderly: bool) -> Result<(), String> {
         self.members[member].clear();
-        self.meet("member left");
-        self.step(ShareInput::MemberLeft(name(member)), |world| {
-            world.model.leave(world.now, member);
+        self.meet(if is_orderly { "member closed" } else { "member left" });
+        let input = if is_orderly { ShareInput::MemberClosed } else { ShareInput::MemberLeft };
+        self.step(input(name(member)), |world| {
+            world.model.leave(world.now, member, is_orderly);
             world.note_spent();
         })?;
         Ok(())

@@ -1,11 +1,12 @@
-//! The leader, the log and the settings change.
+//! The leader, the log, the wall clock and the settings change.
 
+use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_coordinators::share::partition::{
-    ShareInput, SharePartition, SharePartitionStart, ShareRules,
+    MAX_LOOK_AHEAD, ShareInput, SharePartition, SharePartitionStart, ShareRules,
 };
 use milena_protocol::ids::Offset;
 
-use super::{SharePartitionSimulation, clock, settings};
+use super::{Leadership, SharePartitionSimulation, settings};
 use crate::share_partition_sim::model::Phase;
 
 impl<R: ShareRules> SharePartitionSimulation<R> {
@@ -23,7 +24,12 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             self.store.loaded_at = self.now;
         }
         let has_times = self.rng.chance(800);
-        let state = self.store.read(has_times);
+        if self.rng.chance(300) {
+            self.set_wall_clock();
+        }
+        self.leader = Leadership::new(self.model.settings);
+        self.log.clock_offset = self.clock_offset;
+        let state = self.store.read(has_times, self.clock_offset);
         let append_times = self.machine.append_times().filter(|_| self.rng.chance(300)).cloned();
         match append_times {
             Some(_) => self.meet("group came back"),
@@ -39,7 +45,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             state,
             log: Offset(self.log.start)..Offset(self.log.end),
             settings: self.model.settings,
-            now: clock(self.now),
+            now: ClockReading { instant: MonotonicTime(self.now), wall: self.wall() },
             append_times: append_times.unwrap_or_default(),
         });
         self.machine.check_invariants();
@@ -48,7 +54,39 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             self.meet("waiting across a failover");
         }
         self.step(ShareInput::Tick, |_| {})?;
+        self.limit_look_ahead()?;
         self.check_start()
+    }
+
+    pub(super) fn append(&mut self) -> Result<(), String> {
+        let wall = self.wall();
+        self.log.append(&mut self.rng, self.now, wall, self.model.settings.is_committed_only);
+        self.model.grow(self.log.end);
+        self.report_log_end()
+    }
+
+    /// Removes some of the oldest unfinished records. The leader is not notified.
+    pub(super) fn compact(&mut self) {
+        for _ in 0..self.rng.within(1, 10) {
+            let offset = self.machine.start().plus(self.rng.below(40) as i64);
+            self.trace(|| format!("compaction removes {offset}"));
+            self.log.compact(offset);
+        }
+        self.leader.slow_read = None;
+        self.meet("compacted");
+    }
+
+    pub(super) fn set_wall_clock(&mut self) {
+        let jump = self.rng.below(40_000) as i64 - 20_000;
+        self.clock_offset += jump;
+        self.leader.is_clock_unread = self.model.settings.has_delivery_times;
+        self.leader.may_rescan |= jump < 0 && self.model.settings.has_delivery_times;
+        self.meet("clock set");
+    }
+
+    pub(super) fn limit_look_ahead(&mut self) -> Result<(), String> {
+        self.leader.look_ahead = [1, 5, 30, MAX_LOOK_AHEAD][self.rng.index(4)];
+        self.step(ShareInput::LookAhead(self.leader.look_ahead), |_| {}).map(drop)
     }
 
     pub(super) fn delete_records(&mut self) -> Result<(), String> {
@@ -57,14 +95,20 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         self.meet("deleted");
         let start = self.log.start;
         self.step(ShareInput::LogStart(Offset(start)), |world| {
-            world.model.grow(start);
             world.model.delete_before(start);
         })?;
         Ok(())
     }
 
     pub(super) fn configure(&mut self) -> Result<(), String> {
-        let settings = settings(&mut self.rng);
+        let settings = settings(&mut self.rng, self.may_scan);
+        if settings.is_committed_only && !self.model.settings.is_committed_only {
+            self.log.hide_aborted();
+            self.leader.slow_read = None;
+        }
+        self.leader.has_scanned |= settings.scans();
+        self.leader.may_rescan |= settings.scans();
+        self.read_wall_clock()?;
         if !settings.has_dead_letters {
             self.letters.waive();
         }

@@ -2,16 +2,14 @@
 
 use milena_cluster::time::MonotonicTime;
 use milena_coordinators::share::partition::{
-    AcquireMode, AcquireRequest, AcquiredRange, Acquisition, ShareInput, ShareRules,
+    AcquireMode, AcquireRequest, AcquiredRange, Acquisition, LogBatch, ReadRange, ScanRange,
+    ShareInput, ShareRules,
 };
 use milena_protocol::ids::Offset;
 
 use super::{SharePartitionSimulation, name};
+use crate::share_partition_sim::log::LARGEST_BATCH;
 use crate::share_partition_sim::model::Phase;
-use crate::share_partition_sim::waits::ROUNDING_MS;
-
-/// The maximum number of records in a batch of the log.
-const LARGEST_BATCH: i64 = 12;
 
 impl<R: ShareRules> SharePartitionSimulation<R> {
     pub(super) fn fetch(&mut self, member: usize) -> Result<(), String> {
@@ -25,63 +23,93 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             max_records: self.rng.within(1, 30) as i64,
         };
         let batch_size = self.rng.within(1, 30) as i64;
-        let mut before = None;
         let (now, upper) = (MonotonicTime(self.now), Offset(self.log.end));
-        while let Some(range) = self.machine.next_range(now, upper, &request) {
-            let from = range.offsets.start;
-            if before.replace(from) == Some(from) {
-                return Err(format!("a read from {from} leads nowhere"));
+        let mut before = None;
+        loop {
+            let scan = self.machine.next_scan(upper, request.max_records);
+            if let Some(range) = scan.clone() {
+                self.scan(range)?;
             }
-            let most = self.rng.within(1, 8) as usize;
-            let wanted = Acquisition {
-                request: request.clone(),
-                batches: self.log.read(range.offsets.clone(), most),
-                range,
-                batch_size,
-                mode,
-            };
-            let end = self.machine.end();
-            let acquired = self.step(ShareInput::Acquire(wanted.clone()), |_| {})?;
-            let is_young = |at: &i64| self.log.is_record(*at) && self.now < self.due_at(*at, 0);
-            if let Some(early) = (end.0..self.machine.end().0).find(is_young) {
-                return Err(format!("{early} is delivered before its delay"));
+            let range = self.machine.next_range(now, upper, &request);
+            if scan.is_none() && range.is_none() {
+                return self.check_waiting();
             }
-            if !acquired.is_empty() {
-                return self.take(member, &wanted, end, &acquired);
+            let reads = Some((scan, range.clone()));
+            if before == reads {
+                return Err(format!("a fetch spins: {reads:?}"));
+            }
+            before = reads;
+            let Some(range) = range else { continue };
+            let batches = self.read(&range, &request);
+            let wanted = Acquisition { request: request.clone(), batches, range, batch_size, mode };
+            if self.model.settings.scans() && self.rng.chance(100) {
+                self.leader.slow_read = Some((member, wanted));
+                return Ok(());
+            }
+            if self.acquire(member, &wanted, self.model.settings.scans())? {
+                return Ok(());
             }
         }
-        self.meet("window full");
-        let end = self.model.entries.len() as i64;
-        let is_available = |offset: &i64| {
-            self.log.is_record(*offset) && self.model.entry(*offset).phase == Phase::Available
-        };
-        let missed = (0..end.min(self.machine.end().0)).find(is_available);
-        let (open, archiving) = self.model.unfinished(&self.log, end);
-        let is_full = open.max(archiving) >= self.model.settings.max_record_locks;
-        let is_late = |offset: &i64| {
-            let (entry, backoff) = (self.model.entry(*offset), self.model.settings.backoff);
-            let Phase::Waiting(wait) = entry.phase else { return false };
-            !is_full && wait.must_be_due(self.now, backoff, entry.count)
-        };
-        if let Some(missed) = missed.or_else(|| (0..end).find(is_late)) {
-            return Err(format!("nothing to deliver, but {missed} is available"));
+    }
+
+    fn scan(&mut self, range: ScanRange) -> Result<(), String> {
+        // Another fetch scans the same range, and may get further.
+        if self.rng.chance(200) {
+            self.leader.slow_scan = Some(self.log.scan(&mut self.rng, range.clone()));
         }
-        let next = self.machine.end().0;
-        if !is_full && next < self.log.end {
-            let is_delayed = !self.model.settings.delay.is_zero()
-                && self.now < self.due_at(next, self.observed_since) + ROUNDING_MS;
-            if !is_delayed {
-                return Err(format!("nothing to deliver, but {next} is new"));
-            }
-            self.meet("delayed");
+        let scan = self.log.scan(&mut self.rng, range);
+        self.step(ShareInput::Scanned(scan), |_| {}).map(drop)
+    }
+
+    /// Reads as much as fits into a response of a random size.
+    fn read(&mut self, range: &ReadRange, request: &AcquireRequest) -> Vec<LogBatch> {
+        let most = self.rng.within(1, 8) as usize;
+        if !self.model.settings.scans() {
+            return self.log.read(range.offsets.clone(), most);
+        }
+        let spans = self.machine.eligible(MonotonicTime(self.now), range, request);
+        let mut batches = self.log.read_scattered(&spans, self.rng.chance(500));
+        batches.truncate(most);
+        batches
+    }
+
+    pub(super) fn end_slow_read(&mut self) -> Result<(), String> {
+        if let Some((member, wanted)) = self.leader.slow_read.take() {
+            self.meet("slow read");
+            self.acquire(member, &wanted, true)?;
+        } else if let Some(scan) = self.leader.slow_scan.take() {
+            self.meet("slow scan");
+            self.step(ShareInput::Scanned(scan), |_| {})?;
         }
         Ok(())
     }
 
-    /// Returns the end of a record's delay, which starts no sooner than `not_before`.
-    fn due_at(&self, offset: i64, not_before: u64) -> u64 {
-        let delay = self.model.settings.delay.as_millis() as u64;
-        self.log.appended_at[offset as usize].max(not_before) + delay
+    /// Returns whether the member got records.
+    fn acquire(
+        &mut self,
+        member: usize,
+        wanted: &Acquisition,
+        is_scattered: bool,
+    ) -> Result<bool, String> {
+        let input = if is_scattered { ShareInput::AcquireEligible } else { ShareInput::Acquire };
+        let end = self.machine.end();
+        let acquired = self.step(input(wanted.clone()), |_| {})?;
+        if acquired.is_empty() {
+            return Ok(false);
+        }
+        self.start_retries(&acquired)?;
+        if !self.leader.has_scanned {
+            self.check_lowest(member, wanted, &acquired)?;
+        }
+        self.check_response(wanted, &acquired)?;
+        self.take(member, &acquired)?;
+        let (open, archiving) = self.model.unfinished(&self.log, self.machine.end().0);
+        let locks = if self.leader.has_scanned { self.model.locks() } else { open.max(archiving) };
+        let is_limited = is_scattered || self.machine.end() > end;
+        if is_limited && locks >= self.model.settings.max_record_locks + LARGEST_BATCH {
+            return Err(format!("{locks} records are unfinished"));
+        }
+        Ok(true)
     }
 
     /// Checks that retries are not early, and makes them available in the model.
@@ -99,16 +127,13 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         Ok(())
     }
 
-    fn take(
+    /// Checks that a member gets the first record that is available to it.
+    fn check_lowest(
         &mut self,
         member: usize,
         wanted: &Acquisition,
-        end_before: Offset,
         acquired: &[AcquiredRange],
     ) -> Result<(), String> {
-        let settings = self.model.settings;
-        self.model.grow(self.machine.end().0);
-        self.start_retries(acquired)?;
         let now = self.now;
         let is_available = |offset: &i64| {
             self.log.is_record(*offset) && self.model.entry(*offset).phase == Phase::Available
@@ -125,6 +150,14 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         if lowest != acquired.first().map(|range| range.first.0) {
             return Err(format!("{acquired:?} does not begin with {lowest:?}"));
         }
+        Ok(())
+    }
+
+    fn check_response(
+        &mut self,
+        wanted: &Acquisition,
+        acquired: &[AcquiredRange],
+    ) -> Result<(), String> {
         let (mut total, mut before_last, mut last_batch) = (0, 0, None);
         for range in acquired {
             for offset in range.first.0..=range.last.0 {
@@ -136,7 +169,9 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
                 if range.delivery_count != entry.count + 1 {
                     return Err(format!("{offset} is delivered with a wrong count, {range:?}"));
                 }
-                let batch = self.log.batch_of(offset).ok_or("no batch")?;
+                let batch =
+                    wanted.batches.iter().find(|it| (it.first.0..it.end.0).contains(&offset));
+                let batch = batch.ok_or_else(|| format!("Q5: {offset} is not in the response"))?;
                 if last_batch.replace(batch.first) != Some(batch.first) {
                     before_last = total;
                 }
@@ -148,13 +183,11 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         if counted >= wanted.request.max_records {
             return Err(format!("{total} records instead of {}", wanted.request.max_records));
         }
-        let (open, archiving) = self.model.unfinished(&self.log, self.machine.end().0);
-        let unfinished = open.max(archiving);
-        if self.machine.end() > end_before
-            && unfinished >= settings.max_record_locks + LARGEST_BATCH
-        {
-            return Err(format!("{unfinished} records are unfinished"));
-        }
+        Ok(())
+    }
+
+    fn take(&mut self, member: usize, acquired: &[AcquiredRange]) -> Result<(), String> {
+        let settings = self.model.settings;
         let until = self.now + settings.lock_duration.as_millis() as u64;
         for range in acquired {
             self.meet(if range.delivery_count > 1 { "acquired again" } else { "acquired" });
@@ -162,10 +195,11 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
                 self.meet("last delivery");
             }
             for offset in range.first.0..=range.last.0 {
+                self.check_eligible(offset)?;
                 if let Some(entry) = self.model.entries.get_mut(offset as usize) {
                     entry.count += 1;
                     entry.phase = Phase::Acquired { member, until };
-                    entry.returned_by = None;
+                    (entry.returned_by, entry.was_delivered) = (None, true);
                 }
             }
             self.members[member].push(range.first.0..range.last.0 + 1);

@@ -2,6 +2,7 @@
 
 mod acknowledgements;
 mod changes;
+mod eligibility;
 mod fetches;
 mod writes;
 
@@ -11,8 +12,8 @@ use std::time::Duration;
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_coordinators::share::partition::{
-    AcknowledgeType, Acknowledgement, AcquiredRange, AppendTimes, ShareInput, ShareOutput,
-    SharePartition, SharePartitionStart, ShareRules, ShareSettings,
+    AcknowledgeType, Acknowledgement, AcquiredRange, Acquisition, AppendTimes, MAX_LOOK_AHEAD,
+    Scan, ShareInput, ShareOutput, SharePartition, SharePartitionStart, ShareRules, ShareSettings,
 };
 use milena_coordinators::share::state::ShareStateChange;
 use milena_protocol::codec::Text;
@@ -30,6 +31,7 @@ use crate::share_partition_sim::waits::{random_backoff, random_wait};
 const BAD_STEPS: usize = 300;
 /// The number of fault-free rounds within which all records must be finished.
 const HEALING_ROUNDS: usize = 2_000;
+const FIRST_WALL_MS: i64 = 1_800_000_000_000;
 const MEMBERS: usize = 4;
 
 struct Request {
@@ -39,9 +41,37 @@ struct Request {
     held: Vec<(i64, i16, AcknowledgeType)>,
 }
 
+/// What has happened under the current leader.
+#[derive(Default)]
+struct Leadership {
+    look_ahead: i64,
+    /// Whether it has had key order or delivery times. If not, it delivers in the order of the log.
+    has_scanned: bool,
+    /// Whether new settings or the wall clock may have started its scan again.
+    may_rescan: bool,
+    /// Whether its last write has failed.
+    has_failed_write: bool,
+    /// Whether the wall clock was set after its last reading.
+    is_clock_unread: bool,
+    /// The results of slow reads, which arrive after other inputs.
+    slow_scan: Option<Scan>,
+    slow_read: Option<(usize, Acquisition)>,
+}
+
+impl Leadership {
+    fn new(settings: ShareSettings) -> Self {
+        Self { look_ahead: MAX_LOOK_AHEAD, has_scanned: settings.scans(), ..Self::default() }
+    }
+}
+
 pub struct SharePartitionSimulation<R: ShareRules> {
     rng: Rng,
     now: u64,
+    /// How far the wall clock is ahead of `now`.
+    clock_offset: i64,
+    /// Whether the settings of this seed include key order and delivery times.
+    may_scan: bool,
+    leader: Leadership,
     log: SimulatedLog,
     store: StateStore,
     machine: SharePartition<R>,
@@ -62,21 +92,20 @@ pub struct SharePartitionSimulation<R: ShareRules> {
     report: Report,
 }
 
-fn settings(rng: &mut Rng) -> ShareSettings {
+fn settings(rng: &mut Rng, may_scan: bool) -> ShareSettings {
     ShareSettings {
         max_record_locks: rng.within(5, 60) as i64,
         delivery_limit: rng.within(2, 8) as i16,
         lock_duration: Duration::from_secs(30),
         may_renew: !rng.chance(200),
-        is_committed_only: false,
+        is_committed_only: rng.chance(700),
         has_dead_letters: rng.chance(700),
         backoff: random_backoff(rng),
         delay: random_wait(rng, 300),
+        is_ordered: may_scan && rng.chance(750),
+        has_delivery_times: may_scan && rng.chance(600),
+        may_store_due: may_scan || rng.chance(500),
     }
-}
-
-fn clock(now: u64) -> ClockReading {
-    ClockReading { instant: MonotonicTime(now), wall: Timestamp(now as i64) }
 }
 
 fn name(member: usize) -> Text {
@@ -86,21 +115,27 @@ fn name(member: usize) -> Text {
 impl<R: ShareRules> SharePartitionSimulation<R> {
     pub fn new(seed: u64, is_traced: bool) -> Self {
         let mut rng = Rng::new(seed);
-        let settings = settings(&mut rng);
+        let may_scan = seed % 3 != 2;
+        let settings = settings(&mut rng, may_scan);
+        let mut log = SimulatedLog::new(&mut rng);
+        log.clock_offset = FIRST_WALL_MS;
         let mut store = StateStore::default();
-        let state = store.read(true);
+        let state = store.read(true, FIRST_WALL_MS);
         let begin = SharePartitionStart {
             state,
             start: Offset::ZERO,
             log: Offset::ZERO..Offset::ZERO,
             settings,
-            now: clock(0),
+            now: ClockReading { instant: MonotonicTime(0), wall: Timestamp(FIRST_WALL_MS) },
             append_times: AppendTimes::default(),
         };
         Self {
             rng,
             now: 1_000,
-            log: SimulatedLog::default(),
+            clock_offset: FIRST_WALL_MS,
+            may_scan,
+            leader: Leadership::new(settings),
+            log,
             store,
             machine: SharePartition::begin(begin),
             model: Model::new(settings),
@@ -121,6 +156,8 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
     pub fn run(&mut self) -> Result<(), String> {
         for _ in 0..BAD_STEPS {
             self.chance()?;
+            self.check_waiting()?;
+            self.check_blockers()?;
         }
         for _ in 0..HEALING_ROUNDS {
             if self.machine.start().0 == self.log.end && self.write.is_none() {
@@ -142,17 +179,18 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         }
     }
 
+    fn wall(&self) -> Timestamp {
+        Timestamp(self.now as i64 + self.clock_offset)
+    }
+
     fn meet(&mut self, what: &'static str) {
         *self.report.met.entry(what).or_default() += 1;
     }
 
     fn chance(&mut self) -> Result<(), String> {
         let member = self.rng.below(MEMBERS as u64) as usize;
-        match self.rng.below(100) {
-            0..20 => {
-                self.log.append(&mut self.rng, self.now);
-                self.report_log_end()
-            }
+        match self.rng.below(112) {
+            0..20 => self.append(),
             20..45 => self.fetch(member),
             45..70 => self.acknowledge(member),
             70..85 => self.end_write(),
@@ -160,7 +198,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
                 let most = if self.rng.chance(200) { 40_000 } else { 3_000 };
                 self.pass_time(most)
             }
-            92 | 93 => self.leave(member),
+            92 | 93 => self.leave(member, false),
             94 => {
                 // A consumer hangs.
                 self.members[member].clear();
@@ -169,6 +207,17 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             95 => self.change_leader(),
             96 => self.delete_records(),
             97 => self.configure(),
+            98 | 99 => self.leave(member, true),
+            100 | 101 => {
+                self.compact();
+                Ok(())
+            }
+            102 | 103 => {
+                self.set_wall_clock();
+                Ok(())
+            }
+            104 | 105 => self.limit_look_ahead(),
+            106..110 => self.end_slow_read(),
             _ => self.end_letters(),
         }
     }
@@ -199,18 +248,44 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         self.pass_time(5_000)
     }
 
+    fn read_wall_clock(&mut self) -> Result<(), String> {
+        self.leader.is_clock_unread = false;
+        let outputs = self.step_machine(ShareInput::WallClock(self.wall()))?;
+        self.execute(outputs).map(drop)
+    }
+
     /// Steps the machine. The model is updated before the outputs are checked.
     fn step(
         &mut self,
         input: ShareInput,
         follow: impl FnOnce(&mut Self),
     ) -> Result<Vec<AcquiredRange>, String> {
+        if self.model.settings.has_delivery_times {
+            self.read_wall_clock()?;
+        }
+        let outputs = self.step_machine(input)?;
+        follow(self);
+        self.execute(outputs)
+    }
+
+    fn step_machine(&mut self, input: ShareInput) -> Result<Vec<ShareOutput>, String> {
         self.trace(|| format!("{input:?}"));
-        let mut outputs = Vec::new();
+        let (mut outputs, had_offer, end) = (Vec::new(), self.has_offer(), self.machine.end());
         self.machine.step(MonotonicTime(self.now), input, &mut outputs);
         self.machine.check_invariants();
         self.report.steps += 1;
-        follow(self);
+        if !had_offer && self.has_offer() && !outputs.contains(&ShareOutput::Wake) {
+            return Err("Q6: there is something to read, but no fetch is woken".to_owned());
+        }
+        let is_young = |at: &i64| self.log.is_record(*at) && self.now < self.due_at(*at, 0);
+        match (end.0..self.machine.end().0).find(is_young) {
+            Some(early) => Err(format!("{early} is delivered before its delay")),
+            None => Ok(outputs),
+        }
+    }
+
+    /// Returns the acquired records.
+    fn execute(&mut self, outputs: Vec<ShareOutput>) -> Result<Vec<AcquiredRange>, String> {
         let mut acquired = Vec::new();
         for output in outputs {
             self.trace(|| format!("  {output:?}"));
@@ -218,6 +293,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
                 ShareOutput::Acquired(ranges) => acquired = ranges,
                 ShareOutput::Acknowledged(id, result) => self.on_response(id, result)?,
                 ShareOutput::Write(change) => {
+                    self.check_change(&change)?;
                     if self.write.replace(change).is_some() {
                         return Err("two writes at a time".to_owned());
                     }
@@ -234,14 +310,17 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
     }
 
     fn pass_time(&mut self, most: u64) -> Result<(), String> {
-        let until = self.now + self.rng.below(most);
+        let (until, mut ticks) = (self.now + self.rng.below(most), 0);
         while let Some(MonotonicTime(at)) = self.machine.deadline().filter(|at| at.0 <= until) {
             self.now = self.now.max(at);
             self.step(ShareInput::Tick, |world| {
                 world.model.tick(world.now);
                 world.note_spent();
             })?;
-            if self.machine.deadline().is_some_and(|next| next.0 <= at) {
+            // Records that turn out to be blocked leave their wait in portions.
+            let may_stay = self.leader.has_scanned && ticks < self.log.end;
+            ticks += 1;
+            if !may_stay && self.machine.deadline().is_some_and(|next| next.0 <= at) {
                 return Err(format!("the deadline {at} stays"));
             }
         }

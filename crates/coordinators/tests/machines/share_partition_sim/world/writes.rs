@@ -1,12 +1,35 @@
 //! Writes of the state and of dead letters end, and no record may be lost by them.
 
 use milena_coordinators::share::partition::{ShareInput, ShareRules};
+use milena_coordinators::share::state::{DeliveryState, ShareStateChange};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 
 use super::SharePartitionSimulation;
+use crate::share_partition_sim::model::Phase;
 
 impl<R: ShareRules> SharePartitionSimulation<R> {
+    /// Checks that a write neither ends a backoff nor hides lag.
+    pub(super) fn check_change(&self, change: &ShareStateChange) -> Result<(), String> {
+        let due = change.batches.iter().filter(|batch| batch.state == DeliveryState::Due);
+        for offset in due.flat_map(|batch| batch.first.0..=batch.last.0) {
+            let (entry, backoff) = (self.model.entry(offset), self.model.settings.backoff);
+            let must_wait = match entry.phase {
+                Phase::Waiting(wait) => !wait.may_be_due(self.now, backoff, entry.count),
+                phase => matches!(phase, Phase::Failed { .. }),
+            };
+            if must_wait {
+                return Err(format!("{offset} is stored as due, but {entry:?}"));
+            }
+        }
+        let offsets = change.start.unwrap_or_default().0..self.machine.end().0;
+        let over = offsets.filter(|at| !self.log.is_record(*at) || self.ended.contains(at)).count();
+        match change.delivery_complete_count {
+            Some(count) if count as usize <= over => Ok(()),
+            count => Err(format!("{count:?} records count as finished, of at most {over}")),
+        }
+    }
+
     pub(super) fn end_write(&mut self) -> Result<(), String> {
         if self.write.is_none() {
             return Ok(());
@@ -32,6 +55,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             (true, false) => "write lost",
             (false, false) => "write failed",
         });
+        self.leader.has_failed_write = !is_notified;
         let result = if is_notified { Ok(()) } else { Err(ErrorCode::COORDINATOR_NOT_AVAILABLE) };
         self.step(ShareInput::Written(result), |world| {
             world.model.written(world.now, is_notified);
@@ -69,14 +93,14 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         for start in [self.machine.start().0, self.store.start] {
             let is_lost = |at: &i64| self.log.is_record(*at) && !self.ended.contains(at);
             if let Some(lost) = (0..start).find(is_lost) {
-                return Err(format!("{lost} is lost: the start is {start}"));
+                return Err(format!("Q4: {lost} is lost: the start is {start}"));
             }
         }
         let is_dropped = |at: &i64| {
             self.log.is_record(*at) && self.store.is_finished(*at) && !self.ended.contains(at)
         };
         if let Some(lost) = (self.store.start..self.machine.end().0).find(is_dropped) {
-            return Err(format!("{lost} is lost: it is stored as finished"));
+            return Err(format!("Q4: {lost} is lost: it is stored as finished"));
         }
         self.letters.check(self.machine.start().0, &self.log, &self.model)
     }
