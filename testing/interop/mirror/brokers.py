@@ -197,17 +197,18 @@ class Cluster:
 class Milena(Cluster):
     """Nodes that all vote. Links find their client properties in the cluster's directory."""
 
-    def start(self, settings: Settings | None = None) -> Self:
+    def start(self, settings: Settings | None = None, has_http: bool = False) -> Self:
+        self.urls = {node: f"http://127.0.0.1:{free_port()}" for node in self.ids if has_http}
         voters = (f"{node}@127.0.0.1:{port}" for node, port in self.ports["CONTROLLER"].items())
         common = {
             "process.roles": "broker,controller",
             "controller.listener.names": "CONTROLLER",
             "controller.quorum.voters": ",".join(voters),
-            "http.listeners": "",
             "milena.mirror.config.dir": self.directory,
         }
         for node in self.ids:
             own = {"node.id": node, "listeners": self.listeners(node, has_controller=True)}
+            own["http.listeners"] = self.urls.get(node, "")
             if self.is_secure:
                 own["milena.schema.registry.listeners"] = f"http://127.0.0.1:{free_port()}"
             file = self.settings_file(
@@ -282,9 +283,9 @@ class Kafka(Cluster):
 
 
 @contextlib.contextmanager
-def scratch_directory() -> Iterator[Path]:
+def scratch_directory(prefix: str = "mirror-") -> Iterator[Path]:
     """Yields a directory that is kept, with the servers' logs, only after a failure."""
-    directory = Path(tempfile.mkdtemp(prefix="mirror-"))
+    directory = Path(tempfile.mkdtemp(prefix=prefix))
     try:
         yield directory
     except BaseException:
