@@ -26,6 +26,7 @@ mod queues;
 mod records;
 mod resources;
 mod restarts;
+mod schedule;
 mod schema_registry;
 mod schemas;
 mod share_retries;

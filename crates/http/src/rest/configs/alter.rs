@@ -3,6 +3,7 @@
 use axum::http::{HeaderMap, StatusCode};
 use milena_admin::record_loss::deleting_changes;
 use milena_client::admin::{ConfigChange, ConfigEntry};
+use milena_cluster::configs;
 use milena_protocol::error_code::ErrorCode;
 use serde::Deserialize;
 use utoipa::ToSchema;
@@ -109,7 +110,15 @@ impl HttpRequestContext {
         let mut current = Vec::new();
         if *owner != ConfigTarget::AllBrokers {
             current = self.settings(owner).await?;
-            let is_known = |name: &str| current.iter().any(|entry| entry.name == name);
+            // Milena's own settings are described only while they are set.
+            let is_known = |name: &str| {
+                current.iter().any(|entry| entry.name == name)
+                    || match owner {
+                        ConfigTarget::Topic(_) => configs::topic(name).is_some(),
+                        ConfigTarget::Broker(_) => configs::broker(name).is_some(),
+                        ConfigTarget::AllBrokers | ConfigTarget::Group(_) => false,
+                    }
+            };
             let unknown = changes.data.iter().find(|change| !is_known(&change.name));
             if let Some(change) = unknown {
                 return Err(config_not_found(owner, &change.name));
