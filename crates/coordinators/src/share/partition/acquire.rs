@@ -166,6 +166,8 @@ impl<R: ShareRules> SharePartition<R> {
             // The batch before may have been delivered in part.
             let can_begin = read_end <= window_end && (batch.first < window_end || self.has_room());
             if acquired.records >= wanted.request.max_records || !can_begin {
+                // Records that compaction has removed would otherwise keep the window full.
+                self.skip(read_end..batch.first.min(window_end));
                 break;
             }
             // Compaction has removed what was between two batches.

@@ -401,3 +401,17 @@ fn delayed_records_have_a_bounded_number_of_marks() {
     }
     assert!(queue.machine.append_times().unwrap().marks.len() <= 8_210);
 }
+
+#[test]
+fn released_records_that_compaction_has_removed_leave_a_full_window() {
+    let mut queue = Queue::new(ShareSettings { max_record_locks: 10, ..PLAIN });
+    queue.append(10);
+    queue.append(1);
+    assert_eq!(queue.fetch_offsets().len(), 10);
+    queue.acknowledge([(0..10, Release)]);
+    let request = AcquireRequest { member: "m".into(), has_others: false, max_records: 500 };
+    let range = queue.machine.next_range(clock(queue.now).instant, Offset(11), &request).unwrap();
+    let (batches, mode) = (vec![queue.log[1]], AcquireMode::BatchOptimized);
+    queue.step(ShareInput::Acquire(Acquisition { request, range, batches, batch_size: 500, mode }));
+    assert_eq!(queue.machine.next_offset(Offset(11)), Some(Offset(10)));
+}
