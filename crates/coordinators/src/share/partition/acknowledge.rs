@@ -83,6 +83,9 @@ impl<R: ShareRules> SharePartition<R> {
         member: &Text,
         Acknowledgement { span, kind }: &Acknowledgement,
     ) -> bool {
+        if span.end <= self.ranges.start() {
+            return false;
+        }
         let outcome = match kind {
             AcknowledgeType::Renew => {
                 let until = now.plus(self.settings.lock_duration);
@@ -94,7 +97,6 @@ impl<R: ShareRules> SharePartition<R> {
                 return false;
             }
             AcknowledgeType::Release => {
-                let is_in_ranges = span.end > self.ranges.start();
                 self.free(span.clone(), true);
                 let releaser = RecordLock { member: member.clone(), until: now.plus(RETURN_PAUSE) };
                 self.ranges.update(span.clone(), |delivery| {
@@ -102,15 +104,12 @@ impl<R: ShareRules> SharePartition<R> {
                         delivery.returned_by = Some(releaser.clone());
                     }
                 });
-                return is_in_ranges;
+                return true;
             }
             AcknowledgeType::Accept => DeliveryState::Acknowledged,
             AcknowledgeType::Reject if self.settings.has_dead_letters => DeliveryState::Archiving,
             AcknowledgeType::Gap | AcknowledgeType::Reject => DeliveryState::Archived,
         };
-        if span.end <= self.ranges.start() {
-            return false;
-        }
         let write = self.next_write();
         self.ranges.update(span.clone(), |delivery| {
             if let DeliveryPhase::Acquired(lock) = &delivery.phase {

@@ -415,3 +415,13 @@ fn released_records_that_compaction_has_removed_leave_a_full_window() {
     queue.step(ShareInput::Acquire(Acquisition { request, range, batches, batch_size: 500, mode }));
     assert_eq!(queue.machine.next_offset(Offset(11)), Some(Offset(10)));
 }
+
+#[test]
+fn releasing_a_deleted_record_does_not_make_the_scan_wait_for_a_write() {
+    let mut queue = Queue::new(ShareSettings { is_ordered: true, ..PLAIN });
+    queue.append(10);
+    // The write of the new start stays in flight.
+    queue.machine.step(clock(queue.now).instant, ShareInput::LogStart(Offset(5)), &mut Vec::new());
+    queue.acknowledge([(0..1, Release)]);
+    assert!(queue.machine.next_scan(Offset(10), 0).is_some());
+}
