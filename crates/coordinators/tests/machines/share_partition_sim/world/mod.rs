@@ -71,6 +71,8 @@ pub struct SharePartitionSimulation<R: ShareRules> {
     clock_offset: i64,
     /// Whether the settings of this seed include key order and delivery times.
     may_scan: bool,
+    /// How often a member works instead of the log growing, so that some runs have little lag.
+    work_per_mille: u64,
     leader: Leadership,
     log: SimulatedLog,
     store: StateStore,
@@ -134,6 +136,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             now: 1_000,
             clock_offset: FIRST_WALL_MS,
             may_scan,
+            work_per_mille: if seed.is_multiple_of(2) { 700 } else { 0 },
             leader: Leadership::new(settings),
             log,
             store,
@@ -190,6 +193,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
     fn chance(&mut self) -> Result<(), String> {
         let member = self.rng.below(MEMBERS as u64) as usize;
         match self.rng.below(112) {
+            0..20 if self.rng.chance(self.work_per_mille) => self.work(member),
             0..20 => self.append(),
             20..45 => self.fetch(member),
             45..70 => self.acknowledge(member),
@@ -220,6 +224,15 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             106..110 => self.end_slow_read(),
             _ => self.end_letters(),
         }
+    }
+
+    fn work(&mut self, member: usize) -> Result<(), String> {
+        for _ in 0..self.rng.within(1, 4) {
+            self.end_write()?;
+            self.fetch(member)?;
+            self.acknowledge(member)?;
+        }
+        Ok(())
     }
 
     fn report_log_end(&mut self) -> Result<(), String> {
