@@ -9,6 +9,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::Batch;
 use milena_protocol::record::rebuild::excerpt::Excerpt;
+use milena_replication::replicas::planted::QueueBug;
 use milena_runtime::system::entropy::random_u64;
 
 use super::log_batches::{LogBatches, plain_bytes};
@@ -82,7 +83,8 @@ impl LiveSharePartition {
         {
             return Ok(Some(AcquiredRecords { records, ranges, is_copy: read.is_remote() }));
         }
-        let records = self.partition.gate().run(|| selection.copy(&ranges));
+        let sent = ranges.len().saturating_sub(QueueBug::ResponseCut.is_planted().into());
+        let records = self.partition.gate().run(|| selection.copy(&ranges[..sent]));
         let records = records.ok_or(ErrorCode::KAFKA_STORAGE_ERROR)?;
         Ok(Some(AcquiredRecords { records, ranges, is_copy: true }))
     }

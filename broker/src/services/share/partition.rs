@@ -20,6 +20,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_replication::replicas::error_codes::read_code;
 use milena_replication::replicas::partition::Partition;
 use milena_replication::replicas::partition_waiters::WaiterRegistration;
+use milena_replication::replicas::planted::QueueBug;
 use milena_runtime::system::tasks;
 use milena_storage::{ReadError, ReadLimit, ReadSlice};
 use parking_lot::Mutex;
@@ -331,6 +332,7 @@ impl LiveSharePartition {
     pub(super) async fn linger(&self) -> bool {
         let (until, scans) = (Instant::now() + LINGER, self.state.lock().settings.scans());
         while scans
+            && !QueueBug::IndexDropped.is_planted()
             && self.is_current()
             && self.is_over()
             && timeout_at(until, self.changed.notified()).await.is_ok()
@@ -501,6 +503,7 @@ impl LiveSharePartition {
                 ShareOutput::WriteLetters(letters) => {
                     tasks::spawn(Arc::clone(self).write_letters(letters));
                 }
+                ShareOutput::Wake if QueueBug::WakeUpLost.is_planted() => {}
                 ShareOutput::Wake => self.waiters.wake_for_news(),
                 ShareOutput::Acknowledged(..) | ShareOutput::Retire(_) => {}
             }

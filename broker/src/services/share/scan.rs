@@ -12,6 +12,7 @@ use milena_protocol::record::Batch;
 use milena_protocol::record::delivery_scan::scan_batch;
 use milena_protocol::record::outline::Scratch;
 use milena_replication::replicas::partition::Partition;
+use milena_replication::replicas::planted::QueueBug;
 use tokio::time::Instant;
 
 use super::log_batches::plain_bytes;
@@ -134,6 +135,8 @@ fn add_batch(
             is_valid &= (next..batch.end).contains(&offset);
             next = offset.plus(1);
             if offset >= range.offsets.start && records.len() < MAX_RECORDS {
+                let key = key.filter(|_| !QueueBug::KeysIgnored.is_planted());
+                let time = time.filter(|_| !QueueBug::TimesIgnored.is_planted());
                 records.push(ScannedRecord { offset, key, deliver_at: time.map(Timestamp) });
             }
         })?;

@@ -34,6 +34,10 @@ pub enum MirrorBug {
     InheritedSettingDropped,
     /// A mirror stops when the source has deleted records before they were copied.
     PurgeStopsMirror,
+    /// The settings of share groups are not copied.
+    GroupSettingsNotCopied,
+    /// Only the start offsets of share groups are copied.
+    FinishedRangesNotCopied,
 }
 
 /// A rule about syncs or full disks that a simulation can break.
@@ -70,10 +74,12 @@ pub enum QueueBug {
     KeysIgnored,
     /// A scan reports no delivery times.
     TimesIgnored,
-    /// A response is cut to its size limit after its records were acquired.
+    /// A response lacks its last acquired range.
     ResponseCut,
     /// Waiting fetches are not notified of records.
     WakeUpLost,
+    /// The index of keys and delivery times is dropped with the last member.
+    IndexDropped,
 }
 
 thread_local! {

@@ -32,7 +32,7 @@ const fn regions_bug(
     PlantedMirrorBug { name, switch, suite: "regions", example, violates }
 }
 
-pub const BUGS: [PlantedMirrorBug; 15] = [
+pub const BUGS: [PlantedMirrorBug; 17] = [
     bug("epoch-not-raised", MirrorBug::EpochNotRaised, "raise-epochs", "V4"),
     bug("begins-epoch", MirrorBug::BeginsEpoch, "repair", "liveness"),
     bug("no-barrier", MirrorBug::NoBarrier, "throttle,wait", "V5"),
@@ -63,4 +63,6 @@ pub const BUGS: [PlantedMirrorBug; 15] = [
         "settings",
     ),
     regions_bug("purge-stops-mirror", MirrorBug::PurgeStopsMirror, "purge", "coverage"),
+    regions_bug("order-not-copied", MirrorBug::GroupSettingsNotCopied, "move-queue", "queues"),
+    regions_bug("ranges-not-copied", MirrorBug::FinishedRangesNotCopied, "move-queue", "queues"),
 ];

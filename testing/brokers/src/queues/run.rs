@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use milena_broker::server::QueueBug;
@@ -11,7 +12,7 @@ use milena_seeds::Rng;
 use tokio::time::sleep;
 
 use super::queue::{Queue, allow_queues, broker_settings};
-use super::wakeups::{self, EVENTS};
+use super::wakeups::{self, EVENTS, LONG_POLL};
 use super::workload::Workload;
 use crate::check::InvariantViolation;
 use crate::clients::{check_health, connect, set_features};
@@ -42,11 +43,12 @@ pub struct PlantedQueueBug {
     pub violates: &'static str,
 }
 
-pub const BUGS: [PlantedQueueBug; 4] = [
+pub const BUGS: [PlantedQueueBug; 5] = [
     PlantedQueueBug { name: "keys-ignored", switch: QueueBug::KeysIgnored, violates: "order" },
     PlantedQueueBug { name: "times-ignored", switch: QueueBug::TimesIgnored, violates: "time" },
     PlantedQueueBug { name: "response-cut", switch: QueueBug::ResponseCut, violates: "loss" },
     PlantedQueueBug { name: "wake-up-lost", switch: QueueBug::WakeUpLost, violates: "wake-up" },
+    PlantedQueueBug { name: "index-dropped", switch: QueueBug::IndexDropped, violates: "index" },
 ];
 
 /// Runs a seed, with the nodes' files in an empty directory.
@@ -77,7 +79,7 @@ pub fn simulate(
         match sim.step() {
             _ if panics::first().is_some() => break panics::first(),
             Ok(false) => {}
-            Ok(true) => break None,
+            Ok(true) => break check_indexes(&faults.hosts).err(),
             Err(error) => break Some(error.to_string()),
         }
         if progress.phase() != RunPhase::Faulty {
@@ -106,6 +108,15 @@ pub fn simulate(
     seen.ended_at = ended_at;
     note_segments(directory, directory, &mut seen.transcript)?;
     Ok(SimulationOutcome { seen, violation: violation.map(InvariantViolation) })
+}
+
+/// Some queues end with waiting records, which the next member must not have to scan again.
+fn check_indexes(hosts: &[SimulatedHost]) -> Result<(), String> {
+    let mut brokers = hosts.iter().filter_map(SimulatedHost::broker);
+    match brokers.any(|it| it.share.partitions.context().index_bytes.load(Ordering::Relaxed) > 0) {
+        true => Ok(()),
+        false => Err("index: none outlasts its members".to_owned()),
+    }
 }
 
 /// Replaces a fault that could lose data with kills, and drops the other faults of disks.
@@ -138,6 +149,8 @@ async fn run_clients(seed: u64, progress: RunProgress, history: RunHistory) -> t
         let error = wakeups::check(&client, event).await.err();
         missed.extend(error.map(|error| format!("{event:?}: {error}")));
     }
+    // The last members leave.
+    sleep(LONG_POLL).await;
     if missed.is_empty() { Ok(()) } else { Err(format!("wake-up: {}", missed.join("; ")).into()) }
 }
 

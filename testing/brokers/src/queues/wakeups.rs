@@ -12,11 +12,13 @@ use tokio::time::Instant;
 
 use super::queue::{PARTITION, Queue, check_not_early, wall_ms};
 
-const LONG_POLL: Duration = Duration::from_secs(25);
+pub(super) const LONG_POLL: Duration = Duration::from_secs(25);
 /// The time in which a new member joins and begins to wait.
 const JOINING: Duration = Duration::from_secs(2);
 /// The time from an event to the delivery.
 const PROMPTLY: Duration = Duration::from_millis(500);
+/// The same for a change of the log start or the settings, which a leader checks every second.
+const SOON: Duration = Duration::from_millis(1_500);
 /// The length of the locks, backoffs and delays that end during a check.
 const WAIT_MS: u64 = 3_000;
 const HOUR_MS: u64 = 3_600_000;
@@ -140,7 +142,8 @@ async fn behind_scheduled(queue: &Queue, event: Event) -> turmoil::Result {
             return Ok(check_not_early(&expect(&mut waiter, wait + PROMPTLY, &[0]).await?[0])?);
         }
     };
-    expect(&mut waiter, PROMPTLY, &[offset]).await.map(drop)
+    let is_append = matches!(event, Event::OtherKeyAppended | Event::OtherKeyCommitted);
+    expect(&mut waiter, if is_append { PROMPTLY } else { SOON }, &[offset]).await.map(drop)
 }
 
 /// Polls once, and requires exactly these offsets.

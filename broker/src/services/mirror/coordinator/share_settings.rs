@@ -11,6 +11,7 @@ use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_cluster::metadata::image::ConfigResource;
 use milena_cluster::mirror::selection::SourceSetting;
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::replicas::planted::MirrorBug;
 use milena_reports::mirror::{CoordinatorReport, Omission};
 
 use super::super::source::{self, sentence};
@@ -125,6 +126,7 @@ async fn apply(
     for (key, value) in wanted {
         if image.config_entry(ConfigResource::GROUP, id, &key) == value.as_deref()
             || link.settings.local_settings.contains(&key)
+            || MirrorBug::GroupSettingsNotCopied.is_planted()
         {
             continue;
         }

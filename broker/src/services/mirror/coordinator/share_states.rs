@@ -3,6 +3,7 @@
 use futures_util::future::try_join_all;
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::replicas::planted::MirrorBug;
 
 use super::groups::{self, CommitOutcome, ListedGroup, Offsets};
 use super::round::Round;
@@ -25,7 +26,9 @@ pub(super) async fn commit(
         let Some(topic) = topic else { continue };
         let Some(partition) = topic.image.partition(at.partition) else { continue };
         let (topic_id, is_mirror) = (topic.image.id(), topic.entry.is_mirror());
-        if is_mirror && wanted.finished.digest == 0 {
+        if is_mirror && wanted.finished.digest == 0
+            || MirrorBug::FinishedRangesNotCopied.is_planted()
+        {
             continue;
         }
         let key = SharePartitionKey { group: id.into(), topic_id, partition: at.partition };
