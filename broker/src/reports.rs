@@ -8,6 +8,7 @@ use milena_reports::balance::BalanceQuery;
 use milena_reports::health::{BrokerReport, HealthQuery, ObservationsQuery};
 use milena_reports::history::{GroupHistoryQuery, NodeHistoryQuery, TopicHistoryQuery};
 use milena_reports::mirror::{MirrorProgressQuery, MirrorsQuery, SourceCheckQuery};
+use milena_reports::queue::QueueQuery;
 use milena_reports::status::{StatusKind, StatusQuery, query_over};
 use milena_reports::tier::{FlushQuery, TierQuery};
 use milena_reports::zookeeper_status::ZooKeeperQuery;
@@ -173,6 +174,13 @@ reports! {
     DiskCheck: DiskCheckQuery {
         build: broker.controllers.local.disks().check_for_peer(&broker.replicas).await,
         hide: { /* It names nothing. */ },
+    }
+    Queue: QueueQuery {
+        build: {
+            let (topic, group) = name.split_once(' ')?;
+            broker.share.queue_reports(topic, group).await
+        },
+        hide: report.clear(),
     }
     MirrorCheck: SourceCheckQuery {
         build: broker.mirrors.check_source(&serde_json::from_str(name).ok()?).await,

@@ -21,8 +21,8 @@ pub async fn handle(
 ) -> DescribeNodeStatusResponse {
     let rejected = |error_code| DescribeNodeStatusResponse { error_code, ..Default::default() };
     let operation = match StatusKind::from_number(request.kind) {
-        // Only brokers send it, and they may have no other permission.
-        Some(StatusKind::DiskCheck) => AclOperation::ClusterAction,
+        // Only brokers send these, and they may have no other permission.
+        Some(StatusKind::DiskCheck | StatusKind::Queue) => AclOperation::ClusterAction,
         Some(kind) if kind.needs_alter() => AclOperation::Alter,
         _ => AclOperation::Describe,
     };

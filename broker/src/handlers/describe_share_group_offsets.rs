@@ -2,7 +2,7 @@
 //!
 //! The offsets come from the share coordinators. Version 1 adds the lag, which requires querying
 //! the partition leaders for their offsets. A partition without an offset has −1 and no error.
-//! Tagged fields report the records that wait for their retry backoff or delivery delay.
+//! Tagged fields report the records that wait for a time or for their key.
 //! A link requests the finished ranges instead.
 
 use std::sync::Arc;
@@ -21,6 +21,7 @@ use milena_protocol::api::node_share::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
+use milena_reports::queue::QueueStatus;
 use milena_runtime::request::RequestContext;
 use milena_runtime::request::duplicates::NamedOffsets;
 use milena_runtime::security::AclOperation;
@@ -159,8 +160,9 @@ async fn describe_topic(
         };
     }
     let summaries = share_lag::summaries(broker, group, topic, &partitions).await;
+    let queues = share_lag::queues(broker, group, topic).await;
     let lags = if context.version >= HAS_LAG {
-        share_lag::lags(broker, topic, &partitions, &summaries).await
+        share_lag::lags(broker, topic, &partitions, &summaries, &queues).await
     } else {
         vec![Ok(None); partitions.len()]
     };
@@ -172,7 +174,10 @@ async fn describe_topic(
     let partitions = described.map(|((index, summary), lag)| match summary {
         Some(summary) => {
             let delayed = delayed.get(&index).copied();
-            with_waiting(with_offset(index, summary, lag), summary.retries, delayed)
+            let mut described = with_offset(index, summary, lag);
+            let queue = queues.get(&index.0).and_then(QueueStatus::to_json);
+            described.queue_status = queue.unwrap_or_default().into();
+            with_waiting(described, summary.retries, delayed)
         }
         None => without_offset(index),
     });

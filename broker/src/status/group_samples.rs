@@ -153,7 +153,8 @@ async fn share_group_lag(
         if summaries.iter().any(Option::is_none) {
             return None;
         }
-        for lag in share_lag::lags(broker, topic, &partitions, &summaries).await {
+        let queues = share_lag::queues(broker, group, topic).await;
+        for lag in share_lag::lags(broker, topic, &partitions, &summaries, &queues).await {
             total = lag.ok()?.map(|lag| lag.saturating_add(total.unwrap_or(0))).or(total);
         }
     }

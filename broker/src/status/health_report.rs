@@ -63,6 +63,8 @@ pub fn observations(broker: &Broker) -> NodeObservations {
         replica_losses: broker.replicas.losses(),
         tier: tier_problems(&broker.tier_sources()),
         mirrors: MirrorProblems::of(&broker.mirrors.report("")),
+        queues: broker.share.queue_problems(),
+        failing_copies: broker.share.copier.failures(),
         balance: broker.balancer.advice(),
         zookeeper_outage: broker.zookeeper.lasting_outage(),
         schema_registry: broker.registry.problems(&broker.resolver(&broker.metadata.image())),

@@ -122,6 +122,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
             broker.registry.clone(),
             broker.tiering.clone(),
             broker.mirrors.metrics(),
+            broker.share.metrics(),
             Arc::new(SpaceMetrics::of(broker)),
             Arc::new(LatencyMetrics::of(broker)),
             broker.config.otlp.logs.clone(),

@@ -45,6 +45,7 @@ async fn sample_lag(broker: &Arc<Broker>) {
     let mut ticks = ticks_every(GROUP_INTERVAL);
     loop {
         ticks.tick().await;
+        broker.share.refresh_reports(&|_| true).await;
         let sample = sample_groups(broker).await;
         broker.metrics.observed.history.push_groups(sample);
     }

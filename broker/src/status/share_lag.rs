@@ -1,15 +1,20 @@
-//! The lag of a share group: the records that it has yet to process.
+//! The lag of a share group: the records that it has yet to process, except scheduled ones.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use milena_base::collections::{OrdMap, OrdSet};
+use milena_cluster::configs::queues::{has_key_order, schedule_limit};
 use milena_cluster::metadata::image::TopicImage;
 use milena_coordinators::share::state::{SharePartitionKey, ShareStateSummary};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
 use milena_reports::lag::OffsetRange;
 use milena_reports::lag::PartitionLag;
+use milena_reports::queue::{QueueQuery, QueueStatus};
+use milena_reports::status::query_over;
+use tokio::time::timeout;
 
 use super::marker_lag::clear_marker_lags;
 use super::offset_ranges::OffsetRanges;
@@ -19,6 +24,8 @@ use crate::broker::Broker;
 const MAX_CONCURRENT: usize = 1000;
 /// How long to wait for the offsets from a partition's leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long to wait for a leader's report on blocked and scheduled records.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time limit for finding out which lags are only transaction markers.
 const MARKER_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -45,6 +52,35 @@ pub async fn summaries(
     summaries
 }
 
+/// Requests the blocked and scheduled records from a topic's leaders, by partition. Sends nothing
+/// without key order or delivery times, and so never to a release that lacks them.
+pub async fn queues(broker: &Broker, group: &str, topic: &TopicImage) -> OrdMap<i32, QueueStatus> {
+    let image = broker.metadata.image_owned();
+    if !has_key_order(&image, group) && schedule_limit(&image, topic.name()).is_none() {
+        return OrdMap::new();
+    }
+    let query = &QueueQuery(format!("{} {group}", topic.name()));
+    let leaders: OrdSet<NodeId> = topic.partitions().map(|(_, it)| it.leader).collect();
+    let mut requests = Vec::new();
+    for leader in leaders.into_iter().filter(|leader| *leader != NodeId::NONE) {
+        requests.push(timeout(QUEUE_TIMEOUT, async move {
+            let mut reports = if leader == broker.node_id {
+                broker.share.queue_reports(topic.name(), group).await
+            } else {
+                let connection = broker.peers.questions.connection(leader).await?;
+                query_over(&connection, leader, query).await.ok()??
+            };
+            // A former leader still reports its removals.
+            reports.retain(|it| {
+                topic.partition(PartitionIndex(it.partition)).is_some_and(|it| it.leader == leader)
+            });
+            Some(reports)
+        }));
+    }
+    let reports = join_all(requests).await.into_iter().flatten().flatten().flatten();
+    reports.map(|report| (report.partition, report.status)).collect()
+}
+
 /// Returns the lag in each partition: `None` if the group has no position in it, and an error if
 /// its leader does not respond.
 pub async fn lags(
@@ -52,6 +88,7 @@ pub async fn lags(
     topic: &TopicImage,
     partitions: &[PartitionIndex],
     summaries: &[Option<ShareStateSummary>],
+    queues: &OrdMap<i32, QueueStatus>,
 ) -> Vec<Result<Option<i64>, ErrorCode>> {
     let mut positions = Vec::with_capacity(partitions.len());
     for (index, summary) in partitions.iter().zip(summaries) {
@@ -74,7 +111,12 @@ pub async fn lags(
     let lags = positions.into_iter().zip(unread).map(|(position, unread)| {
         let Some((partition, done)) = position else { return Ok(None) };
         let range = ranges.get(&partition).ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?;
-        Ok(Some(if unread.offsets() == Some(0) { 0 } else { lag(done, *range) }))
+        let scheduled = queues.get(&partition.1.0).map_or(0, |queue| queue.scheduled);
+        Ok(Some(if unread.offsets() == Some(0) {
+            0
+        } else {
+            (lag(done, *range) - scheduled).max(0)
+        }))
     });
     lags.collect()
 }

@@ -56,6 +56,12 @@ pub fn hide_in_problems(view: &mut Visibility<'_>, problems: &mut NodeObservatio
     rename_keys(&mut problems.restless_groups, |group| view.name(AclResource::Group(group)));
     rename_keys(&mut problems.held_letters, |group| view.name(AclResource::Group(group)));
     rename_keys(&mut problems.held_readers, |partition| view.partition_name(partition));
+    rename_keys(&mut problems.failing_copies, |partition| view.partition_name(partition));
+    for queue in &mut problems.queues {
+        queue.group = view.name(AclResource::Group(&queue.group));
+        queue.topic = view.name(AclResource::Topic(&queue.topic));
+        queue.status.scan_error = queue.status.scan_error.as_ref().map(|why| view.redact(why));
+    }
     rename_keys(&mut losses.lost, |partition| view.partition_name(partition));
     rename_keys(&mut losses.waiting, |partition| view.partition_name(partition));
     rename_keys(&mut offline.logs, |path| view.redact(path));
@@ -72,6 +78,7 @@ pub fn hide_in_problems(view: &mut Visibility<'_>, problems: &mut NodeObservatio
     let messages = damage
         .flat_map(|report| [&mut report.cause, &mut report.obstacle])
         .chain(problems.held_letters.values_mut().map(|held| &mut held.why))
+        .chain(problems.failing_copies.values_mut())
         .chain(losses.lost.values_mut())
         .chain(offline.logs.values_mut())
         .chain(offline.directories.values_mut());

@@ -5,8 +5,8 @@ use std::io::Write;
 
 use clap::Args;
 use milena_admin::groups::lag;
-use milena_admin::groups::{self, SHARE, STREAMS, waiting};
-use milena_base::collections::OrdMap;
+use milena_admin::groups::{self, SHARE, STREAMS, blockers, waiting};
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::{Admin, DescribedGroup, StreamsGroup, TopicPartition, WaitingRecords};
 use milena_client::consumer::Isolation;
 use milena_reports::format::duration::format_duration;
@@ -39,7 +39,7 @@ pub struct Describe {
 type Readers<'a> = OrdMap<&'a TopicPartition, String>;
 
 pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
-    let (group, progress, held, application, total) = arguments.connect.run(async |admin| {
+    let (group, mut progress, held, application, total) = arguments.connect.run(async |admin| {
         let group = groups::describe(&admin, &arguments.group).await?.group;
         let isolation = match arguments.read_committed {
             true => Isolation::ReadCommitted,
@@ -93,6 +93,14 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
         let due = waiting::format_due(found, WallClock.now());
         writeln!(out, "{records} waiting for {what}, due {due}")?;
     }
+    if let Some((records, due)) = waiting::scheduled(&progress, WallClock.now()) {
+        let records = counted(usize::try_from(records).unwrap_or(0), "record");
+        writeln!(out, "{records} scheduled, the next due {due}")?;
+    }
+    for warning in waiting::warnings(&progress) {
+        writeln!(out, "{warning}")?;
+    }
+    write_blockers(&mut progress, out)?;
     if let Some(application) = &application {
         tasks::write(application, out)?;
     } else if !group.members.is_empty() {
@@ -127,6 +135,27 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
     Ok(())
 }
 
+fn write_blockers(progress: &mut [PartitionLag], out: &mut impl Write) -> CliResult {
+    let Ok(blocked @ 1..) = usize::try_from(waiting::blocked(progress)) else { return Ok(()) };
+    writeln!(out, "{} blocked by key order\n", counted(blocked, "record"))?;
+    let mut table =
+        Table::new(&["BLOCKED KEY", "PARTITION", ">OFFSET", ">ATTEMPTS", ">BEHIND", "STATE"]);
+    let mut steps = OrdSet::new();
+    for ((topic, index), blocker) in blockers::worst(progress) {
+        table.row([
+            blocker.key.clone().unwrap_or_else(|| "–".to_owned()),
+            format!("{topic}-{index}"),
+            format_count(blocker.offset),
+            blocker.attempts.to_string(),
+            format_count(blocker.behind),
+            blocker.state_until(),
+        ]);
+        steps.insert(format!("{}: {}", blocker.state, blocker.next_step));
+    }
+    table.write("", out)?;
+    Ok(steps.iter().try_for_each(|step| writeln!(out, "{step}"))?)
+}
+
 /// Returns a share group's dead-letter records that the brokers cannot write.
 async fn held_letters(admin: &Admin, group: &DescribedGroup) -> CliResult<Vec<HeldLetters>> {
     if group.kind != SHARE {
@@ -150,6 +179,7 @@ async fn progress(
     lags.retain(|lag| lag.is_counted() || readers.contains_key(&lag.partition));
     lag::add_ranges(admin, &mut lags, isolation).await?;
     lag::add_ages(admin, lags.iter_mut().collect(), isolation, WallClock.now()).await;
+    blockers::add_keys(admin, &mut lags, &|_| true).await;
     Ok(lags)
 }
 
@@ -207,6 +237,7 @@ fn group_json(
         });
         if group.kind == SHARE {
             shown["retries"] = json!(one.retries.map(waiting_json));
+            shown["queue"] = json!(one.queue);
             shown["delayed"] = json!(one.delayed.map(waiting_json));
         }
         shown

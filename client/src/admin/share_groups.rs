@@ -58,6 +58,8 @@ impl ShareProgress {
     }
 }
 
+type ShareReports = BTreeMap<TopicPartition, (ShareProgress, String)>;
+
 impl Admin {
     /// Returns a share group's progress in each partition that it has started to consume.
     ///
@@ -92,13 +94,17 @@ impl Admin {
         &self,
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, ShareProgress>, ClientError> {
+        let all = self.share_group_reports(group).await?.into_iter();
+        Ok(all.map(|(partition, (progress, _))| (partition, progress)).collect())
+    }
+
+    /// Like [`Admin::share_group_progress`], with each leader's report for Milena's own tools.
+    #[doc(hidden)]
+    pub async fn share_group_reports(&self, group: &str) -> Result<ShareReports, ClientError> {
         self.retry_on_coordinator(|| self.try_share_group_offsets(group)).await
     }
 
-    async fn try_share_group_offsets(
-        &self,
-        group: &str,
-    ) -> Result<BTreeMap<TopicPartition, ShareProgress>, ClientError> {
+    async fn try_share_group_offsets(&self, group: &str) -> Result<ShareReports, ClientError> {
         let (_, connection) = self.client.coordinator(group).await?;
         let requested =
             DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None };
@@ -112,7 +118,8 @@ impl Admin {
             for topic in &found.topics {
                 for partition in &topic.partitions {
                     let place = (topic.topic_name.to_string(), partition.partition_index);
-                    offsets.insert(place, ShareProgress::of(partition));
+                    let report = partition.queue_status.to_string();
+                    offsets.insert(place, (ShareProgress::of(partition), report));
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! The first record at or after an offset, for its timestamp.
+//! The first record at or after an offset, for its timestamp or key.
 
 use milena_protocol::api::fetch::{
     FetchPartition, FetchPartitionResponse, FetchRequest, FetchTopic,
@@ -61,6 +61,25 @@ impl Admin {
     ) -> Result<Option<FoundOffset>, ClientError> {
         let leader = self.client.leader(topic, partition).await?;
         self.try_first_record(&leader, topic, partition, from, isolation).await
+    }
+
+    /// Fetches the key of the record at an offset, without retries. `None` if the key is null, or
+    /// the leader does not return that record.
+    ///
+    /// # Errors
+    /// As [`Admin::first_record`].
+    pub async fn record_key(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+        offset: Offset,
+    ) -> Result<Option<Vec<u8>>, ClientError> {
+        let leader = self.client.leader(topic, partition).await?;
+        let limits =
+            FetchLimits { isolation: Isolation::ReadUncommitted, max_bytes: 1, max_wait_ms: 0 };
+        let reply = self.fetch_partition(&leader, (topic, partition), offset, limits).await?;
+        let found = reply.records.and_then(|it| first_of(&Batches::new(&it.0).next()?, offset));
+        Ok(found.and_then(|(found, _, key)| key.filter(|_| found == offset)))
     }
 
     async fn try_first_record(
@@ -155,7 +174,7 @@ fn first(
 ) -> Option<FoundOffset> {
     for batch in Batches::new(&records.0) {
         if !aborted.is_filtered(&batch)
-            && let Some((offset, timestamp)) = first_of(&batch, *next)
+            && let Some((offset, timestamp, _)) = first_of(&batch, *next)
         {
             let leader_epoch = batch.leader_epoch();
             return Some(FoundOffset { offset, timestamp, leader_epoch });
@@ -165,7 +184,7 @@ fn first(
     None
 }
 
-fn first_of(batch: &Batch<'_>, from: Offset) -> Option<(Offset, Timestamp)> {
+fn first_of(batch: &Batch<'_>, from: Offset) -> Option<(Offset, Timestamp, Option<Vec<u8>>)> {
     let mut plain = Vec::new();
     let bytes = match batch.attributes().codec()? {
         Compression::None => batch.records_bytes(),
@@ -180,5 +199,6 @@ fn first_of(batch: &Batch<'_>, from: Offset) -> Option<(Offset, Timestamp)> {
         records.map(|one| (batch.base_offset().plus(i64::from(one.offset_delta)), one));
     let (offset, record) = placed.find(|(offset, _)| *offset >= from)?;
     let created = Timestamp(batch.base_timestamp().0.saturating_add(record.timestamp_delta));
-    Some((offset, if appended { batch.max_timestamp() } else { created }))
+    let timestamp = if appended { batch.max_timestamp() } else { created };
+    Some((offset, timestamp, record.key.map(<[u8]>::to_vec)))
 }

@@ -17,6 +17,8 @@ use std::time::Duration;
 use milena_client::admin::{TopicPartition, WaitingRecords};
 use milena_protocol::ids::{Offset, Timestamp};
 
+use crate::queue::QueueStatus;
+
 /// The largest lag that is checked for being only transaction markers where no age is needed.
 pub const MAX_MARKER_LAG: i64 = 15;
 
@@ -42,6 +44,8 @@ pub struct PartitionLag {
     pub retries: Option<WaitingRecords>,
     /// The records of a share group that are in their delivery delay.
     pub delayed: Option<WaitingRecords>,
+    /// The records of a share group that wait for their key or their delivery time.
+    pub queue: Option<QueueStatus>,
     /// The records that a share group has yet to process; some after its start offset may be done.
     pub unprocessed: Option<i64>,
     /// Whether the offsets that are left are known to hold no record for the group.
@@ -63,6 +67,7 @@ impl PartitionLag {
             age: None,
             retries: None,
             delayed: None,
+            queue: None,
             unprocessed: None,
             is_caught_up: false,
             is_unavailable: false,
@@ -119,6 +124,8 @@ impl PartitionLag {
         self.age = match timestamp {
             None => Some(Duration::ZERO),
             Some(Timestamp::NONE) => None,
+            // The oldest record may not be due yet.
+            Some(_) if self.queue.as_ref().is_some_and(|it| it.scheduled > 0) => None,
             // Producers' clocks may be ahead of ours.
             Some(time) => Some(Duration::from_millis(
                 u64::try_from(now.0.saturating_sub(time.0)).unwrap_or(0),

@@ -56,11 +56,13 @@ pub enum StatusKind {
     MirrorCheck = 18,
     /// Syncs one byte in each directory, and reports how long that took.
     DiskCheck = 19,
+    /// The blocked and scheduled records of a share group in the partitions that the broker leads.
+    Queue = 20,
 }
 
 impl StatusKind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::Health,
         Self::Observations,
         Self::TopicRates,
@@ -81,6 +83,7 @@ impl StatusKind {
         Self::MirrorProgress,
         Self::MirrorCheck,
         Self::DiskCheck,
+        Self::Queue,
     ];
 
     /// Whether it makes the broker write, or send requests to another system, and so needs ALTER on
@@ -119,6 +122,7 @@ impl StatusKind {
             | Self::MirrorProgress
             | Self::MirrorCheck
             | Self::DiskCheck
+            | Self::Queue
             | Self::ZooKeeper
             | Self::NodeHistory
             | Self::TopicHistory

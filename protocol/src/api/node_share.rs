@@ -48,6 +48,8 @@ describe_offsets! {
     delayed_records: i64 [0.., tag 10003, default -1],
     first_delivery_at: Timestamp [0.., tag 10004, default Timestamp::NONE],
     last_delivery_at: Timestamp [0.., tag 10005, default Timestamp::NONE],
+    /// The leader's report on blocked and scheduled records, in JSON; empty if it has none.
+    queue_status: Text [0.., tag 10006],
     /// The digest of the finished ranges; −1 unless they were requested.
     finished_digest: i64 [0.., tag 10030, default -1],
     /// Empty if they exceed `max_ranges_bytes`.

@@ -22,6 +22,7 @@ mod monitoring;
 mod offsets;
 mod openapi;
 mod operations;
+mod queue_reports;
 mod queues;
 mod records;
 mod resources;

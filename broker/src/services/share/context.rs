@@ -17,6 +17,7 @@ use milena_runtime::system::clock::{SteadyClock, WallClock};
 use super::dead_letter_writer::DeadLetterWriter;
 use super::excerpts::ExcerptCache;
 use super::persister::SharePersister;
+use super::removals::Removals;
 use crate::services::tiering::Tiering;
 
 pub struct ShareContext {
@@ -37,6 +38,7 @@ pub struct ShareContext {
     /// The estimated size of all indexes of keys and delivery times.
     pub index_bytes: AtomicUsize,
     pub(super) excerpts: ExcerptCache,
+    pub(super) removals: Removals,
 }
 
 impl ShareContext {

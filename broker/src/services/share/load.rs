@@ -39,12 +39,16 @@ pub(super) async fn load(
         None => begin_group(context, key, partition, &state, &mut mark).await?,
     };
     let offsets = partition.reader().offsets();
+    let settings = context.partition_settings(key);
+    if settings.scans() {
+        context.removals.note_loaded(key, &state, offsets.log_start_offset);
+    }
     let is_large = state.batches.len() > LARGE_BATCHES;
     let begin = SharePartitionStart {
         state,
         start,
         log: offsets.log_start_offset..offsets.log_end_offset,
-        settings: context.partition_settings(key),
+        settings,
         now: context.now(),
         append_times,
     };

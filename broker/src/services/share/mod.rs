@@ -16,6 +16,8 @@ pub mod partition;
 pub mod partitions;
 pub mod persister;
 pub mod proxies;
+mod removals;
+mod report;
 mod scan;
 mod schedule_copier;
 mod schedule_writer;

@@ -353,6 +353,22 @@ impl LiveSharePartition {
         self.state.lock().machine.has_receipts()
     }
 
+    /// Updates an index for a report. Drops a lingering one whose group was reset or deleted.
+    pub(super) async fn refresh(self: &Arc<Self>) {
+        if self.is_over() {
+            let Ok(stored) = self.context.states.summary(&self.key, self.epoch).await else {
+                return;
+            };
+            let matches = self.state.lock().mark.matches(&stored);
+            if !matches && self.is_over() {
+                return self.end();
+            }
+        }
+        if !self.is_resuming() {
+            self.step(ShareInput::Tick);
+        }
+    }
+
     /// The number of records waiting to be dead-lettered.
     pub(super) fn archiving_records(&self) -> i64 {
         self.state.lock().machine.archiving_records()
@@ -522,7 +538,12 @@ impl LiveSharePartition {
         }
         let log_start = offsets.log_start_offset;
         if log_start > state.machine.start() {
+            let before = state.machine.held().removed;
             state.machine.step(now, ShareInput::LogStart(log_start), outputs);
+            if state.settings.scans() {
+                let removed = state.machine.held().removed - before;
+                self.context.removals.note(&self.key, removed, log_start);
+            }
         }
         let metadata_at = self.context.metadata.image().offset();
         if metadata_at != state.settings_at {

@@ -210,15 +210,15 @@ impl SharePartitions {
             && !self.context.settings(&key.group).delay.is_zero()
     }
 
+    pub(super) fn all_live(&self) -> Vec<Arc<LiveSharePartition>> {
+        self.table.lock().entries.values().filter_map(ShareEntry::live).collect()
+    }
+
     /// The groups whose dead letters cannot be written.
     #[must_use]
     pub fn held_letters(&self) -> OrdMap<String, HeldLetters> {
-        let live: Vec<Arc<LiveSharePartition>> = {
-            let table = self.table.lock();
-            table.entries.values().filter_map(ShareEntry::live).collect()
-        };
         let mut groups: OrdMap<String, HeldLetters> = OrdMap::new();
-        for live in live {
+        for live in self.all_live() {
             if let Some(held) = live.held_letters() {
                 let group = groups.entry(live.key().group.to_string()).or_default();
                 group.records += held.records;

@@ -58,6 +58,7 @@ impl ShareGroups {
             ),
             clock: SteadyClock::default(),
             wall_clock: WallClock,
+            removals: Default::default(),
             index_bytes: Default::default(),
             excerpts: Default::default(),
         }));

@@ -1,6 +1,6 @@
 //! Recognizes a stored state that was reset, deleted or extended while its group had no members.
 
-use milena_coordinators::share::state::{ShareState, ShareStateChange};
+use milena_coordinators::share::state::{ShareState, ShareStateChange, ShareStateSummary};
 use milena_protocol::ids::Offset;
 
 /// The epoch alone is not enough, because a group that is created again repeats its epochs.
@@ -22,6 +22,11 @@ impl StateMark {
             end: start.max(state.batches.last().map(|it| it.span().end)),
             finished,
         }
+    }
+
+    pub(super) fn matches(&self, stored: &ShareStateSummary) -> bool {
+        (self.epoch, self.start, self.finished)
+            == (stored.state_epoch, stored.start, stored.delivery_complete_count)
     }
 
     pub(super) fn apply(&mut self, change: &ShareStateChange) {

@@ -10,6 +10,7 @@ use milena_client::consumer::Isolation;
 use milena_protocol::ids::Timestamp;
 use milena_reports::format::counts::{counted, format_count};
 use milena_reports::lag::PartitionLag;
+use milena_reports::queue::QueueStatus;
 
 use super::description::SHARE;
 use crate::join::join_all;
@@ -106,8 +107,9 @@ pub async fn committed(
         let offsets = admin.group_offsets(&group.group).await?.into_iter();
         return Ok(offsets.map(|(at, offset)| PartitionLag::new(at, Some(offset))).collect());
     }
-    let positions = admin.share_group_progress(&group.group).await?.into_iter();
-    let lags = positions.map(|(partition, progress)| PartitionLag {
+    let positions = admin.share_group_reports(&group.group).await?.into_iter();
+    let lags = positions.map(|(partition, (progress, report))| PartitionLag {
+        queue: QueueStatus::from_json(&report),
         unprocessed: progress.position.and_then(|position| position.lag),
         retries: progress.retries,
         delayed: progress.delayed,

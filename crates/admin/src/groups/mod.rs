@@ -1,5 +1,6 @@
 //! Groups of all kinds: listing, describing, consumer lag and offset resets.
 
+pub mod blockers;
 mod description;
 pub mod lag;
 mod list;

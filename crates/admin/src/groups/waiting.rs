@@ -1,4 +1,4 @@
-//! The records of a share group that wait for their retry backoff or their delivery delay.
+//! The records of a share group that wait for a time, or for an earlier record with their key.
 
 use std::time::Duration;
 
@@ -15,6 +15,31 @@ pub fn retries(lags: &[PartitionLag]) -> Option<WaitingRecords> {
 /// Returns the records in their delivery delay, in all partitions.
 pub fn delayed(lags: &[PartitionLag]) -> Option<WaitingRecords> {
     lags.iter().filter_map(|lag| lag.delayed).reduce(WaitingRecords::plus)
+}
+
+/// Counts the records whose delivery time is in the future, and formats when the next is due.
+pub fn scheduled(lags: &[PartitionLag], now: Timestamp) -> Option<(i64, String)> {
+    let queues = || lags.iter().flat_map(|lag| &lag.queue);
+    let next = Timestamp(queues().filter_map(|queue| queue.next_due_ms).min()?);
+    let all = WaitingRecords::new(queues().map(|queue| queue.scheduled).sum(), next, next)?;
+    Some((all.records, format_due(all, now)))
+}
+
+/// Counts the records that wait for an earlier one with the same key, in all partitions.
+pub fn blocked(lags: &[PartitionLag]) -> i64 {
+    lags.iter().flat_map(|lag| &lag.queue).map(|queue| queue.blocked).sum()
+}
+
+/// Describes full look-aheads and deleted waiting records.
+pub fn warnings(lags: &[PartitionLag]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for PartitionLag { partition: (topic, index), queue, .. } in lags {
+        let [_, stopped, removed] = queue.as_ref().map(|it| it.problems()).unwrap_or_default();
+        let name = format!("partition {topic}-{index}");
+        warnings.extend(stopped.map(|why| format!("{name} holds later records back, as {why}")));
+        warnings.extend(removed.map(|what| format!("{name}: {what}, by retention or a trim")));
+    }
+    warnings
 }
 
 /// Formats when records are due: `in 45 s`, or `in 45 s to 3 min`.

@@ -24,6 +24,8 @@ use super::state::{DeliveryState, StateBatch};
 
 /// The most batches in a chunk. It has at least half as many, unless it is the only one.
 const CHUNK_BATCHES: usize = 64;
+/// Bounds the time for which a report holds up deliveries.
+const MAX_COUNTED_CHUNKS: usize = 16_384;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct BatchList {
@@ -156,6 +158,25 @@ impl BatchList {
 
     pub(super) fn next_due_at(&self) -> Option<Timestamp> {
         self.due.first().map(|(due_at, _)| *due_at)
+    }
+
+    /// Counts the records that are not due, and returns when the first of them is. Both are
+    /// estimated if more than [`MAX_COUNTED_CHUNKS`] have due records.
+    pub(super) fn not_due(&self, now: Timestamp) -> (i64, Option<Timestamp>) {
+        let split = (now, Offset(i64::MAX));
+        let step = self.due.range(..split).count() / MAX_COUNTED_CHUNKS + 1;
+        let mut records = self.records();
+        let mut next = self.due.range(split..).next().map(|(due_at, _)| *due_at);
+        for (_, first) in self.due.range(..split).step_by(step) {
+            for batch in self.chunks.get(first).into_iter().flat_map(|it| unpack(*first, &it.bytes))
+            {
+                match self.backoff.and_then(|backoff| due(backoff, &batch)) {
+                    Some(at) if at > now => next = Some(next.map_or(at, |next| next.min(at))),
+                    _ => records -= records_in(&batch) as i64 * step as i64,
+                }
+            }
+        }
+        (next.map_or(0, |_| records.max(1)), next)
     }
 
     /// Removes and returns up to `records` records that are due.
@@ -347,6 +368,12 @@ mod tests {
             }
             list.schedule(backoff);
             let (now, mut taken) = (Timestamp(1_500), Vec::new());
+            let later: Vec<_> =
+                plain.iter().copied().filter(|it| it.failed_at > Some(Timestamp(0))).collect();
+            let mut timed = BatchList::default();
+            timed.schedule(backoff);
+            timed.merge(&list.iter().filter(|it| it.failed_at.is_some()).collect::<Vec<_>>());
+            assert_eq!(timed.not_due(now).0, offsets(&later).len() as i64, "seed {seed}");
             while list.next_due_at().is_some_and(|due_at| due_at <= now) {
                 let some = list.take_due(now, 50);
                 assert!((1..=50).contains(&offsets(&some).len()), "seed {seed}");

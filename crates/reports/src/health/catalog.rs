@@ -407,6 +407,43 @@ pub(super) const HELD_DEAD_LETTERS: FindingKind = FindingKind {
     command: None,
 };
 
+pub(super) const BLOCKED_KEYS: FindingKind = FindingKind {
+    id: "share partitions with failing keys",
+    one: "1 share partition has a failing record that blocks its key",
+    many: "share partitions have failing records that block their keys",
+    advice: "A key continues once its record is accepted, is rejected or reaches the delivery \
+             limit. Fix the worker, or let it reject the record.",
+    command: Some("milena group describe GROUP"),
+};
+
+pub(super) const FULL_LOOK_AHEADS: FindingKind = FindingKind {
+    id: "share partitions that cannot look ahead",
+    one: "1 share partition cannot look further ahead",
+    many: "share partitions cannot look further ahead",
+    advice: "Later records are not delivered, whatever their key or delivery time. Finish the \
+             blocking records, or use more keys and partitions.",
+    command: Some("milena group describe GROUP"),
+};
+
+pub(super) const REMOVED_WAITING_RECORDS: FindingKind = FindingKind {
+    id: "share partitions that have lost waiting records",
+    one: "1 share partition has lost waiting records",
+    many: "share partitions have lost waiting records",
+    advice: "Retention or a trim deleted them. Produce them again, and check the topic's \
+             retention.ms and retention.bytes and the producers' timestamps. This warning ends \
+             after a day.",
+    command: None,
+};
+
+pub(super) const FAILING_COPIES: FindingKind = FindingKind {
+    id: "partitions whose due records cannot be copied",
+    one: "1 partition cannot copy due records to its target topic",
+    many: "partitions cannot copy due records to their target topics",
+    advice: "The broker retries until retention deletes the records. Create or fix the target \
+             topic, or change milena.schedule.target.",
+    command: None,
+};
+
 pub(super) const REBALANCING_GROUPS: FindingKind = FindingKind {
     id: "groups that rebalance without end",
     one: "1 group keeps rebalancing",

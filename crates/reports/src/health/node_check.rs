@@ -4,10 +4,11 @@ use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::ids::NodeId;
 
 use super::catalog::{
-    BLOCKED_BALANCER, BLOCKED_CONSUMERS, CA_WARNINGS, CERTIFICATES, CLOCK_SKEW, DEGRADED_DISKS,
-    EXHAUSTED_NODES, FULL_DISKS, HELD_DEAD_LETTERS, HUNG_NODES, JOINING_VOTERS, LONG_TRANSACTIONS,
-    LOW_DISKS, OFFLINE_DIRECTORIES, OFFLINE_LOGS, PENDING_BALANCE, QUARANTINED_FILES,
-    REBALANCING_GROUPS, REGISTRY_FAILURES, REGISTRY_WARNINGS, SLOW_FOLLOWERS, STALLED_NODES,
+    BLOCKED_BALANCER, BLOCKED_CONSUMERS, BLOCKED_KEYS, CA_WARNINGS, CERTIFICATES, CLOCK_SKEW,
+    DEGRADED_DISKS, EXHAUSTED_NODES, FAILING_COPIES, FULL_DISKS, FULL_LOOK_AHEADS,
+    HELD_DEAD_LETTERS, HUNG_NODES, JOINING_VOTERS, LONG_TRANSACTIONS, LOW_DISKS,
+    OFFLINE_DIRECTORIES, OFFLINE_LOGS, PENDING_BALANCE, QUARANTINED_FILES, REBALANCING_GROUPS,
+    REGISTRY_FAILURES, REGISTRY_WARNINGS, REMOVED_WAITING_RECORDS, SLOW_FOLLOWERS, STALLED_NODES,
     STRAY_LOGS, UNBALANCED_CLUSTER, ZOOKEEPER_OUTAGES,
 };
 use super::clocks::skewed_clocks;
@@ -25,6 +26,7 @@ use crate::format::counts::counted;
 use crate::format::duration::format_seconds;
 use crate::format::names::{NameKind, rewrite_names};
 use crate::format::size::format_bytes;
+use crate::queue::QueueReport;
 
 /// The maximum number of stalls reported per node. Further ones usually follow from these.
 const MAX_STALLS: usize = 3;
@@ -68,6 +70,10 @@ pub(super) struct NodeCheck {
     blocked_consumers: AffectedItems,
     rebalancing_groups: AffectedItems,
     held_dead_letters: AffectedItems,
+    blocked_keys: AffectedItems,
+    full_look_aheads: AffectedItems,
+    removed_records: AffectedItems,
+    failing_copies: AffectedItems,
     certificates: Vec<String>,
     /// All nodes report the same ones.
     ca_warnings: OrdSet<String>,
@@ -99,6 +105,7 @@ impl NodeCheck {
         self.check_stalls(node, observed, may_see);
         self.check_storage(node, report, may_see);
         self.check_consumers(observed, may_see);
+        self.check_queues(observed, may_see);
         self.mirrors.add(&observed.mirrors, &|topic| may_see(ObservedName::Topic(topic)));
         let transactions = report.long_transactions.iter();
         let visible = transactions.filter(|id| may_see(ObservedName::TransactionalId(id)));
@@ -201,6 +208,24 @@ impl NodeCheck {
         }
     }
 
+    fn check_queues(&mut self, observed: &NodeObservations, may_see: NameFilter<'_>) {
+        for QueueReport { group, topic, partition, status } in &observed.queues {
+            let is_visible =
+                may_see(ObservedName::Group(group)) && may_see(ObservedName::Topic(topic));
+            let kinds =
+                [&mut self.blocked_keys, &mut self.full_look_aheads, &mut self.removed_records];
+            for (items, problem) in kinds.into_iter().zip(status.problems()) {
+                let Some(problem) = problem else { continue };
+                items.add(is_visible.then(|| format!("{group} in {topic}-{partition}: {problem}")));
+            }
+        }
+        for (partition, why) in &observed.failing_copies {
+            let topic = partition.rsplit_once('-').map_or(&**partition, |(topic, _)| topic);
+            let is_visible = may_see(ObservedName::Topic(topic));
+            self.failing_copies.add(is_visible.then(|| format!("{partition}: {why}")));
+        }
+    }
+
     pub fn into_findings(self, unavailable: &UnavailableBrokers) -> NodeFindings {
         let mut failures = Vec::from(self.damage.findings());
         failures.extend(self.offline_storage.findings());
@@ -235,6 +260,10 @@ impl NodeCheck {
                 Finding::new(&LONG_TRANSACTIONS, self.long_transactions),
                 self.blocked_consumers.into_finding(&BLOCKED_CONSUMERS),
                 self.held_dead_letters.into_finding(&HELD_DEAD_LETTERS),
+                self.blocked_keys.into_finding(&BLOCKED_KEYS),
+                self.full_look_aheads.into_finding(&FULL_LOOK_AHEADS),
+                self.removed_records.into_finding(&REMOVED_WAITING_RECORDS),
+                self.failing_copies.into_finding(&FAILING_COPIES),
                 self.rebalancing_groups.into_finding(&REBALANCING_GROUPS),
                 Finding::new(&BLOCKED_BALANCER, self.balance.blocked),
                 self.stray_logs.into_finding(&STRAY_LOGS),

@@ -11,6 +11,7 @@ use super::replica_losses::ReplicaLosses;
 use crate::balance::BalanceAdvice;
 use crate::format::counts::counted;
 use crate::format::duration::format_seconds;
+use crate::queue::QueueReport;
 use crate::tier::TierProblems;
 
 /// Problems that only a node itself can detect.
@@ -28,6 +29,12 @@ pub struct NodeObservations {
     pub ca_warnings: Vec<String>,
     /// Share groups whose dead letters cannot be written, with the count and the reason.
     pub held_letters: OrdMap<String, HeldLetters>,
+    /// Share partitions with a failing key, a full look-ahead or deleted waiting records.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub queues: Vec<QueueReport>,
+    /// Partitions whose due records cannot be copied to the target topic, with the reason.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub failing_copies: OrdMap<String, String>,
     /// Unreadable ranges of the node's logs.
     pub damaged_ranges: Vec<DamageReport>,
     /// The current stalls, as sentences with marked [names](crate::format::names).

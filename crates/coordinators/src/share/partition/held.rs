@@ -11,6 +11,7 @@ use super::rules::ShareRules;
 
 /// Bounds the search for blocking records, because millions can be scheduled.
 const MAX_SEARCHED_RECORDS: usize = 1_500_000;
+const MAX_SEARCHED_RETRIES: usize = 100_000;
 
 /// The scanned records that cannot be delivered yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,8 +26,8 @@ pub struct HeldRecords {
     pub is_look_ahead_full: bool,
     /// Whether so many records are scheduled that no later ones are scanned.
     pub is_schedule_full: bool,
-    /// Scheduled records that were deleted from the log since the state was loaded.
-    pub removed_scheduled: i64,
+    /// Unfinished offsets that were deleted from the log since the state was loaded.
+    pub removed: i64,
     /// Records in the index of keys, at about 27 bytes each.
     pub indexed: i64,
 }
@@ -46,8 +47,8 @@ pub struct KeyBlocker {
 pub enum BlockerState {
     /// A fetch.
     Available,
-    /// An acknowledgement by this member.
-    Acquired(Text),
+    /// An acknowledgement by this member, whose lock expires at this time.
+    Acquired(Text, Timestamp),
     /// Its retry at this time.
     Backoff(Timestamp),
     /// This delivery time.
@@ -65,19 +66,38 @@ impl<R: ShareRules> SharePartition<R> {
             next_due_at: self.waiting.scheduled.next_due_at(),
             is_look_ahead_full: self.look_ahead_left() <= 0,
             is_schedule_full: self.is_schedule_full(),
-            removed_scheduled: self.scan.removed_scheduled,
+            removed: self.scan.removed,
             indexed: self.keys.len() as i64,
         }
     }
 
-    /// Returns up to `max` blocking records, those that block the most first. There are none
-    /// unless a due record is blocked.
+    /// Counts the records whose delivery time is after `now`, and returns the first such time.
+    pub fn not_due(&self, now: Timestamp) -> (i64, Option<Timestamp>) {
+        self.waiting.scheduled.not_due(now)
+    }
+
+    /// Returns up to `max` blocking records: the one that blocks the most, those that have failed,
+    /// and then the others. There are none unless a due record is blocked.
     pub fn blockers(&self, max: usize) -> Vec<KeyBlocker> {
-        if self.waiting.blocked.len() == 0 {
+        if max == 0 || self.waiting.blocked.len() == 0 {
             return Vec::new();
         }
         let mut found = self.keys.blockers(MAX_SEARCHED_RECORDS);
         found.sort_unstable_by_key(|(offset, blocked)| (Reverse(*blocked), *offset));
+        let retries = self.waiting.retries.iter().take(MAX_SEARCHED_RETRIES);
+        let retries: Vec<_> = retries.map(|batch| batch.span()).collect();
+        let has_failed = |offset: Offset| {
+            let retry = retries.get(retries.partition_point(|span| span.end <= offset));
+            retry.is_some_and(|span| span.start <= offset)
+                || self.ranges.around(offset).is_some_and(|(_, it)| it.count > 1)
+        };
+        let mut listed = 1;
+        for index in 1..found.len() {
+            if listed < max && has_failed(found[index].0) {
+                found[listed..=index].rotate_right(1);
+                listed += 1;
+            }
+        }
         let described = found.into_iter().take(max).map(|(offset, blocked)| {
             let (state, delivery_count) =
                 self.describe(offset).unwrap_or((BlockerState::Storing, 0));
@@ -97,7 +117,9 @@ impl<R: ShareRules> SharePartition<R> {
         let (_, delivery) = self.ranges.around(offset)?;
         let state = match &delivery.phase {
             DeliveryPhase::Available => BlockerState::Available,
-            DeliveryPhase::Acquired(lock) => BlockerState::Acquired(lock.member.clone()),
+            DeliveryPhase::Acquired(lock) => {
+                BlockerState::Acquired(lock.member.clone(), self.origin.wall_at(lock.until))
+            }
             _ => BlockerState::Storing,
         };
         Some((state, delivery.count))

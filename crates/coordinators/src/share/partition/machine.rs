@@ -271,14 +271,21 @@ impl<R: ShareRules> SharePartition<R> {
     }
 
     fn forget_before(&mut self, offset: Offset) {
-        let scheduled = self.waiting.scheduled.records();
+        let open = self.open_records() + (offset.0 - self.ranges.end().0).max(0);
         self.waiting.forget_before(offset);
-        self.scan.removed_scheduled += scheduled - self.waiting.scheduled.records();
         if R::unblocks_after_retention() {
             self.keys.finish(Offset::ZERO..offset);
         }
         self.ranges.keep_from(self.waiting.first());
         self.ranges.forget_before(offset);
+        self.scan.removed += open - self.open_records();
+    }
+
+    /// Counts the unfinished records below the end of the ranges.
+    pub(super) fn open_records(&self) -> i64 {
+        let totals = self.ranges.totals();
+        let waiting = totals.failed + self.waiting.records();
+        totals.available + totals.acquired + totals.archiving + waiting
     }
 
     pub(super) fn free_expired(&mut self, now: MonotonicTime) {

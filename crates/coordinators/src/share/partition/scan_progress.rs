@@ -21,5 +21,5 @@ pub(super) struct ScanProgress {
     /// The latest delivery time that an available or blocked record can have.
     pub(super) latest_due: Option<Timestamp>,
     /// The number of records that were deleted while they were scheduled.
-    pub(super) removed_scheduled: i64,
+    pub(super) removed: i64,
 }

@@ -72,10 +72,7 @@ impl<R: ShareRules> SharePartition<R> {
             self.written(now, Ok(()), outputs);
             return;
         }
-        let totals = self.ranges.totals();
-        let waiting = totals.failed + self.waiting.records();
-        let open = totals.available + totals.acquired + totals.archiving + waiting;
-        let finished = count(&(start..self.ranges.end())) - open;
+        let finished = count(&(start..self.ranges.end())) - self.open_records();
         outputs.push(ShareOutput::Write(ShareStateChange {
             state_epoch: self.state_epoch,
             leader_epoch: self.leader_epoch,

@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use milena_admin::groups::{lag, waiting};
+use milena_admin::groups::{blockers, lag, waiting};
 use milena_client::admin::GroupMember;
 use milena_reports::history::Metric;
+use milena_reports::lag::PartitionLag;
 
 use super::header::{GroupTab, group_page, state_badge};
 use super::progress::{GroupProgress, format_age, format_offset};
 use super::{delete, reset};
 use crate::console::fields::PathName;
+use crate::console::records::list::record_path;
 use crate::console::ui::format::{NONE, count, number};
 use crate::console::ui::{
     ButtonStyle, Chart, FormInput, PageResult, Section, Stat, Table, TableQuery, Tone, Unit, alert,
@@ -25,7 +27,9 @@ const TIME_LIMIT: Duration = Duration::from_secs(2);
 const HISTORY_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub async fn show(context: HttpRequestContext, id: PathName, query: TableQuery) -> PageResult {
-    let progress = GroupProgress::load(&context, &id, TIME_LIMIT).await?;
+    let mut progress = GroupProgress::load(&context, &id, TIME_LIMIT).await?;
+    context.add_blocked_keys(&mut progress.partitions).await;
+    let keys = blocked_keys(&query.prefixed("keys."), &mut progress.partitions);
     let history = context.lag_series(&id, HISTORY_TIMEOUT).await.points(Metric::Lag);
     let group = &progress.group;
     let total = context.total_lag(&progress.partitions);
@@ -43,11 +47,24 @@ pub async fn show(context: HttpRequestContext, id: PathName, query: TableQuery) 
         let due = waiting::format_due(found?, context.broker.clock.now());
         Some(Stat::new(label, number(found?.records)).note(format!("Due {due}")))
     }));
+    if let Some((records, due)) =
+        waiting::scheduled(&progress.partitions, context.broker.clock.now())
+    {
+        figures.push(Stat::new("Scheduled", number(records)).note(format!("Next due {due}")));
+    }
+    let blocked = waiting::blocked(&progress.partitions);
+    figures.extend((blocked > 0).then(|| Stat::new("Blocked by key order", number(blocked))));
     let content = html! {
         (stats(&figures))
         @for caveat in total.caveats() {
             p.quiet { (sentence(&caveat)) }
         }
+        @let warnings = waiting::warnings(&progress.partitions);
+        @if !warnings.is_empty() {
+            @let lines = html! { @for warning in &warnings { p { (sentence(warning)) } } };
+            (alert(Tone::Warning, "Some records are not delivered", &lines))
+        }
+        @if blocked > 0 { (section("Blocked keys", &html! {}, &keys)) }
         (Chart::new("Consumer lag", Unit::Count).series("Lag", history).render())
         @if let Some(error) = &progress.lag_error {
             (alert(Tone::Warning, "The lag is unknown", &html! { p { (sentence(error)) } }))
@@ -121,6 +138,26 @@ fn partitions(
                 html! {
                     @if group.members.is_empty() { (reset.dialog("Reset", ButtonStyle::Small)) }
                 },
+            ]
+        })
+}
+
+fn blocked_keys(query: &TableQuery, lags: &mut [PartitionLag]) -> Markup {
+    Table::new("Blocked keys", query, blockers::worst(lags))
+        .text("Key")
+        .text("Partition")
+        .number("Offset")
+        .number("Attempts")
+        .number("Records behind")
+        .wide("State")
+        .render(|((topic, index), blocker)| {
+            vec![
+                long_text(blocker.key.as_deref().unwrap_or(NONE)),
+                long_text(&format!("{topic}-{index}")),
+                user_link(&record_path(topic, index.0, blocker.offset), &number(blocker.offset)),
+                html! { (blocker.attempts) },
+                html! { (number(blocker.behind)) },
+                html! { (blocker.state_until()) span.sub { (sentence(&blocker.next_step)) } },
             ]
         })
 }

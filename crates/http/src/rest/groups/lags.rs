@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use axum::Json;
 use axum::extract::Query;
 use milena_admin::groups::SHARE;
+use milena_admin::groups::blockers;
 use milena_admin::groups::lag::{self, LagTotal};
 use milena_base::sort::StableSort;
 use milena_broker::access::{AclOperation, AclResource};
@@ -267,6 +268,11 @@ impl HttpRequestContext {
                 lag.set_range(*range);
             }
         }
+    }
+
+    /// Adds the keys of blocking records, in the topics that the caller may read.
+    pub async fn add_blocked_keys(&self, lags: &mut [PartitionLag]) {
+        blockers::add_keys(&self.admin(), lags, &|topic| self.may_read(topic)).await;
     }
 
     fn may_read(&self, topic: &str) -> bool {

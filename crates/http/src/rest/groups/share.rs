@@ -9,6 +9,7 @@ use milena_base::collections::OrdSet;
 use milena_base::sort::StableSort;
 use milena_client::admin::{DescribedGroup, TopicPartition, WaitingRecords};
 use milena_client::consumer::Isolation;
+use milena_reports::queue::QueueStatus;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -52,7 +53,7 @@ pub struct ShareLag {
     partition_id: i32,
     /// The offset of the first unprocessed record; null if the group has not started.
     start_offset: Option<i64>,
-    /// The number of unprocessed records; null if unknown.
+    /// The number of unprocessed records, except scheduled ones; null if unknown.
     lag: Option<i64>,
     /// The records in their retry backoff. Absent if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -60,6 +61,10 @@ pub struct ShareLag {
     /// The records in their delivery delay, judged by their timestamps. Absent if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     delayed: Option<ShareWaitingRecords>,
+    /// Key order and delivery times. Absent without them, and while the group has not fetched from
+    /// the partition's leader for some minutes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    queue: Option<QueueStatus>,
 }
 
 /// Records that a share group does not receive until they are due.
@@ -166,6 +171,7 @@ pub async fn lags(at: ClusterRequest<ShareGroupPath>) -> Result<Json<List<ShareL
     let group = encode_path_segment(id);
     let path = format!("/share-groups/{group}/lags");
     let mut progress = at.lags(&described, Isolation::ReadUncommitted, None).await?;
+    at.add_blocked_keys(&mut progress).await;
     progress.stable_sort_by(|one, other| one.partition.cmp(&other.partition));
     check_repeated_ids(progress.iter().map(|_| id.len()))?;
     let data = progress.into_iter().map(|one| {
@@ -182,6 +188,7 @@ pub async fn lags(at: ClusterRequest<ShareGroupPath>) -> Result<Json<List<ShareL
             lag: one.offsets(),
             retries: one.retries.map(Into::into),
             delayed: one.delayed.map(Into::into),
+            queue: one.queue,
         }
     });
     let data = data.collect();
