@@ -1,5 +1,7 @@
 //! Retry backoff and delivery delay, with a simulated clock, log and share coordinator.
 
+mod scanning;
+
 use std::ops::Range;
 use std::time::Duration;
 
@@ -10,7 +12,8 @@ use super::acknowledgement::AcknowledgeType::{Accept, Release};
 use super::acknowledgement::{AcknowledgeType, Acknowledgement};
 use super::delay::AppendTimes;
 use super::input::{
-    AcknowledgeId, AcquireMode, AcquireRequest, Acquisition, LogBatch, ShareInput, ShareOutput,
+    AcknowledgeId, AcquireMode, AcquireRequest, Acquisition, LogBatch, Scan, ScannedRecord,
+    ShareInput, ShareOutput,
 };
 use super::machine::{SharePartition, SharePartitionStart};
 use super::settings::ShareSettings;
@@ -64,6 +67,8 @@ struct Queue {
     stored_start: Offset,
     stored: BatchList,
     log: Vec<LogBatch>,
+    /// Those with a key or a delivery time.
+    records: Vec<ScannedRecord>,
     now: i64,
     wakes: usize,
 }
@@ -72,7 +77,15 @@ impl Queue {
     fn new(settings: ShareSettings) -> Self {
         let machine = begin(ShareState::ABSENT, Offset::ZERO, settings, START_MS, <_>::default());
         let (stored_start, stored) = (Offset::ZERO, BatchList::default());
-        Self { machine, stored_start, stored, log: Vec::new(), now: START_MS, wakes: 0 }
+        Self {
+            machine,
+            stored_start,
+            stored,
+            log: Vec::new(),
+            records: Vec::new(),
+            now: START_MS,
+            wakes: 0,
+        }
     }
 
     fn fail_over(&mut self) {
@@ -130,20 +143,33 @@ impl Queue {
 
     fn fetch(&mut self) -> Vec<Range<i64>> {
         let request = AcquireRequest { member: "m".into(), has_others: false, max_records: 500 };
-        while let Some(range) =
-            self.machine.next_range(clock(self.now).instant, self.log_end(), &request)
-        {
-            let from = self.log.partition_point(|batch| batch.end <= range.offsets.start);
-            let read = self.log[from..].iter().take_while(|batch| batch.first < range.offsets.end);
-            let batches = read.copied().collect();
+        loop {
+            let (now, upper) = (clock(self.now).instant, self.log_end());
+            let Some(range) = self.machine.next_range(now, upper, &request) else {
+                let Some(range) = self.machine.next_scan(upper, 0) else { return Vec::new() };
+                let batches = self.read(&range.offsets);
+                let index = |offset| self.records.partition_point(|it| it.offset < offset);
+                let records = index(batches[0].first)..index(batches[batches.len() - 1].end);
+                let records = self.records[records].to_vec();
+                self.step(ShareInput::Scanned(Scan { range, batches, records }));
+                continue;
+            };
+            let batches = self.read(&range.offsets);
             let (request, mode) = (request.clone(), AcquireMode::BatchOptimized);
             let wanted = Acquisition { request, range, batches, batch_size: 500, mode };
-            let acquired = self.step(ShareInput::Acquire(wanted));
+            let acquired = self.step(match self.machine.settings.scans() {
+                true => ShareInput::AcquireEligible(wanted),
+                false => ShareInput::Acquire(wanted),
+            });
             if !acquired.is_empty() {
                 return acquired;
             }
         }
-        Vec::new()
+    }
+
+    fn read(&self, offsets: &Range<Offset>) -> Vec<LogBatch> {
+        let from = self.log.partition_point(|batch| batch.end <= offsets.start);
+        self.log[from..].iter().take_while(|batch| batch.first < offsets.end).copied().collect()
     }
 
     fn fetch_offsets(&mut self) -> Vec<i64> {
