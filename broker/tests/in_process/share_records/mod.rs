@@ -5,6 +5,7 @@
 mod groups;
 mod letters;
 mod member;
+mod order;
 
 use milena_broker::embedded::EmbeddedNode;
 use milena_client::admin::Admin;
@@ -297,4 +298,31 @@ async fn a_group_can_leave_out_aborted_records() {
     assert_eq!(member.fetch().await, [(0, 0, 1), (2, 2, 1)]);
     let mut member = node.join("committed", "one").await;
     assert_eq!(member.fetch().await, [(2, 2, 1)]);
+}
+
+/// Clients close with prefetched records that their application has never seen.
+#[tokio::test(flavor = "multi_thread")]
+async fn closing_a_session_starts_no_backoff_except_for_released_records() {
+    let node = QueueNode::with_group("restarted", &[]).await;
+    configure(&node.servers(), "restarted", "milena.share.retry.backoff.ms", "3600000").await;
+    node.produce(4).await;
+    let mut member = node.join("restarted", "one").await;
+    assert_eq!(member.fetch().await, [(0, 3, 1)]);
+    member.epoch = -1;
+    assert_eq!(member.acknowledge(&[(0, 1, &[ACCEPT, RELEASE])]).await, ErrorCode::NONE);
+    assert_eq!(node.join("restarted", "other").await.fetch().await, [(2, 3, 2)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_connection_starts_a_backoff() {
+    let node = QueueNode::with_group("crashed", &[]).await;
+    configure(&node.servers(), "crashed", "milena.share.retry.backoff.ms", "500").await;
+    node.produce(1).await;
+    let mut member = node.join("crashed", "one").await;
+    let mut other = node.join("crashed", "other").await;
+    let before = std::time::Instant::now();
+    assert_eq!(member.fetch().await, [(0, 0, 1)]);
+    drop(member);
+    assert_eq!(other.fetch().await, [(0, 0, 2)]);
+    assert!(before.elapsed().as_millis() >= 490, "the retry is early");
 }

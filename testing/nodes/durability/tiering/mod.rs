@@ -6,6 +6,7 @@ mod fixture;
 mod flush;
 mod mock_s3;
 mod outdated;
+mod queues;
 mod reads;
 mod replicas;
 mod restorable;
