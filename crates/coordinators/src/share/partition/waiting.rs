@@ -10,6 +10,7 @@ use super::machine::SharePartition;
 use super::offset_spans::OffsetSpans;
 use super::ranges::{Delivery, DeliveryPhase};
 use super::rules::ShareRules;
+use super::scan_progress::MAX_LOOK_AHEAD;
 use crate::share::batches::{runs, split};
 use crate::share::state::{DeliveryState, StateBatch};
 
@@ -55,7 +56,9 @@ impl<R: ShareRules> SharePartition<R> {
 
     pub(super) fn is_schedule_full(&self) -> bool {
         let holes = || self.waiting.all().iter().map(|list| list.holes()).sum::<usize>() as i64;
-        self.settings.has_delivery_times && self.waiting.records() >= MAX_HELD - holes()
+        // The node shortens the look-ahead when it is short of memory.
+        let limit = (MAX_HELD * self.scan.look_ahead / MAX_LOOK_AHEAD).max(MAX_HELD / 100);
+        self.settings.has_delivery_times && self.waiting.records() >= limit - holes()
     }
 
     pub(super) fn has_few_unsaved(&self) -> bool {
