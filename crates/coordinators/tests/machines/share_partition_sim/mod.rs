@@ -73,6 +73,12 @@ fn every_record_is_finished_once_and_held_by_one_member() {
     simulation::holds("SHARE_PARTITION", SEEDS, run::<KafkaShareRules>, &expected);
 }
 
+/// Seed 0, which the quick tests run, has key order and delivery times.
+#[test]
+fn a_group_without_key_order_delivers_in_the_order_of_the_log() {
+    assert_eq!(run::<KafkaShareRules>(5, false).1, None);
+}
+
 #[test]
 fn a_seed_gives_the_same_run_again() {
     simulation::repeats(run::<KafkaShareRules>);

@@ -161,6 +161,9 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         let (mut total, mut before_last, mut last_batch) = (0, 0, None);
         for range in acquired {
             for offset in range.first.0..=range.last.0 {
+                let batch =
+                    wanted.batches.iter().find(|it| (it.first.0..it.end.0).contains(&offset));
+                let batch = batch.ok_or_else(|| format!("Q5: {offset} is not in the response"))?;
                 let entry = self.model.entry(offset);
                 let is_free = self.log.is_record(offset) && entry.phase == Phase::Available;
                 if !is_free || self.confirmed.contains(&offset) {
@@ -169,9 +172,6 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
                 if range.delivery_count != entry.count + 1 {
                     return Err(format!("{offset} is delivered with a wrong count, {range:?}"));
                 }
-                let batch =
-                    wanted.batches.iter().find(|it| (it.first.0..it.end.0).contains(&offset));
-                let batch = batch.ok_or_else(|| format!("Q5: {offset} is not in the response"))?;
                 if last_batch.replace(batch.first) != Some(batch.first) {
                     before_last = total;
                 }
