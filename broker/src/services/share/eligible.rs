@@ -21,6 +21,8 @@ use super::selection::{Selection, spans_within};
 const MAX_ROUNDS: usize = 16;
 /// The most bytes of one partition in a response, which may have to be copied.
 const MAX_BYTES: usize = 4 << 20;
+/// The most reads from the remote tier that a fetch starts at once.
+const MAX_LOADS: usize = 16;
 
 impl LiveSharePartition {
     /// As [`Self::acquire`]. Returns `None` if the settings do not require a scan any more.
@@ -101,7 +103,7 @@ impl LiveSharePartition {
         // Batches are sent whole while at least half of the response is for the member.
         let mut spare: i64 = spans.iter().map(|span| span.end.0 - span.start.0).sum();
         let (mut at, mut wanted, mut reads) = (Offset::ZERO, Vec::new(), Vec::new());
-        let mut has_room = true;
+        let (mut has_room, mut loads) = (true, 0);
         while has_room && let Some(span) = spans.get(spans.partition_point(|it| it.end <= at)) {
             at = at.max(span.start);
             if let Some((batch, kept)) = self.context().excerpts.find(owner, at, now.instant)
@@ -115,7 +117,11 @@ impl LiveSharePartition {
                 break;
             }
             let read = self.read_batches(at..span.end, self.upper(), (max_bytes, true)).await?;
-            let Some(read) = read else { break };
+            let Some(read) = read else {
+                loads += 1;
+                (at, has_room) = (span.end, loads < MAX_LOADS);
+                continue;
+            };
             for (batch, bytes) in read.views() {
                 selection.add_gap(at..if batch.is_for_consumers { batch.first } else { batch.end });
                 at = batch.end;
