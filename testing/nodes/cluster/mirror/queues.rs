@@ -93,6 +93,21 @@ fn a_record_at_a_finished_offset_of_a_cut_tail_is_delivered() {
 }
 
 #[test]
+fn a_switch_back_waits_for_members_that_have_finished_records_of_a_cut_tail() {
+    let (old, new) = (working(&[]), start(1, &[]));
+    follow(&new, "create", &old, "");
+    fail_over(&new);
+    continue_work(&old, "t");
+    let _member = old.spawn("topic consume t --share workers");
+    old.until_prints("group list", "Stable");
+    follow(&old, "reverse", &new, "");
+    let _promotion = old.spawn(&format!("mirror promote {NAME}"));
+    Link::at(old.address()).until_coordinator("the wait", |it| {
+        it.promotion_wait.as_ref().is_some_and(|it| it.contains("members of group workers"))
+    });
+}
+
+#[test]
 fn a_reset_to_the_same_start_offset_is_followed() {
     let (old, new) = (working(&[]), start(1, &[]));
     follow(&new, "create", &old, "");

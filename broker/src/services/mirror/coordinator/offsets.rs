@@ -417,8 +417,10 @@ fn by_key(group: &ListedGroup, topics: &TopicsByName<'_>) -> KeyedOffsets {
 fn outdated_topics(view: &LinkView, theirs: &KeyedOffsets, ours: &KeyedOffsets) -> Vec<Uuid> {
     let has_cuts = view.copying().any(|topic| !topic.entry.cuts.is_empty());
     let outdated = theirs.iter().filter_map(|(key, there)| {
-        let (here, there) = (ours.get(key).map(|it| it.offset), Some(there.offset));
-        (here < there || (has_cuts && here > there)).then_some(key.topic_id)
+        let is_current = ours.get(key).is_some_and(|here| {
+            here.position() == there.position() || (!has_cuts && here.offset > there.offset)
+        });
+        (!is_current).then_some(key.topic_id)
     });
     outdated.collect()
 }
@@ -431,13 +433,18 @@ fn lasting_difference(
 ) -> Option<String> {
     theirs.keys().chain(ours.keys()).find_map(|key| {
         view.topics.get(&key.topic_id)?.attempt()?;
-        let [here, there] = [ours, theirs].map(|it| it.get(key).map(|it| it.offset));
+        let [here, there] = [ours, theirs].map(|it| it.get(key).map(CommittedOffset::position));
         (here != there && (has_members || there.is_none())).then(|| {
             let [here, there] =
-                [here, there].map(|it| it.map_or("none".into(), |it| it.to_string()));
+                [here, there].map(|it| it.map_or("none".into(), |it| it.0.to_string()));
             let (name, why) =
                 (view.partition_name(*key), if has_members { "; it has members here" } else { "" });
-            format!("its offset in {name} is {here} here and {there} at the source{why}")
+            match here == there {
+                true => format!("it has finished other records of {name} than at the source{why}"),
+                false => {
+                    format!("its offset in {name} is {here} here and {there} at the source{why}")
+                }
+            }
         })
     })
 }
