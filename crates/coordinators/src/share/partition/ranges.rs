@@ -309,30 +309,32 @@ impl DeliveryRanges {
     }
 
     fn split_at(&mut self, offset: Offset) {
-        let found = self.ranges.range(..offset).next_back();
-        if let Some((first, (end, _))) = found.filter(|(_, (end, _))| offset < *end) {
-            let (first, end) = (*first, *end);
-            if let Some((_, delivery)) = self.remove(first) {
-                self.insert(first, offset, delivery.clone());
-                self.insert(offset, end, delivery);
-            }
+        if let Some((span, delivery)) = self.around(offset).filter(|it| it.0.start < offset) {
+            let delivery = delivery.clone();
+            self.set_end(span.start, offset);
+            self.insert(offset, span.end, delivery);
         }
     }
 
     /// Merges the range that starts here with the previous one, if possible.
     fn join_at(&mut self, offset: Offset) {
-        let Some((end, delivery)) = self.ranges.get(&offset) else { return };
-        let before = self.ranges.range(..offset).next_back();
-        let Some((first, (first_end, earlier))) = before else { return };
-        if *first_end != offset {
-            return;
-        }
-        if let Some(joined) = earlier.joined(delivery) {
+        let mut near = self.ranges.range(..=offset);
+        if let Some((_, (end, delivery))) = near.next_back()
+            && let Some((first, (first_end, earlier))) = near.next_back()
+            && *first_end == offset
+            && let Some(joined) = earlier.joined(delivery)
+        {
             let (first, end) = (*first, *end);
-            self.remove(first);
             self.remove(offset);
-            self.insert(first, end, joined);
+            *self.set_end(first, end) = joined;
         }
+    }
+
+    /// Resizes a range in place, which leaves the indexes valid.
+    fn set_end(&mut self, first: Offset, end: Offset) -> &mut Delivery {
+        let (old_end, delivery) = self.ranges.get_mut(&first).expect("a range starts there");
+        self.totals.add(&delivery.phase, end.0 - std::mem::replace(old_end, end).0);
+        delivery
     }
 
     fn insert(&mut self, first: Offset, end: Offset, delivery: Delivery) {
