@@ -20,6 +20,7 @@ mod removals;
 mod report;
 mod scan;
 mod schedule_copier;
+mod schedule_group;
 mod schedule_writer;
 mod selection;
 pub mod sessions;

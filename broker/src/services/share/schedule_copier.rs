@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::collections::OrdMap;
-use milena_client::error::{ClientError, Refused};
 use milena_client::producer::Producer;
 use milena_cluster::configs::queues::{SCHEDULE_GROUP, schedule_sources, schedule_target};
 use milena_coordinators::share::partition::{
@@ -16,10 +15,10 @@ use milena_coordinators::share::partition::{
 };
 use milena_coordinators::share::schedule_route::{ScheduleRoute, schedule_route};
 use milena_coordinators::share::state::SharePartitionKey;
-use milena_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
+use milena_protocol::partition::TopicIdPartition;
 use milena_replication::peers::BrokerConnector;
 use milena_replication::replicas::ReplicaManager;
 use milena_runtime::system::tasks;
@@ -29,6 +28,7 @@ use tokio::time::{Instant, sleep};
 
 use super::partition::{LiveSharePartition, ShareFetchLimits};
 use super::partitions::SharePartitions;
+use super::schedule_group::ScheduleGroup;
 use super::schedule_writer::{FailedCopies, ScheduleWriter};
 use super::wait::ShareWaiterRegistration;
 
@@ -50,14 +50,14 @@ pub struct ScheduleCopier {
     partitions: Arc<SharePartitions>,
     writer: ScheduleWriter,
     failures: Mutex<OrdMap<String, String>>,
-    /// When the group last subscribed to each topic.
-    subscribed: tokio::sync::Mutex<OrdMap<Text, Instant>>,
+    group: ScheduleGroup,
 }
 
 impl ScheduleCopier {
     pub(super) fn new(partitions: Arc<SharePartitions>, network: BrokerConnector) -> Self {
+        let group = ScheduleGroup::new(partitions.context().node, network.clone());
         let writer = ScheduleWriter::new(network);
-        Self { partitions, writer, failures: Mutex::default(), subscribed: Default::default() }
+        Self { partitions, writer, failures: Mutex::default(), group }
     }
 
     /// Why records are not copied, by the name of their partition.
@@ -111,35 +111,6 @@ impl ScheduleCopier {
                 .await;
         }
     }
-
-    fn member(&self) -> Text {
-        format!("broker-{}", self.partitions.context().node).into()
-    }
-
-    /// Joins and leaves the group, for which its coordinator creates the topic's missing states.
-    async fn subscribe(&self, topic: &Text) -> Result<(), ClientError> {
-        let mut subscribed = self.subscribed.lock().await;
-        subscribed.retain(|_, at| at.elapsed() < 4 * RETRY_AFTER);
-        if subscribed.contains_key(topic) {
-            return Ok(());
-        }
-        let client = self.writer.network.client().await?;
-        let (_, coordinator) = client.coordinator(SCHEDULE_GROUP).await?;
-        for (member_epoch, subscribed_topic_names) in [(0, Some(vec![topic.clone()])), (-1, None)] {
-            let request = ShareGroupHeartbeatRequest {
-                group_id: Text::from_static(SCHEDULE_GROUP),
-                member_id: self.member(),
-                member_epoch,
-                subscribed_topic_names,
-                rack_id: None,
-            };
-            let response = coordinator.ask(&request).await?;
-            Refused::check(response.error_code, response.error_message.as_deref())
-                .map_err(|rejected| rejected.of(format!("group {SCHEDULE_GROUP}")))?;
-        }
-        subscribed.insert(topic.clone(), Instant::now());
-        Ok(())
-    }
 }
 
 struct PartitionCopier {
@@ -186,7 +157,7 @@ impl PartitionCopier {
             }
         };
         let live = opened?;
-        let member = self.shared.member();
+        let member = self.shared.group.member.clone();
         let request = AcquireRequest { member, has_others: false, max_records: MAX_RECORDS };
         let mut waiting = ShareWaiterRegistration::default();
         waiting.join(std::slice::from_ref(&live));
@@ -222,7 +193,11 @@ impl PartitionCopier {
     }
 
     async fn open(&self) -> Result<Arc<LiveSharePartition>, String> {
-        let partitions = &self.shared.partitions;
+        let ScheduleCopier { partitions, group, .. } = &*self.shared;
+        let partition = TopicIdPartition::new(self.key.topic_id, self.key.partition);
+        if !group.register(&self.topic, partition).await.map_err(|error| error.to_string())? {
+            return Err(format!("group {SCHEDULE_GROUP} cannot create its state"));
+        }
         loop {
             let led = self.replicas.leading(&self.key.topic_id, self.key.partition);
             let led = led.map_err(|code| format!("it cannot be read: {code}"))?;
@@ -231,10 +206,7 @@ impl PartitionCopier {
             match partitions.open(&self.key, &led) {
                 Ok(Some(live)) => return Ok(live),
                 Ok(None) => settled.await,
-                Err(code) => {
-                    self.shared.subscribe(&self.topic).await.map_err(|error| error.to_string())?;
-                    return Err(format!("its progress cannot be read: {code}"));
-                }
+                Err(code) => return Err(format!("its progress cannot be read: {code}")),
             }
         }
     }

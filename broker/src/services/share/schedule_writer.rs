@@ -31,7 +31,7 @@ const LARGE_BATCH_BYTES: usize = 64 << 10;
 pub(super) type FailedCopies = OrdMap<Offset, String>;
 
 pub(super) struct ScheduleWriter {
-    pub(super) network: BrokerConnector,
+    network: BrokerConnector,
     /// Each target has its own producers, so that an unavailable one delays no other.
     producers: Mutex<Vec<(ScheduleTarget, Compression, Weak<Producer>)>>,
 }
