@@ -80,6 +80,11 @@ fn a_group_without_key_order_delivers_in_the_order_of_the_log() {
 }
 
 #[test]
+fn a_full_window_may_pass_the_rest_of_an_aborted_batch() {
+    assert_eq!(run::<KafkaShareRules>(8737, false).1, None);
+}
+
+#[test]
 fn a_seed_gives_the_same_run_again() {
     simulation::repeats(run::<KafkaShareRules>);
 }

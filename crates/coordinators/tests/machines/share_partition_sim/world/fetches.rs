@@ -105,7 +105,8 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         self.take(member, &acquired)?;
         let (open, archiving) = self.model.unfinished(&self.log, self.machine.end().0);
         let locks = if self.leader.has_scanned { self.model.locks() } else { open.max(archiving) };
-        let is_limited = is_scattered || self.machine.end() > end;
+        let is_limited =
+            is_scattered || (end.0..self.machine.end().0).any(|at| self.log.is_record(at));
         if is_limited && locks >= self.model.settings.max_record_locks + LARGEST_BATCH {
             return Err(format!("{locks} records are unfinished"));
         }
