@@ -69,20 +69,23 @@ async fn a_key_needs_read_and_a_name_needs_describe() {
     cluster.run_with_input("topic produce jobs --key secret", "1\n2\n3\n");
     let _member = take(&cluster, Acknowledgement::Release).await;
     let node = cluster.leader("jobs");
-    let describe = |permission: &str| {
+    let describe = |permission: &str, kind: &str, name: &str| {
         let acl = json!({
             "principal": "User:*", "permission": permission, "operation": "DESCRIBE", "host": "*",
-            "resource_type": "TOPIC", "resource_name": "jobs", "pattern_type": "LITERAL",
+            "resource_type": kind, "resource_name": name, "pattern_type": "LITERAL",
         });
         assert_eq!(request(node, "POST", "/acls", &acl).status, 201);
     };
-    describe("ALLOW");
+    describe("ALLOW", "TOPIC", "jobs");
     for shown in [queue(node), cluster.json(DESCRIBE)["partitions"][0]["queue"].clone()] {
         let blocker = &shown["blockers"][0];
         assert_eq!((&blocker["offset"], &blocker["key"]), (&json!(0), &Value::Null));
     }
     assert!(!page(node, "/console/groups/workers").contains("secret"));
-    describe("DENY");
+    describe("DENY", "TOPIC", "jobs");
+    // This ends ClusterAction, which shows all names.
+    describe("ALLOW", "CLUSTER", "kafka-cluster");
+    cluster.until_prints("cluster health", "workers in (hidden 1)-0: offset 0");
     assert!(!page(node, "/metrics").contains("jobs"));
 }
 

@@ -115,7 +115,7 @@ fn describe_blocker(blocker: KeyBlocker) -> BlockingRecord {
             "fix the worker, then lower milena.share.retry.backoff.ms to retry sooner",
         ),
         BlockerState::Scheduled(at) => {
-            ("scheduled", Some(at), "wait, and give records that must not wait another key")
+            ("scheduled", Some(at), "use another key for records that must not wait")
         }
         BlockerState::Storing => ("finishing", None, "if this lasts, run `milena cluster health`"),
     };

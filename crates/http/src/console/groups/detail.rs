@@ -53,7 +53,8 @@ pub async fn show(context: HttpRequestContext, id: PathName, query: TableQuery) 
         figures.push(Stat::new("Scheduled", number(records)).note(format!("Next due {due}")));
     }
     let blocked = waiting::blocked(&progress.partitions);
-    figures.extend((blocked > 0).then(|| Stat::new("Blocked by key order", number(blocked))));
+    figures
+        .extend((blocked > 0).then(|| Stat::new("Blocked", number(blocked)).note("By key order")));
     let content = html! {
         (stats(&figures))
         @for caveat in total.caveats() {
