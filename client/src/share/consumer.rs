@@ -249,7 +249,7 @@ impl ShareConsumer {
             self.sessions.entry(*node_id).or_insert_with(LeaderSession::new);
         }
         let (now, nothing) = (Instant::now(), BTreeSet::new());
-        let mut retry_at = self.is_stale.then_some(self.refresh_at);
+        let mut retry_at = (self.is_stale && !self.is_refreshing).then_some(self.refresh_at);
         for (node_id, session) in &mut self.sessions {
             // Return the records of the last fetch first, because their locks are running out.
             if session.is_busy || self.ready.iter().any(|record| record.node_id == *node_id) {
