@@ -97,7 +97,8 @@ fn due_records_reach_the_target_as_if_they_were_produced_there() {
     shell.run("topic create due --partitions 5");
     shell.run("topic create direct --partitions 5");
     for topic in ["jobs", "direct"] {
-        let line = format!("topic produce {topic} -K : -Z -z gzip -H app=web --at 2020-01-01");
+        let line =
+            format!("topic produce {topic} -K : -Z -z gzip -H app=web -H milena.deliver.at=1");
         shell.run_with_input(&line, "a:1\nb:2\nc:\nd:4\n");
     }
     shell.run(&format!("topic alter jobs --set {TARGET}=due"));
@@ -110,6 +111,7 @@ fn records_wait_for_a_missing_target_across_a_restart() {
     shell.run(&format!("topic alter jobs --set {TARGET}=due"));
     shell.run_with_input("topic produce jobs", "a\n");
     shell.until_prints("cluster health", "milena.schedule.target does not exist");
+    shell.until_prints("group describe __milena_schedule", "lag 1 record");
     let shell = shell.kill_and_restart();
     shell.until_success("topic create due");
     assert_eq!(records(&shell, "due", 1), ["0//a/"]);

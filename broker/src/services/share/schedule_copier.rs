@@ -150,7 +150,8 @@ impl PartitionCopier {
         let target = match route {
             Ok(target) => target,
             Err(why) => {
-                self.report(Some(why));
+                self.report(Some(why.clone()));
+                opened.map_err(|_| why)?;
                 // The caller notices a closed channel.
                 let _ = self.route.changed().await;
                 return Ok(());

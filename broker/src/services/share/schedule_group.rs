@@ -6,7 +6,7 @@
 use milena_base::collections::OrdSet;
 use milena_client::error::{ClientError, Refused};
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
-use milena_protocol::api::describe_share_group_offsets::{
+use milena_protocol::api::node_share::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
 };
 use milena_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
@@ -61,7 +61,8 @@ impl ScheduleGroup {
         let (_, coordinator) = client.coordinator(SCHEDULE_GROUP).await?;
         let group_id = Text::from_static(SCHEDULE_GROUP);
         let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id, topics: None }];
-        let request = DescribeShareGroupOffsetsRequest { groups, ..Default::default() };
+        // In this form, the response waits for no partition leader.
+        let request = DescribeShareGroupOffsetsRequest { groups, max_ranges_bytes: 1 };
         let mut listing = Listing { requested_at: Some(Instant::now()), ..Listing::default() };
         let response = coordinator.ask(&request).await?;
         for topic in response.groups.iter().flat_map(|group| &group.topics) {
