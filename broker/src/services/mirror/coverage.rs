@@ -8,6 +8,7 @@ use milena_base::collections::OrdSet;
 use milena_client::admin::{AclFilter, Admin};
 use milena_client::client::Topics;
 use milena_client::metadata::Metadata;
+use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::mirror::ledger;
 use milena_cluster::mirror::name_selector::NameSelector;
@@ -118,7 +119,8 @@ pub(super) async fn survey(
     let mut unnamed: OrdSet<&str> = others.iter().copied().collect();
     for (id, group) in &groups.groups {
         let inputs = || group.offsets.keys().map(|at| at.topic.as_str());
-        if inputs().any(|name| selected.contains(name)) {
+        // The topics of the brokers' own group are unrelated.
+        if id != SCHEDULE_GROUP && inputs().any(|name| selected.contains(name)) {
             let used = inputs().chain(streams_topics(id, &others)).filter(|it| unnamed.remove(*it));
             let why = "it uses this topic, which the link does not select";
             found.extend(used.map(|name| Omission::new(Some(name), Some(id), why)));
