@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use milena_base::spelling::did_you_mean;
 use milena_cluster::configs;
+use milena_cluster::metadata::image::NEWEST_LEVEL;
 use milena_reports::dev::cluster::{DevNode, NodeState};
 use tokio::net::TcpSocket;
 
@@ -13,7 +14,7 @@ use super::directory::ClusterDirectory;
 use crate::output::{CliError, CliResult};
 
 /// The settings that differ from those of `serve`, unless `--set` overrides them.
-const DEFAULTS: [&str; 12] = [
+const DEFAULTS: [&str; 13] = [
     "group.initial.rebalance.delay.ms=0",
     "group.streams.initial.rebalance.delay.ms=0",
     "group.consumer.assignment.interval.ms=0",
@@ -22,6 +23,7 @@ const DEFAULTS: [&str; 12] = [
     "offsets.topic.num.partitions=1",
     "transaction.state.log.num.partitions=1",
     "share.coordinator.state.topic.num.partitions=1",
+    "milena.log.fast.writes.enable=false",
     "milena.log.write.buffer.bytes=0",
     // A librdkafka consumer that closes would send its last metrics behind a waiting fetch.
     "milena.client.metrics.interval.ms=0",
@@ -101,7 +103,9 @@ pub fn of_node(
         format!("milena.schema.registry.listeners={}", node.schema_registry_url),
         format!("controller.quorum.voters={}", voters.join(",")),
     ];
-    [&DEFAULTS.map(str::to_owned)[..], overrides, &own[..]].concat()
+    // With a `cluster.id`, a cluster would start at level 0.
+    let level = [format!("milena.initial.version={NEWEST_LEVEL}")];
+    [&DEFAULTS.map(str::to_owned)[..], &level[..], overrides, &own[..]].concat()
 }
 
 /// Sockets that are bound, but do not listen. A node can listen on the same port, and while it is

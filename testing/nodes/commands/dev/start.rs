@@ -31,6 +31,11 @@ fn every_node_has_the_topics_and_schemas_once_the_line_is_printed() {
 }
 
 #[test]
+fn settings_that_need_a_feature_level_are_available() {
+    Dev::start("").run("group config workers --set milena.share.ordering=key");
+}
+
+#[test]
 fn a_flag_registers_a_schema() {
     let file = tempfile::NamedTempFile::with_suffix(".avsc").unwrap();
     fs::write(&file, r#""string""#).unwrap();
