@@ -40,7 +40,8 @@ record QueueLoad(Map<String, String> options) {
             switch (load.options.get("command")) {
                 case "fill" -> load.fill();
                 case "drain" -> load.drain();
-                case "restart" -> load.restart();
+                case "explicit" -> load.closeExplicit();
+                case "implicit" -> load.closeImplicit();
                 case "work" -> load.work();
                 case "await" -> load.await();
                 case "idle" -> load.idle();
@@ -102,7 +103,7 @@ record QueueLoad(Map<String, String> options) {
     }
 
     /** Accepts all that it polls, and closes after {@code records}. Prints their number. */
-    private void restart() {
+    private void closeExplicit() {
         long count = 0;
         try (var consumer = consumer(EXPLICIT)) {
             while (count < number("records")) {
@@ -118,6 +119,18 @@ record QueueLoad(Map<String, String> options) {
                 count++;
             }
             sleep(POLL.toMillis());
+        }
+        print(count);
+    }
+
+    /** The same with implicit acknowledgements, which leave the last poll unacknowledged. */
+    private void closeImplicit() {
+        long count = 0;
+        try (var consumer = consumer(Map.of())) {
+            while (count < number("records")) {
+                count += consumer.poll(POLL).count();
+            }
+            consumer.poll(PATIENCE);
         }
         print(count);
     }

@@ -23,14 +23,15 @@ def binaries(options: Namespace) -> dict[str, str]:
 
 def measure_restarts(options: Namespace, load: JavaLoad) -> None:
     records = 9000
-    for name, binary in binaries(options).items():
+    modes = ["explicit", "implicit"]
+    for (name, binary), mode in itertools.product(binaries(options).items(), modes):
         with milena(binary) as cluster:
             load.fill(cluster, "jobs", records=records)
             group, left = new_group(cluster, LONG_BACKOFF), records
             for _ in range(3):
-                left -= int(load.call("restart", cluster, "jobs", group=group, records=1000)[0])
+                left -= int(load.call(mode, cluster, "jobs", group=group, records=1000)[0])
             left -= int(load.call("drain", cluster, "jobs", group=group, records=left)[0])
-            print(f"restarts, {name}: {left:,} of {records:,} records wait after three restarts")
+            print(f"restarts, {name}, {mode} acknowledgements: {left:,} of {records:,} wait")
 
 
 def measure_members(options: Namespace, load: JavaLoad) -> None:

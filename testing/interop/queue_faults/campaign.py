@@ -155,7 +155,9 @@ def inject(workload: Workload, chance: random.Random, totals: Counter[str]) -> N
     victims = nodes if hits_all else [chance.choice(nodes)]
     totals[f"{kind} of {'all nodes' if hits_all else 'a node'}"] += 1
     if chance.random() < 0.2:
-        victims.append(chance.choice(list(workload.workers.values())))
+        # A JVM is expensive to start.
+        names = chance.choices(["java", "librdkafka", "http"], [1, 4, 4])
+        victims.append(workload.workers[names[0]])
         totals[f"additional {kind} of a worker"] += 1
     if kind == "kills":
         begin, seconds, end = Process.kill, chance.random(), Process.start
