@@ -11,12 +11,14 @@ use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::mirror::ledger;
 use milena_protocol::ids::{Timestamp, Uuid};
+use milena_protocol::partition::TopicPartition;
 use milena_runtime::system::clock::WallClock;
 
 use super::super::source::{is_milena, sentence};
 use super::super::view::{LinkView, LinkedTopic};
 use super::groups::{self, GroupFilter, GroupListing, ListedGroup};
 use super::round::{OFFSETS_TOPIC, Round};
+use crate::services::share::persister::ALL_RANGES;
 
 /// Starts the ledger's key for a group's offsets in one topic.
 const NOTE: &str = "offsets ";
@@ -75,7 +77,7 @@ impl GroupReading {
         }
         for (id, at, unchanged) in large {
             if unchanged.is_none() {
-                self.source.read_share(source, &id, Some(&at)).await;
+                self.source.read_share(source, &id, std::slice::from_ref(&at), ALL_RANGES).await;
             }
             if let Some(it) = self.source.groups.get_mut(&id).and_then(|it| it.offsets.get_mut(&at))
             {
@@ -95,12 +97,22 @@ impl GroupReading {
         self.source = groups::read_groups(source, &filter, is_promoting).await;
         self.local = read_selected(round.local, &round.view.image, &filter).await?;
         self.has_local = true;
+        let mut scheduled = Vec::new();
+        for topic in view.copying() {
+            if schedule_target(&view.image, topic.image.name()).is_some() {
+                let name = topic.entry.source.name.as_str();
+                scheduled.extend(topic.keys().map(|key| TopicPartition::new(name, key.partition)));
+            }
+        }
         // A listing omits this group unless the link's user may describe it.
         if !self.source.groups.contains_key(SCHEDULE_GROUP)
-            && view.copying().any(|it| schedule_target(&view.image, it.image.name()).is_some())
+            && !scheduled.is_empty()
             && is_milena(&*source.client().any().await.map_err(sentence)?)
         {
-            self.source.look_up(source, &[(SCHEDULE_GROUP.to_owned(), true)]).await;
+            self.source.groups.entry(SCHEDULE_GROUP.to_owned()).or_default().is_share = true;
+            self.source
+                .read_share(source, SCHEDULE_GROUP, &scheduled, groups::LISTED_RANGES_BYTES)
+                .await;
         }
         let (mut copying, mut missing, mut noted) = (mirrors(round.view), Vec::new(), Vec::new());
         copying.retain(|_, topic| topic.entry.phase.is_copying());

@@ -26,7 +26,6 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 use milena_protocol::partition::TopicPartition;
 
 use super::super::source::sentence;
-use crate::services::share::persister::ALL_RANGES;
 
 /// The last versions of OffsetFetch and OffsetCommit that name topics.
 const BY_NAME: i16 = 9;
@@ -34,7 +33,7 @@ const BY_NAME: i16 = 9;
 const BATCHED: i16 = 8;
 const GROUPS_PER_REQUEST: usize = 200;
 /// Larger finished ranges are requested only when their digest changes.
-const LISTED_RANGES_BYTES: i32 = 1024;
+pub(super) const LISTED_RANGES_BYTES: i32 = 1024;
 pub(super) const DENIED: &str = "DESCRIBE on the group is denied";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -161,7 +160,7 @@ impl GroupListing {
     ) -> Result<(), ClientError> {
         self.groups.insert(id.to_owned(), ListedGroup { is_share, ..Default::default() });
         if is_share {
-            self.read_share(admin, id, None).await;
+            self.read_share(admin, id, &[], LISTED_RANGES_BYTES).await;
             return Ok(());
         }
         let (_, connection) = admin.client().coordinator(id).await?;
@@ -197,20 +196,21 @@ impl GroupListing {
             self.read_offsets(&connection, ids, is_stable).await.map_err(sentence)?;
         }
         for id in shared {
-            self.read_share(admin, &id, None).await;
+            self.read_share(admin, &id, &[], LISTED_RANGES_BYTES).await;
         }
         Ok(())
     }
 
-    /// Reads a share group, or else one of its partitions with all finished ranges.
+    /// Reads some partitions of a share group, or with none all of them.
     pub(super) async fn read_share(
         &mut self,
         admin: &Admin,
         id: &str,
-        only: Option<&TopicPartition>,
+        only: &[TopicPartition],
+        max_ranges_bytes: i32,
     ) {
         let Some(group) = self.groups.get_mut(id) else { return };
-        if let Err(error) = group.read_share(admin, id, only).await {
+        if let Err(error) = group.read_share(admin, id, only, max_ranges_bytes).await {
             self.reject(id, error.code().unwrap_or(ErrorCode::NETWORK_EXCEPTION));
         }
     }
@@ -311,18 +311,23 @@ impl ListedGroup {
         &mut self,
         admin: &Admin,
         id: &str,
-        only: Option<&TopicPartition>,
+        only: &[TopicPartition],
+        max_ranges_bytes: i32,
     ) -> Result<(), ClientError> {
-        let topics = only.map(|at| {
+        let named = |at: &TopicPartition| {
             self.offsets.remove(at);
             let (topic_name, partitions) = (at.topic.clone(), vec![at.partition]);
-            vec![DescribeShareGroupOffsetsRequestTopic { topic_name, partitions }]
-        });
-        let request = DescribeShareGroupOffsetsRequest {
-            groups: vec![DescribeShareGroupOffsetsRequestGroup { group_id: id.into(), topics }],
-            max_ranges_bytes: if only.is_some() { ALL_RANGES } else { LISTED_RANGES_BYTES },
+            DescribeShareGroupOffsetsRequestTopic { topic_name, partitions }
         };
-        for group in admin.client().coordinator(id).await?.1.ask(&request).await?.groups {
+        let topics = (!only.is_empty()).then(|| only.iter().map(named).collect());
+        let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id: id.into(), topics }];
+        let request = DescribeShareGroupOffsetsRequest { groups, max_ranges_bytes };
+        // Any broker of Milena serves named partitions. Finding the coordinator needs DESCRIBE.
+        let connection = match only {
+            [] => admin.client().coordinator(id).await?.1,
+            _ => admin.client().any().await?,
+        };
+        for group in connection.ask(&request).await?.groups {
             Refused::check(group.error_code, None).map_err(|rejected| rejected.of(id))?;
             for topic in group.topics {
                 for it in topic.partitions {
