@@ -46,7 +46,11 @@ fn a_record_at_a_finished_offset_that_was_not_uploaded_is_delivered() {
     begin_work(&old);
     stop_uploads(&old);
     continue_work(&old, "t");
-    finish_work(&restore(&site, old, "new"), "t");
+    // This saves the group, and does not wait for `t`.
+    old.run("tier flush due");
+    old.kill();
+    site.restore("new");
+    finish_work(&site.start("new", &SETTINGS), "t");
 }
 
 #[test]

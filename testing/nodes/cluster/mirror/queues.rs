@@ -6,7 +6,9 @@ use milena_harness::client::{block_on, connect};
 use milena_harness::command::{CommandLine, assert_contains};
 use milena_harness::process::broker::{now_ms, until};
 use milena_harness::process::cluster::Cluster;
-use milena_harness::settings::AUTHORIZER;
+use milena_harness::rest_client::call;
+use milena_harness::settings::{AUTHORIZER, HTTP};
+use serde_json::{Value, json};
 
 use super::fixture::start;
 use super::link::{Link, NAME};
@@ -105,6 +107,27 @@ fn a_switch_back_waits_for_members_that_have_finished_records_of_a_cut_tail() {
     Link::at(old.address()).until_coordinator("the wait", |it| {
         it.promotion_wait.as_ref().is_some_and(|it| it.contains("members of group workers"))
     });
+}
+
+#[test]
+fn the_work_of_http_workers_is_copied() {
+    let (old, new) = (working(&[HTTP]), start(1, &[]));
+    send(&old, "t", "three");
+    let post = |verb: &str, body: Value| {
+        let node = old.up().next().unwrap();
+        let clusters: Value = call(node, "GET", "/v3/clusters", "").body.parse().unwrap();
+        let id = clusters["data"][0]["cluster_id"].as_str().unwrap();
+        let path = format!("/v3/clusters/{id}/share-groups/workers/records:{verb}");
+        call(node, "POST", &path, &body.to_string()).body.parse::<Value>().unwrap()["data"][0]
+            .clone()
+    };
+    until("an accepted record", || {
+        let record = post("receive", json!({ "topic_name": "t" }));
+        post("acknowledge", json!({ "receipts": [record["receipt"]] }))["error_code"] == 200
+    });
+    follow(&new, "create", &old, "");
+    fail_over(&new);
+    finish_work(&new, "t");
 }
 
 #[test]
