@@ -38,6 +38,10 @@ pub struct Worker {
 impl Worker {
     /// Checks that the caller may read the group, and that the cluster serves these routes.
     pub fn new(call: &HttpRequestContext, api: ApiKey, group: &str) -> Result<Self, Failure> {
+        // Until then, its ACLs, feature levels and topics may be outdated.
+        if !call.broker.readiness.is_ready() {
+            return Err(Failure::not_ready("this node is starting; try again"));
+        }
         call.check(api, (AclOperation::Read, AclResource::Group(group)))?;
         for (feature, level) in [(SHARE_VERSION, 1), (MILENA_VERSION, QUEUES_LEVEL)] {
             if call.broker.metadata.image().feature(feature) < level {
