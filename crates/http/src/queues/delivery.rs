@@ -150,6 +150,10 @@ impl Delivery {
         if !milena_storage::is_intact(&self.unpacker.batches) {
             return Err(Failure::from_error_code(ErrorCode::KAFKA_STORAGE_ERROR, None));
         }
+        if let Some((offset, why)) = self.unpacker.unreadable.first() {
+            let Unpacker { topic, partition, .. } = &self.unpacker;
+            tracing::warn!(topic, partition, offset, why, "an HTTP worker cannot get a record");
+        }
         for (offset, message) in std::mem::take(&mut self.unpacker.unreadable) {
             let ((receipt, delivery_count), partition_id) =
                 (self.label(offset), self.unpacker.partition);

@@ -72,7 +72,10 @@ impl QueuePoll {
             let Some(code) = unavailable else { return Ok(None) };
             if Instant::now() >= self.retry_deadline {
                 let topic = &self.topic;
-                let message = format!("a partition of {topic} is unavailable ({code}); try again");
+                let message = format!(
+                    "a partition of {topic} is unavailable ({code}); try again, and run `milena \
+                     cluster health` if this lasts"
+                );
                 let code = ErrorCode::BROKER_NOT_AVAILABLE;
                 return Err(Failure::from_error_code(code, Some(&message.into())));
             }

@@ -50,7 +50,8 @@ impl Unpacker {
                 }
             }
         }
-        self.skip_before(i64::MAX);
+        // Only an intact batch shows that a record was removed.
+        self.fail_before(i64::MAX, "its batch is damaged");
     }
 
     fn read_batch(&mut self, batch: &Batch<'_>, room: usize) -> Result<(), String> {
@@ -102,5 +103,30 @@ impl Unpacker {
     fn fail_before(&mut self, end: i64, why: &str) {
         let failed = self.pending.drain(..self.pending.partition_point(|it| *it < end));
         self.unreadable.extend(failed.map(|offset| (offset, why.to_owned())));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::ids::Timestamp;
+    use milena_protocol::record::{BatchBuilder, BatchOptions};
+
+    use super::*;
+
+    #[test]
+    fn a_damaged_record_is_neither_delivered_nor_skipped() {
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        builder.append(Timestamp(0), None, Some(b"job"), &[]);
+        let intact = builder.build().unwrap();
+        let value = intact.len() - 4;
+        // The batch's length, the record's offset, and its value.
+        for position in [size_of::<i64>(), value - 3, value] {
+            let mut bytes = intact.to_vec();
+            bytes[position] ^= 2;
+            let mut unpacker =
+                Unpacker { batches: bytes.into(), pending: [0].into(), ..Unpacker::default() };
+            unpacker.fill_page();
+            assert_eq!(unpacker.unreadable.len(), 1, "byte {position}");
+        }
     }
 }

@@ -32,8 +32,9 @@ pub enum SizedRecord<'p> {
 }
 
 impl<'a> BatchRecordReader<'a> {
-    /// Starts at the first record of a batch.
+    /// Starts at the first record of a batch. Verifies its checksum, which HTTP clients cannot do.
     pub fn of(batch: &Batch<'a>) -> Result<Self, String> {
+        batch.verify_crc().map_err(|error| error.to_string())?;
         let codec = batch.attributes().codec().ok_or("it has an unknown codec")?;
         let decoder = Decoder::begin(codec, batch.records_bytes(), MAX_PLAIN_BYTES);
         let decoder = decoder.map_err(|error| error.to_string())?;
