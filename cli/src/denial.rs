@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 
 use clap::ArgMatches;
 use milena_client::ClientError;
+use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_cluster::configs::topic_keys::MILENA_SCHEDULE_TARGET;
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_protocol::error_code::ErrorCode;
@@ -84,6 +85,11 @@ pub fn next_step_after(error: &ClientError) -> Option<String> {
     if refused.code == TOPIC && topic == Some(ZOOKEEPER_TOPIC) {
         let step = "no client may read or write this topic, whatever its ACLs; `milena zookeeper` \
                     reads and changes znodes";
+        return Some(step.to_owned());
+    }
+    if refused.code == GROUP && what.contains(SCHEDULE_GROUP) {
+        let step = "only brokers consume with this group; it takes DESCRIBE to describe it, and \
+                    ALTER on the cluster to change it";
         return Some(step.to_owned());
     }
     let message = refused.message.as_deref().unwrap_or_default();

@@ -77,6 +77,19 @@ fn setting_a_target_needs_read_on_the_topic_and_write_on_the_target() {
 }
 
 #[test]
+fn a_consumer_that_may_use_any_group_cannot_change_the_progress_of_copies() {
+    let shell = start();
+    shell.run("acl add bob all --topic jobs --group *");
+    let seek = "group seek __milena_schedule --topic jobs --to end";
+    let reset = format!("{seek} --share");
+    for line in [seek, &reset] {
+        assert_exit(&shell.output_as("bob", line), 1, &["ALTER on the cluster"]);
+    }
+    shell.run("acl add bob alter --cluster");
+    succeeded(shell.output_as("bob", &reset));
+}
+
+#[test]
 fn produce_reports_a_time_that_would_not_be_kept() {
     let shell = start();
     shell.run("topic create plain");

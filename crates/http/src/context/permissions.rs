@@ -123,6 +123,7 @@ impl HttpRequestContext {
     }
 
     fn missing_permission(&self, (operation, resource): Permission<'_>) -> Failure {
+        let (operation, resource) = resource.permission_for(operation);
         let user = &self.requester().principal;
         let (kind, name, resource) = (&user.kind, &user.name, InWords(resource));
         Failure::forbidden(format!("{kind}:{name} lacks the permission {operation} on {resource}"))

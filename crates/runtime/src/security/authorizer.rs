@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use arc_swap::Guard;
 use milena_cluster::authorization::{AclRequest, AclSubject, StandardAuthorizer};
+use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_protocol::acl::CLUSTER_NAME;
 use milena_protocol::ids::Offset;
@@ -44,6 +45,17 @@ impl<'a> AclResource<'a> {
             Self::TransactionalId(_) => AclResourceType::TransactionalId,
             Self::DelegationToken(_) => AclResourceType::DelegationToken,
             Self::User(_) => AclResourceType::User,
+        }
+    }
+
+    /// The permission that an operation on this resource needs. Many consumers may use any group,
+    /// but must not stop, skip or repeat the copies to a `milena.schedule.target`.
+    pub fn permission_for(self, operation: AclOperation) -> (AclOperation, Self) {
+        match (operation, self) {
+            (AclOperation::Read | AclOperation::Delete, Self::Group(SCHEDULE_GROUP)) => {
+                (AclOperation::Alter, Self::Cluster)
+            }
+            permission => permission,
         }
     }
 
@@ -230,6 +242,7 @@ fn question<'a>(
     operation: AclOperation,
     resource: AclResource<'a>,
 ) -> AclRequest<'a> {
+    let (operation, resource) = resource.permission_for(operation);
     AclRequest {
         subject: requester.as_subject(),
         operation,
