@@ -6,6 +6,7 @@ use milena_admin::OperationError;
 use milena_broker::access::audit::{self, AuditedChange};
 use milena_broker::access::{AclOperation, AclResource, RequestOrigin, RequestedApi, Visibility};
 use milena_client::{ClientError, Refused};
+use milena_cluster::configs::topic_keys::MILENA_SCHEDULE_TARGET;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
@@ -88,7 +89,9 @@ impl HttpRequestContext {
         message: Option<&Text>,
         right: Permission<'_>,
     ) -> Failure {
-        match is_denial(code) {
+        // Such a message names the further permissions that are needed.
+        let is_for_target = message.is_some_and(|it| it.contains(MILENA_SCHEDULE_TARGET.name()));
+        match is_denial(code) && !is_for_target {
             true => self.missing_permission(right),
             false => Failure::from_error_code(code, message),
         }
@@ -97,8 +100,10 @@ impl HttpRequestContext {
     /// Returns the failure for an error of an admin operation that requires `right`.
     pub fn failure(&self, error: impl Into<OperationError>, right: Permission<'_>) -> Failure {
         match error.into() {
-            OperationError::Client(error) if error.code().is_some_and(is_denial) => {
-                self.missing_permission(right)
+            OperationError::Client(ClientError::Refused { refused, .. })
+                if is_denial(refused.code) =>
+            {
+                self.rejection(refused, right)
             }
             OperationError::Client(error) => error.into(),
             OperationError::NotFound(message) => Failure::not_found(message),

@@ -90,3 +90,12 @@ fn only_nodes_may_send_requests_on_behalf_of_workers() {
     let request = AcknowledgeReceiptsRequest { receipts, ..Default::default() };
     assert_eq!(alice.ask(&request, 0).results, [denied]);
 }
+
+#[test]
+fn the_denial_of_a_target_names_the_missing_permissions() {
+    let node = start();
+    node.allow("alice", "ALTER_CONFIGS", "TOPIC", "jobs");
+    let path = format!("{}/topics/jobs/configs/milena.schedule.target", node.base);
+    let response = node.call("alice", "PUT", &path, r#"{"value":"due"}"#);
+    assert_contains(&response.body, &["40301", "Write on the target"]);
+}
