@@ -95,7 +95,7 @@ impl QueuePoll {
         Ok(leaders)
     }
 
-    /// Authorizes each request, since the ACLs may change during a wait.
+    /// Authorizes before and after the request, since the ACLs may change during a wait.
     async fn request(
         &self,
         leader: NodeId,
@@ -106,6 +106,7 @@ impl QueuePoll {
         let request =
             AcquireRecordsRequest { group_id, principal, topic_id: self.topic_id, max_records };
         let response = node.acquire(leader, &request).boxed().await;
+        self.worker.authorize(ApiKey::ShareFetch, &self.topic)?;
         match &response.error_message {
             Some(message) => Err(Failure::bad_request(message.to_string())),
             None => Ok(response),
