@@ -2,7 +2,7 @@
 # Measures key order, delivery times and queues over HTTP, and prints one line for each result.
 #   benches/queues.sh [PART...] [--previous BINARY] [--help | OPTION...]
 #   restarts  the records that three clean restarts of a worker leave in a backoff
-#   members   the rate of 32 members against one, with key order
+#   members   the rate of 32 members against one, with key order; needs Go
 #   cost      CPU time per record with and without key order, beside Apache Kafka
 #   schedule  the memory and lateness of scheduled records
 #   idle      the CPU time of blocked and waiting groups

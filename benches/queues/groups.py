@@ -1,4 +1,4 @@
-"""The parts that use Apache Kafka's share consumer, on one partition with values of 100 bytes."""
+"""The parts that use share consumers, on one partition with values of 100 bytes."""
 
 import itertools
 import statistics
@@ -10,7 +10,7 @@ from contextlib import ExitStack
 
 from mirror.brokers import Cluster
 
-from .rig import ORDERED, JavaLoad, kafka, milena, new_group
+from .rig import ORDERED, JavaLoad, kafka, milena, new_group, pull
 
 LONG_BACKOFF = "milena.share.retry.backoff.ms=600000"
 PATTERNS = ["sequential", "random"]
@@ -39,19 +39,24 @@ def measure_members(options: Namespace, load: JavaLoad) -> None:
         records = 3200 * (options.seconds + 30)
         load.fill(cluster, "jobs", records=records, keys=1000, pattern="random")
 
-        def rate(members: int, *settings: str) -> float:
+        def java(members: int, group: str) -> float:
             work = {"members": members, "seconds": options.seconds, "ms": 10}
-            return load.call("work", cluster, "jobs", group=new_group(cluster, *settings), **work)[
-                0
-            ]
+            return load.call("work", cluster, "jobs", group=group, **work)[0]
 
-        # The first run warms the clients up.
-        rate(32, ORDERED)
-        unordered, many, one = rate(32), rate(32, ORDERED), rate(1, ORDERED)
-        print(
-            f"members, 1,000 keys, 10 ms of work: one {one:.1f} records/s, 32 {many:,.0f}, "
-            f"{many / one:.1f} times; 32 without order {unordered:,.0f}"
-        )
+        def franz_go(members: int, group: str) -> float:
+            work = {"workers": members, "duration": f"{options.seconds}s", "work": "10ms"}
+            url = f"kafka://{cluster.address()}"
+            count, seconds, _, _ = pull(url=url, group=group, records=records, **work)
+            return count / seconds
+
+        for name, rate in [("franz-go", franz_go), ("Java", java)]:
+            # The first run warms the clients up.
+            runs = [rate(members, new_group(cluster, ORDERED)) for members in (32, 1, 32)]
+            _, one, many = runs
+            print(
+                f"members, {name}, 1,000 keys, 10 ms of work: one {one:.1f} records/s, "
+                f"32 {many:,.0f}, {many / one:.1f} times"
+            )
 
 
 def measure_cost(options: Namespace, load: JavaLoad) -> None:

@@ -8,11 +8,10 @@ import socket
 import subprocess
 from argparse import Namespace
 from contextlib import ExitStack
-from pathlib import Path
 
 from launcher import Process, free_port, until
 
-from .rig import JavaLoad, milena, new_group
+from .rig import JavaLoad, milena, new_group, pull
 
 # Workers, and records per call.
 SHAPES = [(1, 1), (16, 1), (4, 100)]
@@ -21,25 +20,21 @@ SHAPES = [(1, 1), (16, 1), (4, 100)]
 def measure_http(options: Namespace, load: JavaLoad) -> None:
     with milena(options.binary) as cluster, ExitStack() as stack:
         directory, port = cluster.directory, free_port()
-        pull = [str(directory / "pull"), f"-records={options.records}"]
-        build = ["go", "build", "-mod=readonly", "-buildvcs=false", "-o", pull[0]]
-        subprocess.run(build, cwd=Path(__file__).with_name("pull"), check=True)
         serve = ["nats-server", "-a", "127.0.0.1", "-p", str(port), "-js", "-sd", str(directory)]
         nats, nats_url = Process(serve, directory / "nats.log"), f"nats://127.0.0.1:{port}"
         stack.callback(nats.kill)
         until("NATS listens", lambda: socket.create_connection(("127.0.0.1", port))).close()
-        subprocess.run([*pull, "-fill", f"-url={nats_url}"], check=True)
+        pull(url=nats_url, fill=True, records=options.records)
         load.fill(cluster, "jobs", records=options.records)
         version = subprocess.check_output(["nats-server", "-v"], text=True).split()[-1]
         url = f"{cluster.urls[1]}/v3/clusters/{cluster.query('cluster info')['cluster_id']}"
         servers = {"Milena": (cluster.nodes[1], url), f"NATS {version}": (nats, nats_url)}
         for workers, batch in SHAPES:
-            shape = [f"-workers={workers}", f"-batch={batch}", f"-duration={options.seconds}s"]
-            shape.append(f"-group={new_group(cluster)}")
+            shape = {"workers": workers, "batch": batch, "duration": f"{options.seconds}s"}
+            shape |= {"group": new_group(cluster), "records": options.records}
             for name, (server, url) in servers.items():
                 before = server.cpu_seconds()
-                output = subprocess.check_output([*pull, *shape, f"-url={url}"])
-                count, seconds, median, p99 = map(float, output.split())
+                count, seconds, median, p99 = pull(url=url, **shape)
                 print(
                     f"http, {workers} workers, {batch} per call, {name}: "
                     f"{count / seconds:,.0f} records/s, "

@@ -1,10 +1,11 @@
-"""Single brokers, and the Java clients that load them."""
+"""Single brokers, and the clients that load them."""
 
 import itertools
 import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 from mirror.brokers import Cluster, Kafka, Milena, java_command, scratch_directory
 
@@ -37,6 +38,14 @@ def new_group(cluster: Cluster, *settings: str) -> str:
     group, changes = next(GROUP_NAMES), ["share.auto.offset.reset=earliest", *settings]
     cluster.run(f"group config {group} --set {' --set '.join(changes)}")
     return group
+
+
+def pull(**options: object) -> list[float]:
+    """Runs the Go program in `pull`, and returns the numbers that it prints."""
+    command = ["go", "run", "-mod=readonly", "."]
+    command += (f"-{name}={value}" for name, value in options.items())
+    output = subprocess.check_output(command, cwd=Path(__file__).with_name("pull"))
+    return [float(word) for word in output.split()]
 
 
 class JavaLoad:

@@ -1,4 +1,4 @@
-// Pull receives and acknowledges a backlog, from Milena over HTTP or from NATS JetStream.
+// Pull receives and acknowledges a backlog, over HTTP, with franz-go, or from NATS JetStream.
 // It prints the records, the seconds, and the median and p99 of one round in milliseconds.
 package main
 
@@ -19,6 +19,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 const (
@@ -27,39 +28,40 @@ const (
 )
 
 var (
-	url      = flag.String("url", "", "nats://HOST:PORT, or http://HOST:PORT/v3/clusters/ID")
+	url      = flag.String("url", "", "nats://ADDRESS, kafka://ADDRESS or a cluster's HTTP URL")
 	group    = flag.String("group", "workers", "the share group or the durable consumer")
 	fill     = flag.Bool("fill", false, "only create the backlog in NATS")
 	records  = flag.Int("records", 0, "the size of the backlog")
 	workers  = flag.Int("workers", 1, "the number of workers")
 	batch    = flag.Int("batch", 1, "the records per call")
+	work     = flag.Duration("work", 0, "how long franz-go works on each record")
 	duration = flag.Duration("duration", time.Second, "when to stop if records remain")
 )
 
-// A round receives records, waits until their acknowledgements are confirmed, and counts them.
+// A round receives records, acknowledges them, and returns their number.
 type round func() int
 
 func main() {
 	flag.Parse()
-	if *url == "" {
-		log.Fatal("-url is required")
+	scheme, _, _ := strings.Cut(*url, "://")
+	clients := map[string]func() round{"http": httpWorker, "kafka": kafkaWorker, "nats": natsWorker}
+	connect, isKnown := clients[scheme]
+	if !isKnown {
+		log.Fatal("-url must start with http://, kafka:// or nats://")
 	}
 	if *fill {
 		fillStream()
 		return
 	}
-	connect := httpWorker
-	if strings.HasPrefix(*url, "nats:") {
-		connect = natsWorker
-	}
 	var count atomic.Int64
 	rounds := make([]round, *workers)
 	for index := range rounds {
 		rounds[index] = connect()
-		count.Add(int64(rounds[index]()))
+		// The first round joins the group, and does not count.
+		rounds[index]()
 	}
 	// No worker waits for records at the end of the backlog.
-	enough := int64(*records - *workers**batch)
+	enough := int64(*records - 2**workers**batch)
 	times := make([][]float64, *workers)
 	var running sync.WaitGroup
 	began := time.Now()
@@ -107,6 +109,19 @@ func httpWorker() round {
 		}
 		post("acknowledge", map[string]any{"receipts": receipts})
 		return len(receipts)
+	}
+}
+
+func kafkaWorker() round {
+	client := must(kgo.NewClient(
+		kgo.SeedBrokers(strings.TrimPrefix(*url, "kafka://")), kgo.ConsumeTopics(topic),
+		kgo.ShareGroup(*group), kgo.ShareMaxRecords(int32(*batch)), kgo.ShareMaxRecordsStrict()))
+	return func() int {
+		// Each poll accepts the records of the previous one.
+		fetches := client.PollFetches(context.Background())
+		check(fetches.Err())
+		time.Sleep(time.Duration(fetches.NumRecords()) * *work)
+		return fetches.NumRecords()
 	}
 }
 
