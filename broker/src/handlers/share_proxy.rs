@@ -38,13 +38,9 @@ pub async fn join(
 ) -> Result<Arc<ProxyMember>, ProxyError> {
     let member = find_or_start(broker, group).map_err(|code| (code, None))?;
     let has_topic = |topics: &Subscription| topics.get(&topic) >= Some(&count);
-    {
-        let (topics, used_at) = &mut *member.requested.lock();
-        *used_at = Instant::now();
-        if !has_topic(topics) {
-            topics.insert(topic, count);
-            member.changed.notify_one();
-        }
+    let known = member.requested.lock().insert(topic, (count, Instant::now()));
+    if known.is_none_or(|(known, _)| known < count) {
+        member.changed.notify_one();
     }
     let mut joined = member.joined.subscribe();
     let settled = joined.wait_for(|(topics, error)| has_topic(topics) || error.is_some());
@@ -64,11 +60,7 @@ fn find_or_start(broker: &Arc<Broker>, group: &Text) -> Result<Arc<ProxyMember>,
     if members.len() >= limit as usize {
         return Err(ErrorCode::SHARE_SESSION_LIMIT_REACHED);
     }
-    let member = Arc::new(ProxyMember {
-        requested: (Subscription::new(), Instant::now()).into(),
-        changed: Default::default(),
-        joined: Default::default(),
-    });
+    let member = Arc::new(ProxyMember::default());
     members.insert(group.detach(), member.clone());
     tasks::spawn(run(broker.clone(), group.detach(), member.clone()));
     Ok(member)
@@ -81,24 +73,30 @@ async fn run(broker: Arc<Broker>, group: Text, member: Arc<ProxyMember>) {
         member_id: format!("{PROXY_MEMBER_PREFIX}{}", new_uuid()).into(),
         ..Default::default()
     };
-    let (mut interval, mut hold) = (RETRY_AFTER, None);
+    let (mut interval, mut hold, mut used_at) = (RETRY_AFTER, None, Instant::now());
+    let session = broker.config.get(broker_keys::GROUP_SHARE_SESSION_TIMEOUT_MS);
     loop {
         // A deleted topic may be restored with the same id, and then needs new states.
         let has_deleted = |image: &MetadataImage| {
-            member.requested.lock().0.keys().any(|id| image.topic_by_id(*id).is_none())
+            member.requested.lock().keys().any(|id| image.topic_by_id(*id).is_none())
         };
         tokio::select! {
             _ = timeout(interval, member.changed.notified()) => {}
             () = broker.metadata.until(has_deleted) => {}
         }
-        if end_if_idle(&broker, &group, &member) {
+        if end_if_idle(&broker, &group, &member, &mut used_at) {
             break;
         }
         let image = broker.metadata.image_owned();
-        let exists = |id: &Uuid, _: &mut usize| image.topic_by_id(*id).is_some();
-        member.requested.lock().0.retain(exists);
-        member.joined.send_modify(|(assigned, _)| assigned.retain(exists));
-        let topics = member.requested.lock().0.clone();
+        let topics: Subscription = {
+            // An abandoned topic would hide the group from users who may not describe that topic.
+            let mut requested = member.requested.lock();
+            requested.retain(|id, _| image.topic_by_id(*id).is_some());
+            let newest = requested.values().map(|(_, at)| *at).max();
+            requested.retain(|_, (_, at)| Some(*at + session) >= newest);
+            requested.iter().map(|(id, (count, _))| (*id, *count)).collect()
+        };
+        member.joined.send_modify(|(assigned, _)| assigned.retain(|id, _| topics.contains_key(id)));
         let names = topics.keys().filter_map(|id| Some(image.topic_by_id(*id)?.name().clone()));
         if request.subscribed_topic_names.insert(names.collect()).is_empty() {
             continue;
@@ -133,14 +131,19 @@ async fn run(broker: Arc<Broker>, group: Text, member: Arc<ProxyMember>) {
 }
 
 /// Removes the member after two heartbeat intervals without a request or a lock.
-fn end_if_idle(broker: &Broker, group: &Text, member: &Arc<ProxyMember>) -> bool {
+fn end_if_idle(
+    broker: &Broker,
+    group: &Text,
+    member: &Arc<ProxyMember>,
+    used_at: &mut Instant,
+) -> bool {
     let mut members = broker.share.proxies.lock();
-    let used_at = &mut member.requested.lock().1;
     // The table and the task have a reference each; any other is that of a request.
     if Arc::strong_count(member) > 2 || broker.share.partitions.has_receipts(group) {
         *used_at = Instant::now();
         return false;
     }
+    *used_at = member.requested.lock().values().map(|(_, at)| *at).fold(*used_at, Instant::max);
     let interval = broker.config.get(broker_keys::GROUP_SHARE_HEARTBEAT_INTERVAL_MS);
     let is_idle = used_at.elapsed() >= 2 * interval;
     if is_idle {

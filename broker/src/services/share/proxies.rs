@@ -17,9 +17,10 @@ pub type Subscription = OrdMap<Uuid, usize>;
 /// An error code, with a message unless a retry may succeed.
 pub type ProxyError = (ErrorCode, Option<Text>);
 
+#[derive(Default)]
 pub struct ProxyMember {
-    /// What workers have requested, and when they last did.
-    pub requested: Mutex<(Subscription, Instant)>,
+    /// The number of partitions of each requested topic, and the time of its last request.
+    pub requested: Mutex<OrdMap<Uuid, (usize, Instant)>>,
     /// Signals a new subscription.
     pub changed: Notify,
     /// What the coordinator has assigned, and the error of the last heartbeat.

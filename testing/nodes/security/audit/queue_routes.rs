@@ -12,7 +12,12 @@ use super::caller_fixture::{ADMIN, AuditedNode, PASSWORD};
 
 /// Starts a node with an empty queue that alice may read.
 fn start() -> AuditedNode {
-    let node = AuditedNode::start(&[]);
+    let node = AuditedNode::start(&[
+        "group.share.min.heartbeat.interval.ms=500",
+        "group.share.heartbeat.interval.ms=500",
+        "group.share.min.session.timeout.ms=1000",
+        "group.share.session.timeout.ms=1000",
+    ]);
     node.create("jobs");
     node.run("group config workers --set share.auto.offset.reset=earliest");
     node.allow("alice", "READ", "GROUP", "workers");
@@ -98,4 +103,16 @@ fn the_denial_of_a_target_names_the_missing_permissions() {
     let path = format!("{}/topics/jobs/configs/milena.schedule.target", node.base);
     let response = node.call("alice", "PUT", &path, r#"{"value":"due"}"#);
     assert_contains(&response.body, &["40301", "Write on the target"]);
+}
+
+#[test]
+fn a_topic_that_workers_have_left_does_not_hide_their_group() {
+    let node = start();
+    node.create("other");
+    let body = json!({"topic_name": "other", "max_wait_ms": 0});
+    node.administer("/share-groups/workers/records:receive", &body);
+    until("alice may describe the group", || {
+        receive(&node, "alice");
+        node.call("alice", "GET", &format!("{}/share-groups/workers", node.base), "").status == 200
+    });
 }
