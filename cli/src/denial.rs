@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use clap::ArgMatches;
-use milena_client::ClientError;
+use milena_client::{ClientError, Refused};
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_cluster::configs::topic_keys::MILENA_SCHEDULE_TARGET;
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
@@ -92,11 +92,14 @@ pub fn next_step_after(error: &ClientError) -> Option<String> {
                     ALTER on the cluster to change it";
         return Some(step.to_owned());
     }
-    let message = refused.message.as_deref().unwrap_or_default();
-    if refused.code == TOPIC && message.contains(MILENA_SCHEDULE_TARGET.name()) {
-        return Some("an administrator can allow both with `milena acl add`".to_owned());
-    }
-    next_step(refused.code)
+    step_for_target(refused).or_else(|| next_step(refused.code))
+}
+
+/// Returns the next step if a `milena.schedule.target` was denied. The error names the permissions.
+pub fn step_for_target(refused: &Refused) -> Option<String> {
+    let is_target = refused.message.as_deref()?.contains(MILENA_SCHEDULE_TARGET.name());
+    let step = "an administrator can allow both with `milena acl add`";
+    (is_target && refused.code == TOPIC).then(|| step.to_owned())
 }
 
 /// Returns the next step for a permission, such as `READ on the topic`.

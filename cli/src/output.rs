@@ -104,11 +104,15 @@ impl CliError {
     /// Names the permission that the request needs, if it was denied.
     #[must_use]
     pub fn with_permission(self, permission: &str) -> Self {
-        match self {
-            Self::Client(error) if error.code().is_some_and(denial::is_denial) => {
-                Self::Cannot(format!("{error}\n        {}", denial::step_for(permission)))
+        match &self {
+            Self::Client(error @ ClientError::Refused { refused, .. })
+                if denial::is_denial(refused.code) =>
+            {
+                let step = denial::step_for_target(refused);
+                let step = step.unwrap_or_else(|| denial::step_for(permission));
+                Self::Cannot(format!("{error}\n        {step}"))
             }
-            other => other,
+            _ => self,
         }
     }
 
