@@ -22,10 +22,10 @@ const LIKE_SECONDS: Range<i64> = 1_000_000_000..100_000_000_000;
 /// Parses the header's value into milliseconds since 1970. Returns `None` unless it consists of
 /// decimal digits only and fits into 63 bits.
 pub fn parse_delivery_time(text: &[u8]) -> Option<i64> {
-    if text.len() > MAX_DIGITS || !text.iter().all(u8::is_ascii_digit) {
+    if !(1..=MAX_DIGITS).contains(&text.len()) || !text.iter().all(u8::is_ascii_digit) {
         return None;
     }
-    str::from_utf8(text).ok()?.parse().ok()
+    text.iter().fold(0_u64, |time, digit| time * 10 + u64::from(digit - b'0')).try_into().ok()
 }
 
 /// Checks the delivery times in a validated batch. They may be up to `max_ms` after `now`.

@@ -7,8 +7,6 @@ use std::sync::Arc;
 use milena_coordinators::share::partition::{AcquireRequest, Acquisition, ShareInput};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
-use milena_protocol::record::Batch;
-use milena_protocol::record::rebuild::excerpt::Excerpt;
 use milena_replication::replicas::planted::QueueBug;
 use milena_runtime::system::entropy::random_u64;
 
@@ -99,14 +97,14 @@ impl LiveSharePartition {
         selection: &mut Selection,
         turn: &mut Turn,
     ) -> Result<Vec<LogBatches>, ErrorCode> {
-        let (owner, now) = (turn.seed, self.context().now());
+        let (owner, now) = (turn.seed, self.context().clock.now());
         // Batches are sent whole while at least half of the response is for the member.
         let mut spare: i64 = spans.iter().map(|span| span.end.0 - span.start.0).sum();
         let (mut at, mut wanted, mut reads) = (Offset::ZERO, Vec::new(), Vec::new());
         let (mut has_room, mut loads) = (true, 0);
         while has_room && let Some(span) = spans.get(spans.partition_point(|it| it.end <= at)) {
             at = at.max(span.start);
-            if let Some((batch, kept)) = self.context().excerpts.find(owner, at, now.instant)
+            if let Some((batch, kept)) = self.context().excerpts.find(owner, at, now)
                 && spans_within(spans, &batch, &mut wanted)
                     == wanted.iter().map(|span| kept.within(span).len() as i64).sum::<i64>()
             {
@@ -135,11 +133,7 @@ impl LiveSharePartition {
                     None
                 } else {
                     let (live, view, wanted) = (Arc::clone(self), bytes.clone(), wanted.clone());
-                    let thin = move || {
-                        let all = Excerpt::of(&Batch::parse(&view).ok()?.0)?;
-                        milena_storage::is_intact(&view).then_some(())?;
-                        Some(live.context().excerpts.keep(owner, (batch, &all), &wanted, now))
-                    };
+                    let thin = move || live.excerpt(owner, (batch, &view), &wanted);
                     turn.run(&self.partition, plain_bytes(&bytes), thin).await?
                 };
                 has_room = match excerpt {

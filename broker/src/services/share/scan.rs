@@ -2,7 +2,9 @@
 //!
 //! The scan stops at an unreadable batch, because any later record might overtake one in it.
 
+use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_coordinators::share::partition::{LogBatch, Scan, ScannedRecord, ShareInput};
@@ -11,6 +13,7 @@ use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::Batch;
 use milena_protocol::record::delivery_scan::scan_batch;
 use milena_protocol::record::outline::Scratch;
+use milena_protocol::record::rebuild::excerpt::Excerpt;
 use milena_replication::replicas::partition::Partition;
 use milena_replication::replicas::planted::QueueBug;
 use tokio::time::Instant;
@@ -25,6 +28,8 @@ const MAX_RECORDS: usize = 10_000;
 const INLINE_BYTES: usize = 1 << 20;
 /// The decompressed bytes after which a fetch responds with what it has.
 const TURN_BYTES: usize = 16 << 20;
+const LARGE_BATCH_RECORDS: usize = 256;
+const SPREAD_MS: i64 = 2_000;
 /// The pause before a failed scan is repeated.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -75,6 +80,7 @@ impl LiveSharePartition {
                 (count, bytes) = (count + 1, bytes + plain_bytes(&view));
             }
         }
+        let live = self.inspect(|it| it.settings().has_delivery_times).then(|| Arc::clone(self));
         let work = move || {
             let offsets = read.list().last().map_or(0, |last| last.end.0 - from.0) as usize;
             let records = Vec::with_capacity(offsets.min(MAX_RECORDS));
@@ -90,6 +96,9 @@ impl LiveSharePartition {
                     scan.records.truncate(records);
                     return if batches == 0 { Err((batch.end, why)) } else { Ok(scan) };
                 }
+                if let Some(live) = live.as_ref().filter(|_| batch.first >= from) {
+                    live.prefetch(seed, (batch, &view), &scan.records[records..]);
+                }
             }
             Ok(scan)
         };
@@ -101,6 +110,32 @@ impl LiveSharePartition {
         *self.scan_failure.lock() = None;
         self.step(ShareInput::Scanned(scan));
         Ok(true)
+    }
+
+    /// Caches the first records of a large batch whose times are spread out. All such batches might
+    /// otherwise have to be decompressed at the same moment.
+    fn prefetch(&self, owner: u64, batch: (LogBatch, &[u8]), records: &[ScannedRecord]) {
+        let now = self.context().wall_clock.now();
+        let times = records.iter().filter_map(|it| Some((it.deliver_at?, it.offset)));
+        let mut times = times.filter(|(time, _)| *time > now);
+        if records.len() >= LARGE_BATCH_RECORDS
+            && let Some((first, offset)) = times.clone().min()
+            && times.any(|(time, _)| time.0 - first.0 > SPREAD_MS)
+        {
+            self.excerpt(owner, batch, std::slice::from_ref(&(offset..offset.plus(1))));
+        }
+    }
+
+    /// Decompresses a batch for these records, and caches them with the next ones.
+    pub(super) fn excerpt(
+        &self,
+        owner: u64,
+        batch: (LogBatch, &[u8]),
+        wanted: &[Range<Offset>],
+    ) -> Option<Arc<Excerpt>> {
+        let context = self.context();
+        let index_bytes = context.index_bytes.load(Ordering::Relaxed);
+        context.excerpts.keep(owner, batch, wanted, (context.now(), index_bytes))
     }
 
     /// Why no further records can be scanned, and so delivered.

@@ -14,8 +14,9 @@ pub(super) struct Selection {
     /// The batches and parts of batches that can be sent, and the offsets that have no record.
     pub(super) offered: Vec<LogBatch>,
     sources: Vec<(LogBatch, BatchSource)>,
-    left_bytes: usize,
-    /// Whether the next batch or record may exceed `left_bytes`.
+    bytes: usize,
+    max_bytes: usize,
+    /// Whether the next batch or record may exceed `max_bytes`.
     may_exceed: bool,
 }
 
@@ -25,13 +26,13 @@ enum BatchSource {
 }
 
 impl Selection {
-    pub(super) fn new(left_bytes: usize, may_exceed: bool) -> Self {
-        Self { offered: Vec::new(), sources: Vec::new(), left_bytes, may_exceed }
+    pub(super) fn new(max_bytes: usize, may_exceed: bool) -> Self {
+        Self { offered: Vec::new(), sources: Vec::new(), bytes: 0, max_bytes, may_exceed }
     }
 
     fn reserve(&mut self, bytes: usize) -> bool {
-        let fits = std::mem::take(&mut self.may_exceed) || bytes <= self.left_bytes;
-        self.left_bytes = self.left_bytes.saturating_sub(bytes);
+        let fits = std::mem::take(&mut self.may_exceed) || self.bytes + bytes <= self.max_bytes;
+        self.bytes += if fits { bytes } else { 0 };
         fits
     }
 
@@ -60,7 +61,7 @@ impl Selection {
         wanted: &[Range<Offset>],
     ) -> bool {
         self.sources.push((batch, BatchSource::Thinned(Arc::clone(excerpt))));
-        self.left_bytes = self.left_bytes.saturating_sub(HEADER_BYTES);
+        self.bytes += HEADER_BYTES;
         for span in wanted {
             let mut at = span.start;
             for run in excerpt.within(span).chunk_by(|a, b| a.offset.plus(1) == b.offset) {
@@ -80,14 +81,13 @@ impl Selection {
 
     /// The size of the batches if none is thinned.
     pub(super) fn whole_bytes(&self) -> Option<usize> {
-        let sources = self.sources.iter();
-        sources.map(|(it, from)| matches!(from, BatchSource::Whole(_)).then_some(it.bytes)).sum()
+        self.sources.iter().all(|it| matches!(it.1, BatchSource::Whole(_))).then_some(self.bytes)
     }
 
     /// Copies the batches that have acquired records. Returns `None` if the log became unreadable.
     pub(super) fn copy(&self, acquired: &[AcquiredRange]) -> Option<Bytes> {
         let spans: Vec<_> = acquired.iter().map(|it| it.first..it.last.plus(1)).collect();
-        let (mut out, mut within) = (Vec::new(), Vec::new());
+        let (mut out, mut within) = (Vec::with_capacity(self.bytes), Vec::new());
         for (batch, source) in &self.sources {
             match source {
                 _ if spans_within(&spans, batch, &mut within) == 0 => {}
