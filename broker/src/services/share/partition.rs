@@ -307,7 +307,7 @@ impl LiveSharePartition {
         // Without members the offsets of the group may have been set.
         if is_wanted && !state.is_wanted && state.machine.is_stored() {
             // A link adds to the stored state of a mirror.
-            match state.settings.scans() && !self.partition.is_mirror() {
+            match state.settings.has_unstored_state() && !self.partition.is_mirror() {
                 true => self.is_resuming.store(true, Ordering::Release),
                 false => state.ended = Some(ErrorCode::NOT_LEADER_OR_FOLLOWER),
             }
@@ -330,8 +330,9 @@ impl LiveSharePartition {
     /// Keeps an index for a while after [`Self::run`], and returns whether a member has come. The
     /// share partition then continues, or ends if its stored state has changed.
     pub(super) async fn linger(&self) -> bool {
-        let (until, scans) = (Instant::now() + LINGER, self.state.lock().settings.scans());
-        while scans
+        let until = Instant::now() + LINGER;
+        let is_kept = self.state.lock().settings.has_unstored_state();
+        while is_kept
             && !QueueBug::IndexDropped.is_planted()
             && self.is_current()
             && self.is_over()

@@ -301,15 +301,12 @@ impl<R: ShareRules> SharePartition<R> {
     pub(super) fn free(&mut self, span: Range<Offset>, has_failed: bool) {
         let (limit, given_up) = (self.settings.delivery_limit, self.given_up());
         let has_backoff = self.settings.backoff.is_enabled();
-        // The next leader would take a higher count for a failure.
-        let is_uncounted = has_backoff && !has_failed && !self.settings.may_store_due;
         let retried = match has_backoff && has_failed {
             true => DeliveryPhase::Failed(self.next_write()),
             false => DeliveryPhase::Available,
         };
         self.ranges.update(span.clone(), |delivery| {
             if let DeliveryPhase::Acquired(_) = delivery.phase {
-                delivery.count -= i16::from(is_uncounted);
                 delivery.phase = match R::is_spent(delivery.count, limit) {
                     true => given_up.clone(),
                     false => retried.clone(),

@@ -145,12 +145,10 @@ impl Model {
     fn free(&mut self, now: u64, offset: i64, has_failed: bool) {
         let (settings, entry) = (self.settings, &mut self.entries[offset as usize]);
         let has_backoff = settings.backoff.is_enabled();
-        if has_failed || !has_backoff {
+        if has_failed || !has_backoff || !settings.may_store_due {
             self.failures.insert((offset, entry.count), now);
-        } else if settings.may_store_due {
-            self.closes.insert((offset, entry.count), now);
         } else {
-            entry.count -= 1;
+            self.closes.insert((offset, entry.count), now);
         }
         entry.phase = match entry.count >= settings.delivery_limit {
             true if settings.has_dead_letters => Phase::GivenUp { is_written: false },

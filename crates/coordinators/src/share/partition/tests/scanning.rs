@@ -31,7 +31,9 @@ impl Queue {
 
     fn restart_member(&mut self) {
         self.step(ShareInput::MemberClosed("m".into()));
-        self.fail_over();
+        if !self.machine.settings.has_unstored_state() {
+            self.fail_over();
+        }
     }
 }
 
@@ -53,13 +55,16 @@ fn an_orderly_close_causes_no_backoff_at_any_feature_level() {
 
 #[test]
 fn a_record_that_makes_each_worker_close_reaches_the_delivery_limit() {
-    let mut queue = Queue::new(with_backoff(HOUR_MS, HOUR_MS, 0));
-    queue.append(1);
-    for _ in 0..PLAIN.delivery_limit {
-        assert_eq!(queue.fetch_offsets(), [0]);
-        queue.restart_member();
+    for may_store_due in [false, true] {
+        let mut queue =
+            Queue::new(ShareSettings { may_store_due, ..with_backoff(HOUR_MS, HOUR_MS, 0) });
+        queue.append(1);
+        for _ in 0..PLAIN.delivery_limit {
+            assert_eq!(queue.fetch_offsets(), [0]);
+            queue.restart_member();
+        }
+        assert_eq!(queue.stored_start, Offset(1));
     }
-    assert_eq!(queue.stored_start, Offset(1));
 }
 
 #[test]
