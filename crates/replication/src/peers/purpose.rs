@@ -12,6 +12,9 @@ use milena_runtime::config::Config;
 
 /// A quorum fetch returns a chunk of the log or of a snapshot, plus at most one batch.
 const MAX_QUORUM_RESPONSE_BYTES: usize = 64 << 20;
+/// The largest share state has five million finished batches of 20 bytes, and three million failed
+/// ones of 30 bytes.
+const MAX_SHARE_STATE_BYTES: usize = 256 << 20;
 
 /// The purpose of a connection to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,8 +121,10 @@ impl PeerPurpose {
             request_timeout: timeout,
             ..ConnectionOptions::default()
         };
-        if self == Self::Quorum {
-            options.max_answer_bytes = MAX_QUORUM_RESPONSE_BYTES;
+        match self {
+            Self::Quorum => options.max_answer_bytes = MAX_QUORUM_RESPONSE_BYTES,
+            Self::ShareStates => options.max_answer_bytes = MAX_SHARE_STATE_BYTES,
+            _ => {}
         }
         options
     }
