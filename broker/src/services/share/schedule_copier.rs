@@ -1,7 +1,7 @@
 //! Copies due records to the `milena.schedule.target` of their topic.
 //!
 //! A task on the leader of each source partition acquires records for [`SCHEDULE_GROUP`], and
-//! accepts each after the target has its copy. A failure between the two repeats the copy.
+//! accepts each after its copy is synced. A failure between the two repeats the copy.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -56,7 +56,7 @@ pub struct ScheduleCopier {
 impl ScheduleCopier {
     pub(super) fn new(partitions: Arc<SharePartitions>, network: BrokerConnector) -> Self {
         let group = ScheduleGroup::new(partitions.context().node, network.clone());
-        let writer = ScheduleWriter::new(network);
+        let writer = ScheduleWriter::new(network, Arc::clone(&partitions.context().metadata));
         Self { partitions, writer, failures: Mutex::default(), group }
     }
 

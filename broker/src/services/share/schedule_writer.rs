@@ -4,17 +4,21 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::OrdMap;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::error::ClientError;
-use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+use milena_client::producer::{Delivered, NewRecord, Producer, ProducerOptions};
+use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::share::schedule_route::ScheduleTarget;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::Offset;
+use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::Batch;
 use milena_protocol::record::compression::{Compression, decompress};
 use milena_protocol::record::record::Records;
 use milena_protocol::record::validate::MAX_PLAIN_BYTES;
-use milena_replication::peers::BrokerConnector;
+use milena_replication::peers::{BrokerConnectionPool, BrokerConnector};
+use milena_replication::replicas::replica_syncs::sync_in_sync_replicas;
+use milena_runtime::metadata::MetadataCache;
 use milena_runtime::system::blocking::run_in_place_if;
 use tokio::sync::Mutex;
 
@@ -32,13 +36,16 @@ pub(super) type FailedCopies = OrdMap<Offset, String>;
 
 pub(super) struct ScheduleWriter {
     network: BrokerConnector,
+    metadata: Arc<MetadataCache>,
+    brokers: BrokerConnectionPool,
     /// Each target has its own producers, so that an unavailable one delays no other.
     producers: Mutex<Vec<(ScheduleTarget, Compression, Weak<Producer>)>>,
 }
 
 impl ScheduleWriter {
-    pub(super) fn new(network: BrokerConnector) -> Self {
-        Self { network, producers: Mutex::default() }
+    pub(super) fn new(network: BrokerConnector, metadata: Arc<MetadataCache>) -> Self {
+        let brokers = BrokerConnectionPool::new(network.clone());
+        Self { network, metadata, brokers, producers: Mutex::default() }
     }
 
     /// Copies the records in order. `used` keeps the producers connected for the next call.
@@ -71,13 +78,37 @@ impl ScheduleWriter {
             failed: FailedCopies::new(),
             rejected: Vec::new(),
             outage: None,
+            written: OrdSet::new(),
         };
+        let before = self.metadata.image_owned();
         round.send(&batches, &offsets, false).await;
         // A broker rejects a whole batch for one record, so each gets a batch of its own.
         let mut rejected = std::mem::take(&mut round.rejected);
         rejected.sort_unstable();
         round.send(&batches, &rejected, true).await;
-        round.failed
+        match self.sync(&before, target, &round.written).await {
+            Ok(()) => round.failed,
+            Err(why) => all_failed(why),
+        }
+    }
+
+    /// Syncs the copies that were written since `before`. A power cut could otherwise take them,
+    /// and leave their records accepted.
+    async fn sync(
+        &self,
+        before: &MetadataImage,
+        target: &ScheduleTarget,
+        written: &OrdSet<PartitionIndex>,
+    ) -> Result<(), String> {
+        let (image, mut partitions) = (self.metadata.image_owned(), Vec::new());
+        for index in written.iter().copied() {
+            let epoch = |it: &MetadataImage| Some(it.partition(target.id, index)?.leader_epoch);
+            if epoch(before) != epoch(&image) {
+                return Err("the target's leader changed before the copy was synced".to_owned());
+            }
+            partitions.push(TopicIdPartition::new(target.id, index));
+        }
+        sync_in_sync_replicas(&self.brokers, &image, &partitions, Duration::ZERO).await
     }
 
     async fn producer(
@@ -114,6 +145,7 @@ struct CopyRound<'a> {
     rejected: Vec<Offset>,
     /// An error that the remaining records would wait for too.
     outage: Option<String>,
+    written: OrdSet<PartitionIndex>,
 }
 
 impl CopyRound<'_> {
@@ -137,21 +169,25 @@ impl CopyRound<'_> {
                     continue;
                 }
                 match self.producer.send(copy).await {
-                    Ok(delivery) if is_one_by_one => self.note(offset, delivery.wait().await.err()),
+                    Ok(delivery) if is_one_by_one => self.note(offset, delivery.wait().await),
                     Ok(delivery) => in_flight.push((offset, delivery)),
-                    Err(error) => self.note(offset, Some(error)),
+                    Err(error) => self.note(offset, Err(error)),
                 }
             }
         }
         for (offset, delivery) in in_flight {
-            self.note(offset, delivery.wait().await.err());
+            self.note(offset, delivery.wait().await);
         }
     }
 
-    fn note(&mut self, offset: Offset, error: Option<ClientError>) {
-        let Some(error) = error else {
-            self.failed.remove(&offset);
-            return;
+    fn note(&mut self, offset: Offset, outcome: Result<Delivered, ClientError>) {
+        let error = match outcome {
+            Ok(delivered) => {
+                self.written.insert(delivered.partition);
+                self.failed.remove(&offset);
+                return;
+            }
+            Err(error) => error,
         };
         match error.code() {
             Some(

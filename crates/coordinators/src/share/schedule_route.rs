@@ -11,7 +11,7 @@ use milena_protocol::ids::Uuid;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScheduleTarget {
     pub topic: Text,
-    id: Uuid,
+    pub id: Uuid,
     partitions: i32,
 }
 

@@ -16,7 +16,8 @@ use milena_client::client::{Client, ClientOptions};
 use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Start};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions};
-use milena_cluster::metadata::image::{MILENA_VERSION, MIRROR_LEVEL};
+use milena_cluster::configs::queues::SCHEDULE_GROUP;
+use milena_cluster::metadata::image::{MILENA_VERSION, MIRROR_LEVEL, QUEUES_LEVEL};
 use milena_cluster::mirror::commands::{MirrorCommand, StoppedPartition};
 use milena_cluster::mirror::ledger::{FenceMethod, LINKAGE_SETTING};
 use milena_cluster::mirror::settings::LinkSettings;
@@ -200,16 +201,18 @@ fn a_group_that_a_cut_has_set_back_stays_there_in_a_power_cut() {
     });
 }
 
+async fn share_start(admin: &Admin, group: &str) -> Option<i64> {
+    let positions = admin.share_group_offsets(group).await.ok()?;
+    positions.get(&partition()).map(|position| position.start.0)
+}
+
 /// Has a share group whose state is synced finish a second record, and cuts the power.
 async fn cut_power_after_delivery(
     machines: &Machines,
     admin: &Admin,
     fate: Acknowledgement,
 ) -> Admin {
-    let start = async || {
-        let positions = admin.share_group_offsets(GROUP).await.ok()?;
-        positions.get(&partition()).map(|position| position.start.0)
-    };
+    let start = async || share_start(admin, GROUP).await;
     let mut consumer = ShareConsumer::join(admin.client(), [TOPIC], ShareOptions::new(GROUP));
     until("the group starts", async || {
         consumer.poll(POLL_PAUSE).await.unwrap();
@@ -254,6 +257,26 @@ fn an_archived_record_keeps_its_dead_letter_in_a_power_cut() {
         admin.alter_group_configs(GROUP, &[route]).await.unwrap();
         let admin = cut_power_after_delivery(&machines, &admin, Acknowledgement::Reject).await;
         assert_eq!(record_count(&admin, LETTERS).await, 2);
+    });
+}
+
+#[test]
+fn a_due_record_keeps_its_copy_in_a_power_cut() {
+    Machines::simulate(&[SOURCE], async |machines| {
+        let admin = connect(0..1).await;
+        upgrade(&admin, MILENA_VERSION, QUEUES_LEVEL).await;
+        create(&admin, NewTopic::new("due")).await;
+        let source = NewTopic::new(TOPIC).config("milena.schedule.max.ms", "1000");
+        create(&admin, source.config("milena.schedule.target", "due")).await;
+        let start = async || share_start(&admin, SCHEDULE_GROUP).await;
+        until("the group starts", async || start().await).await;
+        sync_every_record(&admin, "__share_group_state").await;
+        for end in 1..=2 {
+            machines.await_periodic_sync(0).await;
+            produce(&admin, TOPIC).await;
+            until("the group passes it", async || start().await.filter(|it| *it == end)).await;
+        }
+        assert_eq!(record_count(&machines.power_cycle(0..1).await, "due").await, 2);
     });
 }
 
