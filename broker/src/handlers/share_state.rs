@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use milena_coordinators::share::coordinator::{ShareStateApi, ShareStateRequest};
+use milena_coordinators::share::coordinator::ShareStateApi;
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::error_code::ErrorCode;
 use milena_runtime::request::RequestContext;
@@ -45,11 +45,7 @@ async fn respond<A: ShareStateApi>(
 ) -> (SharePartitionKey, Result<A::Reply, ErrorCode>) {
     let response = async {
         let operation = A::to_operation(input?);
-        let coordinator = broker.share.coordinators.of_key(&key.to_string()).await?;
-        coordinator
-            .call(ShareStateRequest { key: key.clone(), ask: operation })
-            .await?
-            .map(A::respond)
+        broker.share.states.call_local(&key.to_string(), &key, operation).await.map(A::respond)
     };
     let response = response.await;
     (key, response)

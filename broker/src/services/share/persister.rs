@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use milena_cluster::finished_ranges::FinishedRanges;
 use milena_coordinators::share::coordinator::{
-    ShareCoordinator, ShareStateApi, ShareStateRequest, ShareStateStart,
+    ShareCoordinator, ShareStateApi, ShareStateOperation, ShareStateRequest, ShareStateStart,
 };
 use milena_coordinators::share::state::{
     SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary,
@@ -189,9 +189,7 @@ impl SharePersister {
             None => Err(self.create_topic().await),
             Some(NodeId::NONE) => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
             Some(leader) if leader == self.node => {
-                let coordinator = self.coordinators.of_key(name).await?;
-                let request = ShareStateRequest { key: key.clone(), ask: A::to_operation(ask) };
-                coordinator.call(request).await?.map(A::respond)
+                self.call_local(name, key, A::to_operation(ask)).await.map(A::respond)
             }
             Some(other) => tokio::select! {
                 response = others.send(other, (key.clone(), ask)) => {
@@ -200,6 +198,26 @@ impl SharePersister {
                 () = self.moved(name, leader) => Err(ErrorCode::NOT_COORDINATOR),
             },
         }
+    }
+
+    /// Calls this broker's coordinator of `key`, whose text is `name`.
+    pub(crate) async fn call_local(
+        &self,
+        name: &str,
+        key: &SharePartitionKey,
+        ask: ShareStateOperation,
+    ) -> Result<ShareState, ErrorCode> {
+        // The group's coordinator records these in another log, and never repeats them.
+        let needs_sync =
+            matches!(ask, ShareStateOperation::Initialize(_) | ShareStateOperation::Delete);
+        let coordinator = self.coordinators.of_key(name).await?;
+        let state = coordinator.call(ShareStateRequest { key: key.clone(), ask }).await??;
+        if needs_sync {
+            let log = coordinator.partition();
+            let end = log.reader().offsets().log_end_offset;
+            log.sync_below(end).await.map_err(|_| ErrorCode::NOT_COORDINATOR)?;
+        }
+        Ok(state)
     }
 
     /// Returns once the metadata names another coordinator than this.

@@ -280,6 +280,25 @@ fn a_due_record_keeps_its_copy_in_a_power_cut() {
     });
 }
 
+async fn seek_to_start(admin: &Admin, group: &str) {
+    let offsets = BTreeMap::from([(partition(), Offset::ZERO)]);
+    admin.set_share_group_offsets(group, &offsets).await.unwrap().remove(0).1.unwrap();
+}
+
+#[test]
+fn a_new_share_group_keeps_its_state_in_a_power_cut() {
+    Machines::simulate(&[SOURCE], async |machines| {
+        let admin = connect(0..1).await;
+        create(&admin, NewTopic::new(TOPIC)).await;
+        seek_to_start(&admin, "creates-internal-topics").await;
+        sync_every_record(&admin, "__consumer_offsets").await;
+        machines.await_periodic_sync(0).await;
+        seek_to_start(&admin, GROUP).await;
+        let admin = machines.power_cycle(0..1).await;
+        until("the group has its state", async || share_start(&admin, GROUP).await).await;
+    });
+}
+
 #[test]
 fn a_schema_topic_that_another_registry_has_created_is_synced() {
     Machines::simulate(&[SOURCE], async |machines| {
