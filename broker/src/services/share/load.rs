@@ -32,7 +32,7 @@ pub(super) async fn load(
     epoch: LeaderEpoch,
     append_times: AppendTimes,
 ) -> Result<(SharePartition, StateMark), ErrorCode> {
-    let state = context.states.read(key, epoch).await?;
+    let state = read_state(context, key, partition, epoch).await?;
     let mut mark = StateMark::of(&state);
     let start = match state.start {
         Some(start) => start,
@@ -53,6 +53,39 @@ pub(super) async fn load(
         append_times,
     };
     Ok((run_in_place_if(is_large, || SharePartition::begin(begin)), mark))
+}
+
+/// Reads a state, and removes its batches for records that the log has lost, as in an unclean
+/// election. They would finish the new records at those offsets.
+async fn read_state(
+    context: &ShareContext,
+    key: &SharePartitionKey,
+    partition: &Partition,
+    epoch: LeaderEpoch,
+) -> Result<ShareState, ErrorCode> {
+    let states = &context.states;
+    // The read replaces the stored epoch.
+    let written_in = match context.partition_settings(key).scans() {
+        true => states.summary(key, epoch).await?.leader_epoch,
+        false => epoch,
+    };
+    let state = states.read(key, epoch).await?;
+    let log_end = partition.reader().offsets().log_end_offset;
+    let end = partition.reader().end_offset_for_epoch(written_in).map_or(log_end, |it| it.1);
+    // A mirror gets the same records again.
+    if partition.is_mirror() || state.batches.last().is_none_or(|it| it.last < end) {
+        return Ok(state);
+    }
+    if !partition.is_leading() || partition.leader_epoch() != epoch {
+        return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    }
+    warn!(share_partition = %key, %end, "the log has lost delivered records; the group goes back");
+    // Only a reset removes batches. A failure after it repeats records, and skips none.
+    states.initialize(key, state.state_epoch, state.start.min(Some(end))).await?;
+    for change in state.changes_below(end) {
+        states.write(key, change).await?;
+    }
+    states.read(key, epoch).await
 }
 
 /// Chooses a new group's start offset. It is stored immediately, so that a later leader does not

@@ -5,6 +5,7 @@ use std::iter::from_fn;
 use milena_cluster::finished_ranges::{FinishedRange, FinishedRanges};
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
+use super::batches::split;
 use super::state::{DeliveryState, ShareState, ShareStateChange, StateBatch};
 
 const BATCHES_PER_CHANGE: usize = 10_000;
@@ -34,6 +35,18 @@ impl ShareState {
     pub fn precedes(&self, start: Offset, ranges: &FinishedRanges) -> bool {
         self.start.is_some_and(|own| own <= start)
             && self.finished.as_ref().is_some_and(|own| own.missing_in(start, ranges).digest == 0)
+    }
+
+    /// The changes that store its batches below `end` again, after a reset.
+    pub fn changes_below(&self, end: Offset) -> Vec<ShareStateChange> {
+        let (kept, _) = split(self.batches.clone(), std::slice::from_ref(&(Offset::ZERO..end)));
+        let finished = kept.iter().filter(|it| it.state.is_over());
+        let count: i64 = finished.map(|it| it.span().end.0 - it.first.0).sum();
+        let change = |batches: &[StateBatch]| ShareStateChange {
+            delivery_complete_count: i32::try_from(count).ok(),
+            ..self.change_of(batches.to_vec())
+        };
+        kept.chunks(BATCHES_PER_CHANGE).map(change).collect()
     }
 
     /// The changes that move the start and add the `missing` part of `all` ranges. Key order holds

@@ -300,6 +300,54 @@ fn a_new_share_group_keeps_its_state_in_a_power_cut() {
 }
 
 #[test]
+fn finished_ranges_do_not_cover_the_offsets_that_an_unclean_election_reuses() {
+    Machines::simulate(&[Range { start: 0, end: 3 }], async |machines| {
+        let admin = connect(0..3).await;
+        upgrade(&admin, MILENA_VERSION, QUEUES_LEVEL).await;
+        let topic = NewTopic::new(TOPIC).config("unclean.leader.election.enable", "true");
+        let topic = topic.config("min.insync.replicas", "1");
+        create(&admin, NewTopic { assignment: vec![vec![NodeId(1), NodeId(2)]], ..topic }).await;
+        let settings =
+            [("milena.share.ordering", "key"), ("milena.share.retry.backoff.ms", "3600000")];
+        let settings = settings.map(|(key, value)| ConfigChange::Set(key.into(), value.into()));
+        admin.alter_group_configs(GROUP, &settings).await.unwrap();
+        seek_to_start(&admin, GROUP).await;
+        let deliver = async |admin: &Admin, fate| {
+            produce(admin, TOPIC).await;
+            let mut consumer =
+                ShareConsumer::join(admin.client(), [TOPIC], ShareOptions::new(GROUP));
+            let record =
+                until("a record", async || consumer.poll(POLL_PAUSE).await.ok()?.pop()).await;
+            consumer.acknowledge(&record, fate);
+            consumer.flush().await.unwrap();
+            consumer.close().await.unwrap();
+            record.record.offset.0
+        };
+        let connect_without = async |node| {
+            until("the node is fenced", async || {
+                let client = Client::connect(ClientOptions::new(&servers(2..3))).await.ok()?;
+                let others = [1, 2, 3].into_iter().filter(|it| *it != node);
+                client
+                    .metadata()
+                    .brokers
+                    .keys()
+                    .map(|it| it.0)
+                    .eq(others)
+                    .then(|| Admin::new(client))
+            })
+            .await
+        };
+        deliver(&admin, Acknowledgement::Release).await;
+        deliver(&admin, Acknowledgement::Accept).await;
+        machines.with_each(1..2, SimulatedHost::kill).await;
+        assert_eq!(deliver(&connect_without(2).await, Acknowledgement::Accept).await, 2);
+        machines.with_each(0..1, SimulatedHost::kill).await;
+        machines.start(1..2).await;
+        assert_eq!(deliver(&connect_without(1).await, Acknowledgement::Accept).await, 2);
+    });
+}
+
+#[test]
 fn a_schema_topic_that_another_registry_has_created_is_synced() {
     Machines::simulate(&[SOURCE], async |machines| {
         let admin = connect(0..1).await;
