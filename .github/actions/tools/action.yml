@@ -23,4 +23,4 @@ runs:
         apt-get update
         apt-get install -y --no-install-recommends \
           binutils btrfs-progs default-jdk-headless e2fsprogs iproute2 libssl-dev lz4 make maven \
-          nftables perl pkg-config procps python3-venv strace valgrind xfsprogs
+          jq nftables perl pkg-config procps python3-venv strace valgrind xfsprogs
