@@ -58,7 +58,8 @@ impl Membership {
         let (report, standing) = watch::channel(MemberStanding::default());
         let (leaves, left) = watch::channel(false);
         let member = ShareMember {
-            client: client.clone(),
+            // On the connection of a fetch, a heartbeat would wait until the fetch ends.
+            client: client.apart(),
             group: options.group.as_str().into(),
             rack: Some(options.rack.as_str()).filter(|rack| !rack.is_empty()).map(Text::from),
             member_id: member_id.into(),
