@@ -50,7 +50,7 @@ use crate::environment::background::BackgroundPacer;
 use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore};
 use crate::error::{OpenDirectoryError, StorageError};
 use crate::failure::StorageFailure;
-use crate::fast_writes::file_witness::add_mirror_guard;
+use crate::fast_writes::file_witness::{add_level_guard, add_mirror_guard};
 use crate::fast_writes::write_buffer::WriteBuffer;
 use crate::fast_writes::write_options::WriteOptions;
 use crate::marks::LogMark;
@@ -502,6 +502,16 @@ impl LogDirectory {
     pub fn guard_mirrors(&self) -> Result<(), StorageError> {
         let environment = &self.registry.environment;
         let guarded = add_mirror_guard(&*environment.disk, &environment.root);
+        environment.check_io("write meta.properties", guarded)
+    }
+
+    /// Makes releases that lack level 5 of `milena.version` reject the directory for good. Blocks.
+    ///
+    /// # Errors
+    /// Fails on a disk error.
+    pub fn guard_level(&self) -> Result<(), StorageError> {
+        let environment = &self.registry.environment;
+        let guarded = add_level_guard(&*environment.disk, &environment.root);
         environment.check_io("write meta.properties", guarded)
     }
 

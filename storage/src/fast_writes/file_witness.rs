@@ -8,6 +8,8 @@
 //! there is a witness, `meta.properties` ends with a version that they reject. While there are
 //! undelivered records it has another such line before that, which the releases that replay both
 //! files reject too. A third line, before both, stays once the cluster has had links or fences.
+//! A fourth, before all, stays from `milena.version` 5 on: a node of 0.4.0 that is its own
+//! controller does not check that level.
 
 use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
@@ -35,6 +37,9 @@ const UNDELIVERED_GUARD: &str = "\n# Files named *.undelivered hold records that
 const MIRROR_GUARD_START: &str = "\n# Mirroring";
 const MIRROR_GUARD: &str = "\n# Mirroring is in use. An earlier release would accept writes to \
                             mirrors and to\n# read-only topics.\nversion=milena-mirroring\n";
+const LEVEL_GUARD_START: &str = "\n# milena.version is 5";
+const LEVEL_GUARD: &str = "\n# milena.version is 5. Releases up to 0.4.0 would deliver records \
+                           early or out of order.\nversion=milena-level-5\n";
 
 /// The name of a witness. Patterns such as `write-buffer*` must not match it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,6 +90,12 @@ impl FileWitness {
 
 /// Returns the text of `meta.properties` as this release reads it.
 pub(crate) fn without_guard(meta: &str) -> &str {
+    let meta = up_to_level_guard(meta);
+    meta.split_once(LEVEL_GUARD_START).map_or(meta, |(before, _)| before)
+}
+
+/// Returns the text as release 0.4.0 reads it.
+fn up_to_level_guard(meta: &str) -> &str {
     let meta = before_fast_writes_guard(meta);
     [UNDELIVERED_GUARD_START, MIRROR_GUARD_START]
         .iter()
@@ -98,7 +109,7 @@ pub(crate) fn has_fast_writes_guard(root: &Path) -> bool {
 
 /// Whether a version in `meta.properties` is that of a guard.
 pub(crate) fn is_guard_version(version: &str) -> bool {
-    [GUARD, UNDELIVERED_GUARD, MIRROR_GUARD]
+    [GUARD, UNDELIVERED_GUARD, MIRROR_GUARD, LEVEL_GUARD]
         .iter()
         .any(|it| it.ends_with(&format!("\nversion={version}\n")))
 }
@@ -113,8 +124,12 @@ pub(crate) fn update_guards(disk: &dyn Disk, root: &Path, has_undelivered: bool)
     let old = std::fs::read_to_string(&path)?;
     let has_witness = FileWitness::BUFFER.exists(root) || FileWitness::JOURNAL.exists(root);
     let has_mirrors = old.contains(MIRROR_GUARD_START);
-    let guards =
-        [(has_mirrors, MIRROR_GUARD), (has_undelivered, UNDELIVERED_GUARD), (has_witness, GUARD)];
+    let guards = [
+        (old.contains(LEVEL_GUARD_START), LEVEL_GUARD),
+        (has_mirrors, MIRROR_GUARD),
+        (has_undelivered, UNDELIVERED_GUARD),
+        (has_witness, GUARD),
+    ];
     let mut new = without_guard(&old).to_owned();
     new.extend(guards.into_iter().filter_map(|(is_needed, guard)| is_needed.then_some(guard)));
     if new == old {
@@ -123,15 +138,22 @@ pub(crate) fn update_guards(disk: &dyn Disk, root: &Path, has_undelivered: bool)
     checkpoint::replace_atomically(disk, &path, new.as_bytes(), DurabilityLevel::PowerLoss)
 }
 
-/// Adds the guard of mirroring, before the others.
 pub(crate) fn add_mirror_guard(disk: &dyn Disk, root: &Path) -> io::Result<()> {
+    add_guard(disk, root, MIRROR_GUARD_START, MIRROR_GUARD)
+}
+
+pub(crate) fn add_level_guard(disk: &dyn Disk, root: &Path) -> io::Result<()> {
+    add_guard(disk, root, LEVEL_GUARD_START, LEVEL_GUARD)
+}
+
+fn add_guard(disk: &dyn Disk, root: &Path, start: &str, guard: &str) -> io::Result<()> {
     let (path, _lock) = (root.join(META), lock(root)?);
     let old = std::fs::read_to_string(&path)?;
-    if old.contains(MIRROR_GUARD_START) {
+    if old.contains(start) {
         return Ok(());
     }
-    let (properties, guards) = old.split_at(without_guard(&old).len());
-    let new = [properties, MIRROR_GUARD, guards].concat();
+    let (properties, guards) = old.split_at(up_to_level_guard(&old).len());
+    let new = [properties, guard, guards].concat();
     checkpoint::replace_atomically(disk, &path, new.as_bytes(), DurabilityLevel::PowerLoss)
 }
 

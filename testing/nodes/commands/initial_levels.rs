@@ -1,6 +1,8 @@
 //! The feature levels at which a new cluster starts.
 
 use milena_harness::command::CommandLine;
+use milena_harness::process::Process;
+use milena_harness::process::broker::until;
 use milena_harness::process::shell::Shell;
 
 const GIVEN_ID: &str = "cluster.id=4L6g3nShT-eMCtK--X86sw";
@@ -55,4 +57,18 @@ fn raising_to_a_passed_level_succeeds_and_changes_nothing() {
     let output = shell.run("cluster features upgrade milena.version=1");
     assert_eq!(output, "milena.version is already at level 5\n");
     assert_eq!(levels(&shell), [5, 1]);
+}
+
+#[test]
+fn from_level_5_a_directory_has_a_version_that_earlier_releases_reject() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("meta.properties");
+    let is_guarded = || std::fs::read_to_string(&path).unwrap().contains("version=milena-level-5");
+    let node = Process::start(directory.path(), &["milena.initial.version=4"]);
+    assert!(!is_guarded());
+    node.run("cluster features upgrade milena.version=5");
+    until("the directory has the version", is_guarded);
+    node.kill();
+    Process::start(directory.path(), &[]).stop();
+    assert!(is_guarded());
 }

@@ -44,6 +44,7 @@ pub(crate) struct DirectoryChanges {
     pub(crate) is_first: bool,
     pub(crate) has_new_image: bool,
     pub(crate) needs_mirror_guard: bool,
+    pub(crate) needs_level_guard: bool,
     /// Whether the directory has to show that it accepts writes.
     pub(crate) needs_probe: bool,
 }

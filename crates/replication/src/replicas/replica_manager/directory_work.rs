@@ -86,9 +86,11 @@ impl ReplicaManager {
             // Only its duration matters.
             let _ = storage.disk().remove_file(&storage.path().join(PROBE_FILE));
         }
-        if changes.needs_mirror_guard
-            && let Err(error) = storage.guard_mirrors()
-        {
+        let guards = [
+            changes.needs_level_guard.then(|| storage.guard_level()),
+            changes.needs_mirror_guard.then(|| storage.guard_mirrors()),
+        ];
+        if let Some(error) = guards.into_iter().flatten().find_map(Result::err) {
             warn!(%error, "cannot keep earlier releases from opening a data directory");
         }
         if !changes.removed_topics.is_empty() {

@@ -10,7 +10,9 @@ use std::time::Duration;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::directories::DirectoryAssignment;
 use milena_cluster::metadata::delta::MetadataChanges;
-use milena_cluster::metadata::image::{ConfigResource, MetadataImage, STORAGE_VERSION, TopicImage};
+use milena_cluster::metadata::image::{
+    ConfigResource, MetadataImage, QUEUES_LEVEL, STORAGE_VERSION, TopicImage,
+};
 use milena_cluster::mirror::ledger::restricts_writes;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::Uuid;
@@ -114,6 +116,8 @@ impl ReplicaManager {
             (self.assigned_count() + count_in(image)).saturating_sub(count_in(&previous));
         self.assigned_count.store(assigned, Ordering::Relaxed);
         let needs_guard = restricts_writes(image) && (is_first || !restricts_writes(&previous));
+        let needs_level_guard = image.milena_version() >= QUEUES_LEVEL
+            && (is_first || previous.milena_version() < QUEUES_LEVEL);
         let directories = self.directories().iter().zip(&self.queues);
         let mut log_counts: Vec<usize> =
             directories.map(|(it, own)| it.log_count() + own.unopened.waiting_count()).collect();
@@ -124,6 +128,7 @@ impl ReplicaManager {
             directory.has_new_image = true;
             directory.is_first |= is_first;
             directory.needs_mirror_guard |= needs_guard;
+            directory.needs_level_guard |= needs_level_guard;
             directory.removed_topics.extend(changes.removed_topics.keys());
         }
         for (topic, key, outdated) in outdated {
