@@ -325,10 +325,21 @@ fn remote_storage_is_ignored_with_a_warning_until_the_cluster_has_a_bucket() {
 /// Users who have rolled back must restore with this release.
 #[test]
 fn a_restored_cluster_starts_at_a_level_that_the_previous_release_supports() {
-    let site = Site::filled("old", &[]).0;
+    let site = Site::filled("old", &["milena.initial.version=4"]).0;
+    assert!(fs::read(site.path("bucket/cluster/metadata")).unwrap().starts_with(b"MLTC\0\x01"));
     site.restore("new");
     let output = site.start("new", &[]).run("cluster features upgrade milena.version=1");
     assert_eq!(output, "milena.version is already at level 3\n");
+}
+
+/// HTTP workers need the level, and no setting shows that there are any.
+#[test]
+fn a_backup_keeps_level_5_in_a_version_that_earlier_releases_reject() {
+    let site = Site::filled("old", &[]).0;
+    assert!(fs::read(site.path("bucket/cluster/metadata")).unwrap().starts_with(b"MLTC\0\x02"));
+    site.restore("new");
+    let output = site.start("new", &[]).run("cluster features upgrade milena.version=1");
+    assert_eq!(output, "milena.version is already at level 5\n");
 }
 
 #[test]

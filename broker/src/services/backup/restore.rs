@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use milena_cluster::controller::features::FeatureUpdate;
-use milena_cluster::metadata::image::{MILENA_VERSION, QUEUES_LEVEL};
+use milena_cluster::metadata::image::MILENA_VERSION;
 use milena_cluster::tier::{BucketOwner, SavedOffset, SavedTopic};
 use milena_coordinators::group::{GroupRequest, GroupRequestContext, OffsetCommitResults};
 use milena_coordinators::share::state::SharePartitionKey;
@@ -58,8 +58,7 @@ pub async fn finish_restore(broker: &Broker) -> Result<(), String> {
                     restore has taken over the bucket"
             .to_owned());
     }
-    let has_ranges = plan.share_offsets.iter().any(|it| !it.finished.packed.is_empty());
-    raise_level(broker, if has_ranges { QUEUES_LEVEL } else { saved.required_level() }).await?;
+    raise_level(broker, saved.required_level()).await?;
     let controller = &broker.controllers.local;
     // The plan always has a record, that of the producer ids, and so sets the owner.
     for records in saved.records.chunks(BATCH_SIZE) {

@@ -176,6 +176,8 @@ impl Controller {
                 self.image.credential(it.mechanism, &it.name).is_none()
             }
             MetadataRecord::ProducerIds(it) => it.next_producer_id > self.image.next_producer_id(),
+            // The restore has raised the level, and this record could lower it.
+            MetadataRecord::FeatureLevel(_) => false,
             _ => true,
         };
         let records = [owner.record()].into_iter().chain(saved.into_iter().filter(is_wanted));

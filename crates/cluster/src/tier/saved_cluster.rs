@@ -8,10 +8,10 @@ use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
 
 use super::registry::{self, BucketOwner};
 use super::saved_topic::SavedTopic;
-use crate::configs::{self, ConfigResolver, broker_keys, queues};
+use crate::configs::{self, ConfigResolver, broker_keys};
 use crate::finished_ranges::FinishedRanges;
 use crate::metadata::image::{
-    ConfigResource, MIRROR_LEVEL, OWN_FORMATS_LEVEL, QUEUES_LEVEL, ZOOKEEPER_TOPIC,
+    ConfigResource, MILENA_VERSION, MIRROR_LEVEL, OWN_FORMATS_LEVEL, QUEUES_LEVEL, ZOOKEEPER_TOPIC,
 };
 use crate::metadata::private::BUCKET;
 use crate::metadata::snapshot::image_records;
@@ -22,8 +22,8 @@ use crate::mirror::ledger;
 pub struct SavedMetadata {
     /// All but the internal ones.
     pub topics: Vec<SavedTopic>,
-    /// ACLs, users, quotas, the settings of groups and of the cluster, deleted topics, links, and
-    /// the next producer id.
+    /// ACLs, users, quotas, the settings of groups and of the cluster, deleted topics, links, the
+    /// next producer id, and `milena.version` from level 5 on.
     pub records: Vec<MetadataRecord>,
     /// The names of the settings that are left out because they are secret or belong to one broker.
     pub omitted_settings: Vec<Text>,
@@ -74,6 +74,7 @@ impl SavedMetadata {
                 | MetadataRecord::UserScramCredential(_)
                 | MetadataRecord::ClientQuota(_)
                 | MetadataRecord::ProducerIds(_) => saved.records.push(record),
+                _ if level_in(&record) >= Some(QUEUES_LEVEL) => saved.records.push(record),
                 _ => {}
             }
         }
@@ -82,15 +83,8 @@ impl SavedMetadata {
 
     /// The level of `milena.version` that a restored cluster needs.
     pub fn required_level(&self) -> i16 {
-        let names_setting = |text: &str| queues::SETTINGS.iter().any(|key| text.contains(key));
-        // A deleted topic has its settings in the value.
-        let has_queues = |record: &MetadataRecord| {
-            matches!(record, MetadataRecord::Config(it) if names_setting(&it.name)
-                || (BUCKET.owns(it) && it.value.as_deref().is_some_and(names_setting)))
-        };
-        let mut keys = self.topics.iter().flat_map(|topic| topic.overrides.keys());
-        if self.records.iter().any(has_queues) || keys.any(|key| names_setting(key)) {
-            return QUEUES_LEVEL;
+        if let Some(level) = self.records.iter().find_map(level_in) {
+            return level;
         }
         let is_mirroring = |record: &MetadataRecord| match record {
             MetadataRecord::Config(config) => ledger::owns(config),
@@ -133,5 +127,12 @@ impl SavedMetadata {
         if is_saved {
             self.records.push(config.into());
         }
+    }
+}
+
+fn level_in(record: &MetadataRecord) -> Option<i16> {
+    match record {
+        MetadataRecord::FeatureLevel(it) if it.name == MILENA_VERSION => Some(it.feature_level),
+        _ => None,
     }
 }

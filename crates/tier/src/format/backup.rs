@@ -6,6 +6,7 @@ use std::ops::Range;
 use bytes::{BufMut as _, Bytes};
 use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::batch::encode_records_at;
+use milena_cluster::metadata::image::QUEUES_LEVEL;
 use milena_cluster::tier::{
     BucketOwner, Checkpoint, SavedCluster, SavedMetadata, SavedOffset, SavedTopic, TierPartition,
 };
@@ -13,10 +14,9 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 
-use super::envelope::{self, Fields, HEAD_BYTES, Magic, put_bytes, put_list};
+use super::envelope::{self, CLUSTER, Fields, HEAD_BYTES, Magic, put_bytes, put_list};
 use crate::error::TierError;
 
-const CLUSTER: Magic = *b"MLTC";
 const OFFSETS: Magic = *b"MLTO";
 const CHECKPOINTS: Magic = *b"MLTK";
 const PLAN: Magic = *b"MLTR";
@@ -48,7 +48,9 @@ pub(crate) fn encode_cluster(cluster: &SavedCluster) -> Result<Bytes, TierError>
     let SavedMetadata { topics, records, omitted_settings, omitted_topics } = &cluster.metadata;
     let records = encode_records_at(records, i16::MAX)
         .map_err(|error| TierError::BadRecords(error.to_string()))?;
-    Ok(envelope::seal(CLUSTER, |out| {
+    let has_queues = cluster.metadata.required_level() >= QUEUES_LEVEL;
+    let version = if has_queues { envelope::QUEUES_VERSION } else { envelope::VERSION };
+    Ok(envelope::seal_as(CLUSTER, version, |out| {
         out.put_slice(&encode_owner(cluster.owner));
         put_text(out, &cluster.cluster_id);
         out.put_i64(cluster.metadata_offset.0);

@@ -3,7 +3,7 @@
 //! | bytes | field |
 //! |---|---|
 //! | 4 | magic, which names the structure |
-//! | 2 | format version, 1 |
+//! | 2 | format version: 1, or 2 for metadata that was saved from `milena.version` 5 on |
 //! | n | body |
 //! | 4 | CRC-32C of everything before |
 //!
@@ -15,15 +15,22 @@ use milena_protocol::record::batch::crc32c;
 
 use crate::error::TierError;
 
-const VERSION: u16 = 1;
+pub(crate) const VERSION: u16 = 1;
+/// The same fields, but releases up to 0.4.0 reject it instead of restoring queues wrongly.
+pub(crate) const QUEUES_VERSION: u16 = 2;
+pub(crate) const CLUSTER: Magic = *b"MLTC";
 pub(crate) const HEAD_BYTES: usize = 6;
 
 pub(crate) type Magic = [u8; 4];
 
 /// Frames the body that `write` appends.
 pub(crate) fn seal(magic: Magic, write: impl FnOnce(&mut Vec<u8>)) -> Bytes {
+    seal_as(magic, VERSION, write)
+}
+
+pub(crate) fn seal_as(magic: Magic, version: u16, write: impl FnOnce(&mut Vec<u8>)) -> Bytes {
     let mut bytes = magic.to_vec();
-    bytes.put_u16(VERSION);
+    bytes.put_u16(version);
     write(&mut bytes);
     bytes.put_u32(crc32c(&bytes));
     bytes.into()
@@ -41,6 +48,7 @@ pub(crate) fn unseal(magic: Magic, key: &str, bytes: &Bytes) -> Result<Bytes, Ti
     }
     match u16::from_be_bytes([checked[4], checked[5]]) {
         VERSION => Ok(bytes.slice(HEAD_BYTES..checked.len())),
+        QUEUES_VERSION if magic == CLUSTER => Ok(bytes.slice(HEAD_BYTES..checked.len())),
         version => Err(TierError::NewerFormat { key: key.to_owned(), version }),
     }
 }
