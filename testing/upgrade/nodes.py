@@ -49,6 +49,7 @@ class Cluster:
         self.ports = dict(zip(NODE_IDS, ports, strict=False))
         self.controller_ports = dict(zip(VOTER_IDS, ports[len(NODE_IDS) :], strict=True))
         self.bootstrap = ",".join(f"127.0.0.1:{port}" for port in self.ports.values())
+        self.http_ports: dict[int, int] = {}
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
 
     def start(self, node: int, program: str) -> None:
@@ -56,18 +57,23 @@ class Cluster:
         listeners = f"PLAINTEXT://127.0.0.1:{self.ports[node]}"
         if node in VOTER_IDS:
             listeners += f",CONTROLLER://127.0.0.1:{self.controller_ports[node]}"
+        http = f"http://127.0.0.1:{self.http_ports[node]}" if self.http_ports else ""
         settings = [
             f"node.id={node}",
             f"process.roles={'broker,controller' if node in VOTER_IDS else 'broker'}",
             f"log.dirs={self.directory / str(node)}",
             f"listeners={listeners}",
-            "http.listeners=",
+            f"http.listeners={http}",
             "controller.listener.names=CONTROLLER",
             f"controller.quorum.voters={voters}",
             "group.initial.rebalance.delay.ms=0",
             "min.insync.replicas=2",
         ]
         self.serve(node, program, settings)
+
+    def enable_http(self) -> None:
+        """Gives each node an HTTP listener from its next start on."""
+        self.http_ports = {node: free_port() for node in NODE_IDS}
 
     def serve(self, node: int, program: str, settings: Sequence[str]) -> None:
         command = serve_command(program, [*settings, *self.settings])

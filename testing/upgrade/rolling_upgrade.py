@@ -30,6 +30,7 @@ from upgrade_clients import (
     Workload,
     read_committed,
 )
+from upgrade_queues import OrderedQueue, RetryingMember
 
 PRODUCERS = 2
 # The hashes of the first three are negative.
@@ -73,8 +74,13 @@ class Trial:
                 self.readers.append(ShareMember(at, group))
         self.copiers = [Copier(at, name, partition) for partition, name in enumerate(COPIERS)]
         self.fast_producers: list[PaddedProducer] = []
-        self.workloads = [*self.producers, *self.readers, *self.copiers]
-        for workload in self.workloads:
+        self.queue_checks: list[Callable[[], None]] = []
+        self.workloads: list[Workload] = []
+        self.start(*self.producers, *self.readers, *self.copiers)
+
+    def start(self, *workloads: Workload) -> None:
+        self.workloads += workloads
+        for workload in workloads:
             workload.start()
 
     def commit_idle_groups(self) -> None:
@@ -104,6 +110,8 @@ class Trial:
             self.wait_for(reader, written)
         at = self.cluster.bootstrap
         until("everything is copied", lambda: written <= read_committed(at, OUTPUT).keys())
+        for check in self.queue_checks:
+            check()
 
     @staticmethod
     def wait_for(reader: Workload, numbers: set[int]) -> None:
@@ -119,9 +127,7 @@ class Trial:
             PaddedProducer(cluster.bootstrap, "bulk", partitions, 100_000, 25),
             PaddedProducer(cluster.bootstrap, "durable", partitions, 10, 500),
         ]
-        self.workloads += self.fast_producers
-        for producer in self.fast_producers:
-            producer.start()
+        self.start(*self.fast_producers)
 
     def use_fast_writes(self, current: str) -> None:
         """Turns them on, and kills a node that uses the buffer and one that uses the journal."""
@@ -169,7 +175,19 @@ class Trial:
             self.cluster.run(release, f"topic alter {topic} {TIERED_TOPIC}")
         # No other replica can hide what a release misses in the other's journal.
         self.start_fast_producers(release, partitions=8 * len(NODE_IDS), durable_replicas=1)
+        # Retry backoffs came with mirroring, in 0.4.0.
+        if "mirror" in subprocess.check_output([release, "--help"], text=True):
+            member = RetryingMember(self.cluster, release)
+            self.readers.append(member)
+            self.queue_checks.append(lambda: member.wait_for_dead_letters(self.cluster.bootstrap))
+            self.start(member)
         self.wait_for_local_retention()
+
+    def use_ordered_queue(self, current: str) -> None:
+        self.cluster.run(current, "cluster features upgrade --all")
+        queue = OrderedQueue(self.cluster, current)
+        self.queue_checks.append(queue.check)
+        self.start(*queue.workloads)
 
     def wait_for_local_retention(self) -> None:
         """Waits until every replica has removed its present segments, which takes an upload."""
@@ -259,6 +277,8 @@ def steps_with_all_features(trial: Trial, release: str, current: str) -> list[St
         ("upgrade", lambda: roll(current, SIGTERM, SIGKILL)),
         ("rollback", lambda: roll(release, SIGKILL, SIGTERM)),
         ("second upgrade", lambda: roll(current, SIGKILL, SIGKILL, SIGTERM)),
+        ("key order, delivery times and HTTP", lambda: trial.use_ordered_queue(current)),
+        ("restart at the new level", lambda: roll(current, SIGTERM, SIGKILL)),
     ]
 
 
@@ -303,7 +323,7 @@ def main() -> int:
     mode.add_argument(
         "--all-features",
         action="store_true",
-        help="use fast writes and tiering throughout, kill nodes, and end with a restore",
+        help="use fast writes, tiering and queues, kill nodes, and end with a restore",
     )
     arguments = parser.parse_args()
     directory = pathlib.Path(tempfile.mkdtemp(prefix="milena-upgrade-"))
@@ -313,6 +333,8 @@ def main() -> int:
         bucket = (directory / "bucket").as_uri()
         settings = [f"milena.tier.url={bucket}", *TIER_SETTINGS]
     cluster = Cluster(directory, settings, arguments.first_port)
+    if arguments.all_features:
+        cluster.enable_http()
     try:
         faults = run(cluster, arguments, bucket)
     finally:
