@@ -2,6 +2,9 @@
 //!
 //! The scripts in `fixtures` made the archives, each with the release that first had its format.
 
+use milena_client::share::{ShareConsumer, ShareOptions};
+use milena_harness::TIMEOUT;
+use milena_harness::client::{block_on, connect};
 use milena_harness::command::{CommandLine, assert_exit, milena_line, stdout_of};
 use milena_harness::files::unpack;
 use milena_harness::process::Process;
@@ -11,6 +14,7 @@ use milena_harness::zookeeper_client::{self, LISTENER};
 use serde_json::{Value, json};
 
 use crate::durability::bucket_restore::Site;
+use crate::queue_work::{accept, finish_work, pass_through};
 
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 const GROUPS: [&str; 6] =
@@ -46,7 +50,41 @@ fn fast_writes_of_format_4_open_whole() {
 
 #[test]
 fn format_4_opens_whole() {
-    let site = Site::in_directory(unpack("format-4"));
+    check_directory(&Site::in_directory(unpack("format-4")));
+}
+
+#[test]
+fn format_5_opens_whole() {
+    let site = Site::in_directory(unpack("format-5"));
+    check_directory(&site);
+    let broker = site.start("data", &SERVICES);
+    check_queues(&broker);
+    // A member has closed while it held this record, in a group with a backoff.
+    block_on(async {
+        let client = connect(&broker.address).await;
+        let mut consumer = ShareConsumer::join(&client, ["jobs"], ShareOptions::new("closed"));
+        assert_eq!(consumer.poll(TIMEOUT).await.unwrap()[0].delivery_count, 2);
+    });
+}
+
+#[test]
+fn a_bucket_of_format_5_is_restored_whole() {
+    let site = Site::in_directory(unpack("format-5"));
+    site.restore("restored");
+    let broker = site.start("restored", &SERVICES);
+    check_backed_up_state(&broker);
+    check_queues(&broker);
+}
+
+/// No record is lost, repeated, early or out of order, for a group or a target topic.
+fn check_queues(broker: &Process) {
+    assert_eq!(pass_through(broker, "t", "due", "three"), "one,blocked,two,three,");
+    accept(broker, "t", &["three"]);
+    broker.run("topic alter t --unset milena.schedule.target");
+    finish_work(broker, "t");
+}
+
+fn check_directory(site: &Site) {
     for _ in 0..2 {
         let broker = site.start("data", &SERVICES);
         check_backed_up_state(&broker);
@@ -65,7 +103,7 @@ fn a_bucket_of_format_4_is_restored_whole() {
     check_backed_up_state(&site.start("restored", &SERVICES));
 }
 
-/// Checks what both the data directory and the bucket of format 4 have.
+/// Checks what both the data directory and the bucket have from format 4 on.
 fn check_backed_up_state(broker: &Process) {
     assert_eq!(records(broker, "jobs"), numbers(10));
     assert_eq!(committed_offset(broker, "workers"), 4);
