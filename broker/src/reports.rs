@@ -10,7 +10,7 @@ use milena_reports::history::{GroupHistoryQuery, NodeHistoryQuery, TopicHistoryQ
 use milena_reports::mirror::{MirrorProgressQuery, MirrorsQuery, SourceCheckQuery};
 use milena_reports::queue::QueueQuery;
 use milena_reports::status::{StatusKind, StatusQuery, query_over};
-use milena_reports::tier::{FlushQuery, TierQuery};
+use milena_reports::tier::{FlushQuery, TierQuery, UploadQuery};
 use milena_reports::zookeeper_status::ZooKeeperQuery;
 use milena_runtime::security::{AclResource, Requester, Visibility};
 use milena_runtime::telemetry::client_metrics::{ClientQuery, ClientsQuery};
@@ -20,7 +20,7 @@ use milena_runtime::telemetry::topic_rates::{
 
 use crate::broker::Broker;
 use crate::controller::disk_status::DiskCheckQuery;
-use crate::services::backup::flush_report;
+use crate::services::backup::{flush_report, upload_report};
 use crate::services::balancer::{self, LoadQuery};
 use crate::services::ca::{CaStatus, CaStatusQuery};
 use crate::services::mirror;
@@ -162,6 +162,10 @@ reports! {
     TierFlush: FlushQuery<'_> {
         build: flush_report(broker, Some(name).filter(|name| !name.is_empty())).await?,
         hide: tiering::hide_in_flush(view, name, report),
+    }
+    TierUpload: UploadQuery<'_> {
+        build: upload_report(broker, name),
+        hide: report.led.clear(),
     }
     Mirrors: MirrorsQuery<'_> {
         build: broker.mirrors.report(name),

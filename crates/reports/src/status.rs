@@ -58,11 +58,13 @@ pub enum StatusKind {
     DiskCheck = 19,
     /// The blocked and scheduled records of a share group in the partitions that the broker leads.
     Queue = 20,
+    /// Like `TierFlush` for one topic, but saves no group offsets.
+    TierUpload = 21,
 }
 
 impl StatusKind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::Health,
         Self::Observations,
         Self::TopicRates,
@@ -84,12 +86,13 @@ impl StatusKind {
         Self::MirrorCheck,
         Self::DiskCheck,
         Self::Queue,
+        Self::TierUpload,
     ];
 
     /// Whether it makes the broker write, or send requests to another system, and so needs ALTER on
     /// the cluster instead of DESCRIBE.
     pub fn needs_alter(self) -> bool {
-        matches!(self, Self::TierFlush | Self::MirrorCheck | Self::DiskCheck)
+        matches!(self, Self::TierFlush | Self::TierUpload | Self::MirrorCheck | Self::DiskCheck)
     }
 
     pub fn from_number(number: i8) -> Option<Self> {
@@ -118,6 +121,7 @@ impl StatusKind {
             Self::Health
             | Self::Tier
             | Self::TierFlush
+            | Self::TierUpload
             | Self::Mirrors
             | Self::MirrorProgress
             | Self::MirrorCheck

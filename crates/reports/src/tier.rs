@@ -28,6 +28,19 @@ impl StatusQuery for FlushQuery<'_> {
     }
 }
 
+/// Makes a broker upload the committed records of a topic. Only brokers may send it.
+#[derive(Clone, Copy, Debug)]
+pub struct UploadQuery<'a>(pub &'a str);
+
+impl StatusQuery for UploadQuery<'_> {
+    const KIND: StatusKind = StatusKind::TierUpload;
+    json_report!(FlushedTopic);
+
+    fn name(&self) -> &str {
+        self.0
+    }
+}
+
 /// How far a broker has got with a flush.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

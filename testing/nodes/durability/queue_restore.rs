@@ -63,6 +63,19 @@ fn a_restored_target_gets_no_record_again_or_early() {
 }
 
 #[test]
+fn a_copy_is_uploaded_before_the_state_that_finishes_its_record() {
+    let site = Site::new();
+    let old = site.start("old", &[SETTINGS[0], "milena.tier.upload.interval.ms=3600000"]);
+    old.run(&format!("topic create t due {SCHEDULED} {TIERED}"));
+    old.run("topic alter t --set milena.schedule.target=due");
+    pass_through(&old, "t", "due", "one");
+    old.run("tier flush t");
+    old.kill();
+    site.restore("new");
+    assert_eq!(pass_through(&site.start("new", &SETTINGS), "t", "due", "two"), "one,two,");
+}
+
+#[test]
 fn a_deleted_topic_returns_with_its_schedule_and_skips_no_record() {
     let (_site, node) = start();
     node.run("group config workers --set share.auto.offset.reset=earliest");

@@ -103,7 +103,7 @@ async fn save_state(
     }
     forget_lost_offsets(broker, image).await.map_err(|error| error.to_string())?;
     if !save_changed(broker).await.map_err(|error| error.to_string())? {
-        return Err("a group coordinator is loading".to_owned());
+        return Err("a group coordinator is loading, or waits for an upload".to_owned());
     }
     if topic.is_none() {
         require_tree(broker).await?;

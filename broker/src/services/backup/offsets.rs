@@ -2,6 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
+use milena_base::collections::OrdSet;
 use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::image::{MetadataImage, QUEUES_LEVEL};
 use milena_cluster::tier::{BucketOwner, SavedOffset};
@@ -14,6 +15,7 @@ use milena_tier::TierError;
 use milena_tier::backup::{check_owner, save_offsets, stored_coordinators};
 use milena_tier::layout::GroupKind;
 
+use super::outputs::{output_topics, upload_topics};
 use crate::broker::Broker;
 use crate::services::share::persister::ALL_RANGES;
 
@@ -28,12 +30,22 @@ pub(super) fn led_coordinators(
 }
 
 /// Returns whether the offsets of every coordinator on this broker are saved now. One that is
-/// loading or has just moved is left for the next call.
+/// loading, has just moved or waits for an upload is left for the next call.
 pub(super) async fn save_changed(broker: &Broker) -> Result<bool, TierError> {
+    save(broker, true).await
+}
+
+/// As [`save_changed`], for offsets that have just come from the bucket, and so need no upload.
+pub(super) async fn save_restored(broker: &Broker) -> Result<bool, TierError> {
+    save(broker, false).await
+}
+
+async fn save(broker: &Broker, uploads_outputs: bool) -> Result<bool, TierError> {
     let mut hashes = broker.tiering.saved_offsets.lock().await;
     let image = broker.metadata.image_owned();
     let Some(owner) = BucketOwner::of(&image) else { return Ok(false) };
     let (mut is_complete, mut is_checked) = (true, false);
+    let (mut waiting, mut all_outputs) = (Vec::new(), OrdSet::new());
     let led = led_coordinators(broker, &image).into_iter();
     let parts: Vec<_> = led.flat_map(|it| GroupKind::ALL.map(|kind| (kind, it))).collect();
     for (kind, (index, epoch)) in parts {
@@ -53,11 +65,27 @@ pub(super) async fn save_changed(broker: &Broker) -> Result<bool, TierError> {
             if !std::mem::replace(&mut is_checked, true) {
                 check_owner(&*store, owner).await?;
             }
-            save_offsets(&*store, owner, (kind, index), epoch, &offsets).await?;
-            hashes.insert((kind, index), saved);
+            let has_outputs = uploads_outputs && kind == GroupKind::Share;
+            let outputs = if has_outputs { output_topics(broker, &offsets) } else { OrdSet::new() };
+            if outputs.is_empty() {
+                save_offsets(&*store, owner, (kind, index), epoch, &offsets).await?;
+                hashes.insert((kind, index), saved);
+            } else {
+                all_outputs.extend(outputs.iter().cloned());
+                waiting.push(((kind, index), epoch, offsets, saved, outputs));
+            }
         }
     }
-    Ok(is_complete)
+    let failed = upload_topics(broker, all_outputs).await;
+    for (part, epoch, offsets, saved, outputs) in waiting {
+        if let Some(topic) = outputs.iter().find(|topic| failed.contains(*topic)) {
+            warn!(%topic, "the backup of share groups waits for the upload of this topic");
+            continue;
+        }
+        save_offsets(&*broker.tiering.probed_store().await?, owner, part, epoch, &offsets).await?;
+        hashes.insert(part, saved);
+    }
+    Ok(is_complete && failed.is_empty())
 }
 
 /// Makes the next [`save_changed`] write the objects that the bucket has lost.

@@ -26,7 +26,7 @@ use milena_tier::backup::{RestorePlan, delete_stale_offsets, load_cluster};
 use milena_tier::layout::GroupKind;
 use tokio::time::{Instant, sleep};
 
-use super::offsets::save_changed;
+use super::offsets::save_restored;
 use super::zookeeper::restore_tree;
 use crate::broker::Broker;
 use crate::request_steps::groups;
@@ -88,7 +88,7 @@ pub async fn finish_restore(broker: &Broker) -> Result<(), String> {
         synced.map_err(|code| format!("cannot sync {partition}: {code}"))?;
     }
     let deadline = Instant::now() + COORDINATOR_TIMEOUT;
-    while !save_changed(broker).await.map_err(describe)? {
+    while !save_restored(broker).await.map_err(describe)? {
         if Instant::now() > deadline {
             return Err("the group coordinators do not load".to_owned());
         }
