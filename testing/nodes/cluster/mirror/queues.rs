@@ -183,6 +183,23 @@ fn a_group_that_reads_a_local_topic_keeps_its_settings() {
 }
 
 #[test]
+fn the_settings_of_a_group_without_topics_are_reported() {
+    let (old, new) = (working(&[]), start(1, &[]));
+    old.run("group config later --set milena.share.ordering=key");
+    follow(&new, "create", &old, "");
+    new.until_prints(&format!("mirror status {NAME}"), "lists no topic for it");
+}
+
+#[test]
+fn a_dead_letter_topic_that_the_prefix_makes_unusable_is_reported() {
+    let (old, new) = (working(&[]), start(1, &[]));
+    old.run("topic create dlq.t --config errors.deadletterqueue.group.enable=true");
+    old.run("group config workers --set errors.deadletterqueue.topic.name=dlq.t");
+    follow(&new, "create", &old, "--prefix east.");
+    new.until_prints(&format!("mirror status {NAME}"), "east.dlq.t does not start with dlq.");
+}
+
+#[test]
 fn a_target_gets_each_record_once_whichever_groups_the_link_selects_or_may_describe() {
     let (old, new) = (with_target(&OPEN_ACLS), start(1, &[]));
     send(&old, "t --delay 12h", "scheduled");

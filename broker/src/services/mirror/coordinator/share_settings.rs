@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::{Admin, ConfigChange};
+use milena_client::connection::Connection;
 use milena_cluster::configs::group_keys::{
     ERRORS_DEADLETTERQUEUE_TOPIC_NAME, MILENA_SHARE_ORDERING,
 };
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_cluster::metadata::image::ConfigResource;
 use milena_cluster::mirror::selection::SourceSetting;
+use milena_coordinators::share::letter_route::{DeadLetterRouteError, letter_route};
+use milena_protocol::api::list_config_resources::ListConfigResourcesRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_replication::replicas::planted::MirrorBug;
 use milena_reports::mirror::{CoordinatorReport, Omission};
@@ -24,6 +27,8 @@ const DENIED: &str = "of its settings, only key order is copied; allow the link'
                       DESCRIBE_CONFIGS on the group";
 const NO_RANGES: &str = "the source reports only its start offsets, so later records that it has \
                          finished are delivered again";
+const UNUSED: &str = "its settings are not copied, because the source lists no topic for it; use \
+                      `milena group config`";
 const NOT_OWNED: &str = "it also reads topics that are not mirrors of this link; use `milena group \
                          config`";
 
@@ -60,7 +65,9 @@ impl ShareSettingsCopier {
         let connection = source.client().any().await.map_err(sentence)?;
         let described = source::describe_settings_of(&connection, ConfigResource::GROUP, &ids);
         let (mut described, mirrors) = (described.await.map_err(sentence)?, mirrors(round.view));
-        let mut omissions = Vec::new();
+        let unused = unused_groups(round.view, &connection, reading).await.unwrap_or_default();
+        let mut omissions =
+            Vec::from_iter(unused.iter().map(|id| Omission::new(None, Some(id), UNUSED)));
         for (id, group) in groups {
             let mut lacks = Vec::from_iter(group.lacks_ranges.then(|| NO_RANGES.to_owned()));
             let mut wanted = Overrides::new();
@@ -80,12 +87,38 @@ impl ShareSettingsCopier {
                 local.share_topics.iter().all(|it| mirrors.contains_key(it.as_str()))
             });
             apply(round, id, wanted, is_owned, &mut lacks).await?;
+            let image = round.mirrors.metadata.image_owned();
+            if let Err(why @ DeadLetterRouteError::WrongPrefix { .. }) =
+                letter_route(&round.mirrors.resolver(&image), id)
+            {
+                lacks.push(format!("it cannot write dead letters here: {why}"));
+            }
             omissions.extend(lacks.iter().map(|it| Omission::new(None, Some(id), &sentence(it))));
         }
         (self.groups, report.group_omissions) = (seen, omissions);
         self.copied.note_done();
         Ok(())
     }
+}
+
+/// The selected groups that have nothing but settings at the source, and none here. No link owns
+/// them. The source lists them only with DESCRIBE_CONFIGS on its cluster.
+async fn unused_groups(
+    view: &LinkView,
+    source: &Connection,
+    reading: &GroupReading,
+) -> Option<Vec<String>> {
+    source.version_of::<ListConfigResourcesRequest>().ok().filter(|version| *version >= 1)?;
+    let request = ListConfigResourcesRequest { resource_types: vec![ConfigResource::GROUP] };
+    let listed = source.ask(&request).await.ok()?.config_resources;
+    let mut ids = Vec::from_iter(listed.iter().map(|it| it.resource_name.to_string()));
+    view.link.settings.group_selector().ok()?.retain(&mut ids, |id| id).ok()?;
+    ids.retain(|id| {
+        let resource = ConfigResource { kind: ConfigResource::GROUP, name: id.as_str().into() };
+        reading.source.groups.get(id).is_none_or(|it| it.is_share && it.share_topics.is_empty())
+            && view.image.config(&resource).is_none()
+    });
+    reading.source.failure.is_none().then_some(ids)
 }
 
 /// The overrides that a group should have here. One stays if the source has no such setting.
