@@ -222,14 +222,16 @@ fn setting((key, change, value): &(Text, Option<Change>, Option<Text>)) -> (&str
     (key, value.as_deref().filter(|_| *change != Some(Change::Delete)))
 }
 
+type ResourceChanges<C> = Vec<(ConfigResource, Vec<C>)>;
+
 /// Passes the changes of the resources that the client may alter to the controller. Returns the
 /// error code and message of each resource, in order. `setting` returns what a change sets.
 pub(super) async fn alter_authorized<C: Send + 'static>(
     broker: &Broker,
     context: &RequestContext,
-    mut wanted: Vec<(ConfigResource, Vec<C>)>,
+    mut wanted: ResourceChanges<C>,
     setting: fn(&C) -> (&str, Option<&str>),
-    decide: impl FnOnce(&Controller, Vec<(ConfigResource, Vec<C>)>) -> AlterDecision + Send + 'static,
+    decide: impl FnOnce(&Controller, ResourceChanges<C>) -> AlterDecision + Send + 'static,
 ) -> Vec<(ConfigResource, ErrorCode, Option<Text>)> {
     let mut results = Vec::with_capacity(wanted.len());
     wanted.retain(|(resource, changes)| {
