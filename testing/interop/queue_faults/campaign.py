@@ -20,7 +20,7 @@ from launcher import Process, check, until
 
 from . import topics
 from .checker import Log, Violation, check_group, check_log, check_target, repeats, unfinished
-from .history import DELIVERY_LIMIT, TARGET, TOPIC, Delivery, read_deliveries
+from .history import DELIVERY_LIMIT, TARGET, TOPIC, Delivery, now, read_deliveries
 
 ORDERED, UNORDERED = GROUPS = "ordered", "unordered"
 SETTINGS = {
@@ -80,8 +80,10 @@ class Workload(ExitStack):
         return [delivery for file in files for delivery in read_deliveries(file)]
 
     def wait_for_workers(self) -> None:
+        began = now()
+
         def all_work() -> bool:
-            kinds = {it.worker for it in self.deliveries(ORDERED) if it.confirmed_at}
+            kinds = {it.worker for it in self.deliveries(ORDERED) if (it.confirmed_at or 0) > began}
             # Java has a worker for each acquire mode.
             return len(kinds) == len(self.workers) + 1
 
@@ -196,6 +198,7 @@ def run_milena(options: argparse.Namespace, index: int) -> Counter[str]:
             workload.wait_for_workers()
             for _ in range(index, options.faults, options.clusters):
                 inject(workload, chance, totals)
+            workload.wait_for_workers()
             log, violations = workload.finish(totals)
 
         def check_copies() -> list[Violation]:
