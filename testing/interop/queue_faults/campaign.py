@@ -54,6 +54,7 @@ class Workload(ExitStack):
         super().__init__()
         self.cluster, self.stop = cluster, threading.Event()
         self.workers: dict[str, Process] = {}
+        self.resumed_at: list[int] = []
         pool = self.enter_context(ThreadPoolExecutor(1))
         self.callback(self.stop.set)
         self.producing = pool.submit(topics.produce, cluster.address(), rate, seed, self.stop)
@@ -108,9 +109,17 @@ class Workload(ExitStack):
             totals.update(f"deliveries to {it.worker}" for it in deliveries)
             totals["releases"] += sum(it.action == "release" for it in deliveries)
             totals["unconfirmed deliveries"] += sum(not it.confirmed_at for it in deliveries)
-            stale = (not it.confirmed_at for it in repeats(deliveries, is_ordered))
-            totals["unconfirmed deliveries of finished records"] += sum(stale)
+            for it in repeats(deliveries, is_ordered):
+                if not it.confirmed_at:
+                    self.explain_stale(group, it, totals)
         return log, violations
+
+    def explain_stale(self, group: str, delivery: Delivery, totals: Counter[str]) -> None:
+        """Shows whether a deposed leader can have caused the delivery of a finished record."""
+        totals["unconfirmed deliveries of finished records"] += 1
+        if earlier := [at for at in self.resumed_at if at <= delivery.received_at]:
+            ms = (delivery.received_at - earlier[-1]) // 1000
+            print(f"{group}: {delivery.worker} received a finished record {ms} ms after a freeze")
 
 
 def drain(remaining: Callable[[], int]) -> None:
@@ -168,6 +177,8 @@ def inject(workload: Workload, chance: random.Random, totals: Counter[str]) -> N
     for victim in victims:
         begin(victim)
     time.sleep(seconds)
+    if kind == "freezes":
+        workload.resumed_at.append(now())
     for victim in victims:
         end(victim)
     for node in cluster.ids:
