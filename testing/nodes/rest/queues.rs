@@ -9,7 +9,7 @@ use milena_harness::background::Background;
 use milena_harness::client::connect;
 use milena_harness::command::{CommandLine, assert_contains, stdout};
 use milena_harness::process::broker::{compressed, keyed, now_ms, unkeyed, until, until_some};
-use milena_harness::process::cluster::{Cluster, Node, free_ports};
+use milena_harness::process::cluster::{Cluster, FindBy, Node, free_ports};
 use milena_harness::rest_client::{Reply, call, cluster_path, schema, send_http};
 use milena_harness::settings::HTTP;
 use serde_json::{Value, json};
@@ -323,7 +323,11 @@ fn a_cluster_that_may_have_older_nodes_names_the_upgrade() {
 
 #[test]
 fn a_node_that_is_starting_is_unavailable() {
-    let mut cluster = Cluster::live(2, &[HTTP]);
+    assert_unavailable_at_start(Cluster::live(2, &[HTTP]), "not registered yet");
+    assert_unavailable_at_start(Cluster::split(2, 1, FindBy::Voters, &[HTTP]), "knows no leader");
+}
+
+fn assert_unavailable_at_start(mut cluster: Cluster, readiness: &str) {
     let path = format!("{}{RECEIVE}", cluster_path(any(&cluster)));
     cluster.kill_all();
     let url = format!("http://127.0.0.1:{}", free_ports(1)[0]);
@@ -334,7 +338,7 @@ fn a_node_that_is_starting_is_unavailable() {
         curl.args(["--noproxy", "*", "-H", "Content-Type: application/json"]).args(options);
         stdout(&curl.arg(format!("{url}{path}")).output().unwrap())
     };
-    until("the routes are served", || curl("/readyz", &[]).contains("not registered yet"));
+    until("the routes are served", || curl("/readyz", &[]).contains(readiness));
     assert_contains(&curl(&path, &["-d", r#"{"topic_name": "jobs"}"#]), &["50301"]);
 }
 

@@ -175,11 +175,11 @@ pub async fn check(
         },
         None => None,
     };
+    // The users may arrive while the password is hashed.
+    let knows_users = logins.passwords.knows_users();
     let user = match logins.log_in(&client, request.headers_mut()).await {
         Ok(user) => user,
-        Err(LoginRefusal::Credentials(SaslError::InvalidCredentials))
-            if !logins.passwords.knows_users() =>
-        {
+        Err(LoginRefusal::Credentials(SaslError::InvalidCredentials)) if !knows_users => {
             let message = "this node has just started and has not loaded its users yet; try again";
             return Failure::not_ready(message).into_response();
         }
