@@ -10,8 +10,8 @@ use milena_programs::program::ExternalProgram;
 use super::architecture::Architecture;
 use super::toolchain::Toolchain;
 
-/// How long one package may take.
-const LIMIT: Duration = Duration::from_secs(300);
+/// How long one package may take, with the installation of Python or Node.js.
+const LIMIT: Duration = Duration::from_secs(900);
 /// The trial of the sources builds them twice and runs all tests.
 const SOURCE_LIMIT: Duration = Duration::from_secs(3 * 3600);
 const LINT_LIMIT: Duration = Duration::from_secs(600);
@@ -34,7 +34,7 @@ pub fn run(root: &Path, architecture: Architecture, packages: &[(&str, PathBuf)]
             .arg(root.join("packaging/trial/run"))
             .arg(kind)
             .arg(package)
-            .args(tools(&toolchain, kind)?)
+            .args(tools(root, &toolchain, kind)?)
             .env("EMULATED", if architecture.is_native() { "" } else { "1" })
             .display_name(kind)
             .run_checks(&mut checks)?;
@@ -43,10 +43,12 @@ pub fn run(root: &Path, architecture: Architecture, packages: &[(&str, PathBuf)]
 }
 
 /// Returns the clean root, or the tools, that a trial starts from.
-fn tools(toolchain: &Toolchain, kind: &str) -> TaskResult<Vec<PathBuf>> {
+fn tools(root: &Path, toolchain: &Toolchain, kind: &str) -> TaskResult<Vec<PathBuf>> {
     Ok(match kind {
         "tarball" => vec![toolchain.sysroot()?, toolchain.libgcc()?],
         "debian" | "source" if toolchain.architecture.is_native() => vec![toolchain.debian()?],
+        // Only the binary is emulated, not Python or Node.js.
+        "wheel" | "npm" => vec![Toolchain::of(root, Architecture::native()?).debian()?],
         "chart" => vec![toolchain.helm()?],
         _ => Vec::new(),
     })
