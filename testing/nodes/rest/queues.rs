@@ -349,12 +349,15 @@ fn the_worker_of_the_manual_retries_a_failed_job() {
     assert_eq!(script.lines().count(), 10);
     let (cluster, directory) = (start(1, 1), tempfile::tempdir().unwrap());
     let script = script.replace("localhost:9644", any(&cluster).process().http.as_ref().unwrap());
-    let work = "echo 'cat; test -e failed || ! touch failed' > work; chmod +x work\n";
-    cluster.write("jobs", keyed(&["a=first \\n 'job'", "b=second"]));
+    let work = "echo 'cat; echo; test -e failed || ! touch failed' > work; chmod +x work\n";
+    cluster.write("jobs", keyed(&["a=first \\n 'job'", r#"b=["second",  9007199254740993]"#]));
     let mut shell = Command::new("sh");
     shell.current_dir(&directory).args(["-c", &format!("{work}{script}")]);
     let worker = Background::spawn(shell.env("no_proxy", "*"));
     until("the second job runs", || worker.stdout().contains("second"));
     until_lag(any(&cluster), 0);
-    assert_contains(&worker.stdout(), &["first \\n 'job'\nfirst \\n 'job'\nsecond\n"]);
+    assert_contains(
+        &worker.stdout(),
+        &["first \\n 'job'\nfirst \\n 'job'\n[\"second\",  9007199254740993]"],
+    );
 }

@@ -21,7 +21,7 @@ use crate::context::error::Failure;
 use crate::context::request_limits::{counted, guarded};
 use crate::records::decoding::RecordDecoder;
 use crate::records::read::{PAGE_BYTES, PAGE_PERMITS, reserve_memory};
-use crate::records::record_view::ShownRecord;
+use crate::records::record_view::{ShownData, ShownRecord};
 
 /// Records that are locked for the caller.
 #[derive(ToSchema)]
@@ -65,6 +65,7 @@ pub struct Delivery {
     current: AcquireRecordsPartition,
     unpacker: Unpacker,
     decoder: Option<RecordDecoder>,
+    is_binary: bool,
     unreadable: Vec<UnreadableRecord>,
     json: Vec<u8>,
     has_data: bool,
@@ -77,6 +78,7 @@ impl Delivery {
         poll: QueuePoll,
         (leader, mut acquired): (NodeId, AcquireRecordsResponse),
         decodes: bool,
+        is_binary: bool,
     ) -> Self {
         let lock_ms = poll.worker.settings().lock_duration.as_millis();
         let json =
@@ -86,6 +88,7 @@ impl Delivery {
         }
         Self {
             decoder: decodes.then(|| poll.worker.call.decoder()),
+            is_binary,
             poll,
             leader,
             acquired,
@@ -184,7 +187,10 @@ impl Delivery {
             };
             self.unpacker.ready = decoder.each(&self.poll.worker.call, encoded, take).await;
         }
-        for record in records {
+        for mut record in records {
+            if self.is_binary {
+                record.key.iter_mut().chain(&mut record.value).for_each(ShownData::make_binary);
+            }
             if std::mem::replace(&mut self.has_data, true) {
                 self.json.push(b',');
             }

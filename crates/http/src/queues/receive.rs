@@ -35,6 +35,9 @@ pub struct ShareReceiveRequest {
     /// Whether to decode keys and values that reference a schema into JSON.
     #[serde(default)]
     decode: bool,
+    /// Whether to return all keys and values as `BINARY`, which keeps their exact bytes.
+    #[serde(default)]
+    binary: bool,
 }
 
 /// Receives records of a share group, and locks them for the caller.
@@ -51,7 +54,7 @@ pub async fn receive(
     JsonBody(body): JsonBody<ShareReceiveRequest>,
 ) -> Result<Response, Failure> {
     let worker = Worker::new(&at, ApiKey::ShareFetch, &at.path.share_group_id)?;
-    let ShareReceiveRequest { topic_name: topic, max_records, max_wait_ms, decode } = body;
+    let ShareReceiveRequest { topic_name: topic, max_records, max_wait_ms, decode, binary } = body;
     let (max_records, wait_ms) = (max_records.unwrap_or(1), max_wait_ms.unwrap_or(DEFAULT_WAIT_MS));
     if !(1..=MAX_RECORDS).contains(&max_records) || wait_ms > MAX_WAIT_MS {
         return Err(Failure::bad_request(format!(
@@ -68,14 +71,15 @@ pub async fn receive(
     let (deadline, retry_deadline) = (now + wait, now + wait.max(RETRY_TIMEOUT));
     let max_records = max_records as i32;
     let poll = QueuePoll { worker, topic, topic_id, max_records, deadline, retry_deadline };
-    Ok(([(CONTENT_TYPE, "application/json")], deliver(poll, decode).await?).into_response())
+    Ok(([(CONTENT_TYPE, "application/json")], deliver(poll, decode, binary).await?).into_response())
 }
 
-async fn deliver(poll: QueuePoll, decodes: bool) -> Result<Body, Failure> {
+async fn deliver(poll: QueuePoll, decodes: bool, is_binary: bool) -> Result<Body, Failure> {
     loop {
         let acquired = poll.run().await?;
         let is_last = acquired.is_none() || Instant::now() >= poll.retry_deadline;
-        let mut delivery = Delivery::new(poll.clone(), acquired.unwrap_or_default(), decodes);
+        let mut delivery =
+            Delivery::new(poll.clone(), acquired.unwrap_or_default(), decodes, is_binary);
         let first = delivery.next_part().await?;
         if !delivery.is_complete {
             let rest = stream::try_unfold(delivery, |mut delivery| async move {

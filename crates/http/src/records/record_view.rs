@@ -317,6 +317,12 @@ impl ShownData {
         self.exposed = bytes.map(|bytes| BASE64.encode(bytes));
     }
 
+    /// Changes the type to `BINARY`, whose bytes no JSON parser alters.
+    pub fn make_binary(&mut self) {
+        let encoded = Self::of_text(&BASE64.encode(self.bytes()));
+        *self = Self { format: Format::Binary, schema: self.schema.take(), ..encoded };
+    }
+
     /// Chooses the encoding for stored bytes.
     pub fn of(bytes: &[u8]) -> Self {
         // Control characters take six bytes each in JSON.
