@@ -16,8 +16,8 @@ pub const SCHEDULE_MAX_CONFIG: &str = "milena.schedule.max.ms";
 
 /// The number of digits of the latest time.
 pub(super) const MAX_DIGITS: usize = 19;
-/// As seconds, these are the years 2001 to 5138; as milliseconds, they end in 1973.
-const LIKE_SECONDS: Range<i64> = 1_000_000_000..100_000_000_000;
+/// These times end in 2001. Their sender means seconds, a delay, or the digits of a date.
+const MISTAKEN: Range<i64> = 1..1_000_000_000_000;
 
 /// Parses the header's value into milliseconds since 1970. Returns `None` unless it consists of
 /// decimal digits only and fits into 63 bits.
@@ -31,7 +31,7 @@ pub fn parse_delivery_time(text: &[u8]) -> Option<i64> {
 /// Checks the delivery times in a validated batch. They may be up to `max_ms` after `now`.
 ///
 /// # Errors
-/// INVALID_RECORD for the first record whose time is malformed, too distant, or in seconds.
+/// INVALID_RECORD for the first record whose time is malformed, too distant, or implausibly old.
 pub fn check_delivery_times(
     batch: &Batch<'_>,
     now: Timestamp,
@@ -58,8 +58,8 @@ pub fn check_delivery_times(
                 "is {} ms ahead, but the topic's {SCHEDULE_MAX_CONFIG} is {max_ms}",
                 time.saturating_sub(now.0)
             ),
-            Some(time) if LIKE_SECONDS.contains(&time) => {
-                "looks like seconds; use milliseconds since 1970".to_owned()
+            Some(time) if MISTAKEN.contains(&time) => {
+                "looks like seconds or a delay; use milliseconds since 1970".to_owned()
             }
             Some(_) => continue,
         };
@@ -109,6 +109,7 @@ mod tests {
             (Some("1800000001001"), "1001 ms ahead"),
             (Some("1800000000"), "looks like seconds"),
             (Some("1800000000000.5"), "decimal digits"),
+            (Some("60000"), "or a delay"),
             (Some("-1"), "decimal digits"),
             (Some("9223372036854775808"), "decimal digits"),
             (Some("000000000000000000001"), "decimal digits"),

@@ -111,7 +111,7 @@ fn due_records_reach_the_target_as_if_they_were_produced_there() {
     shell.run("topic create direct --partitions 5");
     for topic in ["jobs", "direct"] {
         let line =
-            format!("topic produce {topic} -K : -Z -z gzip -H app=web -H milena.deliver.at=1");
+            format!("topic produce {topic} -K : -Z -z gzip -H app=web -H milena.deliver.at=0");
         shell.run_with_input(&line, "a:1\nb:2\nc:\nd:4\n");
     }
     shell.run(&format!("topic alter jobs --set {TARGET}=due"));
