@@ -10,6 +10,7 @@ use milena_client::admin::{
     Acl, AclFilter, AclPatternType, AclPermission, AclResourceType, Admin, ConfigEntry,
     QuotaEntity, Quotas,
 };
+use milena_cluster::configs::group_keys::MILENA_SHARE_ORDERING;
 use milena_protocol::acl::WILDCARD;
 use milena_protocol::error_code::ErrorCode;
 use milena_reports::format::setting::with_unit;
@@ -26,7 +27,7 @@ use crate::schema::transport::RegistryOption;
 /// The arguments of `milena export`.
 #[derive(Args, Clone, Debug)]
 pub struct Export {
-    /// Exports only these kinds, separated by commas.
+    /// Exports only these kinds, separated by commas. Groups without key order need `groups` here.
     #[arg(long, value_name = "KINDS", value_enum, value_delimiter = ',')]
     only: Vec<Kind>,
     #[command(flatten)]
@@ -73,7 +74,7 @@ pub fn run(arguments: &Export, out: &mut impl Write) -> CliResult {
             }
         }
         if includes(Kind::Groups) {
-            write_groups(&admin, &mut text).await?;
+            write_groups(&admin, !arguments.only.is_empty(), &mut text).await?;
         }
         Ok(())
     })?;
@@ -135,14 +136,17 @@ async fn write_topics(admin: &Admin, has_registry: bool, text: &mut Vec<u8>) -> 
     Ok(())
 }
 
-async fn write_groups(admin: &Admin, text: &mut Vec<u8>) -> CliResult {
+/// Unless all are requested, writes only groups with key order: 0.4.0 rejects a `[[group]]`.
+async fn write_groups(admin: &Admin, wants_all: bool, text: &mut Vec<u8>) -> CliResult {
     for group in state::configured_groups(admin).await.map_err(needs(READ_QUOTAS))? {
         match admin.describe_group_configs(&group).await {
             Err(error) if error.code() == Some(ErrorCode::GROUP_AUTHORIZATION_FAILED) => {
                 let why = format!("exporting group {} needs DESCRIBE_CONFIGS on it", quote(&group));
                 print_stderr(format_args!("warning: {why}"));
-                writeln!(text, "\n# Warning: {why}.")?;
             }
+            Ok(settings)
+                if !wants_all
+                    && !state::overrides(&settings).contains_key(MILENA_SHARE_ORDERING.name()) => {}
             settings => {
                 writeln!(text, "\n[[group]]\nname = {}", quote(&group))?;
                 write_overrides(&settings?, text)?;

@@ -103,3 +103,12 @@ fn an_export_carries_the_settings_of_groups_and_schedules() {
     assert_has_settings(&new);
     assert_eq!(new.run("export"), exported);
 }
+
+#[test]
+fn a_group_without_key_order_is_exported_only_on_request() {
+    let (_site, node) = start();
+    let before = node.run("export");
+    node.run("group config workers --set share.delivery.count.limit=7");
+    node.until_prints("export --only groups", "workers");
+    assert_eq!(node.run("export"), before);
+}
