@@ -9,6 +9,7 @@ mod error;
 mod initial_levels;
 mod join;
 mod log_export;
+mod metadata_check;
 mod metadata_location;
 mod orphaned_tokens;
 mod own_topic;

@@ -15,7 +15,7 @@ use milena_replication::peers::{BrokerConnector, PeerPurpose};
 use milena_replication::replicas::fetcher::{self, FetchRules};
 use milena_replication::replicas::leader::isr_changes;
 use milena_replication::replicas::maintenance::{self, MaintenanceContext, scrubber};
-use milena_runtime::config::{ListenerSecurity, check_stored_settings};
+use milena_runtime::config::ListenerSecurity;
 use milena_runtime::request::ListenerScope;
 use milena_runtime::system::{blocking, tasks};
 use milena_storage::LogDirectory;
@@ -27,6 +27,7 @@ use super::debug;
 use super::debug::socket::DebugSocket;
 use super::error::ServeError;
 use super::log_export::LogSenders;
+use super::metadata_check::check_metadata;
 use super::orphaned_tokens;
 use super::ports::endpoint;
 use super::secure;
@@ -166,7 +167,7 @@ impl Node {
             stopped = stop() => return stopped.map_err(ServeError::System),
         }
         // The node may have received such settings only since it started.
-        let checked = check_stored_settings(&broker.resolver(&broker.metadata.image()));
+        let checked = check_metadata(&broker.resolver(&broker.metadata.image()));
         if let Err(reason) = checked {
             hand_over_with_notice(&broker, registration).await;
             stop_directories(&broker).await;

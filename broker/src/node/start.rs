@@ -18,7 +18,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{NodeId, Offset, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_replication::replicas::maintenance::log_directories::maintain_directories;
-use milena_runtime::config::{Config, HttpListener, check_stored_settings};
+use milena_runtime::config::{Config, HttpListener};
 use milena_runtime::security::initial_users;
 use milena_runtime::system::environment::{NodeEnvironment, ThreadingMode};
 use milena_runtime::system::private_file::is_open_to_all;
@@ -29,6 +29,7 @@ use super::broker_state::{new_broker, publish_targets};
 use super::error::StartError;
 use super::initial_levels::initial_levels;
 use super::join::{check_not_removed, check_roles, join_cluster};
+use super::metadata_check::check_metadata;
 use super::metadata_location::locate_metadata;
 use super::ports::{BoundHttpListener, NodePorts, controller_listener};
 use super::quorum_member::{QuorumMember, own_voter, restore};
@@ -155,7 +156,7 @@ impl Node {
         let features = with_placement_flag(features::ranges(), driver.controller().image());
         check_not_tiered_by_kafka(driver.controller().image(), roles.broker)?;
         let (static_values, image) = (config.static_values(), driver.controller().image());
-        check_stored_settings(&ConfigResolver { node: resources.node_id, static_values, image })
+        check_metadata(&ConfigResolver { node: resources.node_id, static_values, image })
             .map_err(StartError::Unsupported)?;
         let targets = publish_targets(&config, &resources);
         let tiering = Tiering::new(resources.node_id, &config, targets.replicas.clone())

@@ -1,9 +1,14 @@
 //! The feature levels at which a new cluster starts.
 
+use milena_cluster::metadata::delta::MetadataDelta;
+use milena_cluster::metadata::snapshot;
+use milena_cluster::quorum::QuorumMembership;
 use milena_harness::command::CommandLine;
-use milena_harness::process::Process;
 use milena_harness::process::broker::until;
 use milena_harness::process::shell::Shell;
+use milena_harness::process::{Process, failed_start};
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::metadata_record::FeatureLevelRecord;
 
 const GIVEN_ID: &str = "cluster.id=4L6g3nShT-eMCtK--X86sw";
 
@@ -71,4 +76,21 @@ fn from_level_5_a_directory_has_a_version_that_earlier_releases_reject() {
     node.kill();
     Process::start(directory.path(), &[]).stop();
     assert!(is_guarded());
+}
+
+#[test]
+fn a_single_node_does_not_start_at_the_level_of_a_later_release() {
+    let file = include_bytes!("../../../broker/tests/fixtures/formatted-by-kafka-4.3.checkpoint");
+    let image = snapshot::read(&file[..], Offset::ZERO, LeaderEpoch(0)).unwrap().image;
+    let mut delta = MetadataDelta::new(&image);
+    let level = FeatureLevelRecord { name: "milena.version".into(), feature_level: 99 };
+    delta.replay(Offset::ZERO, LeaderEpoch(0), &level.into()).unwrap();
+    let file = snapshot::write(delta.image(), &QuorumMembership::default(), Timestamp(0)).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("bootstrap.checkpoint"), file).unwrap();
+    // The first start receives the level from the quorum, and the second finds it on its disk.
+    for _ in 0..2 {
+        let error = failed_start(directory.path(), &[GIVEN_ID]);
+        assert!(error.contains("has milena.version 99"), "{error}");
+    }
 }
