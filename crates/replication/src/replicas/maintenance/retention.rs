@@ -9,7 +9,7 @@ use milena_cluster::configs::broker_keys;
 use milena_protocol::ids::Uuid;
 use milena_runtime::system::blocking;
 use milena_runtime::telemetry::names::TruncatedList;
-use milena_storage::{BackgroundPacer, LogDirectory, SpaceState};
+use milena_storage::{BackgroundPacer, LogDirectory, SpaceState, StorageError};
 use tokio::time::Instant;
 
 use super::context::MaintenanceContext;
@@ -54,7 +54,7 @@ fn apply_retention(context: &MaintenanceContext, directory: Uuid, mut pacer: Bac
         }
         pacer.pause();
         match partition.retain(now) {
-            Ok(0) => {}
+            Ok(0) | Err(StorageError::Deleted) => {}
             Ok(removed) => {
                 segments += removed;
                 partitions.insert(partition.to_string());
