@@ -47,8 +47,10 @@ pub(super) fn repair(
     let convert = |EpochStart { epoch, start_offset }| EpochEntry { epoch, start_offset };
     let own = (!partition.is_mirror()).then_some(own);
     let entries: Vec<EpochEntry> = epochs.into_iter().chain(own).map(convert).collect();
-    partition.replace_epochs(leading, &entries);
-    warn!(%partition, "replaced damaged leader epochs with those in the bucket");
+    // A later epoch is no damage if the partition has entered it meanwhile.
+    if partition.replace_epochs(leading, &entries) {
+        warn!(%partition, "replaced damaged leader epochs with those in the bucket");
+    }
     Ok(())
 }
 

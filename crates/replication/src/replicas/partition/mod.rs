@@ -388,6 +388,15 @@ mod tests {
         LogDirectory::open(root, options, Arc::new(RealDisk)).unwrap()
     }
 
+    #[test]
+    fn a_former_leader_learns_that_it_has_replaced_no_epochs() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = open(root.path());
+        let partition = lead(&directory, LogConfig::default());
+        partition.retire();
+        assert!(!partition.replace_epochs(partition.leader_epoch(), &[]));
+    }
+
     /// After a crash, a durable topic must not acknowledge or expose records that a power cut could
     /// still lose.
     #[test]

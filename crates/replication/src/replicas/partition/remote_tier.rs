@@ -62,13 +62,16 @@ impl Partition {
         is_blank(&self.state.lock(Work::Describe).log)
     }
 
-    /// Replaces the log's leader epochs, if this replica leads in `epoch` or is about to.
-    pub fn replace_epochs(&self, epoch: LeaderEpoch, entries: &[EpochEntry]) {
+    /// Replaces the log's leader epochs, if this replica leads in `epoch` or is about to. Returns
+    /// whether it has replaced them.
+    pub fn replace_epochs(&self, epoch: LeaderEpoch, entries: &[EpochEntry]) -> bool {
         let mut state = self.state.lock(Work::ChangeRole);
         let is_leading = state.leader().is_ok_and(|leader| leader.leader_epoch() == epoch);
-        if is_leading || self.is_waiting(&state, epoch) {
+        let is_current = is_leading || self.is_waiting(&state, epoch);
+        if is_current {
             state.log.replace_epochs(entries);
         }
+        is_current
     }
 
     /// The producers whose open transaction began before the first record on the disk. Only decided
