@@ -1,4 +1,4 @@
-"""What a container gives a node: a network namespace, a memory limit, and new mounts at each start.
+"""What a container gives a node: a network, a disk, a memory limit, and new mounts at each start.
 
 The soak itself runs in a new network namespace, where a bridge connects it to those of the nodes.
 """
@@ -7,6 +7,8 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+
+from .volumes import NodeDisk
 
 # The address of the clients and of MinIO.
 HUB = "10.46.0.254"
@@ -27,6 +29,11 @@ def create_bridge() -> None:
         f"address add {HUB}/24 dev hub",
         "link set hub up",
     )
+
+
+def share_mounts(directory: Path) -> None:
+    """Lets an unmount reach the nodes' namespaces, which would otherwise keep the page cache."""
+    subprocess.run(["mount", "--bind", "--make-shared", directory, directory], check=True)
 
 
 class MemoryLimit:
@@ -61,8 +68,10 @@ class MemoryLimit:
 class Container:
     def __init__(self, number: int, directory: Path, limit_bytes: int) -> None:
         self.address = f"10.46.0.{number}"
-        self.volume = directory / "data"
-        self.volume.mkdir(parents=True)
+        directory.mkdir()
+        self.disk = NodeDisk(directory)
+        self.volume = self.disk.path / "data"
+        self.volume.mkdir()
         network = directory / "network"
         network.touch()
         subprocess.run(["unshare", f"--net={network}", "true"], check=True)
@@ -83,7 +92,8 @@ class Container:
     def wrap(self, command: list[str]) -> list[str]:
         """Returns a command that runs `command` in the container, under the same process id."""
         paths = [str(self.memory.path), str(self.volume)]
-        return [*self.inside, "unshare", "--mount", "sh", "-c", ENTER, "-", *paths, *command]
+        unshare = ["unshare", "--mount", "--propagation=slave"]
+        return [*self.inside, *unshare, "sh", "-c", ENTER, "-", *paths, *command]
 
     def drop_packets_to(self, address: str) -> None:
         run_ip(self.inside, f"neighbor replace {address} lladdr {NOWHERE} dev eth0 nud permanent")
@@ -92,6 +102,7 @@ class Container:
         run_ip(self.inside, "neighbor flush dev eth0 nud permanent")
 
     def remove(self) -> None:
-        """Removes the cgroup and the network, but not the volume. The node must have exited."""
+        """Removes all but the disk's image. The node must have exited."""
+        self.disk.unmount()
         self.memory.path.rmdir()
         subprocess.run(["umount", self.network], check=True)

@@ -5,15 +5,16 @@ import http.client
 import json
 import os
 import secrets
-import shutil
 import ssl
 import subprocess
 from pathlib import Path
 from typing import Any
 
+from queue_faults.history import DELIVERY_LIMIT
+
 from launcher import Process, serve_command
 
-from .containers import HUB, Container, create_bridge
+from .containers import HUB, Container, create_bridge, share_mounts
 from .ledger import require
 from .state import STALL_SECONDS, retry
 
@@ -62,11 +63,26 @@ class Node(Process):
 class Cluster:
     """How clients reach the source or the mirror."""
 
-    def __init__(self, binary: str, first: Node) -> None:
-        self.binary, self.nodes = binary, [first]
-        self.admin_file = first.container.volume / "admin.properties"
-        self.authority = first.container.volume / "authority.pem"
+    def __init__(self, binary: str, name: str, first: Node, links: Path) -> None:
+        self.binary, self.name, self.nodes = binary, name, [first]
+        self.admin_file, self.authority = links / f"{name}.properties", links / f"{name}.pem"
         self.password = secrets.token_hex(16)
+        retry(f"read the credentials of the {name}", self.copy_credentials, FileNotFoundError)
+
+    def copy_credentials(self) -> None:
+        """Clients and links need them while the first node's disk is away."""
+        volume = self.nodes[0].container.volume
+        self.authority.write_bytes((volume / "authority.pem").read_bytes())
+        text = (volume / "admin.properties").read_text()
+        self.admin_file.touch(0o600)
+        self.admin_file.write_text(f"{text}\nbootstrap.servers={self.addresses()}\n")
+
+    def origin(self) -> str:
+        """Returns the options of a link from this cluster."""
+        return f"--from {self.addresses()} --source-config {self.admin_file.name}"
+
+    def verify_link(self, link: str, source: "Cluster") -> None:
+        self.insist(f"mirror verify {link} --source-command-config {source.admin_file}")
 
     def addresses(self, port: int = KAFKA_PORT) -> str:
         return ",".join(f"{node.address}:{port}" for node in self.nodes)
@@ -80,6 +96,9 @@ class Cluster:
         """Repeats a command until it succeeds."""
         return retry(f"run `milena {line}`", lambda: self.run(line, given), CommandError)
 
+    def query(self, line: str) -> Any:
+        return json.loads(self.insist(f"{line} --json"))
+
     def wait_until_healthy(self) -> None:
         self.insist(f"cluster health --brokers {len(self.nodes)} --voters {len(self.nodes)}")
 
@@ -87,6 +106,7 @@ class Cluster:
         """Adds the clients' user. It is no super user, so that its requests pass the ACLs."""
         self.insist(f"user add {USER} --password-file -", self.password)
         self.insist(f"acl add {USER} all --prefixed --topic soak- --group soak- --txn soak-")
+        self.insist(f"acl add {USER} all --prefixed --topic roaming- --group roaming-")
 
     def client_settings(self) -> dict[str, Any]:
         """Returns the settings for librdkafka."""
@@ -157,6 +177,7 @@ def cleanup_settings(retention_seconds: int) -> list[str]:
         f"milena.zookeeper.snapshot.threshold.bytes={64 << 10}",
         "offsets.topic.num.partitions=3",
         "transaction.state.log.num.partitions=3",
+        "share.coordinator.state.topic.num.partitions=3",
     ]
 
 
@@ -165,29 +186,33 @@ class Deployment:
 
     def __init__(self, binary: str, directory: Path, retention_seconds: int, limit: int) -> None:
         self.binary, self.directory, self.memory_limit_bytes = binary, directory, limit
-        self.common_settings = cleanup_settings(retention_seconds)
+        self.links = directory / "links"
+        self.common_settings = [
+            *cleanup_settings(retention_seconds),
+            f"milena.mirror.config.dir={self.links}",
+            f"group.share.max.delivery.count.limit={DELIVERY_LIMIT}",
+            "group.share.record.lock.duration.ms=15000",
+        ]
         self.bucket = directory / "minio/soak"
         self.bucket_url = f"s3://{self.bucket.name}/cluster?endpoint=http://{STORE}"
         self.secret = secrets.token_hex(16)
         self.zookeeper_key = directory / "zookeeper-client.key"
         self.zookeeper_certificate = directory / "zookeeper-client.pem"
-        self.link_file = directory / "links/source.properties"
         self.containers: list[Container] = []
         self.nodes: list[Node] = []
 
     def start(self) -> None:
         create_bridge()
+        share_mounts(self.directory)
+        self.links.mkdir()
         self.start_store()
         self.create_zookeeper_identity()
         self.start_source()
-        self.link_file.parent.mkdir()
-        shutil.copy(self.source.admin_file, self.link_file)
-        with self.link_file.open("a") as file:
-            file.write(f"\nbootstrap.servers={self.source.addresses()}\n")
-        settings = [f"milena.mirror.config.dir={self.link_file.parent}"]
-        self.mirror = Cluster(self.binary, self.start_node(MIRROR_ID, settings))
+        self.source.copy_credentials()
+        self.mirror = Cluster(self.binary, "mirror", self.start_node(MIRROR_ID, []), self.links)
         for cluster in (self.source, self.mirror):
             cluster.wait_until_healthy()
+            cluster.insist("cluster features upgrade milena.version=5")
             cluster.add_user()
         self.source.insist(f"acl add {USER} describe --cluster")
 
@@ -212,15 +237,13 @@ class Deployment:
             f"milena.tier.secret.access.key={self.secret}",
             "milena.balance.mode=on",
             "milena.balance.restart.wait.ms=5000",
-            # The file system is shared, and the balancer would not fill it beyond 80 %.
-            "milena.balance.disk.limit.percent=100",
             f"milena.schema.registry.listeners=https://:{REGISTRY_PORT}",
             f"milena.zookeeper.listeners=SSL://:{ZOOKEEPER_PORT}",
             "listener.name.zookeeper.ssl.client.auth=required",
             f"listener.name.zookeeper.ssl.truststore.location={self.zookeeper_certificate}",
         ]
         first = self.start_node(SOURCE_IDS[0], settings)
-        self.source = Cluster(self.binary, first)
+        self.source = Cluster(self.binary, "source", first, self.links)
         for number in SOURCE_IDS[1:]:
             self.source.wait_until_healthy()
             words = [self.binary, "cluster", "token", f"--log-dir={first.container.volume}"]
@@ -243,14 +266,14 @@ class Deployment:
         return self.nodes[-1]
 
     def create_link(self) -> None:
-        source = f"--from {self.source.addresses()} --source-config {self.link_file.name}"
+        source = self.source.origin()
         self.mirror.insist(f"mirror create {LINK} {source} --topics soak-.* --topics _schemas")
 
     def verify(self) -> None:
         """Requires healthy clusters, equal batches in both, clean stops and an intact bucket."""
         self.source.wait_until_healthy()
         self.mirror.wait_until_healthy()
-        self.mirror.insist(f"mirror verify {LINK} --source-command-config {self.link_file}")
+        self.mirror.verify_link(LINK, self.source)
         for node in reversed(self.nodes):
             node.stop()
         credentials = [f"AWS_ACCESS_KEY_ID={USER}", f"AWS_SECRET_ACCESS_KEY={self.secret}"]

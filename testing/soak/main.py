@@ -16,6 +16,8 @@ from . import operations, streams
 from .deployment import Deployment
 from .ledger import Cursor, ViolationError, require
 from .nemesis import Nemesis
+from .queues import Queue
+from .regions import Regions
 from .sampler import Sampler
 from .services import Registry, Tree
 from .state import STALL_SECONDS, Soak
@@ -27,7 +29,12 @@ from .verdict import PASSED, report
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="run", description=__doc__)
     parser.add_argument("binary")
-    parser.add_argument("--seconds", type=int, default=7200, help="how long faults are injected")
+    parser.add_argument(
+        "--seconds",
+        type=int,
+        default=7200,
+        help="how long faults are injected; each occurs at least once",
+    )
     parser.add_argument("--seed", type=int, default=1, help="determines the faults")
     parser.add_argument(
         "--retention-seconds",
@@ -51,7 +58,10 @@ class Clients:
         source, spawn = deployment.source, soak.spawn
         ledgers = streams.create_topics(soak, source)
         tables = [Table(soak, source, is_tiered=is_tiered) for is_tiered in (False, True)]
+        queue = Queue(soak, "soak", source)
         deployment.create_link()
+        queue.start(has_http=True)
+        self.regions = Regions(soak, deployment)
         tree = Tree(soak, deployment)
         self.cursors: list[Cursor] = []
 
@@ -78,6 +88,7 @@ class Clients:
             spawn("late reader", streams.read_late, reader("the late reader"), source),
             spawn("mirror", streams.read_mirror, reader("the mirror's reader"), deployment.mirror),
             *(spawn(f"reader of {table.topic}", table.read) for table in tables),
+            *(spawn(it.topic, it.finish) for it in (queue, self.regions.queue)),
         ]
         for protocol in ("classic", "consumer"):
             group = reader(f"the {protocol} group", is_group=True)
@@ -102,13 +113,14 @@ class Clients:
 def exercise(soak: Soak, deployment: Deployment, sampler: Sampler) -> None:
     clients = Clients(soak, deployment)
     soak.spawn("sampler", sampler.run)
-    nemesis = Nemesis(soak, deployment)
+    nemesis = Nemesis(soak, deployment, clients.regions)
     nemesis.run()
     sampler.is_under_load = False
     nemesis.kill_all()
     soak.count("faults: kill all")
     clients.finish(soak, nemesis)
     soak.say("every reader has read all acknowledged records")
+    clients.regions.verify()
     deployment.verify()
     soak.say("both clusters are healthy, the mirror is equal, and the bucket is intact")
     nemesis.wait(0)
@@ -121,7 +133,7 @@ def main() -> bool:
     # Commands of `milena` must not use the profiles of the person who runs this.
     os.environ.update(HOME=str(directory), XDG_CONFIG_HOME=str(directory))
     soak = Soak(options.seed, options.seconds, options.retention_seconds)
-    signal.signal(signal.SIGTERM, lambda *_: setattr(soak, "seconds", 0))
+    signal.signal(signal.SIGTERM, lambda *_: soak.interrupted.set())
     soak.say(f"process {os.getpid()} soaks {options.binary} in {directory}, seed {soak.seed}")
     limit_bytes = options.memory_mib << 20
     deployment = Deployment(options.binary, directory, soak.retention_seconds, limit_bytes)
@@ -140,7 +152,7 @@ def main() -> bool:
     sampler.record(outcome)
     has_passed = report(directory)
     if has_passed:
-        for data in (deployment.bucket.parent, *(it.volume for it in deployment.containers)):
+        for data in (deployment.bucket.parent, *(it.disk.pool for it in deployment.containers)):
             shutil.rmtree(data)
     print(f"the logs and samples are in {directory}")
     return has_passed

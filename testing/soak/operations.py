@@ -1,7 +1,6 @@
 """What an operator does meanwhile: creates and deletes topics, and gives the balancer work."""
 
 import itertools
-import json
 from functools import partial
 
 from .deployment import SOURCE_IDS, Cluster, CommandError
@@ -47,12 +46,13 @@ def unbalance(soak: Soak, source: Cluster) -> None:
         source.insist(f"topic move {topic} --to {others}")
 
     def replicas_on(node: int, topics: str) -> int:
-        described = json.loads(source.insist(f"topic describe {topics} --json"))
+        described = source.query(f"topic describe {topics}")
         return sum(node in it["replicas"] for topic in described for it in topic["partitions"])
 
     for number in itertools.count():
         topic, node = f"churn-uneven-{number}", random.choice(SOURCE_IDS)
-        source.insist(f"topic create {topic} -p 6 -r 2 --if-not-exists")
+        # A loss in a power cut would fail health for as long as the topic exists.
+        source.insist(f"topic create {topic} -p 6 -r 2 --if-not-exists -c flush.messages=1")
         source.insist(f"topic produce {topic}", "record\n" * 100)
         empty(topic, node)
         before = replicas_on(node, BALANCED)

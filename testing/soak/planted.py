@@ -90,3 +90,9 @@ class Samples(unittest.TestCase):
         self.assertEqual(judge_counts(samples(float, lambda _: 0)), ["no uploads"])
         stopped = samples(float, lambda seconds: min(seconds, 900))
         self.assertEqual(judge_counts(stopped), ["no uploads in the second half"])
+
+    def test_a_fault_that_never_occurs_fails(self) -> None:
+        run = samples(float)
+        for sample in run:
+            sample["counts"] |= {"faults: kill": 1, "faults: power cut": 0}
+        self.assertEqual(judge_counts(run), ["no faults: power cut"])

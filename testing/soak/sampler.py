@@ -18,6 +18,8 @@ METRICS = {
 }
 SAMPLES_PER_RETENTION = 40
 SAMPLES_PER_LINE = 4
+# These have fixed sizes, come and go with the load and a full disk, and would hide a leak.
+PREALLOCATED = re.compile(r"reserve(-\w+)?|write-buffer|sync-journal")
 
 
 def measure_directory(directory: Path) -> dict[str, float]:
@@ -26,7 +28,8 @@ def measure_directory(directory: Path) -> dict[str, float]:
     for parent, directories, files in os.walk(directory):
         for name in directories + files:
             with contextlib.suppress(FileNotFoundError):
-                blocks += os.lstat(f"{parent}/{name}").st_blocks
+                if not PREALLOCATED.fullmatch(name):
+                    blocks += os.lstat(f"{parent}/{name}").st_blocks
                 count += 1
     return {"disk MiB": round(blocks / 2048, 1), "files": count}
 
@@ -89,10 +92,10 @@ class Sampler:
                 self.scraped[pid, name] = int(match[1])
 
     def record(self, outcome: str | None = None) -> Sample:
-        usage = {
-            node.name: measure_process(node) | measure_directory(node.container.volume)
-            for node in self.deployment.nodes
-        }
+        usage = {}
+        for node in self.deployment.nodes:
+            with node.container.disk.lock:
+                usage[node.name] = measure_process(node) | measure_directory(node.container.volume)
         usage["bucket"] = measure_directory(self.deployment.bucket)
         with self.soak.lock:
             counts = dict(self.soak.counts)

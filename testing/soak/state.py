@@ -20,9 +20,12 @@ class Soak:
     def __init__(self, seed: int, seconds: int, retention_seconds: int) -> None:
         self.seed, self.seconds, self.retention_seconds = seed, seconds, retention_seconds
         self.started_at = time.monotonic()
+        self.interrupted = threading.Event()
         # First the writers stop. Once they have ended, the readers catch up and end too.
         self.stopping = threading.Event()
         self.draining = threading.Event()
+        # Set while the transactional producer commits or aborts.
+        self.ending_transaction = threading.Event()
         self.failures: list[str] = []
         self.counts: Counter[str] = Counter()
         self.progressed_at: dict[str, float] = {}

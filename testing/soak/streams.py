@@ -6,7 +6,7 @@ import os
 import subprocess
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
@@ -143,16 +143,23 @@ class TransactionalWriter:
             producer.produce(TRANSACTIONAL, value, partition=ledger.partition)
         offsets = [TopicPartition(TRANSACTIONAL, 0, end)]
         send_offsets(producer, offsets, self.group)
+        # An abort discards the records that are not sent yet.
+        producer.flush(30)
         if aborts:
-            # An abort discards the records that are not sent yet.
-            producer.flush(30)
-            producer.abort_transaction(30)
+            self.end(producer.abort_transaction)
             self.soak.count("transactions aborted")
         else:
             self.attempted = end
-            producer.commit_transaction(30)
+            self.end(producer.commit_transaction)
             self.acknowledge(end)
             self.soak.progress("transactions committed")
+
+    def end(self, decide: Callable[[float], None]) -> None:
+        self.soak.ending_transaction.set()
+        try:
+            decide(30)
+        finally:
+            self.soak.ending_transaction.clear()
 
     def acknowledge(self, end: int) -> None:
         self.committed = self.attempted = end

@@ -79,12 +79,12 @@ def judge_growth(samples: list[Sample]) -> tuple[list[str], list[str]]:
 
 
 def judge_counts(samples: list[Sample]) -> list[str]:
-    """Requires every count but those of faults to grow in the second half of the run."""
+    """Requires every fault to occur, and every other count to grow in the second half."""
     counts, halfway = samples[-1]["counts"], samples[len(samples) // 2]["counts"]
     return [
         f"no {name}" + (" in the second half" if count else "")
         for name, count in counts.items()
-        if count == halfway.get(name, 0) and not name.startswith("faults")
+        if count == (0 if name.startswith("faults") else halfway.get(name, 0))
     ]
 
 
