@@ -24,7 +24,8 @@ record QueueLoad(Map<String, String> options) {
     private static final byte[] VALUE = "x".repeat(100).getBytes();
     private static final Duration POLL = Duration.ofMillis(200);
     /** How long a consumer waits for records that it expects. */
-    private static final Duration PATIENCE = Duration.ofSeconds(10);
+    private static final Duration TIMEOUT = Duration.ofSeconds(10);
+    private static final Duration JOINING = Duration.ofMinutes(2);
     private static final Duration SETTLING = Duration.ofSeconds(3);
     private static final Map<String, Object> EXPLICIT =
         Map.of("share.acknowledgement.mode", "explicit");
@@ -89,11 +90,11 @@ record QueueLoad(Map<String, String> options) {
         long count;
         long ms;
         try (var consumer = consumer(Map.of())) {
-            int polled = consumer.poll(PATIENCE).count();
+            int polled = consumer.poll(JOINING).count();
             long began = now();
             count = polled;
             while (polled > 0 && count < number("records")) {
-                polled = consumer.poll(PATIENCE).count();
+                polled = consumer.poll(TIMEOUT).count();
                 count += polled;
             }
             commit(consumer);
@@ -130,7 +131,7 @@ record QueueLoad(Map<String, String> options) {
             while (count < number("records")) {
                 count += consumer.poll(POLL).count();
             }
-            consumer.poll(PATIENCE);
+            consumer.poll(TIMEOUT);
         }
         print(count);
     }
@@ -146,7 +147,7 @@ record QueueLoad(Map<String, String> options) {
         while (members.size() < number("members")) {
             members.add(new Thread(() -> {
                 try (var consumer = consumer(settings)) {
-                    consumer.poll(PATIENCE);
+                    consumer.poll(JOINING);
                     joined.countDown();
                     while (!isOver.get()) {
                         int polled = consumer.poll(POLL).count();
@@ -190,7 +191,7 @@ record QueueLoad(Map<String, String> options) {
                 }
             }
             print(first.isEmpty() ? -1 : (now() - began) / 1e3);
-            while (count < late.length && now() < end + PATIENCE.toMillis()) {
+            while (count < late.length && now() < end + TIMEOUT.toMillis()) {
                 var records = consumer.poll(POLL);
                 long receivedAt = now();
                 for (var record : records) {

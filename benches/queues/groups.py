@@ -67,7 +67,7 @@ def measure_cost(options: Namespace, load: JavaLoad) -> None:
         before = node.cpu_seconds()
         count, seconds = load.call("drain", cluster, topic, group=group, records=records)
         if count != records:
-            sys.exit(f"failed: {count:,.0f} of {records:,} records were delivered")
+            sys.exit(f"failed: {count:,.0f} of {records:,} records arrived; see {node.log}")
         return (node.cpu_seconds() - before) / records * 1e6, records / seconds
 
     with ExitStack() as stack:
