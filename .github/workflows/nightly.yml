@@ -1,4 +1,4 @@
-# Runs each step of .ci/nightly as a job, because together they exceed the six hours of one job.
+# Runs each step of .ci/nightly as a job, so that each has a machine of its own.
 name: Nightly
 
 on:
@@ -54,6 +54,9 @@ jobs:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/tools
       - run: .ci/nightly packages
+      - name: Print the log
+        if: always()
+        run: cat target/nightly/*.log
       # Also after a failed trial, so that the other steps can test the binary.
       - uses: actions/upload-artifact@v4
         id: upload
@@ -74,6 +77,9 @@ jobs:
       - uses: ./.github/actions/tools
       - uses: ./.github/actions/long-build
       - run: .ci/nightly tools
+      - name: Print the log
+        if: always()
+        run: cat target/nightly/*.log
 
   step:
     name: ${{ matrix.step }}
@@ -111,3 +117,6 @@ jobs:
       - run: .ci/nightly "$STEP"
         env:
           STEP: ${{ matrix.step }}
+      - name: Print the log
+        if: always()
+        run: cat target/nightly/*.log
