@@ -165,6 +165,11 @@ impl FaultRunner {
 
     fn observe(&mut self, rounds: &mut [FaultRound]) -> io::Result<()> {
         for (node, status) in self.injector.members.take_exited()? {
+            let is_damaged = rounds.iter().any(|round| round.kind.is_damage());
+            if is_damaged && self.injector.members.has_requested_replay(node, status) {
+                eprintln!("node {} has exited to restore a segment from its journal", node.0);
+                continue;
+            }
             let index = rounds.iter().position(|round| round.node == node).unwrap_or(0);
             if let Some(round) = rounds.get_mut(index) {
                 round.ended.push((node, status.to_string()));

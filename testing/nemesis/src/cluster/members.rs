@@ -52,6 +52,8 @@ pub struct NodeProcesses {
     /// The nodes that start with the previous release.
     rolled_back: BTreeSet<NodeId>,
     running: BTreeMap<NodeId, ChildProcess>,
+    /// Where the output of each node's latest process begins in its log.
+    log_starts: BTreeMap<NodeId, usize>,
     ids: NodePids,
 }
 
@@ -65,7 +67,8 @@ impl NodeProcesses {
     ) -> io::Result<Self> {
         let rolled_back = nodes.iter().map(|node| node.id).collect();
         let (running, ids) = (BTreeMap::new(), NodePids::default());
-        let members = Self { options, nodes, spare, rolled_back, running, ids };
+        let members =
+            Self { options, nodes, spare, rolled_back, running, log_starts: BTreeMap::new(), ids };
         for node in &members.nodes {
             fs::create_dir_all(&node.directory)?;
             members.write_settings(node)?;
@@ -170,7 +173,9 @@ impl NodeProcesses {
             Some(network) => namespace::inside(network, &command),
             None => command,
         };
+        let log_start = fs::metadata(node.log()).map_or(0, |it| it.len() as usize);
         let process = ChildProcess::start(&command, &node.log())?;
+        self.log_starts.insert(id, log_start);
         self.ids.lock().insert(id, process.id());
         self.running.insert(id, process);
         Ok(())
@@ -244,6 +249,14 @@ impl NodeProcesses {
             self.ids.lock().remove(id);
         }
         Ok(ended)
+    }
+
+    /// Returns whether a node has exited deliberately, because a segment lacks journaled bytes.
+    pub fn has_requested_replay(&self, id: NodeId, status: ExitStatus) -> bool {
+        let log = self.node(id).and_then(|node| fs::read(node.log())).unwrap_or_default();
+        let latest = self.log_starts.get(&id).and_then(|start| log.get(*start..));
+        let text = String::from_utf8_lossy(latest.unwrap_or_default());
+        status.code() == Some(1) && text.contains("which a restart restores from the journal")
     }
 
     /// Returns the last lines of a node's output.
