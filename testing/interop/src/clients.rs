@@ -14,7 +14,7 @@ use super::server::{TestTarget, TestedBroker};
 
 /// How long a suite may take.
 const LIMIT: Duration = Duration::from_secs(180);
-/// The time limit for suites that wait for sessions and timeouts to expire.
+/// The time limit for suites that wait for sessions and timeouts to expire, or have many cases.
 const LONG_LIMIT: Duration = Duration::from_secs(400);
 /// Lets the log cleaner run often, for suites that wait for compaction.
 const EAGER_CLEANER: [&str; 1] = ["log.cleaner.backoff.ms=500"];
@@ -90,7 +90,7 @@ pub fn formats(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult
     let listener = http.as_ref().map(|url| format!("http.listeners={url}"));
     let settings: Vec<&str> = listener.iter().map(String::as_str).collect();
     let server = target.start_with("formats", &settings)?;
-    ExternalProgram::new(&python, LIMIT)
+    ExternalProgram::new(&python, LONG_LIMIT)
         .arg(target.place.sources("python").join("formats.py"))
         .arg(server.address())
         .arg(&target.place.binary)
