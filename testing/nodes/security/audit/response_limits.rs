@@ -66,7 +66,8 @@ fn clients_evict_neither_followers_nor_views_of_segments() {
     let mut consumer = with_unread(&node, &fetch_request("t", 0, 0));
     assert!(with_unread_response(&node).frame().is_some());
     assert!(follower.frame().is_some());
-    assert!(consumer.frame().is_some_and(|frame| frame.len() > 12_000_000));
+    let frame = consumer.frame().expect("the consumer stays connected");
+    assert!(frame.len() > 12_000_000, "the response lacks the batch: {frame:?}");
 }
 
 #[test]
