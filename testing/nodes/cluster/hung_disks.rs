@@ -20,6 +20,7 @@ use milena_harness::process::traced_disk::{BLOCKING_BYTES, NO_WRITE_BUFFER, Trac
 use milena_harness::process::{Connection, Process};
 use milena_harness::rest_client::http_get;
 use milena_harness::settings::HTTP;
+use milena_protocol::api::fetch::FetchRequest;
 use milena_protocol::api::heartbeat::HeartbeatRequest;
 use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::api::offset_commit::OffsetCommitRequest;
@@ -255,10 +256,13 @@ fn check_hung_data_disk(victim: Role) {
         it.write();
         assert!(hung_at.elapsed() < BEFORE_LAG_TIMEOUT, "{threads} threads");
         until("the node has left the ISR", || !it.is_victim_in_sync());
-        let mut consumer = it.cluster.node(it.victim).connect();
+        // A node that is late to apply its demotion closes connections until it has done so.
         until("its consumers are sent to the leader", || {
-            let response = fetch(&mut consumer, &fetch_request(TOPIC, 1, 0));
-            response.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER
+            let mut consumer = it.cluster.node(it.victim).connect();
+            consumer.send(&fetch_request(TOPIC, 1, 0), 12);
+            consumer.receive_unless_closed::<FetchRequest>(12).is_some_and(|response| {
+                response.responses[0].partitions[0].error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER
+            })
         });
         // Not because all of the node hangs.
         it.until_reported();

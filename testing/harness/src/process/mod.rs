@@ -250,11 +250,16 @@ impl Connection {
 
     /// Receives the response to a request.
     pub fn receive<R: Request>(&mut self, version: i16) -> R::Response {
-        let mut reader = Reader::new(self.frame().expect("an answer"));
+        self.receive_unless_closed::<R>(version).expect("a response")
+    }
+
+    /// Receives the response to a request, or `None` if the broker closes the connection.
+    pub fn receive_unless_closed<R: Request>(&mut self, version: i16) -> Option<R::Response> {
+        let mut reader = Reader::new(self.frame()?);
         ResponseHeader::read(&mut reader, response_header_version::<R>(version)).expect("header");
         let response = R::Response::read(&mut reader, version).expect("a body");
         reader.finish().expect("no bytes are left");
-        response
+        Some(response)
     }
 
     /// Returns whether the broker responds to ApiVersions, instead of closing the connection.
