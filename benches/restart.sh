@@ -47,6 +47,16 @@ create_topic() {
     done
 }
 
+# Logs are created in the background, and a partition has no end offset until then.
+await_logs() {
+    local topic deadline=$((SECONDS + 600))
+    until topic=$("$milena" topic describe milena-bench --bootstrap "$(address "$broker")" --json) &&
+        (($(grep -oE '"end_offset": ?[0-9]' <<<"$topic" | wc -l) == partitions)); do
+        ((SECONDS < deadline)) || { echo "the logs were not created in ten minutes" >&2; exit 1; }
+        sleep 1
+    done
+}
+
 # With a rate, it writes to all partitions in turn.
 produce=("$milena" bench produce --bootstrap "$(address "$broker")" --json)
 
@@ -55,6 +65,7 @@ timed_start "empty directory"
 [[ $broker != milena ]] || upgrade_features
 print_usage "idle"
 create_topic
+await_logs
 "${produce[@]}" --rate "$partitions" --seconds 1 >/dev/null
 print_usage "idle with $partitions partitions"
 while (($(data_mib) < gib * 1024)); do
