@@ -36,6 +36,10 @@ brokers=(milena kafka) broker_names="Milena,Apache Kafka" min_warm_up=2,28
 status=0
 command -v "$milena" >/dev/null ||
     { echo "there is no binary $milena; run cargo build --release, or set MILENA" >&2; exit 2; }
+for name in RATE ROUNDS JVM_WARM_UP WINDOW_SECONDS AGE_SECONDS; do
+    [[ ${!name:-} != *[!0-9]* ]] ||
+        { echo "$name must be a whole number without a unit, not ${!name}" >&2; exit 2; }
+done
 mkdir -p "$out"
 
 start_brokers() {
