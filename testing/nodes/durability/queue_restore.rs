@@ -54,6 +54,16 @@ fn a_record_at_a_finished_offset_that_was_not_uploaded_is_delivered() {
 }
 
 #[test]
+fn a_seek_in_a_later_leader_epoch_is_not_taken_for_lost_records() {
+    let (site, old) = start();
+    send(&old, "t", "skipped");
+    let new = restore(&site, old, "new");
+    send(&new, "t", "skipped");
+    new.run("group seek workers --share --topic t --to 2");
+    continue_work(&new, "t");
+}
+
+#[test]
 fn a_restored_target_gets_no_record_again_or_early() {
     let (site, old) = start();
     old.run("topic alter t --set milena.schedule.target=due");

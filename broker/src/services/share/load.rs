@@ -55,8 +55,8 @@ pub(super) async fn load(
     Ok((run_in_place_if(is_large, || SharePartition::begin(begin)), mark))
 }
 
-/// Reads a state, and removes its batches for records that the log has lost, as in an unclean
-/// election. They would finish the new records at those offsets.
+/// Reads a state, and takes back its progress over records that the log has lost, as in an unclean
+/// election. It would finish the new records at those offsets.
 async fn read_state(
     context: &ShareContext,
     key: &SharePartitionKey,
@@ -64,16 +64,19 @@ async fn read_state(
     epoch: LeaderEpoch,
 ) -> Result<ShareState, ErrorCode> {
     let states = &context.states;
+    let scans = context.partition_settings(key).scans();
     // The read replaces the stored epoch.
-    let written_in = match context.partition_settings(key).scans() {
+    let written_in = match scans {
         true => states.summary(key, epoch).await?.leader_epoch,
         false => epoch,
     };
     let state = states.read(key, epoch).await?;
     let log_end = partition.reader().offsets().log_end_offset;
     let end = partition.reader().end_offset_for_epoch(written_in).map_or(log_end, |it| it.1);
+    let has_passed =
+        (scans && state.start > Some(end)) || state.batches.last().is_some_and(|it| it.last >= end);
     // A mirror gets the same records again.
-    if partition.is_mirror() || state.batches.last().is_none_or(|it| it.last < end) {
+    if partition.is_mirror() || !has_passed {
         return Ok(state);
     }
     if !partition.is_leading() || partition.leader_epoch() != epoch {

@@ -301,7 +301,17 @@ fn a_new_share_group_keeps_its_state_in_a_power_cut() {
 
 #[test]
 fn finished_ranges_do_not_cover_the_offsets_that_an_unclean_election_reuses() {
-    Machines::simulate(&[Range { start: 0, end: 3 }], async |machines| {
+    deliver_across_an_unclean_election(Acknowledgement::Release);
+}
+
+#[test]
+fn a_caught_up_queue_receives_the_offsets_that_an_unclean_election_reuses() {
+    deliver_across_an_unclean_election(Acknowledgement::Accept);
+}
+
+/// `first` is the outcome of the first record, which decides whether the start offset advances.
+fn deliver_across_an_unclean_election(first: Acknowledgement) {
+    Machines::simulate(&[Range { start: 0, end: 3 }], async move |machines| {
         let admin = connect(0..3).await;
         upgrade(&admin, MILENA_VERSION, QUEUES_LEVEL).await;
         let topic = NewTopic::new(TOPIC).config("unclean.leader.election.enable", "true");
@@ -337,7 +347,7 @@ fn finished_ranges_do_not_cover_the_offsets_that_an_unclean_election_reuses() {
             })
             .await
         };
-        deliver(&admin, Acknowledgement::Release).await;
+        deliver(&admin, first).await;
         deliver(&admin, Acknowledgement::Accept).await;
         machines.with_each(1..2, SimulatedHost::kill).await;
         assert_eq!(deliver(&connect_without(2).await, Acknowledgement::Accept).await, 2);

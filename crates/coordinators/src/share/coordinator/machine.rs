@@ -92,15 +92,17 @@ impl ShareCoordinator {
         let ShareStateRequest { key, ask } = request;
         let stored = self.states.get(&key);
         let existing = stored.ok_or(ErrorCode::INVALID_REQUEST);
-        let is_known = self.metadata.partition(key.topic_id, key.partition).is_some();
+        let partition = self.metadata.partition(key.topic_id, key.partition);
         let backoff = || RetryBackoff::of(&self.metadata, &key.group);
         match ask {
             ShareStateOperation::Delete => {
                 outputs.extend(stored.map(|_| append(record::tombstone(&key))));
             }
-            _ if !is_known => return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+            _ if partition.is_none() => return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
             ShareStateOperation::Initialize(start) => {
-                outputs.extend(initialize(&key, stored, start, now)?.map(append));
+                // A later leader can then tell whether its log has lost records before the start.
+                let epoch = start.start.and(partition).map_or(LeaderEpoch(0), |it| it.leader_epoch);
+                outputs.extend(initialize(&key, stored, start, epoch, now)?.map(append));
             }
             ShareStateOperation::Summary => {
                 return Ok(stored.map_or(ShareState::ABSENT, |it| it.summarize(backoff(), now)));
@@ -220,6 +222,7 @@ fn initialize(
     key: &SharePartitionKey,
     stored: Option<&StoredState>,
     ShareStateStart { state_epoch, start }: ShareStateStart,
+    leader_epoch: LeaderEpoch,
     now: Timestamp,
 ) -> Result<Option<CoordinatorRecord>, ErrorCode> {
     let before = stored.map(|stored| &stored.head.state);
@@ -232,7 +235,7 @@ fn initialize(
     let state = ShareState {
         state_epoch,
         // Older leaders stay fenced.
-        leader_epoch: before.map_or(LeaderEpoch(0), |before| before.leader_epoch),
+        leader_epoch: before.map_or(leader_epoch, |before| before.leader_epoch.max(leader_epoch)),
         start,
         delivery_complete_count: start.map(|_| 0),
         ..ShareState::ABSENT
