@@ -21,6 +21,8 @@ const MAX_ROUNDS: usize = 16;
 const MAX_BYTES: usize = 4 << 20;
 /// The most reads from the remote tier that a fetch starts at once.
 const MAX_LOADS: usize = 16;
+/// The most offsets between two spans of one read.
+const MAX_GAP: i64 = 2;
 
 impl LiveSharePartition {
     /// As [`Self::acquire`]. Returns `None` if the settings do not require a scan any more.
@@ -114,10 +116,16 @@ impl LiveSharePartition {
             if turn.is_over() && !selection.offered.is_empty() {
                 break;
             }
-            let read = self.read_batches(at..span.end, self.upper(), (max_bytes, true)).await?;
+            // Spans that nearly touch are read together, so that the response needs no copy.
+            let near = |end: Offset, it: &Range<Offset>| {
+                if it.start <= end.plus(MAX_GAP) { Ok(it.end) } else { Err(end) }
+            };
+            let mut later = spans[spans.partition_point(|it| it.end <= span.end)..].iter();
+            let (Ok(end) | Err(end)) = later.try_fold(span.end, near);
+            let read = self.read_batches(at..end, self.upper(), (max_bytes, true)).await?;
             let Some(read) = read else {
                 loads += 1;
-                (at, has_room) = (span.end, loads < MAX_LOADS);
+                (at, has_room) = (end, loads < MAX_LOADS);
                 continue;
             };
             for (batch, bytes) in read.views() {

@@ -24,6 +24,8 @@ use super::partition::{LiveSharePartition, ScanFailure};
 const READ_BYTES: usize = 512 << 10;
 /// The most records of one scan, which bounds its memory and its time under the lock.
 const MAX_RECORDS: usize = 10_000;
+/// The fewest records that are worth a read.
+const LEAST_RECORDS: i64 = 1_000;
 /// The decompressed bytes that a fetch may process on its connection's thread.
 const INLINE_BYTES: usize = 1 << 20;
 /// The decompressed bytes after which a fetch responds with what it has.
@@ -70,8 +72,12 @@ impl LiveSharePartition {
     ) -> Result<bool, ErrorCode> {
         let Some(range) = self.next_scan(self.upper(), wanted) else { return Ok(false) };
         let (from, seed) = (range.offsets.start, turn.seed);
+        // Scanning far ahead blocks records in vain, so a fetch begins with what it can use.
+        let near = from.plus(wanted.clamp(LEAST_RECORDS, MAX_RECORDS as i64));
+        let end =
+            if turn.work_bytes == 0 { range.offsets.end.min(near) } else { range.offsets.end };
         // The upper bound is read again, so that it is not older than the settings of the range.
-        let read = self.read_batches(range.offsets.clone(), self.upper(), (READ_BYTES, true)).await;
+        let read = self.read_batches(from..end, self.upper(), (READ_BYTES, true)).await;
         let read = read.inspect_err(|code| self.fail_scan(from, &code.to_string()))?;
         let Some(read) = read else { return Ok(from < self.log_start()) };
         let (mut count, mut bytes) = (0, 0);
