@@ -122,7 +122,11 @@ async fn acquire(
     for live in first.iter().chain(last) {
         match live.acquire(&wanted, limits).await {
             Err(code) => error_code = code,
-            Ok(acquired) if acquired.ranges.is_empty() => {}
+            // The pause after a failed scan must not look like an empty queue.
+            Ok(acquired) if acquired.ranges.is_empty() => {
+                error_code =
+                    live.scan_error().map_or(error_code, |_| ErrorCode::KAFKA_STORAGE_ERROR);
+            }
             Ok(acquired) => {
                 wanted.max_records -= acquired.ranges.iter().map(record_count).sum::<i64>();
                 limits.max_bytes = limits.max_bytes.saturating_sub(acquired.records.len());

@@ -8,6 +8,7 @@ use milena_harness::TIMEOUT;
 use milena_harness::background::Background;
 use milena_harness::client::connect;
 use milena_harness::command::{CommandLine, assert_contains, stdout};
+use milena_harness::files::{first_segment, flip};
 use milena_harness::process::broker::{compressed, keyed, now_ms, unkeyed, until, until_some};
 use milena_harness::process::cluster::{Cluster, FindBy, Node, free_ports};
 use milena_harness::rest_client::{Reply, call, cluster_path, schema, send_http};
@@ -360,4 +361,14 @@ fn the_worker_of_the_manual_retries_a_failed_job() {
         &worker.stdout(),
         &["first \\n 'job'\nfirst \\n 'job'\n[\"second\",  9007199254740993]"],
     );
+}
+
+#[test]
+fn a_damaged_batch_under_key_order_is_not_an_empty_queue() {
+    let cluster = start(1, 1);
+    configure(&cluster, "milena.share.ordering=key");
+    cluster.write("jobs", unkeyed(now_ms(), &vec![7; 100_000]));
+    flip(&first_segment(&any(&cluster).directory().join("jobs-0")), 1_000, 1);
+    let body = json!({"topic_name": "jobs", "max_wait_ms": 0});
+    assert_response(&request(any(&cluster), "POST", RECEIVE, &body), 503, "cluster health");
 }
