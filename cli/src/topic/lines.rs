@@ -97,7 +97,10 @@ pub fn detect_line_end(
     let has_line_feed = start.ends_with(b"\n");
     let line_end = if !has_line_feed && start.contains(&b'\r') { b"\r" } else { b"\n" };
     // On a terminal, a read after the end would wait for a second Ctrl-D.
-    let rest = input.take(if has_line_feed || start.len() == limit { u64::MAX } else { 0 });
+    let rest_bytes = if has_line_feed || start.len() == limit { u64::MAX } else { 0 };
+    // Otherwise the first line would be sent alone, and the others would wait for its response.
+    start.extend_from_slice(input.buffer());
+    let rest = input.into_inner().take(rest_bytes);
     Ok((Box::new(io::Cursor::new(start).chain(rest)), line_end.to_vec()))
 }
 
@@ -186,6 +189,13 @@ mod tests {
         assert_eq!(all(b"a\n\nb", b"\n", 9), [whole("a"), whole(""), whole("b")]);
         assert_eq!(all(b"a;b;;c;;", b";;", 9), [whole("a;b"), whole("c")]);
         assert_eq!(all(b"", b"\n", 9), []);
+    }
+
+    #[test]
+    fn lines_that_arrive_together_stay_in_one_chunk() {
+        let (input, line_end) = detect_line_end(Box::new(b"a\nb\n".as_slice()), 9).unwrap();
+        let chunk = LineReader::new(input, &line_end, 9).chunk().unwrap();
+        assert_eq!(chunk, Some(vec![whole("a"), whole("b")]));
     }
 
     /// Input without a delimiter is not buffered in full, and the tail of an oversized record does
