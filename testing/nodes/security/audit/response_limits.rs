@@ -17,6 +17,9 @@ use super::caller_fixture::{ADMIN, AuditedNode};
 use super::console_identity::{DEAD_LETTERS, with_dead_letters};
 
 const SMALL_BUDGET: &str = "milena.queued.max.response.bytes=20000000";
+/// The batches date from 1970, and on a disk that is low on space retention runs within seconds.
+const LARGE_BATCHES: [(&str, &str); 2] =
+    [("max.message.bytes", "16000000"), ("retention.ms", "-1")];
 
 /// A connection that has begun to receive a response of 16 MB, more than sockets buffer.
 fn with_unread_response(node: &AuditedNode) -> Connection {
@@ -43,7 +46,7 @@ fn the_oldest_unread_kafka_response_is_evicted() {
 /// response has 12 MB and no records.
 fn fetch_of_errors(node: &AuditedNode, replica_id: NodeId) -> FetchRequest {
     let mut admin = node.process.connect();
-    create(&mut admin, "t", 1, &[("max.message.bytes", "16000000")]);
+    create(&mut admin, "t", 1, &LARGE_BATCHES);
     until_produced(&mut admin, "t", large(12_000_000));
     let mut request = FetchRequest { replica_id, ..fetch_request("t", 1, 0) };
     let unknown = |index| fetch_request(&format!("{index:0240}"), 0, 0).topics;
@@ -74,7 +77,7 @@ fn clients_evict_neither_followers_nor_views_of_segments() {
 fn an_unread_http_response_is_evicted() {
     let node = AuditedNode::start(&[SMALL_BUDGET]);
     let mut admin = node.process.connect();
-    create(&mut admin, "t", 1, &[("max.message.bytes", "16000000")]);
+    create(&mut admin, "t", 1, &LARGE_BATCHES);
     until_produced(&mut admin, "t", large(12_000_000));
     let path = format!("{}/topics/t/partitions/0/records", node.base);
     let mut older = node.send((ADMIN, ""), "GET", &path, "");
