@@ -11,7 +11,8 @@ use milena_harness::process::broker::{in_parallel, until, until_ok};
 use super::fixture::{Dev, dev_line};
 
 fn kill_and_await_cleanup(mut dev: Dev) {
-    assert!(dev.remains().len() >= 3, "a directory and two processes");
+    // A process that has just been spawned shows no environment until its exec is complete.
+    until("a directory and two processes", || dev.remains().len() >= 3);
     dev.process.kill();
     until_ok(|| match dev.remains() {
         remains if remains.is_empty() => Ok(()),

@@ -48,7 +48,9 @@ fn the_variables_of_an_application_do_not_configure_the_nodes() {
     let names = ["KAFKA_NUM_PARTITIONS", "CLUSTER_ID", "MILENA_JOIN", "MILENA_SECURE"];
     let dev = Dev::launch(dev_line("--topic t").envs(names.map(|name| (name, "not: valid"))));
     until_produced(&mut dev.connect(1), "t", batch(&[1]));
-    assert_eq!(dev.process.stderr(), "");
+    // A busy machine causes this warning, whatever the settings.
+    let log = dev.process.stderr();
+    assert!(log.lines().all(|line| line.contains("the controller thread was delayed")), "{log}");
 }
 
 #[test]
