@@ -1,0 +1,152 @@
+#!/usr/bin/env bash
+# Measures every result of RESULTS.md on one binary, and keeps the logs in target/benches. It needs
+# root and an idle machine; see README.md.
+#
+# usage: benches/all.sh [--continue] [--list] [STEP...]
+#
+# --continue       skips the steps that have passed on the same binary
+# MILENA_BIN       the binary to measure; the packaged one by default
+# BASELINE         the previous release, built the same way; `transactions` needs it, and `queues`
+#                  uses it
+# KARAPACE_PYTHON  a Python that has Karapace (docs/internals/testing.md); `registry` needs it
+# NAB              a checkout of the Numenta Anomaly Benchmark; `numenta` needs it
+#
+# Relative paths start at the root of the checkout.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+# shellcheck source=.ci/steps.sh
+. .ci/steps.sh
+
+logs=target/benches
+MILENA_BIN=$(realpath -m "${MILENA_BIN:-target/dist/milena}")
+[[ -x $MILENA_BIN || $* == *--list* ]] ||
+  { echo "there is no binary $MILENA_BIN; run cargo xtask dist, or set MILENA_BIN" >&2 && exit 2; }
+export MILENA_BIN MILENA=$MILENA_BIN PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1
+export BENCH_PROGRAMS=${CARGO_TARGET_DIR:-target}/simulation BENCH_TOOLS=$PWD/$logs/tools
+export MINIO=$BENCH_TOOLS/minio/bin/minio
+python=$BENCH_TOOLS/python/bin/python
+compare=(benches/compare.sh "$logs")
+
+install_tools() {
+  # shellcheck source=testing/interop/install.sh
+  . testing/interop/install.sh
+  fetch_jars testing/interop/kafka/pom.xml "$PWD/target/interop/kafka"
+  fetch_jars testing/interop/coordination/pom.xml "$BENCH_TOOLS/zookeeper"
+  install_confluent_kafka "$BENCH_TOOLS/python"
+  [[ -x $MINIO ]] || micromamba create --yes --quiet --prefix "$BENCH_TOOLS/minio" \
+    --channel conda-forge minio-server=2025.01.20
+  # The build of the long tests, which .ci/nightly leaves behind.
+  cargo build --workspace --profile simulation --features long,librdkafka --test golden \
+    --bin={freeze,group,growth,nemesis,unusual}
+  sync
+}
+
+bench_startup() {
+  local broker
+  for broker in milena milena milena kafka; do
+    echo "== $broker"
+    benches/restart.sh "$broker" 100 2
+  done
+  echo "== without fast writes"
+  KAFKA_MILENA_LOG_FAST_WRITES_ENABLE=false benches/restart.sh milena 100 2
+  echo "== 50,000 partitions"
+  ulimit -n 4096
+  benches/restart.sh milena 50000 0
+}
+
+bench_growth() {
+  # shellcheck source=benches/brokers.sh
+  . benches/brokers.sh
+  configure milena
+  start milena
+  "$BENCH_PROGRAMS/growth" --bootstrap "$(address milena)" --pid "${pids[0]}" --partitions 1000
+}
+
+bench_groups() {
+  local broker run
+  # shellcheck source=benches/brokers.sh
+  . benches/brokers.sh
+  for broker in milena kafka; do
+    echo "== $broker"
+    configure "$broker"
+    start "$broker"
+    "$MILENA" topic create group --partitions 100 --bootstrap "$(address "$broker")"
+    # The members of a run never leave, so each run has its own group.
+    for run in 1 2 3; do
+      "$BENCH_PROGRAMS/group" --bootstrap "$(address "$broker")" --group "fifty-$run"
+    done
+    stop
+  done
+}
+
+# bench_freezes DIRECTORY
+bench_freezes() {
+  rm -rf "$1"
+  "$BENCH_PROGRAMS/freeze" "$MILENA" --freezes 40 --directory "$1"
+}
+
+# bench_disk_waits DIRECTORY
+bench_disk_waits() {
+  rm -rf "$1"
+  # Status 1 is a missed goal, which is a result, or an exception before the first row.
+  benches/disk_waits.sh --file-systems xfs --output "$1" || [[ $? == 1 && -f $1/results.md ]]
+}
+
+bench_coordination() {
+  local bench=(python3 testing/interop/coordination/benchmark.py --binary "$MILENA")
+  bench+=(--class-path "$BENCH_TOOLS/zookeeper/*")
+  "${bench[@]}" speed --warm-up 3 60
+  "${bench[@]}" pauses --freezes 2
+  "${bench[@]}" scale --scale-kills 1
+}
+
+bench_numenta() {
+  "$BENCH_PROGRAMS/unusual" "${NAB:?}/data" "$NAB/labels/combined_windows.json" --probation 0.15
+}
+export -f install_tools bench_{startup,growth,groups,freezes,disk_waits,coordination,numenta}
+
+lane build
+step tools 3600 install_tools
+
+# In the order of RESULTS.md.
+lane alone
+step comparison 1500 env TABLES=comparison "${compare[@]}"
+step workloads 1500 env TABLES=workloads SYSTEMS=milena,kafka ROWS=A-time,C-reads,D,G \
+  "${compare[@]}"
+# The budgets are those of a plain release build.
+step counts 1200 benches/counts.sh --no-check
+step serial-work 300 benches/serial_work.sh
+step cluster 1200 env TABLES=cluster CLUSTER_LOADS=pipeline-100:5000 RUN_SECONDS=4 \
+  MIN_WARM_UP=3,45 "${compare[@]}"
+step cluster-tls 600 env TABLES=cluster-tls CLUSTER_LOADS=pipeline-100:5000 RUN_SECONDS=4 \
+  MIN_WARM_UP=3 WITHOUT_KAFKA=1 "${compare[@]}"
+step cluster-10000 900 env TABLES=cluster CLUSTER_LOADS=pipeline-10000:5000 RUN_SECONDS=4 \
+  WITHOUT_KAFKA=1 "${compare[@]}"
+step first-writes 600 "$python" benches/many_partitions.py "$MILENA"
+step startup 1200 bench_startup
+step dev 600 benches/dev.sh
+step growth 600 bench_growth
+step groups 600 bench_groups
+step kills 900 "$BENCH_PROGRAMS/nemesis" run --broker milena --network proxy --nodes 3 \
+  --faults kill --seconds 600 --rounds 60 --fault-seconds 0.3..1 --rest-seconds 0.2..0.8 \
+  --seed 300 --rate 2000 --movers 0
+step freezes 600 bench_freezes "$logs/freezes"
+step disk-waits 1800 bench_disk_waits "$logs/disk-waits"
+step balancer 600 "$python" benches/balancer.py "$MILENA"
+step transactions 600 benches/transactions.sh milena baseline
+step queues 1200 benches/queues.sh cost members schedule http ${BASELINE:+--previous "$BASELINE"}
+step registry 900 testing/interop/registry/run benchmark "$MILENA" --part requests --part start \
+  --schemas 100000
+step validation 600 testing/interop/registry/run benchmark "$MILENA" --part validation
+step tier-reads 600 env MIB=512 benches/tier.sh directory minio
+step tier-readers 600 benches/tier.sh readers
+step tier-latency 600 benches/tier.sh latency
+step tier-restore 900 benches/tier.sh restore replace
+step mirror-cost 900 benches/mirroring.sh cost --warm-up 50 --seconds 10
+step mirror-distance 600 benches/mirroring.sh distance --seconds 6 --backlog 1200
+step mirror-switch 600 benches/mirroring.sh switch
+step coordination 1200 bench_coordination
+step anomalies 300 "$BENCH_PROGRAMS/unusual" benches/recordings benches/recordings/windows.json
+step numenta 600 bench_numenta
+
+main "$@"
