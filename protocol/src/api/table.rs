@@ -19,6 +19,8 @@ impl Api {
     }
 
     /// Returns the API with this key, or `None` if Kafka has removed it.
+    // Inline, so that only the tools that call it compile the functions of every shape.
+    #[inline]
     pub fn find(key: ApiKey) -> Option<&'static Self> {
         ALL.iter().find(|api| api.key == key)
     }
