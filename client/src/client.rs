@@ -236,22 +236,35 @@ impl Client {
         topics: Topics<'_>,
         create: bool,
     ) -> Result<Arc<Metadata>, ClientError> {
-        let named =
-            |name: &&str| MetadataRequestTopic { name: Some((*name).into()), topic_id: Uuid::ZERO };
-        let with_id = |id: &Uuid| MetadataRequestTopic { name: None, topic_id: *id };
-        let request = MetadataRequest {
-            topics: match topics {
-                Topics::None => Some(Vec::new()),
-                Topics::All => None,
-                Topics::Named(names) => Some(names.iter().map(named).collect()),
-                Topics::WithIds(ids) => Some(ids.iter().map(with_id).collect()),
-            },
-            allow_auto_topic_creation: create,
-            ..Default::default()
-        };
-        let response = self.ask_any(&request).await?;
-        Refused::check(response.error_code, None).map_err(|rejected| rejected.of("metadata"))?;
-        Ok(self.learn(&response, matches!(topics, Topics::All)))
+        self.refresh_boxed(topics, create).await
+    }
+
+    fn refresh_boxed<'a>(
+        &'a self,
+        topics: Topics<'a>,
+        create: bool,
+    ) -> BoxedResult<'a, Arc<Metadata>> {
+        Box::pin(async move {
+            let named = |name: &&str| MetadataRequestTopic {
+                name: Some((*name).into()),
+                topic_id: Uuid::ZERO,
+            };
+            let with_id = |id: &Uuid| MetadataRequestTopic { name: None, topic_id: *id };
+            let request = MetadataRequest {
+                topics: match topics {
+                    Topics::None => Some(Vec::new()),
+                    Topics::All => None,
+                    Topics::Named(names) => Some(names.iter().map(named).collect()),
+                    Topics::WithIds(ids) => Some(ids.iter().map(with_id).collect()),
+                },
+                allow_auto_topic_creation: create,
+                ..Default::default()
+            };
+            let response = self.ask_any(&request).await?;
+            Refused::check(response.error_code, None)
+                .map_err(|rejected| rejected.of("metadata"))?;
+            Ok(self.learn(&response, matches!(topics, Topics::All)))
+        })
     }
 
     /// Merges a response into the stored metadata, or replaces the metadata with it.
@@ -538,35 +551,37 @@ impl Client {
         self.coordinator_of(TRANSACTION_KEY_TYPE, id, what).await
     }
 
-    async fn coordinator_of(
-        &self,
+    fn coordinator_of<'a>(
+        &'a self,
         key_type: i8,
-        key: &str,
+        key: &'a str,
         what: String,
-    ) -> Result<(NodeId, Arc<Connection>), ClientError> {
-        // Versions before 4 take one key, later ones several.
-        let request = FindCoordinatorRequest {
-            key: key.into(),
-            key_type,
-            coordinator_keys: vec![key.into()],
-        };
-        let mut timeout = self.patience(format!("{what} was not found"));
-        loop {
-            let response = self.ask_any(&request).await?;
-            let (node_id, code) = match response.coordinators.first() {
-                Some(one) => (one.node_id, one.error_code),
-                None => (response.node_id, response.error_code),
+    ) -> BoxedResult<'a, (NodeId, Arc<Connection>)> {
+        Box::pin(async move {
+            // Versions before 4 take one key, later ones several.
+            let request = FindCoordinatorRequest {
+                key: key.into(),
+                key_type,
+                coordinator_keys: vec![key.into()],
             };
-            match Refused::check(code, None) {
-                Ok(()) => {
-                    if !self.metadata().brokers.contains_key(&node_id) {
-                        self.refresh(Topics::None, false).await?;
+            let mut timeout = self.patience(format!("{what} was not found"));
+            loop {
+                let response = self.ask_any(&request).await?;
+                let (node_id, code) = match response.coordinators.first() {
+                    Some(one) => (one.node_id, one.error_code),
+                    None => (response.node_id, response.error_code),
+                };
+                match Refused::check(code, None) {
+                    Ok(()) => {
+                        if !self.metadata().brokers.contains_key(&node_id) {
+                            self.refresh(Topics::None, false).await?;
+                        }
+                        return Ok((node_id, self.broker(node_id).await?));
                     }
-                    return Ok((node_id, self.broker(node_id).await?));
+                    Err(error) => timeout.wait(Some(error.of(&what))).await?,
                 }
-                Err(error) => timeout.wait(Some(error.of(&what))).await?,
             }
-        }
+        })
     }
 
     /// Returns the connection to a broker, or to any, if this client has no sockets.
@@ -621,7 +636,20 @@ impl Client {
         if let Some(connection) = open.as_ref().filter(is_verified) {
             return Ok(Arc::clone(connection));
         }
-        let checked = async {
+        let checked = self.open_and_verify(open, address, known, broker).await;
+        self.record_reachability(address, checked.is_ok());
+        *slot = checked.as_ref().ok().cloned();
+        checked
+    }
+
+    fn open_and_verify<'a>(
+        &'a self,
+        open: Option<Arc<Connection>>,
+        address: &'a str,
+        known: &'a Metadata,
+        broker: Option<NodeId>,
+    ) -> BoxedResult<'a, Arc<Connection>> {
+        Box::pin(async move {
             let connection = match open {
                 Some(connection) => connection,
                 None => {
@@ -637,12 +665,8 @@ impl Client {
                 (Some(cluster), None) => connection.verify_cluster(cluster).await?,
                 (None, _) => {}
             }
-            Ok::<_, ClientError>(connection)
-        };
-        let checked = checked.await;
-        self.record_reachability(address, checked.is_ok());
-        *slot = checked.as_ref().ok().cloned();
-        checked
+            Ok(connection)
+        })
     }
 
     fn patience(&self, what: String) -> RetryDeadline {

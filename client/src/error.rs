@@ -13,8 +13,8 @@ use crate::security::{CLOSED_AFTER_HANDSHAKE, HANDSHAKE_FAILED};
 
 /// A future that is compiled in this crate. That of an `async fn` is compiled again in every crate
 /// that awaits it.
-pub(crate) type BoxedResult<'a, T> =
-    Pin<Box<dyn Future<Output = Result<T, ClientError>> + Send + 'a>>;
+pub(crate) type BoxedFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub(crate) type BoxedResult<'a, T> = BoxedFuture<'a, Result<T, ClientError>>;
 
 /// An error from a client operation.
 #[derive(Clone, Debug)]

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_base::collect::CollectBTree;
 use milena_base::sort::StableSort;
 use milena_protocol::api::metadata::{MetadataPartition, MetadataResponse, MetadataTopic};
 use milena_protocol::error_code::ErrorCode;
@@ -94,7 +95,7 @@ impl Metadata {
                 let rack = broker.rack.as_ref().map(ToString::to_string);
                 (broker.node_id, Broker { node_id: broker.node_id, address, rack })
             })
-            .collect();
+            .collect_btree();
         for topic in &response.topics {
             learned.learn_topic(topic);
         }

@@ -15,7 +15,7 @@ use milena_protocol::error_code::ErrorCode;
 pub use milena_protocol::acl::{AclOperation, AclPatternType, AclPermission, AclResourceType};
 
 use super::ask::Admin;
-use crate::error::{ClientError, Refused};
+use crate::error::{BoxedResult, ClientError, Refused};
 
 /// An access control entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -140,14 +140,20 @@ impl Admin {
     /// # Errors
     /// When there is no response, or the broker has no authorizer.
     pub async fn describe_acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, ClientError> {
-        let connection = self.client.any().await?;
-        let response = connection.ask(&filter_fields!(DescribeAclsRequest, filter)).await?;
-        Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|rejected| rejected.of("ACLs"))?;
-        let acls = response.resources.iter().flat_map(|resource| {
-            resource.acls.iter().map(|acl| described(resource, acl).ok_or_else(unknown_code))
-        });
-        acls.collect::<Result<_, Refused>>().map_err(|rejected| rejected.of("ACLs"))
+        self.describe_acls_boxed(filter).await
+    }
+
+    fn describe_acls_boxed<'a>(&'a self, filter: &'a AclFilter) -> BoxedResult<'a, Vec<Acl>> {
+        Box::pin(async move {
+            let connection = self.client.any().await?;
+            let response = connection.ask(&filter_fields!(DescribeAclsRequest, filter)).await?;
+            Refused::check(response.error_code, response.error_message.as_deref())
+                .map_err(|rejected| rejected.of("ACLs"))?;
+            let acls = response.resources.iter().flat_map(|resource| {
+                resource.acls.iter().map(|acl| described(resource, acl).ok_or_else(unknown_code))
+            });
+            acls.collect::<Result<_, Refused>>().map_err(|rejected| rejected.of("ACLs"))
+        })
     }
 
     /// Creates ACLs and returns a result for each. Creating an ACL that already exists succeeds.
@@ -155,21 +161,30 @@ impl Admin {
     /// # Errors
     /// When there is no response.
     pub async fn create_acls(&self, acls: &[Acl]) -> Result<Vec<Result<(), Refused>>, ClientError> {
-        let creation = |acl: &Acl| CreateAclsCreation {
-            resource_type: acl.resource_type.code(),
-            resource_name: acl.resource_name.as_str().into(),
-            resource_pattern_type: acl.pattern.code(),
-            principal: acl.principal.as_str().into(),
-            host: acl.host.as_str().into(),
-            operation: acl.operation.code(),
-            permission_type: acl.permission.code(),
-        };
-        let request = CreateAclsRequest { creations: acls.iter().map(creation).collect() };
-        let response = self.client.ask_controller(&request).await?;
-        let results = response.results.iter();
-        Ok(results
-            .map(|result| Refused::check(result.error_code, result.error_message.as_deref()))
-            .collect())
+        self.create_acls_boxed(acls).await
+    }
+
+    fn create_acls_boxed<'a>(
+        &'a self,
+        acls: &'a [Acl],
+    ) -> BoxedResult<'a, Vec<Result<(), Refused>>> {
+        Box::pin(async move {
+            let creation = |acl: &Acl| CreateAclsCreation {
+                resource_type: acl.resource_type.code(),
+                resource_name: acl.resource_name.as_str().into(),
+                resource_pattern_type: acl.pattern.code(),
+                principal: acl.principal.as_str().into(),
+                host: acl.host.as_str().into(),
+                operation: acl.operation.code(),
+                permission_type: acl.permission.code(),
+            };
+            let request = CreateAclsRequest { creations: acls.iter().map(creation).collect() };
+            let response = self.client.ask_controller(&request).await?;
+            let results = response.results.iter();
+            Ok(results
+                .map(|result| Refused::check(result.error_code, result.error_message.as_deref()))
+                .collect())
+        })
     }
 
     /// Deletes the ACLs that match the filters. Returns the ACLs that each filter matched.
@@ -180,18 +195,27 @@ impl Admin {
         &self,
         filters: &[AclFilter],
     ) -> Result<Vec<Result<Vec<Acl>, Refused>>, ClientError> {
-        let filter = |filter: &AclFilter| filter_fields!(DeleteAclsFilter, filter);
-        let request = DeleteAclsRequest { filters: filters.iter().map(filter).collect() };
-        let response = self.client.ask_controller(&request).await?;
-        let deleted = |result: &DeleteAclsFilterResult| {
-            Refused::check(result.error_code, result.error_message.as_deref())?;
-            let acl = |acl: &DeleteAclsMatchingAcl| {
-                Refused::check(acl.error_code, acl.error_message.as_deref())?;
-                matching(acl).ok_or_else(unknown_code)
+        self.delete_acls_boxed(filters).await
+    }
+
+    fn delete_acls_boxed<'a>(
+        &'a self,
+        filters: &'a [AclFilter],
+    ) -> BoxedResult<'a, Vec<Result<Vec<Acl>, Refused>>> {
+        Box::pin(async move {
+            let filter = |filter: &AclFilter| filter_fields!(DeleteAclsFilter, filter);
+            let request = DeleteAclsRequest { filters: filters.iter().map(filter).collect() };
+            let response = self.client.ask_controller(&request).await?;
+            let deleted = |result: &DeleteAclsFilterResult| {
+                Refused::check(result.error_code, result.error_message.as_deref())?;
+                let acl = |acl: &DeleteAclsMatchingAcl| {
+                    Refused::check(acl.error_code, acl.error_message.as_deref())?;
+                    matching(acl).ok_or_else(unknown_code)
+                };
+                result.matching_acls.iter().map(acl).collect()
             };
-            result.matching_acls.iter().map(acl).collect()
-        };
-        Ok(response.filter_results.iter().map(deleted).collect())
+            Ok(response.filter_results.iter().map(deleted).collect())
+        })
     }
 }
 

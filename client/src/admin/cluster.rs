@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::api::describe_cluster::DescribeClusterRequest;
 use milena_protocol::api::describe_quorum::{
     DescribeQuorumListener, DescribeQuorumNode, DescribeQuorumPartition,
@@ -13,7 +14,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestam
 
 use super::ask::Admin;
 use crate::connection::{Connection, Feature};
-use crate::error::{ClientError, Refused};
+use crate::error::{BoxedResult, ClientError, Refused};
 use crate::metadata::host_and_port;
 
 /// The endpoint type of controllers in DescribeCluster (KIP-919).
@@ -133,7 +134,7 @@ impl QuorumStatus {
             high_watermark: partition.high_watermark,
             voters: partition.current_voters.iter().map(replica).collect(),
             observers: partition.observers.iter().map(replica).collect(),
-            listeners: response.nodes.iter().map(listeners).collect(),
+            listeners: response.nodes.iter().map(listeners).collect_btree(),
         })
     }
 
@@ -220,8 +221,14 @@ impl Admin {
     /// # Errors
     /// When no broker responds, or the quorum has no leader.
     pub async fn describe_quorum(&self) -> Result<QuorumStatus, ClientError> {
-        let response = self.client.ask_any(&QuorumStatus::request()).await?;
-        QuorumStatus::read(&response).map_err(|rejected| rejected.of("the metadata quorum"))
+        self.describe_quorum_boxed().await
+    }
+
+    fn describe_quorum_boxed(&self) -> BoxedResult<'_, QuorumStatus> {
+        Box::pin(async move {
+            let response = self.client.ask_any(&QuorumStatus::request()).await?;
+            QuorumStatus::read(&response).map_err(|rejected| rejected.of("the metadata quorum"))
+        })
     }
 
     /// Returns the voters as the connected node knows them. Works without a quorum leader.
@@ -230,20 +237,27 @@ impl Admin {
     /// When the node does not respond or does not report the voters. Brokers do not report
     /// controllers that have their own listener.
     pub async fn known_voters(&self) -> Result<KnownVoters, ClientError> {
-        let connection = self.client.any().await?;
-        // Version 0 has no endpoint type: it would return the brokers.
-        if connection.version_of::<DescribeClusterRequest>()? < 1 {
-            return Err(connection.unsupported::<DescribeClusterRequest>());
-        }
-        let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
-        let response = connection.ask(&request).await?;
-        Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|rejected| rejected.of("the controllers"))?;
-        let voters = response.brokers.iter();
-        let voters = voters.map(|one| (one.broker_id, host_and_port(&one.host, one.port)));
-        Ok(KnownVoters {
-            leader_id: (response.controller_id.0 >= 0).then_some(response.controller_id),
-            voters: voters.collect(),
+        self.known_voters_boxed().await
+    }
+
+    fn known_voters_boxed(&self) -> BoxedResult<'_, KnownVoters> {
+        Box::pin(async move {
+            let connection = self.client.any().await?;
+            // Version 0 has no endpoint type: it would return the brokers.
+            if connection.version_of::<DescribeClusterRequest>()? < 1 {
+                return Err(connection.unsupported::<DescribeClusterRequest>());
+            }
+            let request =
+                DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
+            let response = connection.ask(&request).await?;
+            Refused::check(response.error_code, response.error_message.as_deref())
+                .map_err(|rejected| rejected.of("the controllers"))?;
+            let voters = response.brokers.iter();
+            let voters = voters.map(|one| (one.broker_id, host_and_port(&one.host, one.port)));
+            Ok(KnownVoters {
+                leader_id: (response.controller_id.0 >= 0).then_some(response.controller_id),
+                voters: voters.collect(),
+            })
         })
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use milena_base::collect::CollectBTree;
 use milena_base::sort::StableSort;
 use milena_protocol::api::alter_client_quotas::{
     AlterClientQuotasEntity, AlterClientQuotasEntry, AlterClientQuotasOp, AlterClientQuotasRequest,
@@ -12,7 +13,7 @@ use milena_protocol::api::describe_client_quotas::{
 };
 
 use super::ask::Admin;
-use crate::error::{ClientError, Refused};
+use crate::error::{BoxedResult, ClientError, Refused};
 
 /// The type of entity that a quota applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,19 +86,21 @@ impl Admin {
         Ok(found.into_iter().next().map(|(_, quotas)| quotas).unwrap_or_default())
     }
 
-    async fn matching_quotas(
+    fn matching_quotas(
         &self,
         components: Vec<DescribeClientQuotasComponent>,
         strict: bool,
-    ) -> Result<Vec<(QuotaEntity, Quotas)>, ClientError> {
-        let request = DescribeClientQuotasRequest { components, strict };
-        let response = self.client.ask_any(&request).await?;
-        Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|rejected| rejected.of("the list of quotas"))?;
-        let mut found: Vec<(QuotaEntity, Quotas)> =
-            response.entries.iter().flatten().map(described).collect();
-        found.stable_sort_by(|(one, _), (other, _)| one.cmp(other));
-        Ok(found)
+    ) -> BoxedResult<'_, Vec<(QuotaEntity, Quotas)>> {
+        Box::pin(async move {
+            let request = DescribeClientQuotasRequest { components, strict };
+            let response = self.client.ask_any(&request).await?;
+            Refused::check(response.error_code, response.error_message.as_deref())
+                .map_err(|rejected| rejected.of("the list of quotas"))?;
+            let mut found: Vec<(QuotaEntity, Quotas)> =
+                response.entries.iter().flatten().map(described).collect();
+            found.stable_sort_by(|(one, _), (other, _)| one.cmp(other));
+            Ok(found)
+        })
     }
 
     /// Changes the quotas of one entity atomically: a value sets a key, and `None` removes it. With
@@ -111,26 +114,38 @@ impl Admin {
         changes: &[(String, Option<f64>)],
         validate_only: bool,
     ) -> Result<(), ClientError> {
-        let part = |(subject, name): (&QuotaSubject, &Option<String>)| AlterClientQuotasEntity {
-            entity_type: subject.name().into(),
-            entity_name: name.as_deref().map(Into::into),
-        };
-        let op = |(key, value): &(String, Option<f64>)| AlterClientQuotasOp {
-            key: key.as_str().into(),
-            value: value.unwrap_or_default(),
-            remove: value.is_none(),
-        };
-        let entry = AlterClientQuotasEntry {
-            entity: entity.0.iter().map(part).collect(),
-            ops: changes.iter().map(op).collect(),
-        };
-        let request = AlterClientQuotasRequest { entries: vec![entry], validate_only };
-        let response = self.client.ask_controller(&request).await?;
-        for result in &response.entries {
-            Refused::check(result.error_code, result.error_message.as_deref())
-                .map_err(|rejected| rejected.of(format!("quotas of {entity}")))?;
-        }
-        Ok(())
+        self.alter_quotas_boxed(entity, changes, validate_only).await
+    }
+
+    fn alter_quotas_boxed<'a>(
+        &'a self,
+        entity: &'a QuotaEntity,
+        changes: &'a [(String, Option<f64>)],
+        validate_only: bool,
+    ) -> BoxedResult<'a, ()> {
+        Box::pin(async move {
+            let part =
+                |(subject, name): (&QuotaSubject, &Option<String>)| AlterClientQuotasEntity {
+                    entity_type: subject.name().into(),
+                    entity_name: name.as_deref().map(Into::into),
+                };
+            let op = |(key, value): &(String, Option<f64>)| AlterClientQuotasOp {
+                key: key.as_str().into(),
+                value: value.unwrap_or_default(),
+                remove: value.is_none(),
+            };
+            let entry = AlterClientQuotasEntry {
+                entity: entity.0.iter().map(part).collect(),
+                ops: changes.iter().map(op).collect(),
+            };
+            let request = AlterClientQuotasRequest { entries: vec![entry], validate_only };
+            let response = self.client.ask_controller(&request).await?;
+            for result in &response.entries {
+                Refused::check(result.error_code, result.error_message.as_deref())
+                    .map_err(|rejected| rejected.of(format!("quotas of {entity}")))?;
+            }
+            Ok(())
+        })
     }
 }
 
@@ -141,5 +156,5 @@ fn described(entry: &DescribeClientQuotasEntry) -> (QuotaEntity, Quotas) {
         Some((subject, part.entity_name.as_ref().map(ToString::to_string)))
     });
     let values = entry.values.iter().map(|value| (value.key.to_string(), value.value));
-    (QuotaEntity(parts.collect()), values.collect())
+    (QuotaEntity(parts.collect_btree()), values.collect_btree())
 }

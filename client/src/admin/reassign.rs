@@ -12,7 +12,7 @@ use milena_protocol::ids::{NodeId, PartitionIndex};
 
 use super::ask::Admin;
 use super::described_group::TopicPartition;
-use crate::error::{ClientError, Refused};
+use crate::error::{BoxedResult, ClientError, Refused};
 
 /// The replicas that a partition should have.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,21 +128,27 @@ impl Admin {
     /// # Errors
     /// When there is no response.
     pub async fn reassignments(&self) -> Result<Vec<Reassignment>, ClientError> {
-        let request =
-            ListPartitionReassignmentsRequest { timeout_ms: self.timeout_ms(), topics: None };
-        let response = self.client.ask_any(&request).await?;
-        Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|rejected| rejected.of("the reassignments"))?;
-        let of_topic = response.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|one| Reassignment {
-                topic: topic.name.to_string(),
-                partition: one.partition_index,
-                replicas: one.replicas.clone(),
-                adding: one.adding_replicas.clone(),
-                removing: one.removing_replicas.clone(),
-            })
-        });
-        Ok(of_topic.collect())
+        self.reassignments_boxed().await
+    }
+
+    fn reassignments_boxed(&self) -> BoxedResult<'_, Vec<Reassignment>> {
+        Box::pin(async move {
+            let request =
+                ListPartitionReassignmentsRequest { timeout_ms: self.timeout_ms(), topics: None };
+            let response = self.client.ask_any(&request).await?;
+            Refused::check(response.error_code, response.error_message.as_deref())
+                .map_err(|rejected| rejected.of("the reassignments"))?;
+            let of_topic = response.topics.iter().flat_map(|topic| {
+                topic.partitions.iter().map(|one| Reassignment {
+                    topic: topic.name.to_string(),
+                    partition: one.partition_index,
+                    replicas: one.replicas.clone(),
+                    adding: one.adding_replicas.clone(),
+                    removing: one.removing_replicas.clone(),
+                })
+            });
+            Ok(of_topic.collect())
+        })
     }
 
     /// Returns the number of bytes left to copy. A replica counts as empty if its broker does not

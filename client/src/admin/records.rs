@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use super::ask::Admin;
 use super::described_group::TopicPartition;
-use crate::error::{ClientError, Refused};
+use crate::error::{BoxedFuture, ClientError, Refused};
 use crate::metadata::Topic;
 use crate::offsets::{FoundOffset, Isolation, OffsetSpec, missing, read, request};
 
@@ -71,19 +71,31 @@ impl Admin {
         spec: OffsetSpec,
         isolation: Isolation,
     ) -> PartitionOffsets {
-        let (of_leaders, mut found) = by_leader(topic, partitions);
-        let mut requested = JoinSet::new();
-        for (node_id, partitions) in of_leaders {
-            let (admin, name) = (self.clone(), Arc::clone(&topic.name));
-            requested.spawn(async move {
-                admin.send_to_leader(node_id, &name, &partitions, spec, isolation).await
-            });
-        }
-        // A task that panicked returns no result.
-        while let Some(Ok(responses)) = requested.join_next().await {
-            found.extend(responses);
-        }
-        found
+        self.offsets_at_leaders_boxed(topic, partitions, spec, isolation).await
+    }
+
+    fn offsets_at_leaders_boxed<'a>(
+        &'a self,
+        topic: &'a Topic,
+        partitions: &'a [PartitionIndex],
+        spec: OffsetSpec,
+        isolation: Isolation,
+    ) -> BoxedFuture<'a, PartitionOffsets> {
+        Box::pin(async move {
+            let (of_leaders, mut found) = by_leader(topic, partitions);
+            let mut requested = JoinSet::new();
+            for (node_id, partitions) in of_leaders {
+                let (admin, name) = (self.clone(), Arc::clone(&topic.name));
+                requested.spawn(async move {
+                    admin.send_to_leader(node_id, &name, &partitions, spec, isolation).await
+                });
+            }
+            // A task that panicked returns no result.
+            while let Some(Ok(responses)) = requested.join_next().await {
+                found.extend(responses);
+            }
+            found
+        })
     }
 
     /// Looks up one offset in each of the given partitions, which one broker leads, with a single
@@ -94,28 +106,39 @@ impl Admin {
         lookups: &BTreeMap<TopicPartition, OffsetSpec>,
         isolation: Isolation,
     ) -> BTreeMap<TopicPartition, Result<FoundOffset, ClientError>> {
-        let request = request(
-            lookups
-                .iter()
-                .map(|((topic, index), spec)| (&**topic, *index, LeaderEpoch::NONE, *spec)),
-            isolation,
-        );
-        let response = async { self.client.broker(node_id).await?.ask(&request).await }.await;
-        let mut found = BTreeMap::new();
-        for topic in response.iter().flat_map(|response| &response.topics) {
-            for result in &topic.partitions {
-                let partition = (topic.name.to_string(), result.partition_index);
-                found.insert(partition, read(&topic.name, result));
+        self.offsets_at_broker_boxed(node_id, lookups, isolation).await
+    }
+
+    fn offsets_at_broker_boxed<'a>(
+        &'a self,
+        node_id: NodeId,
+        lookups: &'a BTreeMap<TopicPartition, OffsetSpec>,
+        isolation: Isolation,
+    ) -> BoxedFuture<'a, BTreeMap<TopicPartition, Result<FoundOffset, ClientError>>> {
+        Box::pin(async move {
+            let request = request(
+                lookups
+                    .iter()
+                    .map(|((topic, index), spec)| (&**topic, *index, LeaderEpoch::NONE, *spec)),
+                isolation,
+            );
+            let response = async { self.client.broker(node_id).await?.ask(&request).await }.await;
+            let mut found = BTreeMap::new();
+            for topic in response.iter().flat_map(|response| &response.topics) {
+                for result in &topic.partitions {
+                    let partition = (topic.name.to_string(), result.partition_index);
+                    found.insert(partition, read(&topic.name, result));
+                }
             }
-        }
-        for partition @ (topic, index) in lookups.keys() {
-            if !found.contains_key(partition) {
-                let omitted = || missing().of(format!("offsets of {topic} {index}"));
-                let error = response.as_ref().err().cloned().unwrap_or_else(omitted);
-                found.insert(partition.clone(), Err(error));
+            for partition @ (topic, index) in lookups.keys() {
+                if !found.contains_key(partition) {
+                    let omitted = || missing().of(format!("offsets of {topic} {index}"));
+                    let error = response.as_ref().err().cloned().unwrap_or_else(omitted);
+                    found.insert(partition.clone(), Err(error));
+                }
             }
-        }
-        found
+            found
+        })
     }
 
     async fn send_to_leader(
@@ -126,7 +149,8 @@ impl Admin {
         spec: OffsetSpec,
         isolation: Isolation,
     ) -> PartitionOffsets {
-        let lookups = partitions.iter().map(|index| ((topic.to_owned(), *index), spec)).collect();
+        let lookups =
+            partitions.iter().map(|index| ((topic.to_owned(), *index), spec)).collect_btree();
         let found = self.offsets_at_broker(node_id, &lookups, isolation).await;
         found.into_iter().map(|((_, index), offset)| (index, offset)).collect_btree()
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::api::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
     AlterShareGroupOffsetsRequestTopic,
@@ -70,7 +71,7 @@ impl Admin {
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, SharePosition>, ClientError> {
         let all = self.share_group_partitions(group).await?.into_iter();
-        Ok(all.filter_map(|(partition, position)| Some((partition, position?))).collect())
+        Ok(all.filter_map(|(partition, position)| Some((partition, position?))).collect_btree())
     }
 
     /// Like [`Admin::share_group_offsets`], with `None` for each partition that the group has not
@@ -83,7 +84,7 @@ impl Admin {
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, Option<SharePosition>>, ClientError> {
         let all = self.share_group_progress(group).await?.into_iter();
-        Ok(all.map(|(partition, progress)| (partition, progress.position)).collect())
+        Ok(all.map(|(partition, progress)| (partition, progress.position)).collect_btree())
     }
 
     /// Like [`Admin::share_group_partitions`], with the records that wait in each partition.
@@ -95,7 +96,7 @@ impl Admin {
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, ShareProgress>, ClientError> {
         let all = self.share_group_reports(group).await?.into_iter();
-        Ok(all.map(|(partition, (progress, _))| (partition, progress)).collect())
+        Ok(all.map(|(partition, (progress, _))| (partition, progress)).collect_btree())
     }
 
     /// Like [`Admin::share_group_progress`], with each leader's report for Milena's own tools.

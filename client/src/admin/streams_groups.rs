@@ -171,7 +171,7 @@ fn streams_member(member: StreamsGroupDescribeMember) -> StreamsMember {
                 partition: *partition,
             })
         });
-        each.collect()
+        each.collect_btree()
     };
     StreamsMember {
         active: tasks(&member.assignment.active_tasks),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::ids::Offset;
 
 /// A set of offsets, stored as disjoint, non-adjacent ranges.
@@ -18,7 +19,7 @@ impl SentRanges {
             let (first, last) = range.split_once('-').unwrap_or((range, range));
             Some((first.parse().ok()?, last.parse::<i64>().ok()?.checked_add(1)?))
         });
-        Self { ranges: ranges.collect() }
+        Self { ranges: ranges.collect_btree() }
     }
 
     /// Formats the ranges as the text of a note.

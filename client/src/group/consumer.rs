@@ -439,7 +439,7 @@ impl GroupConsumer {
     /// Stops reading revoked partitions and commits their positions.
     fn revoke_partitions(&mut self, number: u64, keys: BTreeSet<Key>) {
         let positions = keys.iter().filter(|key| self.placed.contains(*key));
-        let positions: Offsets = positions.filter_map(|key| self.position_of(key)).collect();
+        let positions: Offsets = positions.filter_map(|key| self.position_of(key)).collect_btree();
         let reported: BTreeSet<Key> = keys.intersection(&self.placed).cloned().collect_btree();
         let open = self.uncommitted_offsets();
         self.forget(&keys);
@@ -454,7 +454,8 @@ impl GroupConsumer {
             self.handle_task(OffsetTaskResult::Settled(number, reported));
             return;
         }
-        let offsets: Offsets = open.into_iter().filter(|(key, _)| keys.contains(key)).collect();
+        let offsets: Offsets =
+            open.into_iter().filter(|(key, _)| keys.contains(key)).collect_btree();
         let committer = self.committer();
         self.tasks.spawn_boxed(async move {
             // If the commit fails, the new owner reads the records again.

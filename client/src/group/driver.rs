@@ -348,7 +348,7 @@ impl MembershipDriver {
                 let topic = metadata.topic(name)?;
                 Some((Arc::clone(name), topic.partitions.len()))
             };
-            DriverEvent::Counted(topics.iter().filter_map(count).collect())
+            DriverEvent::Counted(topics.iter().filter_map(count).collect_btree())
         });
     }
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use milena_auth::{properties, text};
+use milena_base::collect::CollectBTree;
 
 use super::environment::Environment;
 use super::error::SettingsError;
@@ -74,7 +75,7 @@ impl PropertiesFile {
             None => {
                 let entries = properties::parse(&bytes);
                 let entries = entries.map_err(|error| SettingsError::about(self, error))?;
-                entries.into_iter().map(|entry| (entry.key, entry.value)).collect()
+                entries.into_iter().map(|entry| (entry.key, entry.value)).collect_btree()
             }
         };
         if let Some(directory) = directory {

@@ -14,6 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use milena_base::collect::CollectBTree;
 use milena_base::sort::StableSort;
 
 use super::environment::Environment;
@@ -96,7 +97,7 @@ impl Profiles {
             let profile: ProfileName = name.parse().ok()?;
             name.eq_ignore_ascii_case(&profile.0).then_some((profile, path))
         });
-        Ok(named.collect())
+        Ok(named.collect_btree())
     }
 
     /// Returns the file of a profile.

@@ -284,7 +284,7 @@ impl ClassicMember {
             candidate.instance_id = member.group_instance_id.as_ref().map(ToString::to_string);
             (member.member_id.to_string(), candidate)
         });
-        let (members, counts) = (members.collect(), BTreeMap::new());
+        let (members, counts) = (members.collect_btree(), BTreeMap::new());
         self.phase = ClassicPhase::Assigning;
         let leading =
             GroupLeadership { assignor, members, counts, count_at: now, is_counting: false };
@@ -321,7 +321,7 @@ impl ClassicMember {
         if !leading.is_counting && now >= leading.count_at {
             leading.is_counting = true;
             let topics = leading.members.values().flat_map(|member| member.topics.iter().cloned());
-            outputs.push(MemberAction::CountPartitions(topics.collect()));
+            outputs.push(MemberAction::CountPartitions(topics.collect_btree()));
         }
     }
 

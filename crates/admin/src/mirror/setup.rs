@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_base::collect::CollectBTree;
 use milena_client::admin::Admin;
 use milena_cluster::metadata::image::{MILENA_VERSION, MIRROR_LEVEL};
 use milena_cluster::mirror::commands::MirrorCommand;
@@ -254,7 +255,7 @@ impl LinkSetup {
         Self {
             link: status.name,
             source_cluster_id: status.source_cluster_id,
-            topics: topics.collect(),
+            topics: topics.collect_btree(),
             skipped_topics: status.skipped_topics,
             has_listed_topics: true,
             ..Self::default()

@@ -38,7 +38,7 @@ pub async fn offset_ranges(
         let end = ends.remove(&partition).unwrap_or_else(|| first.clone());
         (partition, first.and_then(|first| Ok(OffsetRange { first, end: end? })))
     });
-    Ok(ranges.collect())
+    Ok(ranges.collect_btree())
 }
 
 /// Looks up one offset in each partition, and retries those whose leader is changing. The result

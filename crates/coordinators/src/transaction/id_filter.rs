@@ -1,6 +1,7 @@
 //! The filters of ListTransactions whose cost the client chooses. They are applied once to the
 //! transactions of all coordinators, without a coordinator's lock.
 
+use milena_base::sort::StableSort;
 use milena_cluster::pattern::{Alphabet, NamePattern, StepBudget};
 use milena_protocol::api::list_transactions::{
     ListTransactionsRequest, ListTransactionsTransaction,
@@ -34,7 +35,7 @@ impl TransactionIdFilter {
         mut listed: Vec<ListTransactionsTransaction>,
     ) -> Result<Vec<ListTransactionsTransaction>, ErrorCode> {
         if !self.producers.is_empty() {
-            self.producers.sort_unstable();
+            self.producers.stable_sort();
             listed.retain(|listed| self.producers.binary_search(&listed.producer_id).is_ok());
         }
         let Some(pattern) = &self.pattern else { return Ok(listed) };

@@ -129,8 +129,8 @@ impl<'a> AssignmentDraft<'a> {
                 open.push((at, quota - member.load));
             }
         }
-        self.free.sort_unstable();
-        open.sort_unstable();
+        self.free.stable_sort();
+        open.stable_sort();
         let mut free = std::mem::take(&mut self.free).into_iter();
         for (at, room) in open {
             let Some(member) = self.members.get_mut(at) else { continue };
