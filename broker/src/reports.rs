@@ -187,7 +187,7 @@ reports! {
         hide: report.clear(),
     }
     MirrorCheck: SourceCheckQuery {
-        build: broker.mirrors.check_source(&serde_json::from_str(name).ok()?).await,
+        build: broker.mirrors.check_source(&SourceCheckQuery::request_in(name)?).await,
         hide: { /* It is about another cluster, for a caller who may alter this one. */ },
     }
 }

@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::EndpointImage;
 use milena_protocol::ids::{NodeId, Uuid};
@@ -69,58 +70,62 @@ fn other_node(config: &Config) -> Option<HostPort> {
 
 /// Completes a configuration with what the directory and the cluster know. Returns the incarnation
 /// id with which the cluster has registered this broker, if it has done so.
-pub async fn resolve_cluster(
-    config: &mut Config,
-    mut joining: JoinContext<'_>,
-) -> Result<Option<Uuid>, JoinError> {
-    config.quorum.join_server = config.join.clone();
-    if config.join.as_ref().is_some_and(|server| is_this_node(server, joining.bound)) {
-        // A node whose `--join` names itself is the first node.
-        config.join = None;
-        if joining.cluster_id.is_none() {
-            warn!(
-                "--join points to this node itself, so it creates a new cluster; if it belonged to \
-                 a cluster and lost its data, stop it and --join another node of that cluster"
-            );
+pub fn resolve_cluster<'a>(
+    config: &'a mut Config,
+    mut joining: JoinContext<'a>,
+) -> BoxFuture<'a, Result<Option<Uuid>, JoinError>> {
+    Box::pin(async move {
+        config.quorum.join_server = config.join.clone();
+        if config.join.as_ref().is_some_and(|server| is_this_node(server, joining.bound)) {
+            // A node whose `--join` names itself is the first node.
+            config.join = None;
+            if joining.cluster_id.is_none() {
+                warn!(
+                    "--join points to this node itself, so it creates a new cluster; if it \
+                     belonged to a cluster and lost its data, stop it and --join another node of \
+                     that cluster"
+                );
+            }
         }
-    }
-    let found = BootstrapRecord::read(joining.directory).map_err(JoinError::Io)?;
-    let ballot = FormationBallot::read(joining.directory).map_err(JoinError::Io)?;
-    config.quorum.has_begun = found.is_none() && ballot.is_some_and(|ballot| ballot.has_begun);
-    if let Some(ours) = &joining.cluster_id {
-        check_cluster(config, ours).await?;
-        return_to(config, found);
-        return Ok(None);
-    }
-    // The node may have crashed between writing the record and marking the directory with the
-    // cluster id.
-    if let Some(found) = &found {
-        config.quorum.wants_vote = found.wants_vote;
-        config.quorum.is_listed = found.is_listed;
-    }
-    let mut servers = servers(config);
-    if found.is_none() && may_begin(config) {
-        if config.quorum.has_begun {
+        let found = BootstrapRecord::read(joining.directory).map_err(JoinError::Io)?;
+        let ballot = FormationBallot::read(joining.directory).map_err(JoinError::Io)?;
+        config.quorum.has_begun = found.is_none() && ballot.is_some_and(|ballot| ballot.has_begun);
+        if let Some(ours) = &joining.cluster_id {
+            check_cluster(config, ours).await?;
+            return_to(config, found);
             return Ok(None);
         }
-        match agree_on_founder(config, &mut joining, &servers).await? {
-            FormationDecision::Begin => {
-                info!("this node is creating a new cluster");
-                config.quorum.has_begun = true;
+        // The node may have crashed between writing the record and marking the directory with the
+        // cluster id.
+        if let Some(found) = &found {
+            config.quorum.wants_vote = found.wants_vote;
+            config.quorum.is_listed = found.is_listed;
+        }
+        let mut servers = servers(config);
+        if found.is_none() && may_begin(config) {
+            if config.quorum.has_begun {
                 return Ok(None);
             }
-            FormationDecision::Join { servers: others, is_listed } => {
-                // In Kubernetes, a node's own name may resolve later than those of the others.
-                let is_named = config.advertised_listeners.values().any(|own| others.contains(own));
-                (servers, config.quorum.is_listed) = (others, is_listed || is_named);
+            match agree_on_founder(config, &mut joining, &servers).await? {
+                FormationDecision::Begin => {
+                    info!("this node is creating a new cluster");
+                    config.quorum.has_begun = true;
+                    return Ok(None);
+                }
+                FormationDecision::Join { servers: others, is_listed } => {
+                    // In Kubernetes, a node's own name may resolve later than those of the others.
+                    let is_named =
+                        config.advertised_listeners.values().any(|own| others.contains(own));
+                    (servers, config.quorum.is_listed) = (others, is_listed || is_named);
+                }
             }
         }
-    }
-    if servers.is_empty() {
-        return Ok(None);
-    }
-    config.quorum.has_begun = false;
-    learn_cluster(config, &joining, &servers).await
+        if servers.is_empty() {
+            return Ok(None);
+        }
+        config.quorum.has_begun = false;
+        learn_cluster(config, &joining, &servers).await
+    })
 }
 
 /// Whether a new node may have to bootstrap the cluster: it is a controller with

@@ -248,12 +248,17 @@ where
 {
     respond(broker, request, &|context, body| {
         let request = context.decode::<R>(body)?;
-        let (broker, context) = (broker.clone(), context.clone());
+        let (broker, context) = to_owned(broker, context);
         Ok(Handling::Later(Box::pin(async move {
             let response = handle(broker, context, request).await;
             Box::new(ResponseTo::<R>(response)) as Box<dyn ApiResponse>
         })))
     })
+}
+
+#[inline(never)]
+fn to_owned(broker: &Arc<Broker>, context: &RequestContext) -> (Arc<Broker>, RequestContext) {
+    (broker.clone(), context.clone())
 }
 
 /// Forwards a request to the active controller, or else runs its handler.

@@ -1,7 +1,7 @@
 //! This node's contribution to a health check.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::mpsc;
 use std::time::{Duration, SystemTime};
 
 use milena_coordinators::transaction::{TransactionRequest, TransactionResponse};
@@ -13,6 +13,7 @@ use milena_reports::health::{
 };
 use milena_runtime::system::tasks;
 use milena_storage::{LogDirectory, SpaceState};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::blocked_consumers::BlockedConsumers;
@@ -128,18 +129,19 @@ fn describe_space(directory: &LogDirectory) -> DirectoryReport {
 
 /// Returns the long transactions of the coordinators that respond within `limit`.
 async fn list_long_transactions(broker: &Broker, limit: Duration) -> Vec<String> {
-    let (shards, (sender, ids)) = (broker.coordinators.transactions.clone(), mpsc::channel());
+    let ids = Arc::new(Mutex::new(Vec::new()));
+    let (shards, found) = (broker.coordinators.transactions.clone(), Arc::clone(&ids));
     let listing = async move {
         for shard in shards.all().await.shards {
             let request = TransactionRequest::List(long_transactions_request());
             if let Ok(TransactionResponse::List(listed)) = shard.call(request).await {
                 for state in &listed.transaction_states {
-                    let _ = sender.send(state.transactional_id.to_string());
+                    found.lock().push(state.transactional_id.to_string());
                 }
             }
         }
     };
     // Loading a coordinator may append, and a hung disk then blocks the task that does it.
     let _ = timeout(limit, tasks::spawn(timeout(limit, listing))).await;
-    ids.try_iter().collect()
+    std::mem::take(&mut *ids.lock())
 }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::TopicPartition;
@@ -36,37 +37,43 @@ type OnlyMarkers = OrdSet<(TopicPartition, Unread)>;
 
 /// Sets each lag to zero that is only markers, in local replicas or else at the leaders, with this
 /// node's identity. A lag that cannot be checked within `limit` stays as it is.
-pub async fn clear_marker_lags(broker: &Broker, lags: &mut [PartitionLag], limit: Duration) {
-    let image = broker.metadata.image_owned();
-    let (mut local, mut remote) = (Vec::new(), OrdMap::<NodeId, UnreadByPartition>::new());
-    for lag in lags.iter() {
-        let (Some(unread), Some(topic)) = (unread(lag), image.topic(&lag.partition.0)) else {
-            continue;
-        };
-        let (partition, index) = (lag.partition.clone(), lag.partition.1);
-        let leader = topic.partition(index).map_or(NodeId::NONE, |it| it.leader);
-        // A follower may not have the marker yet, if the range is the leader's.
-        let replica = broker.replicas.hosting(&topic.id(), index).ok();
-        match replica.filter(|it| it.reader().offsets().high_watermark >= unread.1) {
-            Some(replica) => local.push((replica, (partition, unread))),
-            None if leader == NodeId::NONE || leader == broker.node_id => {}
-            None => {
-                remote.entry(leader).or_default().entry(partition).or_default().insert(unread);
+pub fn clear_marker_lags<'a>(
+    broker: &'a Broker,
+    lags: &'a mut [PartitionLag],
+    limit: Duration,
+) -> BoxFuture<'a, ()> {
+    Box::pin(async move {
+        let image = broker.metadata.image_owned();
+        let (mut local, mut remote) = (Vec::new(), OrdMap::<NodeId, UnreadByPartition>::new());
+        for lag in lags.iter() {
+            let (Some(unread), Some(topic)) = (unread(lag), image.topic(&lag.partition.0)) else {
+                continue;
+            };
+            let (partition, index) = (lag.partition.clone(), lag.partition.1);
+            let leader = topic.partition(index).map_or(NodeId::NONE, |it| it.leader);
+            // A follower may not have the marker yet, if the range is the leader's.
+            let replica = broker.replicas.hosting(&topic.id(), index).ok();
+            match replica.filter(|it| it.reader().offsets().high_watermark >= unread.1) {
+                Some(replica) => local.push((replica, (partition, unread))),
+                None if leader == NodeId::NONE || leader == broker.node_id => {}
+                None => {
+                    remote.entry(leader).or_default().entry(partition).or_default().insert(unread);
+                }
             }
         }
-    }
-    let mut requests = Vec::new();
-    for (leader, partitions) in remote {
-        requests.push(timeout(limit, find_at_leader(broker, leader, partitions)));
-    }
-    let (mut found, at_leaders) =
-        tokio::join!(find_locally(broker, local, limit), join_all(requests));
-    found.extend(at_leaders.into_iter().flatten().flatten());
-    for lag in lags {
-        if unread(lag).is_some_and(|unread| found.contains(&(lag.partition.clone(), unread))) {
-            lag.set_oldest(None, broker.clock.now());
+        let mut requests = Vec::new();
+        for (leader, partitions) in remote {
+            requests.push(timeout(limit, find_at_leader(broker, leader, partitions)));
         }
-    }
+        let (mut found, at_leaders) =
+            tokio::join!(find_locally(broker, local, limit), join_all(requests));
+        found.extend(at_leaders.into_iter().flatten().flatten());
+        for lag in lags {
+            if unread(lag).is_some_and(|unread| found.contains(&(lag.partition.clone(), unread))) {
+                lag.set_oldest(None, broker.clock.now());
+            }
+        }
+    })
 }
 
 /// Returns the unread offsets, if they are few enough to be checked.

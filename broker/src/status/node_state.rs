@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use futures_util::future::BoxFuture;
 use milena_auth::tls::LiveIdentity;
 use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
@@ -25,13 +26,15 @@ use super::space_metrics::SpaceMetrics;
 use crate::broker::Broker;
 
 /// Collects the current state. `address` is the node's client-facing address, if known.
-pub async fn of_node(broker: &Arc<Broker>, address: Option<String>) -> NodeState {
-    let groups = group_scrape::groups(broker).await;
-    let mut state = NodeState { groups, ..without_groups(broker, address) };
-    if state.is_active_controller {
-        state.quorum.replicas = quorum_replicas(broker).await;
-    }
-    state
+pub fn of_node(broker: &Arc<Broker>, address: Option<String>) -> BoxFuture<'_, NodeState> {
+    Box::pin(async move {
+        let groups = group_scrape::groups(broker).await;
+        let mut state = NodeState { groups, ..without_groups(broker, address) };
+        if state.is_active_controller {
+            state.quorum.replicas = quorum_replicas(broker).await;
+        }
+        state
+    })
 }
 
 /// Returns the progress of each replica of the metadata quorum, if this node is its leader.

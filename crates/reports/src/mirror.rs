@@ -6,7 +6,7 @@ use std::fmt;
 
 use milena_base::collections::OrdMap;
 use milena_cluster::mirror::commands::ReversedTopic;
-use milena_cluster::mirror::ledger::{Link, MirroredTopic, ReadOnlyFence};
+use milena_cluster::mirror::ledger::{Link, MirroredTopic, ReadOnlyFence, TopicLinkage};
 use milena_cluster::mirror::progress::PartitionProgress;
 use milena_cluster::mirror::settings::LinkSettings;
 use serde::{Deserialize, Serialize};
@@ -177,6 +177,12 @@ pub enum CheckScope {
     Reversal,
 }
 
+/// Reads what a source reports about a topic, with the JSON code that the reports here have anyway.
+#[inline(never)]
+pub fn linkage_from_json(json: &str) -> Option<TopicLinkage> {
+    serde_json::from_str(json).ok()
+}
+
 /// Has a broker check a source. It responds within about 20 seconds.
 #[derive(Clone, Debug)]
 pub struct SourceCheckQuery(String);
@@ -184,6 +190,12 @@ pub struct SourceCheckQuery(String);
 impl SourceCheckQuery {
     pub fn new(request: &CheckRequest) -> Self {
         Self(serde_json::to_string(request).expect("a request contains no map"))
+    }
+
+    /// Reads the request from the name of a query.
+    #[inline(never)]
+    pub fn request_in(name: &str) -> Option<CheckRequest> {
+        serde_json::from_str(name).ok()
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use milena_cluster::coordinator::placement::{
     is_legacy_release, may_have_legacy_keys, paired_partition,
 };
@@ -96,27 +97,29 @@ impl PartitionMigration {
     /// # Errors
     /// When the paired partition cannot be read or the copies cannot be committed. The coordinator
     /// must not serve then.
-    pub async fn copy(&self) -> Result<bool, String> {
-        if self.incoming.is_copied() {
-            return Ok(false);
-        }
-        // A 0.1.0 broker still writes to the source, so the next load must check again.
-        let image = self.topic.replicas.image();
-        let is_final = !image.brokers().any(|it| !it.fenced && is_legacy_release(it));
-        let records = self.plan().await?;
-        if !records.is_empty() {
-            self.append(&records)?;
-            self.sync().await?;
-            let (partition, source, records) = (&self.partition, self.paired.0, records.len());
-            info!(%partition, source, records, "migrated coordinator state of 0.1.0");
-        }
-        if is_final && let Err(reason) = self.append(&[completion_record(WallClock.now())]) {
-            // If nothing was copied, a second check cannot resurrect anything.
-            if !records.is_empty() {
-                return Err(reason);
+    pub fn copy(&self) -> BoxFuture<'_, Result<bool, String>> {
+        Box::pin(async move {
+            if self.incoming.is_copied() {
+                return Ok(false);
             }
-        }
-        Ok(!records.is_empty())
+            // A 0.1.0 broker still writes to the source, so the next load must check again.
+            let image = self.topic.replicas.image();
+            let is_final = !image.brokers().any(|it| !it.fenced && is_legacy_release(it));
+            let records = self.plan().await?;
+            if !records.is_empty() {
+                self.append(&records)?;
+                self.sync().await?;
+                let (partition, source, records) = (&self.partition, self.paired.0, records.len());
+                info!(%partition, source, records, "migrated coordinator state of 0.1.0");
+            }
+            if is_final && let Err(reason) = self.append(&[completion_record(WallClock.now())]) {
+                // If nothing was copied, a second check cannot resurrect anything.
+                if !records.is_empty() {
+                    return Err(reason);
+                }
+            }
+            Ok(!records.is_empty())
+        })
     }
 
     async fn plan(&self) -> Result<Vec<MigrationRecord>, String> {

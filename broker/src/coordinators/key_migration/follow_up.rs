@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use milena_base::backoff::Backoff;
 use milena_cluster::coordinator::CoordinatorMachine;
 use milena_coordinators::key_migration::{CopyProgress, MovedKeys, SourceOutcome, plan_cleanup};
@@ -87,41 +88,43 @@ fn end_copy<M: CoordinatorMachine>(
 }
 
 /// Deletes the keys that have left this partition, once their target no longer needs them.
-async fn clean_up(migration: &PartitionMigration) {
-    let mut target = migration.reader(migration.paired, Offset::ZERO);
-    let mut own = migration.reader(migration.partition.index(), Offset::ZERO);
-    let mut progress = CopyProgress::default();
-    let mut outgoing = MovedKeys::new(migration.paired, migration.count);
-    let mut backoff = Backoff::new(FIRST_PAUSE, MAX_CLEANUP_PAUSE);
-    let mut is_target_synced = false;
-    loop {
-        let attempt = async {
-            if !is_target_synced {
-                let image = migration.image();
-                target.read_to_end(&mut |entry| progress.apply(entry)).await?;
-                if !progress.is_complete() {
-                    return Err("the target partition has not finished its copy".to_owned());
+fn clean_up(migration: &PartitionMigration) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let mut target = migration.reader(migration.paired, Offset::ZERO);
+        let mut own = migration.reader(migration.partition.index(), Offset::ZERO);
+        let mut progress = CopyProgress::default();
+        let mut outgoing = MovedKeys::new(migration.paired, migration.count);
+        let mut backoff = Backoff::new(FIRST_PAUSE, MAX_CLEANUP_PAUSE);
+        let mut is_target_synced = false;
+        loop {
+            let attempt = async {
+                if !is_target_synced {
+                    let image = migration.image();
+                    target.read_to_end(&mut |entry| progress.apply(entry)).await?;
+                    if !progress.is_complete() {
+                        return Err("the target partition has not finished its copy".to_owned());
+                    }
+                    if let Err(reason) = migration.sync_paired(&image).await {
+                        // A power cut may have taken what was read.
+                        target = migration.reader(migration.paired, Offset::ZERO);
+                        progress = CopyProgress::default();
+                        return Err(reason);
+                    }
+                    is_target_synced = true;
                 }
-                if let Err(reason) = migration.sync_paired(&image).await {
-                    // A power cut may have taken what was read.
-                    target = migration.reader(migration.paired, Offset::ZERO);
-                    progress = CopyProgress::default();
-                    return Err(reason);
+                own.read_to_end(&mut |entry| outgoing.apply(entry)).await?;
+                if outgoing.has_open_transactions() {
+                    return Err("a transaction is still open".to_owned());
                 }
-                is_target_synced = true;
+                migration.append(&plan_cleanup(&outgoing))
+            };
+            match attempt.await {
+                Ok(()) => return,
+                Err(reason) => log_retry(migration, &reason),
             }
-            own.read_to_end(&mut |entry| outgoing.apply(entry)).await?;
-            if outgoing.has_open_transactions() {
-                return Err("a transaction is still open".to_owned());
-            }
-            migration.append(&plan_cleanup(&outgoing))
-        };
-        match attempt.await {
-            Ok(()) => return,
-            Err(reason) => log_retry(migration, &reason),
+            tokio::time::sleep(backoff.next_delay()).await;
         }
-        tokio::time::sleep(backoff.next_delay()).await;
-    }
+    })
 }
 
 fn log_retry(migration: &PartitionMigration, reason: &str) {

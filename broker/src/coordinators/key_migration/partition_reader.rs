@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use milena_client::connection::Connection;
 use milena_coordinators::key_migration::LogEntry;
 use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic};
@@ -65,34 +66,36 @@ impl PartitionReader {
     ///
     /// # Errors
     /// When the partition has no leader, is damaged, or makes no progress. A later call continues.
-    pub(super) async fn read_to_end(
-        &mut self,
-        visit: &mut (dyn FnMut(LogEntry<'_>) + Send),
-    ) -> Result<(), String> {
-        let mut deadline = Instant::now() + PROGRESS_TIMEOUT;
-        let mut end = None;
-        loop {
-            let (leader, epoch) = self.leader().map_err(|why| self.describe(&why))?;
-            let before = self.next;
-            let reason = match self.fetch(leader, epoch).await {
-                Ok(chunk) => {
-                    let end = *end.get_or_insert(chunk.high_watermark);
-                    let is_done = self.visit_chunk(&chunk, epoch, end, visit);
-                    if is_done.map_err(|why| self.describe(&why))? {
-                        return Ok(());
+    pub(super) fn read_to_end<'a>(
+        &'a mut self,
+        visit: &'a mut (dyn FnMut(LogEntry<'_>) + Send),
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let mut deadline = Instant::now() + PROGRESS_TIMEOUT;
+            let mut end = None;
+            loop {
+                let (leader, epoch) = self.leader().map_err(|why| self.describe(&why))?;
+                let before = self.next;
+                let reason = match self.fetch(leader, epoch).await {
+                    Ok(chunk) => {
+                        let end = *end.get_or_insert(chunk.high_watermark);
+                        let is_done = self.visit_chunk(&chunk, epoch, end, visit);
+                        if is_done.map_err(|why| self.describe(&why))? {
+                            return Ok(());
+                        }
+                        "its last records are not committed yet".to_owned()
                     }
-                    "its last records are not committed yet".to_owned()
+                    Err(reason) => format!("broker {leader}: {reason}"),
+                };
+                if self.next > before {
+                    deadline = Instant::now() + PROGRESS_TIMEOUT;
+                } else if Instant::now() >= deadline {
+                    return Err(self.describe(&reason));
+                } else {
+                    sleep(RETRY_PAUSE).await;
                 }
-                Err(reason) => format!("broker {leader}: {reason}"),
-            };
-            if self.next > before {
-                deadline = Instant::now() + PROGRESS_TIMEOUT;
-            } else if Instant::now() >= deadline {
-                return Err(self.describe(&reason));
-            } else {
-                sleep(RETRY_PAUSE).await;
             }
-        }
+        })
     }
 
     fn describe(&self, reason: &str) -> String {

@@ -10,6 +10,7 @@ mod fenced_brokers;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::{MetadataImage, TopicImage};
@@ -33,73 +34,75 @@ const CONNECTION_LOSS_DELAY: Duration = Duration::from_millis(3);
 /// How long a response waits for new leaders.
 const NEW_LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 
-pub async fn handle(
+pub fn handle(
     broker: Arc<Broker>,
     context: RequestContext,
     request: MetadataRequest,
-) -> MetadataResponse {
-    let all = match &request.topics {
-        None => true,
-        Some(topics) => context.version == 0 && topics.is_empty(),
-    };
-    let requested = request.topics.unwrap_or_default();
-    if let Some(rejected) = reject(&context, &requested) {
-        return rejected;
-    }
-    let creates = request.allow_auto_topic_creation
-        && broker.config.get(broker_keys::AUTO_CREATE_TOPICS_ENABLE);
-    let not_creatable = if creates {
-        let names =
-            requested.iter().filter(|topic| !is_by_id(topic)).filter_map(|t| t.name.as_ref());
-        auto_create::create_missing(&broker, &context, names).await
-    } else {
-        OrdSet::new()
-    };
-    // A response without topics names no leader.
-    if all || !requested.is_empty() {
-        wait_for_leader_changes(&broker).await;
-    }
-    let image = broker.metadata.image_owned();
-    let look = TopicDescriber {
-        broker: &broker,
-        context: &context,
-        image: &image,
-        with_operations: request.include_topic_authorized_operations,
-        not_creatable: &not_creatable,
-    };
-    let topics = if all {
-        image
-            .topics()
-            .filter(|topic| resolve::is_visible(&broker, &context, topic.name()))
-            .map(|t| look.topic(t))
-            .collect()
-    } else {
-        distinct(&requested).map(|topic| look.requested(topic)).collect()
-    };
-    let brokers = broker.endpoints.live_brokers(&image, &context.peer);
-    let live = brokers.iter().map(|broker| broker.node_id);
-    let controller_id = broker.controllers.local.disks().admin_broker(live);
-    MetadataResponse {
-        brokers: brokers
-            .into_iter()
-            .chain(fenced_brokers::still_listed(&broker, &image, &context.peer))
-            .map(|broker| MetadataBroker {
-                node_id: broker.node_id,
-                host: broker.host,
-                port: broker.port,
-                rack: broker.rack,
-            })
-            .collect(),
-        cluster_id: Some(broker.cluster_id.clone()),
-        controller_id,
-        topics,
-        cluster_authorized_operations: if request.include_cluster_authorized_operations {
-            broker.security.authorizer.cluster_operations(&context.peer.requester)
+) -> BoxFuture<'static, MetadataResponse> {
+    Box::pin(async move {
+        let all = match &request.topics {
+            None => true,
+            Some(topics) => context.version == 0 && topics.is_empty(),
+        };
+        let requested = request.topics.unwrap_or_default();
+        if let Some(rejected) = reject(&context, &requested) {
+            return rejected;
+        }
+        let creates = request.allow_auto_topic_creation
+            && broker.config.get(broker_keys::AUTO_CREATE_TOPICS_ENABLE);
+        let not_creatable = if creates {
+            let names =
+                requested.iter().filter(|topic| !is_by_id(topic)).filter_map(|t| t.name.as_ref());
+            auto_create::create_missing(&broker, &context, names).await
         } else {
-            i32::MIN
-        },
-        ..Default::default()
-    }
+            OrdSet::new()
+        };
+        // A response without topics names no leader.
+        if all || !requested.is_empty() {
+            wait_for_leader_changes(&broker).await;
+        }
+        let image = broker.metadata.image_owned();
+        let look = TopicDescriber {
+            broker: &broker,
+            context: &context,
+            image: &image,
+            with_operations: request.include_topic_authorized_operations,
+            not_creatable: &not_creatable,
+        };
+        let topics = if all {
+            image
+                .topics()
+                .filter(|topic| resolve::is_visible(&broker, &context, topic.name()))
+                .map(|t| look.topic(t))
+                .collect()
+        } else {
+            distinct(&requested).map(|topic| look.requested(topic)).collect()
+        };
+        let brokers = broker.endpoints.live_brokers(&image, &context.peer);
+        let live = brokers.iter().map(|broker| broker.node_id);
+        let controller_id = broker.controllers.local.disks().admin_broker(live);
+        MetadataResponse {
+            brokers: brokers
+                .into_iter()
+                .chain(fenced_brokers::still_listed(&broker, &image, &context.peer))
+                .map(|broker| MetadataBroker {
+                    node_id: broker.node_id,
+                    host: broker.host,
+                    port: broker.port,
+                    rack: broker.rack,
+                })
+                .collect(),
+            cluster_id: Some(broker.cluster_id.clone()),
+            controller_id,
+            topics,
+            cluster_authorized_operations: if request.include_cluster_authorized_operations {
+                broker.security.authorizer.cluster_operations(&context.peer.requester)
+            } else {
+                i32::MIN
+            },
+            ..Default::default()
+        }
+    })
 }
 
 /// Waits for leader changes that this broker is about to learn of. When a leader's process exits,

@@ -4,7 +4,7 @@
 //! A client sends nothing and receives a [`NodeReport`] as JSON.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read as _, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::net::Shutdown;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::FileTypeExt as _;
@@ -96,5 +96,7 @@ pub fn request_report(directory: &Path) -> io::Result<NodeReport> {
     socket.connect_timeout(&address(&File::open(directory)?)?, TIMEOUT)?;
     let stream = UnixStream::from(socket);
     stream.set_read_timeout(Some(TIMEOUT))?;
-    Ok(serde_json::from_reader(BufReader::new(stream).take(MAX_REPORT_BYTES))?)
+    let mut json = Vec::new();
+    stream.take(MAX_REPORT_BYTES).read_to_end(&mut json)?;
+    Ok(serde_json::from_slice(&json)?)
 }

@@ -26,6 +26,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use milena_replication::peers::SourceConnector;
+use milena_reports::mirror::linkage_from_json;
 
 use super::view::LinkedTopic;
 
@@ -168,8 +169,7 @@ pub(super) async fn read_linkage(
             continue;
         }
         let config = result.configs.iter().find(|config| config.name == LINKAGE_SETTING);
-        let linkage: Option<TopicLinkage> =
-            config.and_then(|it| serde_json::from_str(it.value.as_deref()?).ok());
+        let linkage = config.and_then(|it| linkage_from_json(it.value.as_deref()?));
         reading.linkage.extend(linkage.map(|linkage| (name, linkage)));
     }
     Ok(reading)

@@ -18,11 +18,12 @@ use milena_protocol::api::list_offsets::{
 use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset, Timestamp};
+use milena_schemas::registry::forwarding::LogEnd;
 use milena_schemas::registry::{RegistryError, code};
 use milena_schemas::topic::TOPIC;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::service::{LogEnd, RegistrySnapshot, SchemaRegistry};
+use super::service::{RegistrySnapshot, SchemaRegistry, log_end};
 use super::topic::{NO_LEADER, PARTITION, Placement};
 
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -129,7 +130,7 @@ impl SchemaRegistry {
         }
         let end = self.list_end(leader, placement).await;
         let end = end.map_err(|code| format!("broker {leader}: {code}"))?;
-        Ok(LogEnd::new(placement.topic_id, placement.epoch, end.0))
+        Ok(log_end(placement.topic_id, placement.epoch, end.0))
     }
 
     fn own_end(&self, placement: Placement) -> Result<LogEnd, String> {
@@ -138,7 +139,7 @@ impl SchemaRegistry {
             return Err("the new leader has not committed yet".to_owned());
         }
         let end = partition.reader().offsets().high_watermark;
-        Ok(LogEnd::new(placement.topic_id, placement.epoch, end.0))
+        Ok(log_end(placement.topic_id, placement.epoch, end.0))
     }
 
     /// Whether at most one replica is neither this node nor the leader.

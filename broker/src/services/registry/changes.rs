@@ -7,13 +7,14 @@ use bytes::Bytes;
 use milena_cluster::controller::features::SCHEMA_REGISTRY_FLAG;
 use milena_protocol::api::change_schemas::ChangeSchemasRequest;
 use milena_protocol::ids::NodeId;
+use milena_schemas::registry::forwarding::{
+    ChangeError, ChangeRequest, ChangeResult, ForwardedChange,
+};
 use milena_schemas::registry::{Change, RegistryError, Response, code};
 use milena_schemas::topic::TOPIC;
-use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::catch_up::RETRY_PAUSE;
-use super::leader::{ChangeError, ChangeRequest, ChangeResult};
 use super::service::SchemaRegistry;
 use super::topic::{NO_LEADER, Placement};
 
@@ -23,13 +24,6 @@ const REPLAY_TIMEOUT: Duration = Duration::from_secs(1);
 const FORWARDING_GRACE: Duration = Duration::from_millis(500);
 /// The most time that a forwarded change gets.
 const MAX_FORWARDED_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The JSON in a ChangeSchemas request. That of the response is a [`ChangeResult`].
-#[derive(Serialize, Deserialize)]
-struct ForwardedChange {
-    request: ChangeRequest,
-    timeout: Duration,
-}
 
 impl SchemaRegistry {
     /// Executes an authorized change. `audit` is called with the response if it has changed
@@ -107,7 +101,7 @@ impl SchemaRegistry {
         let connection = timeout_at(deadline, connect).await.ok().flatten().flatten();
         let connection = connection.ok_or_else(|| format!("broker {leader} cannot be reached"))?;
         let time_left = deadline.saturating_duration_since(Instant::now());
-        let json = serde_json::to_vec(&ForwardedChange { request, timeout: time_left });
+        let json = ForwardedChange { request, timeout: time_left }.to_json();
         let request = ChangeSchemasRequest { change: json.unwrap_or_default().into() };
         let pending =
             connection.submit(&request, 0).map_err(|it| format!("broker {leader}: {it}"))?;
@@ -120,14 +114,14 @@ impl SchemaRegistry {
             let message = format!("Broker {leader}, which leads {TOPIC}, has returned {cause}.");
             return Err(RegistryError::new(code::FORWARDING, message).into());
         }
-        serde_json::from_slice(&response.result).map_err(|_| unconfirmed())?
+        ForwardedChange::result_from_json(&response.result).ok_or_else(unconfirmed)?
     }
 
     /// Executes a change that another node has authorized. Returns the result in JSON; `None` if
     /// this release does not know the change.
     pub(crate) async fn execute_forwarded(self: &Arc<Self>, json: &[u8]) -> Option<Bytes> {
-        let ForwardedChange { request, timeout } = serde_json::from_slice(json).ok()?;
+        let ForwardedChange { request, timeout } = ForwardedChange::from_json(json)?;
         let result = self.lead(request, Instant::now() + timeout.min(MAX_FORWARDED_TIMEOUT)).await;
-        serde_json::to_vec(&result).ok().map(Bytes::from)
+        ForwardedChange::result_to_json(&result).map(Bytes::from)
     }
 }

@@ -16,11 +16,12 @@ use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::run::Batches;
 use milena_runtime::system::named_task::TaskBoard;
 use milena_runtime::system::{blocking, tasks};
+use milena_schemas::registry::forwarding::LogEnd;
 use milena_schemas::registry::{Change, LookupCache, Registry};
 use tokio::time::{Instant, sleep};
 
 use super::log::{Chunk, ReadPosition};
-use super::service::{LogEnd, RegistrySnapshot, SchemaRegistry};
+use super::service::{RegistrySnapshot, SchemaRegistry};
 use super::topic::{NO_LEADER, Placement};
 use crate::coordinators::each_entry;
 

@@ -15,52 +15,19 @@ use milena_protocol::record::{BatchBuilder, BatchOptions};
 use milena_replication::replicas::partition::{AckRequirement, Partition, ProduceError};
 use milena_replication::replicas::planted::MirrorBug;
 use milena_runtime::system::clock::WallClock;
-use milena_schemas::registry::{
-    Change, Decision, IdEvidence, NewRecord, Registry, RegistryError, Response, code,
-};
+use milena_schemas::registry::forwarding::{ChangeError, ChangeRequest, ChangeResult};
+use milena_schemas::registry::{Decision, NewRecord, Registry, RegistryError, code};
 use milena_schemas::topic::TOPIC;
 use milena_storage::AppendError;
-use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
-use super::service::{LogEnd, RegistrySnapshot, SchemaRegistry};
+use super::service::{RegistrySnapshot, SchemaRegistry, log_end};
 use super::topic::{NO_LEADER, Placement, excess_partitions};
 
 /// The group in which Confluent's registry and Karapace elect their writer.
 const ELECTION_GROUP: &str = "schema-registry";
 /// The last version in which a group that does not exist is no error.
 const DESCRIBE_GROUPS_VERSION: i16 = 5;
-
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) struct ChangeRequest {
-    pub change: Change,
-    /// What the requesting node knows of lost ids.
-    pub evidence: IdEvidence,
-}
-
-/// The response, and the end of its records if it has any.
-pub(super) type ChangeResult = Result<(Response, Option<LogEnd>), ChangeError>;
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) enum ChangeError {
-    Rejected(RegistryError),
-    /// Nothing was written, for a reason that may pass.
-    NotApplied(String),
-    /// The records may still be committed.
-    Unconfirmed(String),
-}
-
-impl From<RegistryError> for ChangeError {
-    fn from(error: RegistryError) -> Self {
-        Self::Rejected(error)
-    }
-}
-
-impl From<String> for ChangeError {
-    fn from(cause: String) -> Self {
-        Self::NotApplied(cause)
-    }
-}
 
 impl SchemaRegistry {
     pub(super) async fn lead(
@@ -88,7 +55,7 @@ impl SchemaRegistry {
             Err(_) => return Err(ChangeError::Unconfirmed("it is not replicated yet".to_owned())),
         }
         self.committed_changes.fetch_add(1, Ordering::Relaxed);
-        let end = LogEnd::new(placement.topic_id, placement.epoch, requirement.end.0);
+        let end = log_end(placement.topic_id, placement.epoch, requirement.end.0);
         Ok((decision.response, Some(end)))
     }
 
@@ -102,7 +69,7 @@ impl SchemaRegistry {
         let all = partition.acknowledgement_of_all();
         // This syncs what an abandoned change has left. If it fails, so does the next wait.
         let _ = partition.acknowledged(all).await;
-        let end = LogEnd::new(placement.topic_id, placement.epoch, all.end.0);
+        let end = log_end(placement.topic_id, placement.epoch, all.end.0);
         let snapshot = self.until(|snapshot| snapshot.end.includes(end)).await;
         let offset = Offset(snapshot.end.offset);
         let decision = self.decide(Some(snapshot), request).await?;
@@ -177,7 +144,7 @@ impl SchemaRegistry {
     }
 }
 
-/// Returns [`IdEvidence::failovers`]. The first stands for a source that has created `_schemas`
+/// Returns `IdEvidence::failovers`. The first stands for a source that has created `_schemas`
 /// while its link was down.
 fn failover_count(image: &MetadataImage) -> u32 {
     let entry = image.topic(TOPIC).and_then(|topic| ledger::topic(image, topic.id()));

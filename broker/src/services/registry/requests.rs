@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use milena_runtime::security::audit::{self, AuditedChange};
 use milena_runtime::security::{AclOperation, AclResource, RequestOrigin, RequestedApi, Requester};
 use milena_runtime::system::tasks;
@@ -28,22 +29,28 @@ impl SchemaRegistry {
     ///
     /// # Errors
     /// The response to a request that is denied or rejected, or that times out.
-    pub async fn call(
-        self: &Arc<Self>,
-        requester: &Requester,
+    pub fn call<'a>(
+        self: &'a Arc<Self>,
+        requester: &'a Requester,
         request: Request,
-    ) -> Result<Response, RegistryError> {
-        self.requests.fetch_add(1, Ordering::Relaxed);
-        let served = self.serve(requester, Arc::new(request)).await;
-        if let Err(error) = &served {
-            self.failed_requests.fetch_add(u64::from(error.status() >= 500), Ordering::Relaxed);
-            // Only now, because a stale snapshot may have denied what the latest one allows.
-            if let Some(Permission { operation, topic }) = &error.denied {
-                let (operation, resource) = acl(*operation, topic.as_deref());
-                self.authorizer.allows(RequestOrigin { requester, api: API }, operation, resource);
+    ) -> BoxFuture<'a, Result<Response, RegistryError>> {
+        Box::pin(async move {
+            self.requests.fetch_add(1, Ordering::Relaxed);
+            let served = self.serve(requester, Arc::new(request)).await;
+            if let Err(error) = &served {
+                self.failed_requests.fetch_add(u64::from(error.status() >= 500), Ordering::Relaxed);
+                // Only now, because a stale snapshot may have denied what the latest one allows.
+                if let Some(Permission { operation, topic }) = &error.denied {
+                    let (operation, resource) = acl(*operation, topic.as_deref());
+                    self.authorizer.allows(
+                        RequestOrigin { requester, api: API },
+                        operation,
+                        resource,
+                    );
+                }
             }
-        }
-        served
+            served
+        })
     }
 
     /// Whether a user may do an operation to a topic's subjects or, without a topic, to the whole

@@ -11,11 +11,11 @@ use milena_replication::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpo
 use milena_runtime::config::Config;
 use milena_runtime::security::{AuditLog, Authorizer};
 use milena_runtime::system::blocking;
+use milena_schemas::registry::forwarding::LogEnd;
 use milena_schemas::registry::{
     IdEvidence, LookupCache, Registry, RegistryError, TextMemo, Work, code,
 };
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
@@ -36,24 +36,8 @@ pub struct RegistrySnapshot {
     pub(super) end: LogEnd,
 }
 
-/// A position in the log of one leader. The default stands for a cluster without the topic.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct LogEnd {
-    pub topic_id: Option<[u8; 16]>,
-    pub leader_epoch: i32,
-    pub offset: i64,
-}
-
-impl LogEnd {
-    pub fn new(topic_id: Uuid, epoch: LeaderEpoch, offset: i64) -> Self {
-        Self { topic_id: Some(topic_id.0), leader_epoch: epoch.0, offset }
-    }
-
-    pub fn includes(self, other: Self) -> bool {
-        self.topic_id == other.topic_id
-            && self.leader_epoch >= other.leader_epoch
-            && self.offset >= other.offset
-    }
+pub(super) fn log_end(topic_id: Uuid, epoch: LeaderEpoch, offset: i64) -> LogEnd {
+    LogEnd { topic_id: Some(topic_id.0), leader_epoch: epoch.0, offset }
 }
 
 /// What the follower has noticed.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::collections::{OrdMap, OrdSet};
+use milena_base::sort::StableSort;
 use milena_client::error::ClientError;
 use milena_client::producer::{Delivered, NewRecord, Producer, ProducerOptions};
 use milena_cluster::metadata::image::MetadataImage;
@@ -84,7 +85,7 @@ impl ScheduleWriter {
         round.send(&batches, &offsets, false).await;
         // A broker rejects a whole batch for one record, so each gets a batch of its own.
         let mut rejected = std::mem::take(&mut round.rejected);
-        rejected.sort_unstable();
+        rejected.stable_sort();
         round.send(&batches, &rejected, true).await;
         match self.sync(&before, target, &round.written).await {
             Ok(()) => round.failed,

@@ -10,7 +10,7 @@ use axum::routing::on;
 use milena_broker::api::Broker;
 use utoipa::__dev::{SchemaReferences, Tags};
 use utoipa::Path;
-use utoipa::openapi::path::Operation;
+use utoipa::openapi::path::{Operation, PathItem};
 use utoipa::openapi::{HttpMethod, OpenApi, RefOr, Schema};
 use utoipa_axum::PathItemExt;
 
@@ -47,9 +47,14 @@ impl DocumentedRoute {
     }
 
     pub fn add_to_document(&self, document: &mut OpenApi) {
-        let (mut operation, mut schemas) = ((self.operation)(), Vec::new());
-        operation.tags = Some((self.tags)().into_iter().map(str::to_owned).collect());
-        document.paths.add_path_operation((self.path)(), (self.methods)(), operation);
+        // `Paths::add_path_operation` would compile `Clone` for every part of an operation.
+        let item = document.paths.paths.entry((self.path)()).or_default();
+        for method in (self.methods)() {
+            let mut operation = (self.operation)();
+            operation.tags = Some((self.tags)().into_iter().map(str::to_owned).collect());
+            item.merge_operations(PathItem::new(method, operation));
+        }
+        let mut schemas = Vec::new();
         (self.add_schemas)(&mut schemas);
         document.components.get_or_insert_default().schemas.extend(schemas);
     }

@@ -4,7 +4,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use milena_base::collections::{OrdMap, OrdSet};
+use futures_util::future::BoxFuture;
+use milena_base::collections::OrdMap;
 use milena_client::connection::Connection;
 use milena_client::error::ClientError;
 use milena_protocol::ids::NodeId;
@@ -114,15 +115,15 @@ async fn send_batches<J: BatchedRequest>(
 /// Takes the first item of each key. A second item with the same key waits for the next request,
 /// because their results would be indistinguishable. Abandoned items are dropped.
 fn take_batch<J: BatchedRequest>(waiting: &mut Vec<QueuedItem<J>>) -> PendingBatch<J> {
-    let (mut items, mut replies) = (Vec::new(), OrdMap::new());
-    let mut seen = OrdSet::new();
+    let (mut items, mut replies): PendingBatch<J> = (Vec::new(), OrdMap::new());
     let mut others = Vec::new();
     for queued in waiting.drain(..).filter(|queued| !queued.reply.is_closed()) {
-        if !seen.insert(J::key(&queued.item)) {
+        let key = J::key(&queued.item);
+        if replies.contains_key(&key) {
             others.push(queued);
             continue;
         }
-        replies.insert(J::key(&queued.item), queued.reply);
+        replies.insert(key, queued.reply);
         items.push(queued.item);
     }
     *waiting = others;
@@ -139,17 +140,9 @@ async fn send_items<J: BatchedRequest>(
 ) -> Result<(), MissingResponse> {
     let connection = match known.take().filter(|known| !known.is_lost()) {
         Some(connection) => connection,
-        None => network.dial(broker).await.map_err(|error| {
-            debug!(
-                broker = broker.0, %error, "cannot connect to a broker"
-            );
-            MissingResponse::NotSent
-        })?,
+        None => connect(network, broker).await.ok_or(MissingResponse::NotSent)?,
     };
-    let pending = |error: ClientError| {
-        debug!(broker = broker.0, %error, "a broker did not respond");
-        MissingResponse::NoResponse
-    };
+    let pending = |error| no_response(broker, &error);
     let version = connection.version_of::<J::Request>().map_err(pending)?;
     let requests = J::merge_items(items);
     let sent: Vec<_> = requests.iter().map(|request| connection.submit(request, version)).collect();
@@ -159,6 +152,21 @@ async fn send_items<J: BatchedRequest>(
     }
     *known = Some(connection);
     Ok(())
+}
+
+fn connect(network: &BrokerConnector, broker: NodeId) -> BoxFuture<'_, Option<Connection>> {
+    Box::pin(async move {
+        let connection = network.dial(broker).await;
+        if let Err(error) = &connection {
+            debug!(broker = broker.0, %error, "cannot connect to a broker");
+        }
+        connection.ok()
+    })
+}
+
+fn no_response(broker: NodeId, error: &ClientError) -> MissingResponse {
+    debug!(broker = broker.0, %error, "a broker did not respond");
+    MissingResponse::NoResponse
 }
 
 #[cfg(test)]

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use milena_base::collections::OrdMap;
 use milena_client::connection::Connection;
+use milena_client::error::ClientError;
 use milena_protocol::api::Request;
 use milena_protocol::ids::NodeId;
 use parking_lot::Mutex;
@@ -44,13 +46,11 @@ impl BrokerConnectionPool {
             Ok(response) => response.wait().await,
             Err(error) => Err(error),
         };
-        response
-            .inspect_err(|error| {
-                debug!(
-                    broker = broker.0, %error, "a broker did not respond"
-                )
-            })
-            .ok()
+        response.map_err(|error| Self::log_failure(broker, &error)).ok()
+    }
+
+    fn log_failure(broker: NodeId, error: &ClientError) {
+        debug!(broker = broker.0, %error, "a broker did not respond");
     }
 
     /// Returns the connection to a broker, or `None` if it cannot be reached.
@@ -67,17 +67,19 @@ impl BrokerConnectionPool {
         self.by_broker.lock().remove(&broker);
     }
 
-    async fn connect(&self, broker: NodeId) -> Option<Arc<Connection>> {
-        let connection = self.network.dial(broker).await;
-        let connection = connection
-            .inspect_err(|error| {
-                debug!(
-                    broker = broker.0, %error, "cannot connect to a broker"
-                )
-            })
-            .ok()?;
-        let connection = Arc::new(connection);
-        self.by_broker.lock().insert(broker, Arc::clone(&connection));
-        Some(connection)
+    fn connect(&self, broker: NodeId) -> BoxFuture<'_, Option<Arc<Connection>>> {
+        Box::pin(async move {
+            let connection = self.network.dial(broker).await;
+            let connection = connection
+                .inspect_err(|error| {
+                    debug!(
+                        broker = broker.0, %error, "cannot connect to a broker"
+                    )
+                })
+                .ok()?;
+            let connection = Arc::new(connection);
+            self.by_broker.lock().insert(broker, Arc::clone(&connection));
+            Some(connection)
+        })
     }
 }

@@ -1,4 +1,6 @@
 //! Checks a cluster's health through a client.
+//!
+//! The async functions are inline, so that only the crate that awaits them compiles them.
 
 use std::sync::Arc;
 
@@ -57,6 +59,7 @@ impl ClusterHealth {
 /// # Errors
 /// If no broker responds, or the caller may not describe the cluster, which would otherwise look
 /// less healthy than it is.
+#[inline]
 pub async fn check_cluster(admin: &Admin) -> Result<ClusterHealth, ClientError> {
     let topics = admin.list_topics().await?;
     let min_in_sync = min_in_sync_replicas(admin, &topics).await?;
@@ -115,6 +118,7 @@ fn adding_replicas(reassignments: &[Reassignment]) -> OrdMap<(&str, PartitionInd
 }
 
 /// Checks whether a node can stop now. Returns `None` if the cluster has no such node.
+#[inline]
 pub async fn check_stop(admin: &Admin, node: NodeId) -> Result<Option<StopVerdict>, ClientError> {
     let min_in_sync = min_in_sync_replicas(admin, &admin.list_topics().await?).await?;
     let brokers = admin.describe_cluster().await?.brokers;
@@ -146,6 +150,7 @@ pub async fn check_stop(admin: &Admin, node: NodeId) -> Result<Option<StopVerdic
 }
 
 /// Returns the observations of the brokers that respond. Apache Kafka reports none.
+#[inline]
 pub async fn observations(
     admin: &Admin,
     cluster: &ClusterDescription,
@@ -161,6 +166,7 @@ pub async fn observations(
     join_all(queries).await.into_iter().flatten().collect()
 }
 
+#[inline]
 async fn min_in_sync_replicas(
     admin: &Admin,
     topics: &[Arc<Topic>],
@@ -174,6 +180,7 @@ async fn min_in_sync_replicas(
     Ok(by_topic)
 }
 
+#[inline]
 async fn query_broker(admin: &Admin, node: NodeId) -> BrokerResponse {
     let request = async { BrokerReport::request(&*admin.client().broker(node).await?, node).await };
     let (report, state) = match timeout(RESPONSE_TIMEOUT, request).await {
@@ -186,6 +193,7 @@ async fn query_broker(admin: &Admin, node: NodeId) -> BrokerResponse {
 }
 
 /// Requests the quorum status and the reassignments, which only the active controller knows.
+#[inline]
 async fn query_controller(
     admin: &Admin,
 ) -> Result<(Option<QuorumStatus>, Vec<Reassignment>), ClientError> {
@@ -200,6 +208,7 @@ async fn query_controller(
 
 /// Returns the number of voters known to one broker, or 0 if it does not report them. This works
 /// without a quorum leader.
+#[inline]
 async fn count_known_voters(admin: &Admin) -> usize {
     // The broker may still be delaying a request on the connection of `admin`.
     let separate = Admin::new(admin.client().apart());

@@ -338,7 +338,14 @@ impl RequestContext {
 
     /// Frames a response in the request's version.
     pub fn respond<R: Request>(&self, response: &R::Response) -> ResponseAction {
-        self.frame(R::KEY, response, self.version, response_header_version::<R>(self.version))
+        let (version, header_version) = (self.version, response_header_version::<R>(self.version));
+        // Only these are worth a copy of their own.
+        if const { matches!(R::KEY, ApiKey::Produce | ApiKey::Fetch) } {
+            let write_body = |writer: &mut Writer| response.write(writer, version);
+            self.frame_body(R::KEY, write_body, version, header_version)
+        } else {
+            self.frame(R::KEY, response, version, header_version)
+        }
     }
 
     /// Frames a response in a given version.
@@ -349,11 +356,33 @@ impl RequestContext {
         version: i16,
         header_version: i16,
     ) -> ResponseAction {
+        self.frame_erased(key, &|writer| response.write(writer, version), version, header_version)
+    }
+
+    /// Not generic, so that it is compiled once and not for each API.
+    #[inline(never)]
+    fn frame_erased(
+        &self,
+        key: ApiKey,
+        write_body: &dyn Fn(&mut Writer),
+        version: i16,
+        header_version: i16,
+    ) -> ResponseAction {
+        self.frame_body(key, write_body, version, header_version)
+    }
+
+    fn frame_body(
+        &self,
+        key: ApiKey,
+        write_body: impl FnOnce(&mut Writer),
+        version: i16,
+        header_version: i16,
+    ) -> ResponseAction {
         let mut writer = Writer::with_capacity(256);
         writer.plain().extend_from_slice(&[0; 4]);
         let header = ResponseHeader { correlation_id: self.correlation_id };
         header.write(&mut writer, header_version);
-        response.write(&mut writer, version);
+        write_body(&mut writer);
         writer.patch_frame_length();
         if writer.is_contiguous() {
             let frame = std::mem::take(writer.plain());

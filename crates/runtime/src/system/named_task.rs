@@ -2,7 +2,7 @@
 //! run.
 
 use std::future::{Future, poll_fn};
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
@@ -72,6 +72,8 @@ impl TaskBoard {
     where
         F: Future<Output: Send> + Send + 'static,
     {
+        // Boxed first, so that `run` is compiled once per type of output.
+        let future: Pin<Box<dyn Future<Output = F::Output> + Send>> = Box::pin(future);
         tasks::spawn(self.run(name, future))
     }
 

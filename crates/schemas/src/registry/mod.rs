@@ -28,6 +28,7 @@ mod config;
 mod delete;
 mod dispatch;
 mod error;
+pub mod forwarding;
 mod invariants;
 mod lookups;
 mod matching;
