@@ -365,8 +365,6 @@ macro_rules! message_struct {
                 &[$(<$type as $crate::message::Wire>::MIN_BYTES),*],
             );
 
-            // Not inlined, or each array and option of the struct would have another copy.
-            #[inline(never)]
             fn encode(
                 &self,
                 writer: &mut $crate::message::Writer,
@@ -383,7 +381,6 @@ macro_rules! message_struct {
             }
 
             #[allow(unused_mut, reason = "structs without fields")]
-            #[inline(never)]
             fn decode(
                 reader: &mut $crate::message::Reader,
                 context: $crate::message::Context,

@@ -223,7 +223,6 @@ impl Reader {
     }
 
     /// Reads the length of an array, and charges its elements to the limits of the frame.
-    #[inline(never)]
     fn array_length(
         &mut self,
         context: Context,
@@ -242,7 +241,6 @@ impl Reader {
     }
 
     /// Calls `read` for each element of an array.
-    #[inline(never)]
     fn array_elements(
         &mut self,
         count: usize,
@@ -358,11 +356,6 @@ impl Writer {
             (false, true) => self.fixed(length.map_or(-1, |length| length as i16).to_be_bytes()),
             (false, false) => self.fixed(length.map_or(-1, |length| length as i32).to_be_bytes()),
         }
-    }
-
-    #[inline(never)]
-    fn array_length(&mut self, length: Option<usize>, context: Context) {
-        self.length(length, context.flexible, false);
     }
 
     #[inline]
@@ -668,7 +661,7 @@ impl<T: Wire> Wire for Vec<T> {
     const KIND: Kind = Kind::Array(&T::KIND);
     const MIN_BYTES: usize = 1;
     fn encode(&self, writer: &mut Writer, context: Context) {
-        writer.array_length(Some(self.len()), context);
+        writer.length(Some(self.len()), context.flexible, false);
         let element = Context { nullable: false, ..context };
         for item in self {
             item.encode(writer, element);
@@ -681,7 +674,7 @@ impl<T: Wire> Wire for Vec<T> {
 
 impl<T: Wire> Nullable for Vec<T> {
     fn encode_null(writer: &mut Writer, context: Context) {
-        writer.array_length(None, context);
+        writer.length(None, context.flexible, false);
     }
     fn decode_nullable(reader: &mut Reader, context: Context) -> Result<Option<Self>, DecodeError> {
         let Some(count) = reader.array_length(context, T::MIN_BYTES, size_of::<T>())? else {
