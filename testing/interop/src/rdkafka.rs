@@ -106,19 +106,39 @@ const ADMIN_PARTS: [&str; 18] = [
     "test_AlterConsumerGroupOffsets",
     "test_ListConsumerGroupOffsets",
 ];
-/// A file of the tests, a line in it, and its replacement. The test closes or destroys its
-/// consumers in turn without polling, so the later ones get new assignments. librdkafka can hang if
-/// one is waiting for its callback then, so all consumers unsubscribe first.
-const CORRECTION: [&str; 3] = [
-    "0113-cooperative_rebalance.cpp",
-    "    if (i & 1)\n",
-    "  }
+/// The test that meets races in librdkafka.
+const CORRECTED_TEST: &str = "0113-cooperative_rebalance.cpp";
+/// Lines of that test, and their replacements.
+const CORRECTIONS: [(&str, &str); 2] = [
+    // If a rebalance overtakes a ListOffsets request, librdkafka repeats the request, even for a
+    // partition that it has revoked or already reads, and delivers the records twice. With
+    // committed offsets it sends none.
+    (
+        "  produce_msgs(ptopics);\n",
+        "  produce_msgs(ptopics);
+  vector<RdKafka::TopicPartition *> starts;
+  for (int i = 0; i < N_PARTS_PER_TOPIC; i++) {
+    starts.push_back(RdKafka::TopicPartition::create(topic_name_1, i, 0));
+    starts.push_back(RdKafka::TopicPartition::create(topic_name_2, i, 0));
+  }
+  if (RdKafka::ErrorCode err = consumers[0]->commitSync(starts))
+    Test::Fail(RdKafka::err2str(err));
+  RdKafka::TopicPartition::destroy(starts);
+",
+    ),
+    // The test closes or destroys its consumers in turn without polling, so the later ones get new
+    // assignments. librdkafka can hang if one is waiting for its callback then, so all consumers
+    // unsubscribe first.
+    (
+        "    if (i & 1)\n",
+        "  }
   for (int i = 0; i < N_CONSUMERS; i++)
     Test::unsubscribe(consumers[i]);
   poll_all_consumers(consumers, rebalance_cbs, N_CONSUMERS, 3000);
   for (int i = 0; i < N_CONSUMERS; i++) {
     if (i & 1)
 ",
+    ),
 ];
 /// The runner's status for a test that passed.
 const PASSED: &str = "PASSED";
@@ -299,7 +319,7 @@ fn build_tests(place: &TestEnvironment) -> TaskResult<PathBuf> {
     let sources = sources(place)?;
     let copy = place.installed.join("librdkafka");
     let mark = copy.join("compiled");
-    let wanted = format!("{} {CORRECTION:?}", sources.display());
+    let wanted = format!("{} {CORRECTIONS:?}", sources.display());
     let tests = copy.join("tests");
     if fs::read_to_string(&mark).is_ok_and(|found| found == wanted) {
         return Ok(tests);
@@ -329,13 +349,16 @@ fn build_tests(place: &TestEnvironment) -> TaskResult<PathBuf> {
 }
 
 fn correct_test(tests: &Path) -> TaskResult {
-    let [name, line, replacement] = CORRECTION;
-    let path = tests.join(name);
-    let text = fs::read_to_string(&path).map_err(TaskError::context("cannot read a test"))?;
-    if text.matches(line).count() != 1 {
-        return Err(TaskError::new(format!("{name} has changed; check its correction")));
+    let path = tests.join(CORRECTED_TEST);
+    let mut text = fs::read_to_string(&path).map_err(TaskError::context("cannot read a test"))?;
+    for (line, replacement) in CORRECTIONS {
+        if text.matches(line).count() != 1 {
+            let message = format!("{CORRECTED_TEST} has changed; check its corrections");
+            return Err(TaskError::new(message));
+        }
+        text = text.replace(line, replacement);
     }
-    write(&path, &text.replace(line, replacement))
+    write(&path, &text)
 }
 
 /// Prepares one step of the compilation.
