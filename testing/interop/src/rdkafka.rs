@@ -109,7 +109,7 @@ const ADMIN_PARTS: [&str; 18] = [
 /// The test that meets races in librdkafka.
 const CORRECTED_TEST: &str = "0113-cooperative_rebalance.cpp";
 /// Lines of that test, and their replacements.
-const CORRECTIONS: [(&str, &str); 2] = [
+const CORRECTIONS: [(&str, &str); 3] = [
     // If a rebalance overtakes a ListOffsets request, librdkafka repeats the request, even for a
     // partition that it has revoked or already reads, and delivers the records twice. With
     // committed offsets it sends none.
@@ -137,6 +137,16 @@ const CORRECTIONS: [(&str, &str); 2] = [
   poll_all_consumers(consumers, rebalance_cbs, N_CONSUMERS, 3000);
   for (int i = 0; i < N_CONSUMERS; i++) {
     if (i & 1)
+",
+    ),
+    // A consumer that exceeds `max.poll.interval.ms` leaves. If the response arrives before its
+    // main thread continues, librdkafka before 2.15 notices the lost partitions only after a poll.
+    (
+        "    expected_cb2_revoke_call_cnt++;\n",
+        "    expected_cb2_revoke_call_cnt++;
+  }
+  while (variation == 2 && !c1->assignment_lost() && !rebalance_cb1.lost_call_cnt) {
+    Test::poll_once(c1, 500);
 ",
     ),
 ];
