@@ -229,7 +229,10 @@ impl LibrdkafkaTestRun {
         let address = server.address();
         write(&configuration, &format!("bootstrap.servers={address}\n{CONFIGURATION}"))?;
         let runner = || {
-            ExternalProgram::new(tests.join("test-runner"), LIMIT)
+            // After a failed test the runner ends with `abort`, which discards a buffered summary.
+            ExternalProgram::new("stdbuf", LIMIT)
+                .arg("--output=L")
+                .arg(tests.join("test-runner"))
                 .arg("-L")
                 .env("RDKAFKA_TEST_CONF", &configuration)
                 .env("TEST_KAFKA_VERSION", VERSION)
@@ -258,7 +261,12 @@ impl LibrdkafkaTestRun {
                 said += alone(ADMIN).env("SUBTESTS", part).output()?;
             }
         }
-        self.check_summary(&said, checks)
+        let log_name = format!("librdkafka-own-{}-{}.log", self.scenario, self.groups);
+        let log = place.installed.join(log_name);
+        write(&log, &format!("{}{}", said.stderr, said.stdout))?;
+        self.check_summary(&said, checks).map_err(|failure| {
+            TaskError::new(format!("{failure}\nthe whole output is in {}", log.display()))
+        })
     }
 
     /// Counts the tests that passed, and reports the others.
@@ -277,7 +285,6 @@ impl LibrdkafkaTestRun {
             return Ok(());
         }
         let rest: Vec<String> = rest.iter().map(TestSummaryRow::to_string).collect();
-        // The runner aborts when a test has failed, so its summary may be incomplete.
         let lines: Vec<&str> = said.stderr.lines().collect();
         let first = lines.iter().position(|line| line.contains(COMPLAINT));
         let (before, complaints) = lines.split_at(first.unwrap_or(lines.len()));
