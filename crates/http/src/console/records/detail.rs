@@ -28,6 +28,8 @@ const MAX_CHARACTERS: usize = 2_200_000;
 const MAX_HEADERS: usize = 500;
 /// The number of characters shown of a header's value.
 const HEADER_CHARACTERS: usize = 20_000;
+/// How long to wait for a new leader's high watermark, which can be below an acknowledged record.
+const CATCH_UP_MS: i32 = 1500;
 
 /// A record as it is stored, with the memory reserved for it.
 pub struct StoredRecord {
@@ -48,7 +50,11 @@ pub async fn read_record(
     let offset = read_offset(input.text("offset"))?;
     let mut wanted = context.read_request(topic, partition.0).await?;
     (wanted.offset, wanted.limit) = (offset, 1);
-    let page = context.read(&wanted).await?;
+    let mut page = context.read(&wanted).await?;
+    if page.high_watermark <= offset {
+        (wanted.max_wait_ms, wanted.leaders) = (CATCH_UP_MS, wanted.leaders.apart());
+        page = context.read(&wanted).await?;
+    }
     let record = page.records.into_iter().find(|record| record.offset == offset);
     let record = record.ok_or_else(|| {
         Failure::not_found(format!(
