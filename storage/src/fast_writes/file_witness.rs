@@ -38,8 +38,9 @@ const MIRROR_GUARD_START: &str = "\n# Mirroring";
 const MIRROR_GUARD: &str = "\n# Mirroring is in use. An earlier release would accept writes to \
                             mirrors and to\n# read-only topics.\nversion=milena-mirroring\n";
 const LEVEL_GUARD_START: &str = "\n# milena.version is 5";
+/// Those releases compare the text with `1`. Kafka's `add-controller` must still read a number.
 const LEVEL_GUARD: &str = "\n# milena.version is 5. Releases up to 0.4.0 would deliver records \
-                           early or out of order.\nversion=milena-level-5\n";
+                           early or out of order.\nversion=01\n";
 
 /// The name of a witness. Patterns such as `write-buffer*` must not match it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

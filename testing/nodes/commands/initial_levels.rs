@@ -68,7 +68,7 @@ fn raising_to_a_passed_level_succeeds_and_changes_nothing() {
 fn from_level_5_a_directory_has_a_version_that_earlier_releases_reject() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("meta.properties");
-    let is_guarded = || std::fs::read_to_string(&path).unwrap().contains("version=milena-level-5");
+    let is_guarded = || std::fs::read_to_string(&path).unwrap().contains("\nversion=01\n");
     let node = Process::start(directory.path(), &["milena.initial.version=4"]);
     assert!(!is_guarded());
     node.run("cluster features upgrade milena.version=5");
