@@ -68,6 +68,11 @@ pub const SUITES: &[InteropSuite] = &[
         "the console's jobs in Chromium, with and without permissions, and accessibility",
     ),
     on_own_nodes(
+        "zookeeper",
+        coordination::zookeeper,
+        "random requests compared with Apache ZooKeeper, zkCli, and locks under faults",
+    ),
+    on_own_nodes(
         "console-scale",
         console::scale,
         "no console page takes over 200 ms with 40,000 partitions",
@@ -235,11 +240,6 @@ pub const SUITES: &[InteropSuite] = &[
         "racing-writers",
         coordination::racing_writers,
         "conditional appends of ten Java and librdkafka writers, kill -9 of leaders",
-    ),
-    on_own_nodes(
-        "zookeeper",
-        coordination::zookeeper,
-        "random requests compared with Apache ZooKeeper, zkCli, and locks under faults",
     ),
     on_own_nodes(
         "zookeeper-own",
