@@ -44,7 +44,7 @@ fn run(seed: u64, bug: Bug) -> Result<(), String> {
 
 #[test]
 fn only_an_outlier_is_demoted_once_and_partitions_stay_writable() {
-    for seed in 0..quick_or_long(60, 2000) {
+    for seed in 0..quick_or_long(100, 2000) {
         assert_eq!(run(seed, Bug::None), Ok(()), "seed {seed}");
     }
 }

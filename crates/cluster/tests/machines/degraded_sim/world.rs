@@ -147,7 +147,8 @@ impl World {
             node.write_began_at = now;
         }
         node.check_began_at.take_if(|at| now - *at >= node.sync_ms);
-        if node.monitor.deadline().is_none() && !now.is_multiple_of(700) {
+        // With the exact period of a sync, every sample could fall on the start of a write.
+        if node.monitor.deadline().is_none() && !now.is_multiple_of(650) {
             return;
         }
         let write_wait = Duration::from_millis(now - node.write_began_at);
