@@ -10,6 +10,7 @@ use milena_protocol::record::expansion::estimate_plain_bytes;
 use milena_protocol::record::expected_offset::{EXPECTED_OFFSET_HEADER, expected_base_offset};
 use milena_protocol::record::outline::{Outlines, Scratch};
 use milena_protocol::record::rebuild::stream::{rebuild, visit_records};
+use milena_protocol::record::run::Batches;
 use milena_runtime::telemetry::otlp::trace_parent::trace_parents;
 use milena_storage::{ProducerSnapshot, remote_batches};
 
@@ -56,7 +57,11 @@ pub fn readers() -> Harness {
 fn read(bytes: &Bytes, scratch: &mut Scratch) -> Outcome {
     let _ = trace_parents(bytes).count();
     let _ = remote_batches::skip_empty(bytes, Offset(1));
-    ProducerSnapshot::default().apply(bytes);
+    // Like the broker, which applies only the batches within the offsets of a log.
+    let mut producers = ProducerSnapshot::default();
+    for batch in Batches::new(bytes).filter(|it| (0..i64::MAX / 2).contains(&it.last_offset().0)) {
+        producers.apply(batch.bytes());
+    }
     let Ok((batch, _)) = Batch::parse(bytes) else { return Ok(false) };
     let _ = estimate_plain_bytes(&batch);
     let _ = check_delivery_times(&batch, batch.max_timestamp(), 1_000, scratch);
