@@ -39,7 +39,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// Prints a table, and fails if a crate exceeds its budget or has none.
 pub fn command(root: &Path) -> TaskResult {
     let mut cargo = plain_cargo(root);
-    cargo.args(["build", "--release", "--message-format=json-render-diagnostics"]);
+    cargo.args(["build", "--release", "-p", "milena", "--message-format=json-render-diagnostics"]);
     let built = cargo.stderr(Stdio::inherit()).output().map_err(TaskError::context("cargo"))?;
     if !built.status.success() {
         return Err(TaskError::new("the release build has failed"));
