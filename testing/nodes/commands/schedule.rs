@@ -90,6 +90,19 @@ fn a_consumer_that_may_use_any_group_cannot_change_the_progress_of_copies() {
 }
 
 #[test]
+fn acl_check_requires_alter_on_the_cluster_to_change_the_progress_of_copies() {
+    let shell = start();
+    let allowed = || {
+        let checks = shell.json("acl check bob read delete describe --group __milena_schedule");
+        [0_usize, 1, 2].map(|index| checks[index]["is_allowed"].as_bool().unwrap())
+    };
+    shell.run("acl add bob all --group *");
+    assert_eq!(allowed(), [false, false, true]);
+    shell.run("acl add bob alter --cluster");
+    assert_eq!(allowed(), [true, true, true]);
+}
+
+#[test]
 fn produce_reports_a_time_that_would_not_be_kept() {
     let shell = start();
     shell.run("topic create plain");

@@ -9,11 +9,16 @@ use milena_client::admin::{
 use milena_cluster::authorization::{
     AclIndex, AclRequest, AclSubject, AuthorizationReason, StandardAuthorizer,
 };
+use milena_cluster::configs::queues::SCHEDULE_GROUP;
+use milena_protocol::acl::CLUSTER_NAME;
 use milena_protocol::ids::Uuid;
 use milena_protocol::metadata_record::AccessControlEntryRecord;
 
 /// An address that no client has, so that it matches only ACLs for all addresses.
 const NO_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+/// For this group, Alter on the cluster replaces Read and Delete.
+const RESERVED_GROUP: (AclResourceType, &str) = (AclResourceType::Group, SCHEDULE_GROUP);
+const CLUSTER: (AclResourceType, &str) = (AclResourceType::Cluster, CLUSTER_NAME);
 
 /// All that decides access to one resource. It is evaluated with the brokers' own code.
 #[derive(Debug)]
@@ -57,16 +62,20 @@ impl AccessRules {
     pub async fn load(
         admin: &Admin,
         authorizer: StandardAuthorizer,
-        (resource_type, name): (AclResourceType, &str),
+        resource: (AclResourceType, &str),
     ) -> Result<Self, ClientError> {
-        let filter = AclFilter {
+        let filter = |(resource_type, name): (AclResourceType, &str)| AclFilter {
             resource_type: Some(resource_type),
             resource_name: Some(name.to_owned()),
             pattern: AclPatternFilter::Match,
             ..Default::default()
         };
-        let acls = admin.describe_acls(&filter).await?;
-        Ok(Self::new(authorizer, (resource_type, name.to_owned()), acls))
+        let mut acls = admin.describe_acls(&filter(resource)).await?;
+        if resource == RESERVED_GROUP {
+            let cluster_acls = admin.describe_acls(&filter(CLUSTER)).await?;
+            acls.extend(cluster_acls);
+        }
+        Ok(Self::new(authorizer, (resource.0, resource.1.to_owned()), acls))
     }
 
     fn new(
@@ -106,7 +115,13 @@ impl AccessRules {
     ) -> Explanation {
         let (kind, name) = principal.split_once(':').unwrap_or(("User", principal));
         let subject = AclSubject { kind, name, address: host.unwrap_or(NO_ADDRESS) };
-        let (resource_type, resource_name) = (self.resource.0, self.resource.1.as_str());
+        let resource = (self.resource.0, self.resource.1.as_str());
+        let (operation, (resource_type, resource_name)) = match operation {
+            AclOperation::Read | AclOperation::Delete if resource == RESERVED_GROUP => {
+                (AclOperation::Alter, CLUSTER)
+            }
+            _ => (operation, resource),
+        };
         let request = AclRequest { subject, operation, resource_type, resource_name };
         let decision = self.authorizer.decide(&self.index, &request);
         let mut explanation = Explanation {
