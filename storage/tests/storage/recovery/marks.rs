@@ -7,7 +7,9 @@ use std::sync::Arc;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::run::Batches;
 use milena_storage::disk::FaultDisk;
-use milena_storage::{AppendError, LogConfig, RealDisk, inspect_damage};
+use milena_storage::{
+    AppendError, DamageKind, DamagedRange, Log, LogConfig, ReadLimit, RealDisk, inspect_damage,
+};
 
 use super::stopped_log::{LAST_EPOCH, LogOpener, Stop, StoppedLog};
 use crate::segment_repair::fixture::{Replica, damage_batch, flip, positions};
@@ -211,7 +213,9 @@ fn a_torn_power_cut_leaves_no_damage_and_erases_nothing_intact() {
 pub fn check_torn_power_cuts(open_log: LogOpener) {
     // The lost sector ends in an intact header, with the file, and after a base offset.
     let seeds = (0..milena_seeds::quick_or_long(40, 2000)).chain([65, 132, 1739]);
-    let interrupted = (0..milena_seeds::quick_or_long(10, 500)).map(|seed| (seed, true));
+    // A segment between two others is empty.
+    let interrupted = (0..milena_seeds::quick_or_long(10, 500)).chain([139]);
+    let interrupted = interrupted.map(|seed| (seed, true));
     for (seed, is_interrupted) in seeds.map(|seed| (seed, false)).chain(interrupted) {
         let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
         let mut random = milena_seeds::Rng::from_state(seed);
@@ -235,10 +239,37 @@ pub fn check_torn_power_cuts(open_log: LogOpener) {
         }
         let directory = open_directory(root.path(), Arc::new(disk));
         let log = open_log(&directory, config);
-        assert_eq!(inspect_damage(&log.reader(), NOW), Ok(Vec::new()), "seed {seed}");
+        let damage = inspect_damage(&log.reader(), NOW).unwrap();
+        if is_interrupted && !damage.is_empty() {
+            check_reported_gaps(&log, &damage, &written, synced, seed);
+            continue;
+        }
+        assert_eq!(damage, [], "seed {seed}");
         let found = batches(&log);
         assert!(found.len() as u64 >= synced && written.starts_with(&found), "seed {seed}");
         assert_eq!(log.incomplete().filter(|_| !is_interrupted), None, "seed {seed}");
+    }
+}
+
+/// A log that cannot prove its end keeps the intact segments after a gap, and reports exactly the
+/// batches that it lacks. None of them is among the first `synced`.
+fn check_reported_gaps(
+    log: &Log,
+    gaps: &[DamagedRange],
+    written: &[Vec<u8>],
+    synced: u64,
+    seed: u64,
+) {
+    assert!(gaps.iter().all(|gap| gap.kind == DamageKind::Missing), "seed {seed}: {gaps:?}");
+    let (written, end) = (written.concat(), log.log_end_offset());
+    let below_end = Batches::new(&written).take_while(|batch| batch.base_offset() < end);
+    for (number, batch) in (1..).zip(below_end) {
+        let offset = batch.base_offset();
+        let read = log.reader().read(offset, ReadLimit::new(end, 1 << 20));
+        let is_kept = read.is_ok_and(|slice| slice.records.starts_with(batch.bytes()));
+        let is_reported = gaps.iter().any(|gap| gap.offsets.contains(&offset));
+        assert_ne!(is_kept, is_reported, "seed {seed}, batch {number}");
+        assert!(is_kept || number > synced, "seed {seed}: the synced batch {number} is lost");
     }
 }
 
