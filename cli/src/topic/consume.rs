@@ -224,7 +224,7 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> CliResult {
                 consumer.unassign(topic, *partition);
             }
         }
-        if ends && consumer.is_at_end() {
+        if ends && consumer.confirm_end().await? {
             break;
         }
         match consumer.take_stall() {

@@ -122,7 +122,10 @@ async fn read_on(
             commit(consumer, &mut done).await?;
         }
         if membership.exits && consumer.is_at_end() {
-            break;
+            commit(consumer, &mut done).await?;
+            if consumer.confirm_end().await? {
+                break;
+            }
         }
         match consumer.take_stall() {
             Some(error) if membership.exits && membership.has_timeout => {

@@ -103,7 +103,7 @@ pub(super) async fn read_to_end(
                 return Ok(());
             }
         }
-        if consumer.is_at_end() {
+        if consumer.confirm_end().await? {
             return Ok(());
         }
     }

@@ -287,6 +287,14 @@ impl GroupConsumer {
             && self.consumer.is_at_end()
     }
 
+    /// As [`GroupConsumer::is_at_end`], with the lookup of [`Consumer::confirm_end`].
+    ///
+    /// # Errors
+    /// As [`Consumer::confirm_end`].
+    pub async fn confirm_end(&mut self) -> Result<bool, ClientError> {
+        Ok(self.is_at_end() && self.consumer.confirm_end().await?)
+    }
+
     /// Moves the position of an assigned partition to `start`.
     pub fn seek(&mut self, topic: &str, partition: PartitionIndex, start: Start) {
         if self.placed.contains(&(Arc::from(topic), partition)) {

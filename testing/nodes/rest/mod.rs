@@ -19,6 +19,7 @@ mod lags;
 mod metrics;
 mod mirrors;
 mod monitoring;
+mod new_leader;
 mod offsets;
 mod openapi;
 mod operations;

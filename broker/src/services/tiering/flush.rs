@@ -16,11 +16,13 @@ impl Tiering {
     pub fn begin_flush(&self, topic: Option<&str>) {
         for log in self.led_logs(topic) {
             let offsets = log.partition.reader().offsets();
-            if offsets.flushed_offset < offsets.high_watermark {
-                log.partition.begin_sync(offsets.high_watermark);
+            // A new leader's high watermark may still be below acknowledged records.
+            let end = offsets.high_watermark.max(log.partition.leadership_start());
+            if offsets.flushed_offset < end {
+                log.partition.begin_sync(end);
             }
-            log.state.lock().flush_end = offsets.high_watermark;
-            if log.partition.reader().uploaded_end() < Some(offsets.high_watermark) {
+            log.state.lock().flush_end = end;
+            if log.partition.reader().uploaded_end() < Some(end) {
                 log.changed.notify_one();
             }
         }
@@ -46,6 +48,9 @@ impl Tiering {
             let obstacle = match state.error.as_ref().or(state.audit.as_ref()) {
                 Some(error) => Some(error.to_string()),
                 None if is_disabled => Some("remote.log.copy.disable is true".to_owned()),
+                None if partition.is_catching_up() && uploaded_end >= stable_end => {
+                    Some("its new leader is waiting for in-sync replicas".to_owned())
+                }
                 None if (stable_end..state.flush_end).contains(&uploaded_end) => {
                     Some(format!("a transaction is open from offset {stable_end} on"))
                 }

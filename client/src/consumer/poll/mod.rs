@@ -92,6 +92,8 @@ struct AssignedPartition {
     generation: u64,
     is_paused: bool,
     ends: Option<Ends>,
+    /// The lowest end offset that a lookup has returned.
+    confirmed_end: Option<Offset>,
     /// A lookup of its start is in flight.
     is_sought: bool,
     /// When the start was requested.
@@ -128,6 +130,15 @@ impl AssignedPartition {
             (self.position, self.position_epoch) = (self.fetched, self.fetched_epoch);
         }
     }
+
+    fn is_complete(&self) -> bool {
+        self.confirmed_end.is_some() && self.position >= self.confirmed_end
+    }
+}
+
+fn no_leader(key: &Key) -> ClientError {
+    let rejected = Refused { code: ErrorCode::LEADER_NOT_AVAILABLE, message: None };
+    rejected.of(format!("the leader of {} {}", key.0, key.1))
 }
 
 impl Consumer {
@@ -170,6 +181,7 @@ impl Consumer {
             generation,
             is_paused: false,
             ends: None,
+            confirmed_end: None,
             is_sought: false,
             unplaced_at: Instant::now(),
             is_stale: false,
@@ -260,6 +272,56 @@ impl Consumer {
             })
     }
 
+    /// As [`Consumer::is_at_end`], but also looks up the end offsets, because the fetch responses
+    /// of a new leader can end before acknowledged records (KIP-207).
+    ///
+    /// # Errors
+    /// When a leader rejects the lookup, or does not know its end within the retry timeout.
+    pub async fn confirm_end(&mut self) -> Result<bool, ClientError> {
+        if !self.is_at_end() {
+            return Ok(false);
+        }
+        let (started_at, after) = (Instant::now(), self.client.options().patience);
+        let mut backoff = Backoff::default();
+        loop {
+            let is_late = started_at.elapsed() >= after;
+            match self.look_up_ends().await {
+                Ok(()) => return Ok(self.partitions.values().all(AssignedPartition::is_complete)),
+                Err(error) if !error.is_retriable() => return Err(error),
+                Err(error) if is_late => {
+                    let what = "the end of the log was not confirmed".to_owned();
+                    return Err(ClientError::GaveUp { what, after, last: Some(error.to_string()) });
+                }
+                Err(_) => sleep_until(Instant::now() + backoff.next_delay()).await,
+            }
+            let mut names: Vec<&str> = self.partitions.keys().map(|key| &*key.0).collect();
+            names.dedup();
+            // If this fails, so does the next lookup.
+            let _ = self.client.refresh(Topics::Named(&names), false).await;
+        }
+    }
+
+    async fn look_up_ends(&mut self) -> Result<(), ClientError> {
+        let metadata = self.client.metadata();
+        let mut lookups: BTreeMap<NodeId, Vec<StartLookup>> = BTreeMap::new();
+        for (key, assigned) in self.partitions.iter().filter(|(_, it)| !it.is_complete()) {
+            let (node_id, epoch) = metadata.leader(&key.0, key.1).ok_or_else(|| no_leader(key))?;
+            let (key, generation) = (key.clone(), assigned.generation);
+            let lookup = StartLookup { key, start: Start::End, epoch, generation };
+            lookups.entry(node_id).or_default().push(lookup);
+        }
+        for (node_id, lookups) in lookups {
+            let (client, isolation) = (self.client.clone(), self.options.isolation);
+            for (lookup, end) in start::resolve_starts(client, isolation, node_id, lookups).await {
+                let end = end?;
+                if let Some(assigned) = self.partitions.get_mut(&lookup.key) {
+                    assigned.confirmed_end = Some(assigned.confirmed_end.unwrap_or(end).min(end));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the error of a partition whose fetches have failed for the client's retry timeout,
     /// at most once per such period. [`Consumer::poll`] keeps retrying them without an error.
     pub fn take_stall(&mut self) -> Option<ClientError> {
@@ -347,8 +409,7 @@ impl Consumer {
                 continue;
             }
             let Some((node_id, epoch)) = metadata.leader(&key.0, key.1) else {
-                let rejected = Refused { code: ErrorCode::LEADER_NOT_AVAILABLE, message: None };
-                assigned.fail(rejected.of(format!("the leader of {} {}", key.0, key.1)));
+                assigned.fail(no_leader(key));
                 continue;
             };
             let (key, generation) = (key.clone(), assigned.generation);

@@ -67,7 +67,7 @@ pub async fn read(
         None => at.earliest_offset(topic, *index).await?,
     };
     wanted.limit = range.limit.unwrap_or(DEFAULT_LIMIT).min(MAX_LIMIT);
-    let shown = at.read(&wanted).await?;
+    let shown = at.read_confirmed(&wanted).await?;
     let ReadRequest { offset, limit, .. } = wanted;
     let path = format!("/topics/{topic}/partitions/{index}/records");
     let page = |offset| at.url(&format!("{path}?offset={offset}&limit={limit}"));

@@ -10,6 +10,7 @@ use axum::http::StatusCode;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::admission::MEMORY_WAIT_TIMEOUT;
 use milena_broker::api::fetch;
+use milena_client::admin::OffsetSpec;
 use milena_client::consumer::Isolation;
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::metadata::image::MetadataImage;
@@ -316,6 +317,45 @@ impl HttpRequestContext {
             let shown = RecordPage { room: Some(reserve_memory(needed_bytes).await?), ..shown() };
             page = page_of(shown, needed_bytes);
         }
+    }
+
+    /// As [`HttpRequestContext::read`], for a caller that takes the high watermark for the end.
+    /// That of a new leader can be below acknowledged records (KIP-207).
+    pub async fn read_confirmed(&self, wanted: &ReadRequest) -> Result<RecordPage, Failure> {
+        let mut page = self.read(wanted).await?;
+        if page.next_offset >= page.high_watermark
+            && let Some(end) = self.confirmed_end(wanted).await?
+            && end.0 > page.high_watermark
+        {
+            if page.records.is_empty() {
+                drop(page);
+                page = self.read(wanted).await?;
+            }
+            page.high_watermark = page.high_watermark.max(end.0);
+        }
+        Ok(page)
+    }
+
+    /// Waits until the leader knows its end offset. Returns `None` if no leader responds, so that a
+    /// local replica can stand in.
+    async fn confirmed_end(&self, wanted: &ReadRequest) -> Result<Option<Offset>, Failure> {
+        let ReadRequest { topic, index, .. } = wanted;
+        let lookup = [((topic.clone(), PartitionIndex(*index)), OffsetSpec::Latest)].into();
+        let (admin, deadline) = (self.admin(), Instant::now() + LEADER_CHANGE_TIMEOUT);
+        while Instant::now() < deadline {
+            let Ok(leader) = self.leader(topic, *index) else { return Ok(None) };
+            let request = admin.offsets_at_broker(leader, &lookup, Isolation::ReadUncommitted);
+            let found = tokio::time::timeout(LEADER_CHANGE_TIMEOUT, request).await;
+            match found.unwrap_or_default().into_values().next() {
+                Some(Ok(found)) => return Ok(Some(found.offset)),
+                Some(Err(error)) if error.code() == Some(ErrorCode::OFFSET_NOT_AVAILABLE) => {}
+                _ => return Ok(None),
+            }
+            tokio::time::sleep(MAX_RETRY_DELAY).await;
+        }
+        Err(Failure::not_ready(format!(
+            "the new leader of {topic}-{index} does not know its end offset yet; retry"
+        )))
     }
 
     async fn rejected(&self, wanted: &ReadRequest, code: ErrorCode) -> Failure {

@@ -28,8 +28,6 @@ const MAX_CHARACTERS: usize = 2_200_000;
 const MAX_HEADERS: usize = 500;
 /// The number of characters shown of a header's value.
 const HEADER_CHARACTERS: usize = 20_000;
-/// How long to wait for a new leader's high watermark, which can be below an acknowledged record.
-const CATCH_UP_MS: i32 = 1500;
 
 /// A record as it is stored, with the memory reserved for it.
 pub struct StoredRecord {
@@ -52,8 +50,7 @@ pub async fn read_record(
     (wanted.offset, wanted.limit) = (offset, 1);
     let mut page = context.read(&wanted).await?;
     if page.high_watermark <= offset {
-        (wanted.max_wait_ms, wanted.leaders) = (CATCH_UP_MS, wanted.leaders.apart());
-        page = context.read(&wanted).await?;
+        page = context.read_confirmed(&wanted).await?;
     }
     let record = page.records.into_iter().find(|record| record.offset == offset);
     let record = record.ok_or_else(|| {
