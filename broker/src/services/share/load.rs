@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_cluster::configs::{ShareOffsetReset, group_keys};
-use milena_cluster::metadata::image::QUEUES_LEVEL;
 use milena_coordinators::share::partition::{AppendTimes, SharePartition, SharePartitionStart};
 use milena_coordinators::share::state::{SharePartitionKey, ShareState, ShareStateChange};
 use milena_protocol::error_code::ErrorCode;
@@ -65,18 +64,18 @@ async fn read_state(
     epoch: LeaderEpoch,
 ) -> Result<ShareState, ErrorCode> {
     let states = &context.states;
-    // A reset by an earlier release keeps the old epoch, and so would look like a loss.
-    let trusts_epoch = context.metadata.image().milena_version() >= QUEUES_LEVEL;
+    // Other groups may have been reset by 0.4.0, which keeps the old epoch, as after a loss.
+    let scans = context.partition_settings(key).scans();
     // The read replaces the stored epoch.
-    let written_in = match trusts_epoch {
+    let written_in = match scans {
         true => states.summary(key, epoch).await?.leader_epoch,
         false => epoch,
     };
     let state = states.read(key, epoch).await?;
     let log_end = partition.reader().offsets().log_end_offset;
     let end = partition.reader().end_offset_for_epoch(written_in).map_or(log_end, |it| it.1);
-    let has_passed = (trusts_epoch && state.start > Some(end))
-        || state.batches.last().is_some_and(|it| it.last >= end);
+    let has_passed =
+        (scans && state.start > Some(end)) || state.batches.last().is_some_and(|it| it.last >= end);
     // A mirror gets the same records again.
     if partition.is_mirror() || !has_passed {
         return Ok(state);

@@ -301,21 +301,16 @@ fn a_new_share_group_keeps_its_state_in_a_power_cut() {
 
 #[test]
 fn finished_ranges_do_not_cover_the_offsets_that_an_unclean_election_reuses() {
-    deliver_across_an_unclean_election("key", Acknowledgement::Release);
+    deliver_across_an_unclean_election(Acknowledgement::Release);
 }
 
 #[test]
 fn a_caught_up_queue_receives_the_offsets_that_an_unclean_election_reuses() {
-    deliver_across_an_unclean_election("key", Acknowledgement::Accept);
-}
-
-#[test]
-fn a_group_without_key_order_receives_the_offsets_that_an_unclean_election_reuses() {
-    deliver_across_an_unclean_election("none", Acknowledgement::Accept);
+    deliver_across_an_unclean_election(Acknowledgement::Accept);
 }
 
 /// `first` is the outcome of the first record, which decides whether the start offset advances.
-fn deliver_across_an_unclean_election(ordering: &'static str, first: Acknowledgement) {
+fn deliver_across_an_unclean_election(first: Acknowledgement) {
     Machines::simulate(&[Range { start: 0, end: 3 }], async move |machines| {
         let admin = connect(0..3).await;
         upgrade(&admin, MILENA_VERSION, QUEUES_LEVEL).await;
@@ -323,7 +318,7 @@ fn deliver_across_an_unclean_election(ordering: &'static str, first: Acknowledge
         let topic = topic.config("min.insync.replicas", "1");
         create(&admin, NewTopic { assignment: vec![vec![NodeId(1), NodeId(2)]], ..topic }).await;
         let settings =
-            [("milena.share.ordering", ordering), ("milena.share.retry.backoff.ms", "3600000")];
+            [("milena.share.ordering", "key"), ("milena.share.retry.backoff.ms", "3600000")];
         let settings = settings.map(|(key, value)| ConfigChange::Set(key.into(), value.into()));
         admin.alter_group_configs(GROUP, &settings).await.unwrap();
         seek_to_start(&admin, GROUP).await;
