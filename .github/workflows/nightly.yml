@@ -58,14 +58,17 @@ jobs:
         if: always()
         run: cat target/nightly/*.log
       # Also after a failed trial, so that the other steps can test the binary.
+      - name: Archive the packages, because artifacts lose modes and links
+        if: ${{ !cancelled() }}
+        run: |
+          test -x target/dist/milena
+          tar --create --file packages.tar --exclude target/dist/arm64/apt target/dist
       - uses: actions/upload-artifact@v4
         id: upload
         if: ${{ !cancelled() }}
         with:
           name: packages
-          path: |
-            target/dist/milena*
-            target/dist/SHA256SUMS
+          path: packages.tar
           retention-days: 7
 
   tools:
@@ -110,10 +113,9 @@ jobs:
         if: needs.packages.outputs.artifact
         with:
           name: packages
-          path: target/dist
-      - name: Restore the mode that artifacts lose
+      - name: Unpack the packages
         if: needs.packages.outputs.artifact
-        run: chmod +x target/dist/milena
+        run: tar --extract --file packages.tar && rm packages.tar
       - run: .ci/nightly "$STEP"
         env:
           STEP: ${{ matrix.step }}
