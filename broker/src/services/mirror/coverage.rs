@@ -85,8 +85,9 @@ pub(super) async fn survey(
     let groups = read_groups(source, &filter, false).await;
     let (all_ids, mut found) = (all_ids.into_inner(), Vec::new());
     let mut failure = groups.failure.as_deref();
-    // The rounds of an existing link report its groups.
-    for (id, why) in groups.skipped.iter().filter(|_| view.is_none()) {
+    // The rounds of an existing link report its groups. The brokers' own group needs no permission.
+    for (id, why) in groups.skipped.iter().filter(|(id, _)| view.is_none() && *id != SCHEDULE_GROUP)
+    {
         found.push(Omission::new(None, Some(id), &format!("its offsets are not copied: {why}")));
     }
     let any = [ANY_GROUP.to_owned()];

@@ -215,6 +215,19 @@ fn a_target_gets_each_record_once_whichever_groups_the_link_selects_or_may_descr
 }
 
 #[test]
+fn the_progress_of_a_target_is_not_reported_as_missing_without_describe_on_its_group() {
+    let (old, new) = (with_target(&OPEN_ACLS), start(1, &[]));
+    pass_through(&old, "t", "due", "one");
+    old.run("acl add alice describe --group __milena_schedule");
+    let created = new.run(&format!("mirror create {NAME} --from {}", old.address()));
+    assert!(!created.contains("__milena_schedule"), "{created}");
+    new.until_prints("group list", "__milena_schedule");
+    until_current(&new);
+    let status = new.run(&format!("mirror status {NAME}"));
+    assert!(!status.contains("__milena_schedule"), "{status}");
+}
+
+#[test]
 fn a_topic_of_the_destination_does_not_become_a_target() {
     let (old, new) = (with_target(&[]), start(1, &[]));
     new.run("topic create due --partitions 1");

@@ -109,6 +109,7 @@ impl GroupReading {
             && !scheduled.is_empty()
             && is_milena(&*source.client().any().await.map_err(sentence)?)
         {
+            self.source.skipped.remove(SCHEDULE_GROUP);
             self.source.groups.entry(SCHEDULE_GROUP.to_owned()).or_default().is_share = true;
             self.source
                 .read_share(source, SCHEDULE_GROUP, &scheduled, groups::LISTED_RANGES_BYTES)
