@@ -48,6 +48,7 @@ class RetryingMember(Workload):
         cluster.run(program, " --set ".join([f"group config {self.name}", *RETRY_SETTINGS]))
         self.settings |= {"group.id": self.name, "share.acknowledgement.mode": "explicit"}
         self.confirmed: set[int] = set()
+        self.has_retries = False
         self.join_group()
 
     def join_group(self) -> None:
@@ -56,7 +57,11 @@ class RetryingMember(Workload):
         self.polls = 0
 
     def step(self) -> None:
-        self.stopping.wait(0.2)
+        # A poll returns only one batch of scattered retries, so a pause after each would let the
+        # member fall behind.
+        if not self.has_retries:
+            self.stopping.wait(0.2)
+        self.has_retries = False
         try:
             self.work()
         except KafkaException:
@@ -67,6 +72,7 @@ class RetryingMember(Workload):
         messages = [it for it in self.consumer.poll(1.0) if not it.error()]
         if again := self.confirmed.intersection(map(number_of, messages)):
             self.faults.append(f"got {sorted(again)} again after they were finished")
+        self.has_retries = any(it.delivery_count() != 1 for it in messages)
         self.polls += bool(messages)
         if self.polls == POLLS_PER_CONSUMER:
             self.close()
