@@ -40,7 +40,9 @@ pub(super) async fn verify(
         it.read(Source::Leader(ReadCommitted)).await;
     }
     it.append().await;
-    if let Err(error) = it.session.end_transaction(undecided, false).await {
+    if let Err(error) = it.session.end_transaction(undecided, false).await
+        && !is_fenced_by_loss(&it.session, &error).await?
+    {
         it.step("abort", async |_, pending| fail_all(pending, &error)).await;
     }
     it.expected.values_mut().for_each(|expected| expected.is_decided = true);
@@ -48,6 +50,16 @@ pub(super) async fn verify(
     let found = it.compare_replicas().await;
     it.check_health(found).await;
     Ok(it.failures)
+}
+
+/// Whether a single node has fenced its producers, and reports that their states may be lost.
+async fn is_fenced_by_loss(session: &Session, error: &RunError) -> Result<bool, RunError> {
+    if session.nodes > 1 || !error.to_string().ends_with("PRODUCER_FENCED") {
+        return Ok(false);
+    }
+    let findings = check_cluster(&session.admin).await?.diagnosis.findings;
+    let losses = findings.iter().filter(|it| it.kind == "partitions that have lost records");
+    Ok(losses.flat_map(|it| &it.which).any(|item| item.starts_with("__transaction_state-0")))
 }
 
 /// Returns what health says about the metadata log, if a single node no longer knows all topics.
