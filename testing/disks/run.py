@@ -129,6 +129,8 @@ def rejected_write_back(run: Run, has_fast_writes: bool) -> None:
     if has_fast_writes:
         use_journal(load, data)
     check(load.produce(100), "a record was rejected")
+    # The new directories get their blocks. If their write-back failed, ext4 would turn read-only.
+    run.disk.sync()
     fill(run.disk.pool)
     until("a sync fails", lambda: not load.produce(40, 100_000))
     node.stop()
