@@ -106,14 +106,20 @@ const ADMIN_PARTS: [&str; 18] = [
     "test_AlterConsumerGroupOffsets",
     "test_ListConsumerGroupOffsets",
 ];
-/// The test that meets races in librdkafka.
-const CORRECTED_TEST: &str = "0113-cooperative_rebalance.cpp";
-/// Lines of that test, and their replacements.
-const CORRECTIONS: [(&str, &str); 3] = [
+const REBALANCE_TEST: &str = "0113-cooperative_rebalance.cpp";
+/// The tests that meet races in librdkafka, each with some of its lines and their replacement.
+const CORRECTIONS: [(&str, &str, &str); 4] = [
+    // The client's own thread rejects this call, but not within a millisecond on a busy machine.
+    (
+        "0103-transactions.c",
+        "1000));\n\n        error = rd_kafka_init_transactions(p, 1);\n",
+        "1000));\n\n        error = rd_kafka_init_transactions(p, 3000);\n",
+    ),
     // If a rebalance overtakes a ListOffsets request, librdkafka repeats the request, even for a
     // partition that it has revoked or already reads, and delivers the records twice. With
     // committed offsets it sends none.
     (
+        REBALANCE_TEST,
         "  produce_msgs(ptopics);\n",
         "  produce_msgs(ptopics);
   vector<RdKafka::TopicPartition *> starts;
@@ -130,6 +136,7 @@ const CORRECTIONS: [(&str, &str); 3] = [
     // assignments. librdkafka can hang if one is waiting for its callback then, so all consumers
     // unsubscribe first.
     (
+        REBALANCE_TEST,
         "    if (i & 1)\n",
         "  }
   for (int i = 0; i < N_CONSUMERS; i++)
@@ -142,6 +149,7 @@ const CORRECTIONS: [(&str, &str); 3] = [
     // A consumer that exceeds `max.poll.interval.ms` leaves. If the response arrives before its
     // main thread continues, librdkafka before 2.15 notices the lost partitions only after a poll.
     (
+        REBALANCE_TEST,
         "    expected_cb2_revoke_call_cnt++;\n",
         "    expected_cb2_revoke_call_cnt++;
   }
@@ -346,7 +354,7 @@ fn build_tests(place: &TestEnvironment) -> TaskResult<PathBuf> {
     }
     packages::rapidjson(place)?;
     step("cp").arg("--recursive").arg(&sources).arg(&copy).run_for_stdout()?;
-    correct_test(&tests)?;
+    correct_tests(&tests)?;
     step("./configure").args(WITHOUT).current_dir(&copy).run_for_stdout()?;
     step("make").args(["-j2", "libs"]).current_dir(&copy).run_for_stdout()?;
     let three_copies = copy.join("three_copies.o");
@@ -365,17 +373,16 @@ fn build_tests(place: &TestEnvironment) -> TaskResult<PathBuf> {
     Ok(tests)
 }
 
-fn correct_test(tests: &Path) -> TaskResult {
-    let path = tests.join(CORRECTED_TEST);
-    let mut text = fs::read_to_string(&path).map_err(TaskError::context("cannot read a test"))?;
-    for (line, replacement) in CORRECTIONS {
-        if text.matches(line).count() != 1 {
-            let message = format!("{CORRECTED_TEST} has changed; check its corrections");
-            return Err(TaskError::new(message));
+fn correct_tests(tests: &Path) -> TaskResult {
+    for (name, lines, replacement) in CORRECTIONS {
+        let path = tests.join(name);
+        let text = fs::read_to_string(&path).map_err(TaskError::context("cannot read a test"))?;
+        if text.matches(lines).count() != 1 {
+            return Err(TaskError::new(format!("{name} has changed; check its corrections")));
         }
-        text = text.replace(line, replacement);
+        write(&path, &text.replace(lines, replacement))?;
     }
-    write(&path, &text)
+    Ok(())
 }
 
 /// Prepares one step of the compilation.
