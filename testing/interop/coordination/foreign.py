@@ -99,7 +99,7 @@ def kazoo(arguments: argparse.Namespace, ensemble: Ensemble) -> None:
 
 
 def curator(arguments: argparse.Namespace, ensemble: Ensemble) -> None:
-    command = [*JAVA, "-cp", arguments.class_path, "org.junit.platform.console.ConsoleLauncher"]
+    command = [*JAVA, "-cp", arguments.class_path, str(HERE / "java/CuratorLauncher.java")]
     command += ["execute", "--disable-ansi-colors", "--reports-dir=."]
     command += ["--config=junit.jupiter.execution.timeout.default=180s"]
     command += [
