@@ -190,9 +190,10 @@ fn write_records(
 }
 
 fn describe_record(batch: &Batch<'_>, record: &Record<'_>, is_metadata: bool) -> Value {
-    let offset = batch.base_offset().plus(i64::from(record.offset_delta));
+    // The checksum does not cover the base offset.
+    let offset = batch.base_offset().0.wrapping_add(i64::from(record.offset_delta));
     let timestamp = batch.base_timestamp().0.saturating_add(record.timestamp_delta);
-    let mut told = json!({ "offset": offset.0, "timestamp": timestamp });
+    let mut told = json!({ "offset": offset, "timestamp": timestamp });
     if batch.attributes().is_control() {
         told["control"] = json!(control(record));
     } else if is_metadata {
