@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
+use milena_base::collections::OrdSet;
 use milena_protocol::ids::NodeId;
 use milena_runtime::telemetry::names::TruncatedList;
 use parking_lot::Mutex;
@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 const MOMENT: Duration = Duration::from_millis(500);
 
 /// An event that affects a partition.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PartitionEvent {
     /// The ISR of this leader has changed.
     InSyncChanged {
@@ -31,17 +31,22 @@ pub enum PartitionEvent {
     CoordinatorEnded,
 }
 
-/// Events that are not logged yet, each with its partitions.
+/// Events that are not logged yet, each with its partitions. Those of a partition are in order.
 #[derive(Debug, Default)]
 pub struct PartitionEventDigest {
-    events: Mutex<OrdMap<PartitionEvent, OrdSet<String>>>,
+    events: Mutex<Vec<(PartitionEvent, OrdSet<String>)>>,
     noted: Notify,
 }
 
 impl PartitionEventDigest {
     pub fn note(&self, event: PartitionEvent, partition: &dyn fmt::Display) {
         debug!(%partition, %event, "a partition has changed");
-        self.events.lock().entry(event).or_default().insert(partition.to_string());
+        let (name, mut events) = (partition.to_string(), self.events.lock());
+        let previous = events.iter().rposition(|(_, names)| names.contains(&name)).unwrap_or(0);
+        match events.iter_mut().skip(previous).find(|(other, _)| *other == event) {
+            Some((_, names)) => _ = names.insert(name),
+            None => events.push((event, std::iter::once(name).collect())),
+        }
         self.noted.notify_one();
     }
 
@@ -87,22 +92,37 @@ mod tests {
 
     use super::*;
 
-    /// The death of a broker with thousands of partitions must not flood the other brokers' logs.
-    #[tokio::test(start_paused = true)]
-    async fn what_happens_to_many_partitions_is_one_line() {
+    async fn log_of(digest: &PartitionEventDigest) -> String {
         let mut file = tempfile::tempfile().unwrap();
         let writer = BoxMakeWriter::new(file.try_clone().unwrap());
         let subscriber = subscriber(LogFormat::Text, "info", false, writer).unwrap();
         let _logging = tracing::subscriber::set_default(subscriber);
+        assert!(tokio::time::timeout(MOMENT * 3, digest.notify()).await.is_err(), "it goes on");
+        file.rewind().unwrap();
+        std::io::read_to_string(file).unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_events_of_a_partition_are_logged_in_order() {
+        let digest = PartitionEventDigest::default();
+        for missing in [vec![], vec![NodeId(2)], vec![]] {
+            digest.note(PartitionEvent::InSyncChanged { missing }, &"orders-0");
+        }
+        let log = log_of(&digest).await;
+        let is_behind: Vec<bool> = log.lines().map(|line| line.contains("out of sync")).collect();
+        assert_eq!(is_behind, [false, true, false], "{log}");
+    }
+
+    /// The death of a broker with thousands of partitions must not flood the other brokers' logs.
+    #[tokio::test(start_paused = true)]
+    async fn what_happens_to_many_partitions_is_one_line() {
         let digest = PartitionEventDigest::default();
         for partition in 0..1000 {
             let event = PartitionEvent::InSyncChanged { missing: vec![NodeId(2)] };
             digest.note(event, &format!("orders-{partition:03}"));
         }
         digest.note(PartitionEvent::Deleted, &"orders-7");
-        assert!(tokio::time::timeout(MOMENT * 3, digest.notify()).await.is_err(), "it goes on");
-        file.rewind().unwrap();
-        let said = std::io::read_to_string(file).unwrap();
+        let said = log_of(&digest).await;
         let [in_sync, deleted] = said.lines().collect::<Vec<_>>()[..] else { panic!("{said}") };
         for part in ["replicas on broker 2", "partitions=1000", "which=orders-000, orders-001"] {
             assert!(in_sync.contains(part), "{part}: {said}");
