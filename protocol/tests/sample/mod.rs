@@ -23,7 +23,7 @@ struct Sample<'a> {
     version: i16,
     flexible: bool,
     /// Whether this is inside one of Milena's own fields. Other implementations copy its bytes, so
-    /// it must omit tagged fields that have their default of −1, false or no elements, as every
+    /// it must omit tagged fields that may have their default of −1, 0 or no elements, as every
     /// encoder does.
     is_opaque: bool,
     random: &'a mut Rng,
@@ -44,9 +44,8 @@ impl Sample<'_> {
                     self.field(field, &mut body);
                     let is_opaque = std::mem::replace(&mut self.is_opaque, was_opaque);
                     let is_default = match field.kind {
-                        Kind::Bool => body == [0],
-                        Kind::Array(..) => body == [1],
-                        _ => body.iter().all(|byte| *byte == 0xff),
+                        Kind::Array(..) | Kind::Bytes | Kind::String => body == [1],
+                        _ => [0, 0xff].iter().any(|fill| body.iter().all(|byte| byte == fill)),
                     };
                     if is_opaque && is_default {
                         continue;
