@@ -5,7 +5,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use tokio::time::{Instant, sleep};
 
-use crate::client::{Client, Leader};
+use crate::client::{Client, Leader, Topics};
 use crate::error::{ClientError, Refused};
 
 /// The result for each named item, in request order.
@@ -89,8 +89,15 @@ impl Admin {
         partition: PartitionIndex,
         ask: impl AsyncFn(Leader) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
-        self.retry_on_leaders(async || Ok(ask(self.client.leader(topic, partition).await?).await))
-            .await
+        self.retry_on_leaders(async || {
+            let outcome = ask(self.client.leader(topic, partition).await?).await;
+            if is_stale_leader(&outcome) {
+                // If this fails, the next attempt finds the same leader and repeats it.
+                let _ = self.client.refresh(Topics::Named(&[topic]), false).await;
+            }
+            Ok(outcome)
+        })
+        .await
     }
 
     /// Like [`Self::retry_on_leader`], for a request that goes to several leaders. An error of

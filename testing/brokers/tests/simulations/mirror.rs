@@ -81,6 +81,12 @@ fn a_reversal_names_a_quota_that_was_never_copied() {
     assert_eq!(violation(&mut simulator(&["regions", "5"])), None);
 }
 
+/// In this seed, a preferred leader is elected after the admin client has cached the other one.
+#[test]
+fn a_trim_follows_a_change_of_leader() {
+    assert_eq!(violation(&mut simulator(&["regions", "414471516"])), None);
+}
+
 #[test]
 fn a_queue_keeps_its_order_times_and_finished_records_in_the_other_cluster() {
     assert_eq!(violation(&mut example_of("regions", 0, "move-queue")), None);
