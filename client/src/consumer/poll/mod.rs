@@ -273,7 +273,8 @@ impl Consumer {
     }
 
     /// As [`Consumer::is_at_end`], but also looks up the end offsets, because the fetch responses
-    /// of a new leader can end before acknowledged records (KIP-207).
+    /// of a new leader can end before acknowledged records (KIP-207). A partition that has reached
+    /// its confirmed end is not looked up again, so later records are not covered.
     ///
     /// # Errors
     /// When a leader rejects the lookup, or does not know its end within the retry timeout.
