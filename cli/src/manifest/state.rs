@@ -37,7 +37,7 @@ pub async fn topics(admin: &Admin) -> Result<Vec<TopicState>, ClientError> {
     let mut topics = admin.list_topics().await?;
     let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
     let (mut targets, mut is_certain) = (OrdMap::new(), true);
-    // A reassignment completes as soon as its replicas are in sync.
+    // A reassignment completes within seconds once its replicas are in sync.
     if partitions.any(|partition| partition.isr.len() < partition.replicas.len()) {
         // One can start or complete while the topics are listed.
         let before = await_controller(admin, admin.reassignments()).await.ok();

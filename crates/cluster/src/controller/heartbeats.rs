@@ -197,8 +197,7 @@ impl Controller {
         let may_return = |broker: &&BrokerImage| broker.fenced && !broker.in_controlled_shutdown;
         if let Some(broker) = self.image.broker(id).filter(may_return) {
             records.push(registration_change(broker, UNFENCE, 0));
-            let led = self.with_broker(id).into_iter();
-            records.extend(led.map(|record| self.completed(record)));
+            records.extend(self.with_broker(id));
         }
         ControllerDecision { records, response: () }
     }

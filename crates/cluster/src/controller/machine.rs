@@ -61,7 +61,7 @@ pub struct Controller {
     pub(super) space: SpaceReports,
     /// Likewise.
     pub(super) hold: Option<DiskHold>,
-    /// The reassignments that remove replicas, each with an offset by which it had its target.
+    /// The partitions that are to lose replicas, each with an offset by which it last changed.
     pub(super) removals: OrdMap<TopicIdPartition, Offset>,
 }
 
@@ -122,16 +122,14 @@ impl Controller {
                 _ => {}
             }
             self.image.replay(base_offset.plus(index as i64), epoch, record)?;
-            if let MetadataRecord::PartitionChange(change) = record
-                && (change.replicas.is_some() || change.removing_replicas.is_some())
-            {
-                self.note_assignment(TopicIdPartition::new(change.topic_id, change.partition_id));
+            if let MetadataRecord::PartitionChange(change) = record {
+                self.note_change(TopicIdPartition::new(change.topic_id, change.partition_id));
             }
         }
         Ok(())
     }
 
-    fn note_assignment(&mut self, key: TopicIdPartition) {
+    fn note_change(&mut self, key: TopicIdPartition) {
         let partition = self.image.partition(key.topic_id, key.partition);
         match partition.is_some_and(|it| !it.removing_replicas.is_empty()) {
             true => self.removals.insert(key, self.image.offset()),

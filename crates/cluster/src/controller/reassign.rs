@@ -3,13 +3,14 @@
 //! During a reassignment the partition's replicas are the target replicas, followed by those to be
 //! removed. *Adding* replicas were not among the replicas before; *removing* ones are not in the
 //! target. So the replicas without the removing ones are the target, and without the adding ones
-//! the original assignment. A replica of an abandoned target that is in sync is both adding and
+//! the original assignment. A replica of an abandoned target that may be needed is both adding and
 //! removing: it stays until the new target has its acknowledged records.
 //!
-//! The reassignment completes with the change that brings the whole target into the ISR: a replica
-//! syncs before it joins. If it adds none that has to join, it completes once the target's
-//! brokers have applied its record and synced. Every change that removes a replica
-//! starts a new leader epoch, so that the leader stops counting that replica.
+//! The reassignment completes when the leader brings the whole target into the ISR: a replica syncs
+//! before it joins. Otherwise it completes once the target's brokers have applied the partition's
+//! last change, and report complete, synced logs. Until then, even a replica outside the ISR may
+//! have the only copy of a record. Every change that removes a replica starts a new leader epoch,
+//! so that the leader stops counting that replica.
 
 use milena_base::collections::OrdMap;
 use milena_protocol::codec::Text;
@@ -143,8 +144,8 @@ impl Controller {
                     check_factor(partition, target)?;
                 }
                 let record = self.begin(partition, target);
-                let removes_in_sync = partition.isr.iter().any(|id| !target.contains(id));
-                if removes_in_sync { record } else { self.complete(partition, record) }
+                let removes_none = partition.changed(&record).removing_replicas.is_empty();
+                if removes_none { self.complete(partition, record) } else { record }
             }
         };
         let is_idle = record == PartitionChangeRecord::default();
@@ -156,7 +157,10 @@ impl Controller {
     fn begin(&self, partition: &PartitionImage, target: &[NodeId]) -> PartitionChangeRecord {
         let original = without(&partition.replicas, &partition.adding_replicas);
         let extra = without(&partition.adding_replicas, target);
-        let holds = |id: &NodeId| partition.isr.contains(id) || partition.elr.contains(id);
+        // A leader that is alone in the ISR may still have to compare its log with all others.
+        let holds = |id: &NodeId| {
+            partition.isr.len() <= 1 || partition.isr.contains(id) || partition.elr.contains(id)
+        };
         let kept: Vec<NodeId> = extra.into_iter().filter(holds).collect();
         let mut removing = without(&original, target);
         removing.extend(without(&kept, &removing));
@@ -183,6 +187,15 @@ impl Controller {
         let least = self.least_in_sync(topic, &replicas).min(partition.isr.len());
         let is_unclean_allowed = self.allows_unclean(topic);
         let loses_eligible = partition.isr.is_empty() && elr.len() < partition.elr.len();
+        let has_no_eligible = partition.isr.is_empty() && partition.elr.is_empty();
+        let is_in_doubt = has_no_eligible || partition.leader_recovery_state == RECOVERING;
+        if is_in_doubt && !partition.adding_replicas.is_empty() && !is_unclean_allowed {
+            return Err(invalid(format!(
+                "Unable to revert partition assignment for {} because an added replica may have \
+                 the only copy of records. Wait until the partition has recovered.",
+                topic.name()
+            )));
+        }
         if (isr.len() < least || loses_eligible) && !is_unclean_allowed {
             return Err(invalid(format!(
                 "Unable to revert partition assignment for {} because it would require an unclean \
@@ -268,7 +281,7 @@ impl Controller {
         }
     }
 
-    /// Completes a reassignment if this change brings the whole target into the ISR.
+    /// Completes a reassignment if this ISR change brings the whole target into the ISR.
     pub(super) fn completed(&self, record: MetadataRecord) -> MetadataRecord {
         let MetadataRecord::PartitionChange(change) = record else { return record };
         match self.image.partition(change.topic_id, change.partition_id) {
@@ -281,10 +294,12 @@ impl Controller {
 
     /// Completes the reassignments whose target is in sync, and has synced for them.
     pub(super) fn complete_applied(&self, sessions: &BrokerSessions) -> Vec<MetadataRecord> {
-        let completed = self.removals.iter().filter_map(|(key, began_at)| {
+        let completed = self.removals.iter().filter_map(|(key, changed_at)| {
             let partition = self.image.partition(key.topic_id, key.partition)?;
             let is_due = is_target_in_sync(partition)
-                && partition.target_replicas().all(|id| sessions.has_synced_for(id, *began_at));
+                && partition.leader != NodeId::NONE
+                && partition.leader_recovery_state != RECOVERING
+                && partition.target_replicas().all(|id| sessions.has_synced_for(id, *changed_at));
             let (topic_id, partition_id) = (key.topic_id, key.partition);
             let record = PartitionChangeRecord { topic_id, partition_id, ..Default::default() };
             is_due.then(|| self.complete(partition, record).into())

@@ -62,6 +62,8 @@ async fn delete(session: &Session) -> Result<(), RunError> {
 
 async fn require_no_files(stage: &Stage, nodes: Range<usize>) -> Result<(), RunError> {
     eventually("leftover", async || {
+        // A node keeps its stray logs until an operator has done this.
+        nodes.clone().try_for_each(|it| stage.cluster.volume(it).delete_quarantined_metadata())?;
         let mut left =
             nodes.clone().flat_map(|it| stage.cluster.volume(it).entries_of(DELETED.topic));
         left.next().map_or(Ok(()), |path| Err(path.display().to_string().into()))

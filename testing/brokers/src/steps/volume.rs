@@ -61,6 +61,11 @@ impl Volume {
         entries(&self.root).into_iter().filter(|it| name_of(it).starts_with(prefix)).collect()
     }
 
+    pub(super) fn delete_quarantined_metadata(&self) -> io::Result<()> {
+        let files = entries(&self.root.join("__cluster_metadata-0")).into_iter();
+        files.filter(|it| name_of(it).ends_with(".quarantined")).try_for_each(std::fs::remove_file)
+    }
+
     pub(super) fn note_sync(&self, segment: &File) -> io::Result<()> {
         self.synced_bytes.lock().insert(segment.metadata()?.ino(), batch_bytes(segment)?);
         Ok(())

@@ -15,11 +15,15 @@ const SAMPLES: [(&str, &str); 3] = [
 ];
 
 /// Patterns of cases that once failed, besides the examples of the planted bugs.
-const REGRESSIONS: [&str; 3] = [
+const REGRESSIONS: [&str; 6] = [
     "transactions-v2-restarts-1-node-synced/commit-3.*/cut/1/keeps-milena-written-marks",
     "transactions-v2-restarts-1-node-unsynced/offsets-2.0/cut/1/keeps-milena-written-marks",
     // One of the two leaders needs a coordinator on another node to restore its marker.
     "transactions-v2-restarts-1-replica-unsynced/write-a-2.0/cut/2+3/keeps-nothing",
+    // The only replica that stays is elected, and has to compare the logs first.
+    "shrink-3-replicas-unsynced/request.3/cut/1+2+3/keeps-nothing",
+    "shrink-3-replicas-buffered/request.2/cut/1+2+3/keeps-__cluster_metadata-0",
+    "missed-deletion-3-replicas-buffered/delete.1/cut/1+2+3/keeps-__cluster_metadata-0+a-0",
 ];
 
 #[test]

@@ -68,7 +68,7 @@ impl Controller {
         let mut response = Vec::new();
         for (name, index) in wanted {
             let result = self.election(name, *index, unclean);
-            let result = result.map(|record| records.push(self.completed(record)));
+            let result = result.map(|record| records.push(record));
             let is_idle = result
                 .as_ref()
                 .is_err_and(|rejected| rejected.code == ErrorCode::ELECTION_NOT_NEEDED);

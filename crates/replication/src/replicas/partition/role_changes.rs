@@ -218,8 +218,13 @@ impl Partition {
         }
     }
 
-    /// Whether it replaces another replica, and has synced the records from before that.
-    pub(crate) fn is_synced_replacement(&self) -> bool {
+    /// Whether it replaces another replica in a leader epoch, and has synced all records from
+    /// before that.
+    pub(crate) fn is_synced_replacement(&self, epoch: LeaderEpoch) -> bool {
+        // In this order, because an election puts the log in doubt before the epoch changes.
+        if self.leader_epoch() < epoch || self.may_lack_records() || self.reader().has_failed() {
+            return false;
+        }
         let Some(state) = self.lock_unless_stuck(Work::Describe) else { return false };
         let end = state.replacement_from.map(|from| from.min(state.log.log_end_offset()));
         end.is_some_and(|end| self.syncs.flushed_offset() >= end)

@@ -191,15 +191,20 @@ impl ReplicaManager {
         replaces_replica(partition, self.node) && !DurabilityBug::ReplacementNotSynced.is_planted()
     }
 
-    /// Whether an in-sync replica replaces another in a reassignment, and has not synced its
-    /// records yet. It covers the images that were published before the call.
+    /// Whether an in-sync replica replaces another in a reassignment, and may lack records or has
+    /// not synced them yet. It covers the images that were published before the call.
     pub fn has_unsynced_replacement(&self) -> bool {
         let mut replacements = self.replacements.lock();
         let image = self.image();
         replacements.retain(|key| {
-            let partition = image.partition(key.topic_id, key.partition);
-            partition.is_some_and(|it| self.is_replacement(it) && it.isr.contains(&self.node))
-                && self.find(*key).is_none_or(|hosted| !hosted.is_synced_replacement())
+            let Some(partition) = image.partition(key.topic_id, key.partition) else {
+                return false;
+            };
+            self.is_replacement(partition)
+                && partition.isr.contains(&self.node)
+                && self
+                    .find(*key)
+                    .is_none_or(|it| !it.is_synced_replacement(partition.leader_epoch))
         });
         !replacements.is_empty()
     }
