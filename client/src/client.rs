@@ -669,14 +669,14 @@ impl Client {
         })
     }
 
-    fn patience(&self, what: String) -> RetryDeadline {
+    pub(crate) fn patience(&self, what: String) -> RetryDeadline {
         let limit = self.0.options.patience;
         RetryDeadline { what, limit, deadline: Instant::now() + limit, backoff: Backoff::default() }
     }
 }
 
 /// Retries with backoff until a deadline.
-struct RetryDeadline {
+pub(crate) struct RetryDeadline {
     what: String,
     limit: Duration,
     deadline: Instant,
@@ -685,7 +685,7 @@ struct RetryDeadline {
 
 impl RetryDeadline {
     /// Waits before the next attempt. Returns the error instead if it is final or the time is up.
-    async fn wait(&mut self, last: Option<ClientError>) -> Result<(), ClientError> {
+    pub(crate) async fn wait(&mut self, last: Option<ClientError>) -> Result<(), ClientError> {
         if let Some(error) = last.as_ref().filter(|error| !error.is_retriable()) {
             return Err(error.clone());
         }

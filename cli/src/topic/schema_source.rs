@@ -148,7 +148,7 @@ impl SchemaLog for SchemaTopic {
         }
         loop {
             let records = consumer.poll(POLL).await?;
-            if !records.is_empty() || consumer.is_at_end() {
+            if !records.is_empty() || consumer.confirm_end().await? {
                 let next_offset = records.last().map_or(offset, |last| last.offset.0 + 1);
                 let bytes = |bytes: Option<&Bytes>| bytes.map(|bytes| bytes.to_vec());
                 let records = records.iter().map(|one| {

@@ -112,6 +112,18 @@ async fn records_come_back_as_they_were_sent() {
     assert_eq!(consumer.position("t", P0), Some(Offset(10)));
 }
 
+#[tokio::test]
+async fn an_end_that_was_confirmed_is_looked_up_again() {
+    let (_broker, client) = start().await;
+    write_each(&client, [NewRecord::new("t").value("first")]).await;
+    let mut consumer = Consumer::new(&client, ConsumerOptions::default());
+    consumer.assign("t", P0, Start::Beginning);
+    assert_eq!(consumer.poll(TIMEOUT).await.unwrap().len(), 1);
+    assert!(consumer.confirm_end().await.unwrap());
+    write_each(&client, [NewRecord::new("t").value("second")]).await;
+    assert!(!consumer.confirm_end().await.unwrap(), "the second record is unread");
+}
+
 /// With `acks=0`, the producer must send without waiting for a response.
 #[tokio::test]
 async fn unacknowledged_records_arrive() {

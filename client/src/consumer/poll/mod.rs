@@ -273,8 +273,8 @@ impl Consumer {
     }
 
     /// As [`Consumer::is_at_end`], but also looks up the end offsets, because the fetch responses
-    /// of a new leader can end before acknowledged records (KIP-207). A partition that has reached
-    /// its confirmed end is not looked up again, so later records are not covered.
+    /// of a new leader can end before acknowledged records (KIP-207). It keeps those offsets
+    /// until it has returned true, so that a steady producer cannot keep it from ever doing so.
     ///
     /// # Errors
     /// When a leader rejects the lookup, or does not know its end within the retry timeout.
@@ -282,24 +282,19 @@ impl Consumer {
         if !self.is_at_end() {
             return Ok(false);
         }
-        let (started_at, after) = (Instant::now(), self.client.options().patience);
-        let mut backoff = Backoff::default();
-        loop {
-            let is_late = started_at.elapsed() >= after;
-            match self.look_up_ends().await {
-                Ok(()) => return Ok(self.partitions.values().all(AssignedPartition::is_complete)),
-                Err(error) if !error.is_retriable() => return Err(error),
-                Err(error) if is_late => {
-                    let what = "the end of the log was not confirmed".to_owned();
-                    return Err(ClientError::GaveUp { what, after, last: Some(error.to_string()) });
-                }
-                Err(_) => sleep_until(Instant::now() + backoff.next_delay()).await,
-            }
+        let mut retries = self.client.patience("the end of the log was not confirmed".to_owned());
+        while let Err(error) = self.look_up_ends().await {
+            retries.wait(Some(error)).await?;
             let mut names: Vec<&str> = self.partitions.keys().map(|key| &*key.0).collect();
             names.dedup();
             // If this fails, so does the next lookup.
             let _ = self.client.refresh(Topics::Named(&names), false).await;
         }
+        let is_confirmed = self.partitions.values().all(AssignedPartition::is_complete);
+        if is_confirmed {
+            self.partitions.values_mut().for_each(|assigned| assigned.confirmed_end = None);
+        }
+        Ok(is_confirmed)
     }
 
     async fn look_up_ends(&mut self) -> Result<(), ClientError> {
