@@ -27,6 +27,7 @@ const VERSION: i16 = 7;
 
 /// The offsets of the partitions for which they could be determined.
 pub type Ranges = OrdMap<TopicPartition, OffsetRange>;
+type LeaderRanges = OrdMap<TopicPartition, Option<OffsetRange>>;
 
 /// Looks up the first and end offsets of partitions, with this node's identity.
 pub struct OffsetRanges;
@@ -52,20 +53,32 @@ impl OffsetRanges {
     /// Returns the offsets from the leaders that respond within `limit`.
     pub async fn at_leaders(
         broker: &Broker,
-        mut partitions: Vec<TopicPartition>,
+        partitions: Vec<TopicPartition>,
         limit: Duration,
     ) -> Ranges {
+        let responses = Self::leader_responses(broker, partitions, limit).await.into_iter();
+        responses.filter_map(|(partition, range)| Some((partition, range?))).collect()
+    }
+
+    /// As [`OffsetRanges::at_leaders`], with `None` where a leader responds but gives no end
+    /// offset, as a new one may (KIP-207).
+    pub async fn leader_responses(
+        broker: &Broker,
+        mut partitions: Vec<TopicPartition>,
+        limit: Duration,
+    ) -> LeaderRanges {
         partitions.stable_sort();
         partitions.dedup();
         let image = broker.metadata.image_owned();
-        let mut ranges = Ranges::new();
+        let mut ranges = LeaderRanges::new();
         let mut by_leader: OrdMap<NodeId, Vec<TopicPartition>> = OrdMap::new();
         for partition in partitions {
             let Some(topic) = image.topic(&partition.0) else { continue };
             let leader = topic.partition(partition.1).map_or(NodeId::NONE, |it| it.leader);
             if leader == broker.node_id {
                 if let Ok(local) = broker.replicas.leading(&topic.id(), partition.1) {
-                    ranges.insert(partition, local_range(&local, Isolation::ReadUncommitted));
+                    let range = || local_range(&local, Isolation::ReadUncommitted);
+                    ranges.insert(partition, (!local.is_catching_up()).then(range));
                 }
             } else if leader != NodeId::NONE {
                 by_leader.entry(leader).or_default().push(partition);
@@ -80,13 +93,17 @@ impl OffsetRanges {
     }
 }
 
-async fn request_ranges(broker: &Broker, leader: NodeId, partitions: &[TopicPartition]) -> Ranges {
+async fn request_ranges(
+    broker: &Broker,
+    leader: NodeId,
+    partitions: &[TopicPartition],
+) -> LeaderRanges {
     // In this order, so that the first offset cannot overtake the end offset.
     let firsts = request_offsets(broker, leader, partitions, EARLIEST).await;
     let ends = request_offsets(broker, leader, partitions, LATEST).await;
-    let ranges = firsts.into_iter().filter_map(|(partition, (first, _))| {
-        let (end, _) = *ends.get(&partition)?;
-        Some((partition, OffsetRange { first, end }))
+    let ranges = firsts.into_iter().map(|(partition, (first, _))| {
+        let range = ends.get(&partition).map(|&(end, _)| OffsetRange { first, end });
+        (partition, range)
     });
     ranges.collect()
 }

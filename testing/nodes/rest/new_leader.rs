@@ -32,6 +32,7 @@ fn readers_do_not_take_a_new_leaders_high_watermark_for_the_end() {
 
     let path = format!("{}/topics/t/partitions/0/records", cluster_path(node));
     assert_eq!(call(node, "GET", &path, "").status, 503);
+    assert_eq!(call(node, "GET", "/console/topics/t/records/export", "").status, 503);
     assert_contains(&node.process().error("topic consume t -e --timeout 2"), &["not confirmed"]);
     assert_contains(&node.process().error("tier flush t --timeout 2"), &["t-0"]);
 

@@ -14,7 +14,7 @@ use crate::context::response_cache::RECORDS_TIMEOUT;
 pub struct LogRanges {
     /// All available offsets, ordered by partition.
     pub logs: Vec<SearchRange>,
-    /// The partitions whose offsets are unknown.
+    /// The partitions whose end is unknown. With a new leader, `logs` may have a part of them.
     pub unavailable: Vec<i32>,
 }
 
@@ -25,22 +25,19 @@ impl LogRanges {
         let indexes = indexes.iter().copied();
         let name = |index: i32| (topic.to_owned(), PartitionIndex(index));
         let all: Vec<_> = indexes.clone().map(name).collect();
-        let mut known = OffsetRanges::at_leaders(&context.broker, all, RECORDS_TIMEOUT).await;
-        let missing: Vec<_> =
-            indexes.clone().map(name).filter(|key| !known.contains_key(key)).collect();
-        known.extend(OffsetRanges::of(&context.broker, missing, Duration::ZERO).await);
+        let responses = OffsetRanges::leader_responses(&context.broker, all, RECORDS_TIMEOUT).await;
+        let at_leader = |index: i32| responses.get(&name(index)).and_then(Option::as_ref);
+        let missing = indexes.clone().filter(|it| at_leader(*it).is_none()).map(name).collect();
+        let local = OffsetRanges::of(&context.broker, missing, Duration::ZERO).await;
         let mut ranges = Self::default();
         for partition in indexes {
-            match known.get(&name(partition)) {
-                Some(log) => {
-                    ranges.logs.push(SearchRange {
-                        partition,
-                        from: log.first.0,
-                        until: log.end.0,
-                    });
-                }
-                None => ranges.unavailable.push(partition),
+            let log = at_leader(partition).or_else(|| local.get(&name(partition)));
+            if log.is_none() || matches!(responses.get(&name(partition)), Some(None)) {
+                ranges.unavailable.push(partition);
             }
+            let range =
+                log.map(|log| SearchRange { partition, from: log.first.0, until: log.end.0 });
+            ranges.logs.extend(range);
         }
         ranges
     }

@@ -104,7 +104,7 @@ pub fn problems(unavailable: &[i32], failures: &[(i32, Failure)]) -> Markup {
     }
     let body = html! {
         @for partition in unavailable.iter().take(MAX_NAMED) {
-            p { "Partition " (partition) ": it has no leader, or its leader does not respond." }
+            p { "Partition " (partition) ": its leader is missing, new or does not respond." }
         }
         @for (partition, failure) in failures.iter().take(MAX_NAMED) {
             @let message = failure.clone().into_body().message;

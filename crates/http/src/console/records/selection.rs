@@ -171,6 +171,7 @@ impl Selection {
             found = context.look_up_all(topic, &filled, OffsetSpec::Time(time), limit).await;
             ranges.logs.retain(|log| log.size() == 0 || found.contains_key(&log.partition));
             filled.retain(|partition| !found.contains_key(partition));
+            filled.retain(|partition| !ranges.unavailable.contains(partition));
             ranges.unavailable.extend(filled);
         }
         let from_start = |log: &SearchRange| {
