@@ -258,7 +258,8 @@ def copied_while_busy(run: Run) -> None:
             load.produce(40, VALUE_BYTES)
 
     def has_buffer() -> bool:
-        load.produce(40, VALUE_BYTES)
+        # A read from the disk suspends buffering for 30 s, and then a GiB must still be free.
+        load.produce(15, VALUE_BYTES)
         return (data / "write-buffer").exists() or run.disk.file_system == "btrfs"
 
     def is_full() -> bool:
