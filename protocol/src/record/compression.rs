@@ -9,8 +9,9 @@
 
 use std::io::{self, Read, Write};
 
-use zstd::zstd_safe::DCtx;
+use zstd::stream::zio::Reader;
 
+use super::zstd_context::{ZSTD_CONTEXTS, ZstdContext};
 use super::{lz4, snappy};
 
 /// The codec of a batch's records.
@@ -95,10 +96,6 @@ const ZSTD_LARGEST_WINDOW_LOG: u32 = 27;
 /// The maximum decompressed size of a frame with such a window. This bounds the part of the window
 /// that is used.
 const ZSTD_LARGE_WINDOW_PLAIN_BYTES: usize = 32 * 1024 * 1024;
-
-/// The largest zstd context that is kept for the next batch. It covers the 2 MiB window of the
-/// default level.
-const ZSTD_KEPT_BYTES: usize = 4 * 1024 * 1024;
 
 /// Compresses bytes. The level is ignored for codecs without levels.
 ///
@@ -272,28 +269,7 @@ enum Stream<'a> {
     Gzip(Box<flate2::bufread::MultiGzDecoder<&'a [u8]>>),
     Snappy(snappy::Blocks<'a>),
     Lz4(lz4::Frame<'a>),
-    Zstd(zstd::stream::read::Decoder<'a, &'a [u8]>),
-}
-
-/// A zstd context that is reused from batch to batch. Allocating one, with its window, can cost
-/// more than decompressing a small batch.
-#[derive(Default)]
-pub(super) struct ZstdContext(Option<DCtx<'static>>);
-
-impl ZstdContext {
-    /// Returns the context for a frame, unless its window is too large to keep.
-    fn for_frame(&mut self, frame: &[u8]) -> Option<&mut DCtx<'static>> {
-        // The window may be larger than it seemed, because several frames can follow each other.
-        self.0.take_if(|context| context.sizeof() > ZSTD_KEPT_BYTES);
-        let is_small = zstd_window_log(frame) < ZSTD_KEPT_BYTES.ilog2();
-        is_small.then(|| self.0.get_or_insert_with(DCtx::create))
-    }
-}
-
-impl std::fmt::Debug for ZstdContext {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("ZstdContext").field(&self.0.as_ref().map(DCtx::sizeof)).finish()
-    }
+    Zstd(Reader<&'a [u8], ZstdContext>),
 }
 
 impl<'a> Decoder<'a> {
@@ -306,16 +282,6 @@ impl<'a> Decoder<'a> {
         compressed: &'a [u8],
         limit_bytes: usize,
     ) -> Result<Self, CompressionError> {
-        Self::with_context(codec, compressed, limit_bytes, None)
-    }
-
-    /// As [`Self::begin`], and reuses a zstd context if one is given.
-    pub(super) fn with_context(
-        codec: Compression,
-        compressed: &'a [u8],
-        limit_bytes: usize,
-        context: Option<&'a mut ZstdContext>,
-    ) -> Result<Self, CompressionError> {
         let corrupt = |_| CompressionError::Corrupt(codec);
         let mut left_bytes = limit_bytes;
         let stream = match codec {
@@ -326,18 +292,13 @@ impl<'a> Decoder<'a> {
             Compression::Snappy => Stream::Snappy(snappy::Blocks::open(compressed, limit_bytes)),
             Compression::Lz4 => Stream::Lz4(lz4::Frame::open(compressed).map_err(corrupt)?),
             Compression::Zstd => {
-                use zstd::stream::read::Decoder as ZstdDecoder;
-                let mut decoder = match context.and_then(|it| it.for_frame(compressed)) {
-                    Some(context) => ZstdDecoder::with_context(compressed, context),
-                    None => ZstdDecoder::with_buffer(compressed).map_err(corrupt)?,
-                };
                 let mut window_log_max = ZSTD_WINDOW_LOG;
                 if zstd_window_log(compressed) > ZSTD_WINDOW_LOG {
                     window_log_max = ZSTD_LARGEST_WINDOW_LOG;
                     left_bytes = left_bytes.min(ZSTD_LARGE_WINDOW_PLAIN_BYTES);
                 }
-                decoder.window_log_max(window_log_max).map_err(corrupt)?;
-                Stream::Zstd(decoder)
+                let context = ZSTD_CONTEXTS.take(window_log_max).map_err(corrupt)?;
+                Stream::Zstd(Reader::new(compressed, context))
             }
         };
         Ok(Self { stream, left_bytes })
@@ -517,21 +478,5 @@ mod tests {
         let mut out = Vec::new();
         decompress(Compression::Snappy, &block, 100, &mut out).unwrap();
         assert_eq!(out, b"hello hello hello");
-    }
-
-    #[test]
-    fn a_zstd_context_is_reused_after_a_truncated_frame() {
-        let plain: Vec<u8> = (0..200_000u32).map(|n| (n.wrapping_mul(n) >> 7) as u8).collect();
-        let compressed = compress(Compression::Zstd, None, &plain).unwrap();
-        let mut context = ZstdContext::default();
-        let mut read = |frame: &[u8]| {
-            let decoder =
-                Decoder::with_context(Compression::Zstd, frame, 1 << 20, Some(&mut context));
-            let mut out = Vec::new();
-            decoder.unwrap().read_to_end(&mut out).map(|_| out).ok()
-        };
-        assert!(read(&compressed[..compressed.len() - 10]).is_none());
-        assert!(read(&compressed) == Some(plain));
-        assert!(context.0.is_some());
     }
 }

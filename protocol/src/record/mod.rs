@@ -17,6 +17,7 @@ pub mod run;
 pub mod schema_validation;
 mod snappy;
 pub mod validate;
+mod zstd_context;
 
 pub use batch::{Batch, BatchError, SharedBatch};
 pub use builder::{BatchBuilder, BatchOptions};

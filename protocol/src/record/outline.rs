@@ -7,7 +7,7 @@
 use std::io::Read;
 
 use super::batch::Batch;
-use super::compression::{Compression, CompressionError, Decoder, ZstdContext};
+use super::compression::{Compression, CompressionError, Decoder};
 use super::record::{Cursor, Record, RecordError};
 
 /// The size of the window, in bytes.
@@ -19,7 +19,6 @@ const VARINT_BYTES: usize = 10;
 #[derive(Debug, Default)]
 pub struct Scratch {
     window: Vec<u8>,
-    zstd: ZstdContext,
 }
 
 impl Scratch {
@@ -83,8 +82,8 @@ impl<'a> Outlines<'a> {
         scratch: &'a mut Scratch,
     ) -> Result<Self, OutlineError> {
         let codec = batch.attributes().codec().unwrap_or_default();
-        let Scratch { window: buffer, zstd } = scratch;
-        let decoder = Decoder::with_context(codec, batch.records_bytes(), limit_bytes, Some(zstd))
+        let buffer = &mut scratch.window;
+        let decoder = Decoder::begin(codec, batch.records_bytes(), limit_bytes)
             .map_err(OutlineError::Compression)?;
         buffer.resize(WINDOW_BYTES, 0);
         let window = Window { decoder, codec, limit_bytes, buffer, start: 0, end: 0 };
