@@ -2,6 +2,7 @@
 
 use std::num::NonZero;
 use std::thread::available_parallelism;
+use std::time::Duration;
 
 use tokio::runtime::Builder;
 
@@ -9,6 +10,9 @@ use super::blocking::MAX_JOBS;
 
 /// A worker that is handed off needs a thread of this pool, so jobs get only a part of it.
 const MAX_BLOCKING_THREADS: usize = 4 * MAX_JOBS;
+/// Idle threads take jobs in turn, so after a burst the pool shrinks only to the number of jobs in
+/// this time.
+const KEEP_ALIVE: Duration = Duration::from_millis(250);
 
 /// Returns the builder of a node's runtime. It has a worker for each core, or as many as
 /// `TOKIO_WORKER_THREADS` says, and half as many again, which a slow disk cannot block.
@@ -17,6 +21,34 @@ pub fn runtime_builder() -> Builder {
     let threads = configured.or_else(|| available_parallelism().ok()).map_or(1, NonZero::get);
     let mut builder = Builder::new_multi_thread();
     builder.worker_threads(threads + threads.div_ceil(2));
-    builder.max_blocking_threads(MAX_BLOCKING_THREADS).enable_all();
+    builder.max_blocking_threads(MAX_BLOCKING_THREADS).thread_keep_alive(KEEP_ALIVE).enable_all();
     builder
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::sync::{Arc, Barrier};
+
+    use super::*;
+
+    #[test]
+    fn the_threads_of_a_burst_end_although_jobs_keep_coming() {
+        const BURST: usize = 60;
+        static ENDED: AtomicUsize = AtomicUsize::new(0);
+        let count = || _ = ENDED.fetch_add(1, Ordering::Relaxed);
+        let runtime = runtime_builder().on_thread_stop(count).build().unwrap();
+        let barrier = Arc::new(Barrier::new(BURST + 1));
+        for barrier in vec![Arc::clone(&barrier); BURST] {
+            runtime.spawn_blocking(move || barrier.wait());
+        }
+        barrier.wait();
+        let mut jobs = 0;
+        while ENDED.load(Ordering::Relaxed) < BURST / 2 {
+            assert!(jobs < 1_000, "only {ENDED:?} of {BURST} threads have ended");
+            runtime.block_on(runtime.spawn_blocking(|| ())).unwrap();
+            jobs += 1;
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
 }
