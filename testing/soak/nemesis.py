@@ -8,6 +8,7 @@ however long it takes.
 import faulthandler
 import os
 import time
+from collections import Counter
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
@@ -25,6 +26,8 @@ FAULT_SECONDS, REST_SECONDS = (2, 12), (10, 30)
 # In a shorter run than this, faults and rests are shorter too.
 FULL_RUN_SECONDS = 2400
 SYNC_CALLS, SYNC_DELAYS_MS = "fsync,fdatasync,syncfs", (100, 700, 2000)
+# Until a restart, each relapse doubles the minute for which a degraded disk stays demoted.
+MAX_DEGRADATIONS = 2
 
 
 class Nemesis:
@@ -35,6 +38,7 @@ class Nemesis:
         self.regions, self.power = regions, PowerCuts(soak, deployment.source, self.wait, self.hold)
         self.scale = min(soak.seconds / FULL_RUN_SECONDS, 1)
         self.is_first_round = True
+        self.degradations_by_pid: Counter[int] = Counter()
 
     def run(self) -> None:
         self.soak.say(f"{self.spared.name} is not restarted after the warm-up")
@@ -73,8 +77,8 @@ class Nemesis:
             "pause MinIO": lambda: self.pause("MinIO", self.deployment.store),
             "pause the mirror": lambda: self.pause(self.mirror.name, self.mirror),
             "cut the mirror": lambda: self.cut(self.mirror, self.sources),
-            "pause a disk": lambda: self.pause_disk(one),
-            "slow a disk": lambda: self.slow_disk(one),
+            "pause a disk": lambda: self.pause_disk(self.choose_disk(one)),
+            "slow a disk": lambda: self.slow_disk(self.choose_disk(one)),
             "fill a disk": lambda: self.fill_disk(one),
             "power cut": lambda: self.power.cut([victim]),
             "power cut of two": lambda: self.power.cut(mortal[-2:]),
@@ -137,6 +141,14 @@ class Nemesis:
         server.freeze()
         self.hold(f"pause {name}")
         server.resume()
+
+    def choose_disk(self, node: Node) -> Node:
+        """Returns another node if this one would stay unhealthy for longer than a stall."""
+        counts = self.degradations_by_pid
+        if counts[node.process.pid] >= MAX_DEGRADATIONS:
+            node = min(self.sources, key=lambda it: counts[it.process.pid])
+        counts[node.process.pid] += 1
+        return node
 
     def pause_disk(self, node: Node) -> None:
         with node.container.disk.paused():
