@@ -35,6 +35,7 @@ mod tests {
     #[test]
     fn the_threads_of_a_burst_end_although_jobs_keep_coming() {
         const BURST: usize = 60;
+        const POLL_PAUSE: Duration = Duration::from_millis(20);
         static ENDED: AtomicUsize = AtomicUsize::new(0);
         let count = || _ = ENDED.fetch_add(1, Ordering::Relaxed);
         let runtime = runtime_builder().on_thread_stop(count).build().unwrap();
@@ -48,7 +49,7 @@ mod tests {
             assert!(jobs < 1_000, "only {ENDED:?} of {BURST} threads have ended");
             runtime.block_on(runtime.spawn_blocking(|| ())).unwrap();
             jobs += 1;
-            std::thread::sleep(Duration::from_millis(20));
+            std::thread::sleep(POLL_PAUSE);
         }
     }
 }
