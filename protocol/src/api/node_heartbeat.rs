@@ -15,7 +15,7 @@ heartbeat_request! {
     low_log_dirs: Vec<Uuid> [1.., tag 10000],
     /// Directories that reject records for lack of space.
     full_log_dirs: Vec<Uuid> [1.., tag 10001],
-    /// Whether an in-sync replica that replaces another in a reassignment is not synced yet.
+    /// Whether a reassignment or its cancellation relies on an unsynced or incomplete replica.
     has_unsynced_replacement: bool [1.., tag 10002],
     /// Directories that are much slower than those of other brokers, or were so recently.
     degraded_log_dirs: Vec<HeartbeatDegradedDirectory> [1.., tag 10003],

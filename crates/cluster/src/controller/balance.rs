@@ -121,7 +121,9 @@ impl Controller {
         let partition = self.image.topic(&id.topic).and_then(|topic| topic.partition(id.partition));
         // Even where unclean elections are allowed, the balancer never causes one.
         let keeps_records = partition.is_some_and(|partition| {
-            partition.isr.iter().any(|replica| !partition.adding_replicas.contains(replica))
+            let mut original =
+                partition.isr.iter().filter(|id| !partition.adding_replicas.contains(id));
+            original.any(|id| !self.unsynced.contains(id))
         });
         if keeps_records { records } else { Vec::new() }
     }

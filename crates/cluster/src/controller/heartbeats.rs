@@ -33,7 +33,7 @@ pub struct BrokerHeartbeat {
     /// The ids of its cordoned log directories; none if it does not report them (KIP-1066).
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
     pub short_log_dirs: ShortDirectories,
-    /// Whether an in-sync replica that replaces another in a reassignment is not synced yet.
+    /// Whether a reassignment or its cancellation relies on an unsynced or incomplete replica.
     pub has_unsynced_replacement: bool,
     pub degraded_log_dirs: Vec<DegradedDirectory>,
 }

@@ -61,6 +61,8 @@ pub struct Controller {
     pub(super) space: SpaceReports,
     /// Likewise.
     pub(super) hold: Option<DiskHold>,
+    /// Likewise: the brokers with an unsynced or incomplete replica that a reassignment relies on.
+    pub(super) unsynced: Vec<NodeId>,
     /// The partitions that are to lose replicas, each with an offset by which it last changed.
     pub(super) removals: OrdMap<TopicIdPartition, Offset>,
 }
@@ -72,20 +74,20 @@ impl Controller {
         let removals = removals
             .map(|(topic, index, _)| (TopicIdPartition::new(topic.id(), index), image.offset()))
             .collect();
-        let (metric_names, space, hold) = Default::default();
+        let (metric_names, space, hold, unsynced) = Default::default();
         let mut controller =
-            Self { node, static_values, image, metric_names, space, hold, removals };
+            Self { node, static_values, image, metric_names, space, hold, unsynced, removals };
         names.into_iter().for_each(|name| controller.note_name(name));
         controller
     }
 
-    /// A view whose decisions avoid the directories that are short of space or degraded.
+    /// A view whose decisions use what heartbeats have reported about directories and logs.
     pub fn with_reports(&self, sessions: &BrokerSessions) -> Cow<'_, Self> {
-        let (space, hold) = (sessions.space(), sessions.hold());
-        if self.space == *space && self.hold.as_ref() == hold {
+        let (space, hold, unsynced) = (sessions.space(), sessions.hold(), sessions.unsynced());
+        if self.space == *space && self.hold.as_ref() == hold && self.unsynced == unsynced {
             return Cow::Borrowed(self);
         }
-        Cow::Owned(Self { space: space.clone(), hold: hold.cloned(), ..self.clone() })
+        Cow::Owned(Self { space: space.clone(), hold: hold.cloned(), unsynced, ..self.clone() })
     }
 
     /// The metadata up to the last appended record.

@@ -6,11 +6,11 @@
 //! the original assignment. A replica of an abandoned target that may be needed is both adding and
 //! removing: it stays until the new target has its acknowledged records.
 //!
-//! The reassignment completes when the leader brings the whole target into the ISR: a replica syncs
-//! before it joins. Otherwise it completes once the target's brokers have applied the partition's
-//! last change, and report complete, synced logs. Until then, even a replica outside the ISR may
-//! have the only copy of a record. Every change that removes a replica starts a new leader epoch,
-//! so that the leader stops counting that replica.
+//! The reassignment completes when the leader brings a target of several replicas into the ISR: a
+//! replica syncs before it joins. Otherwise it completes once the target's brokers have applied the
+//! partition's last change, and report complete, synced logs. Until then, even a replica outside
+//! the ISR may have the only copy of a record. Every change that removes a replica starts a new
+//! leader epoch, so that the leader stops counting that replica.
 
 use milena_base::collections::OrdMap;
 use milena_protocol::codec::Text;
@@ -88,8 +88,11 @@ fn is_target_in_sync(partition: &PartitionImage) -> bool {
     partition.target_replicas().all(|id| partition.isr.contains(&id))
 }
 
-fn adds_replica(partition: &PartitionImage) -> bool {
-    partition.target_replicas().any(|id| partition.adding_replicas.contains(&id))
+/// A replica can join the ISR with a gap in its log, which it then needs another one to repair.
+fn completes_by_isr_change(partition: &PartitionImage) -> bool {
+    !is_target_in_sync(partition)
+        && partition.target_replicas().count() > 1
+        && partition.target_replicas().any(|id| partition.adding_replicas.contains(&id))
 }
 
 fn invalid(message: String) -> ControllerError {
@@ -187,12 +190,14 @@ impl Controller {
         let least = self.least_in_sync(topic, &replicas).min(partition.isr.len());
         let is_unclean_allowed = self.allows_unclean(topic);
         let loses_eligible = partition.isr.is_empty() && elr.len() < partition.elr.len();
-        let has_no_eligible = partition.isr.is_empty() && partition.elr.is_empty();
-        let is_in_doubt = has_no_eligible || partition.leader_recovery_state == RECOVERING;
+        let mut eligible = partition.isr.iter().chain(&partition.elr);
+        let is_in_doubt = eligible.all(|id| self.unsynced.contains(id))
+            || partition.leader_recovery_state == RECOVERING;
         if is_in_doubt && !partition.adding_replicas.is_empty() && !is_unclean_allowed {
             return Err(invalid(format!(
                 "Unable to revert partition assignment for {} because an added replica may have \
-                 the only copy of records. Wait until the partition has recovered.",
+                 the only copy of records. Wait until the partition has recovered: `milena \
+                 cluster health` shows what it needs.",
                 topic.name()
             )));
         }
@@ -285,7 +290,7 @@ impl Controller {
     pub(super) fn completed(&self, record: MetadataRecord) -> MetadataRecord {
         let MetadataRecord::PartitionChange(change) = record else { return record };
         match self.image.partition(change.topic_id, change.partition_id) {
-            Some(partition) if !is_target_in_sync(partition) && adds_replica(partition) => {
+            Some(partition) if completes_by_isr_change(partition) => {
                 self.complete(partition, change).into()
             }
             _ => change.into(),

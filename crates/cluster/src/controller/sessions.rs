@@ -233,6 +233,12 @@ impl BrokerSessions {
         known.is_some_and(|it| it.metadata_offset >= offset && !it.has_unsynced_replacement)
     }
 
+    /// The brokers whose last heartbeat has reported an unsynced or incomplete replacement.
+    pub(super) fn unsynced(&self) -> Vec<NodeId> {
+        let unsynced = self.brokers.iter().filter(|(_, known)| known.has_unsynced_replacement);
+        unsynced.map(|(id, _)| *id).collect()
+    }
+
     /// Whether all other unfenced brokers have read that this one is shutting down.
     pub fn may_stop(&self, id: NodeId) -> bool {
         let Some(offset) = self.brokers.get(&id).and_then(|known| known.stops_after) else {

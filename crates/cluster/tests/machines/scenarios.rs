@@ -281,7 +281,9 @@ impl ScenarioRunner {
             replicas: words.get(2).filter(|word| **word != "same-factor").map(|text| ids(text)),
         }];
         let may_change_factor = !words.contains(&"same-factor");
-        let decision = self.decide(|controller| controller.reassign(&wanted, may_change_factor));
+        let reports = self.sessions.clone();
+        let decision =
+            self.decide(|it| it.with_reports(&reports).reassign(&wanted, may_change_factor));
         each(decision, out);
     }
 

@@ -16,9 +16,9 @@ use milena_storage::{DirectoryOptions, LogDirectory, RealDisk, RecordValidation}
 
 use super::*;
 
-const NODE: NodeId = NodeId(1);
+pub(super) const NODE: NodeId = NodeId(1);
 
-fn manager(root: &Path) -> Arc<ReplicaManager> {
+pub(super) fn manager(root: &Path) -> Arc<ReplicaManager> {
     let open = |name: &str| {
         let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NODE) };
         Arc::new(LogDirectory::open(&root.join(name), options, Arc::new(RealDisk)).unwrap())
@@ -47,7 +47,7 @@ fn image(replicas: &[i32], directory: Uuid) -> Arc<MetadataImage> {
     Arc::new(controller.image().clone())
 }
 
-fn apply(manager: &Arc<ReplicaManager>, image: &Arc<MetadataImage>) {
+pub(super) fn apply(manager: &Arc<ReplicaManager>, image: &Arc<MetadataImage>) {
     manager.apply(image, &MetadataChanges::between(&manager.image(), image));
 }
 

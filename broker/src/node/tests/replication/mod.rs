@@ -6,6 +6,7 @@ pub(super) mod cluster;
 mod directories;
 mod hung_directory;
 mod lanes;
+mod reassignment;
 mod removed_logs;
 mod throttle;
 

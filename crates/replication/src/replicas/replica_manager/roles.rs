@@ -191,9 +191,12 @@ impl ReplicaManager {
         replaces_replica(partition, self.node) && !DurabilityBug::ReplacementNotSynced.is_planted()
     }
 
-    /// Whether an in-sync replica replaces another in a reassignment, and may lack records or has
+    /// Whether a reassignment or its cancellation relies on a replica that may lack records or has
     /// not synced them yet. It covers the images that were published before the call.
     pub fn has_unsynced_replacement(&self) -> bool {
+        if self.may_need_added_replica() {
+            return true;
+        }
         let mut replacements = self.replacements.lock();
         let image = self.image();
         replacements.retain(|key| {
