@@ -166,6 +166,8 @@ def cleanup_settings(retention_seconds: int) -> list[str]:
         f"log.cleaner.delete.retention.ms={retention_ms}",
         f"log.cleaner.max.compaction.lag.ms={retention_ms // 4}",
         f"producer.id.expiration.ms={retention_ms * 2}",
+        # Each new leader starts this interval again, so it must fit between two faults.
+        f"share.coordinator.state.topic.prune.interval.ms={retention_ms // 60}",
         f"metadata.log.max.snapshot.interval.ms={retention_ms // 4}",
         f"metadata.log.segment.ms={retention_ms // 4}",
         f"metadata.max.retention.ms={retention_ms}",

@@ -5,6 +5,7 @@ import json
 import os
 import re
 import time
+from collections import Counter
 from pathlib import Path
 
 from .deployment import HTTP_PORT, Deployment, Node
@@ -22,10 +23,11 @@ SAMPLES_PER_LINE = 4
 PREALLOCATED = re.compile(r"reserve(-\w+)?|write-buffer|sync-journal")
 
 
-def measure_directory(directory: Path) -> dict[str, float]:
-    """Returns the allocated space and the number of files and directories."""
+def measure_directory(directory: Path, by_topic: Counter[str]) -> dict[str, float]:
+    """Returns the allocated space and the number of entries, and adds the files to `by_topic`."""
     blocks = count = 0
     for parent, directories, files in os.walk(directory):
+        by_topic[re.sub(r"-\d+$", "", Path(parent).name)] += len(files)
         for name in directories + files:
             with contextlib.suppress(FileNotFoundError):
                 if not PREALLOCATED.fullmatch(name):
@@ -93,10 +95,12 @@ class Sampler:
 
     def record(self, outcome: str | None = None) -> Sample:
         usage = {}
+        files: dict[str, Counter[str]] = {node.name: Counter() for node in self.deployment.nodes}
         for node in self.deployment.nodes:
             with node.container.disk.lock:
-                usage[node.name] = measure_process(node) | measure_directory(node.container.volume)
-        usage["bucket"] = measure_directory(self.deployment.bucket)
+                disk = measure_directory(node.container.volume, files[node.name])
+                usage[node.name] = measure_process(node) | disk
+        usage["bucket"] = measure_directory(self.deployment.bucket, Counter())
         with self.soak.lock:
             counts = dict(self.soak.counts)
         sample = Sample(
@@ -108,8 +112,9 @@ class Sampler:
             counts=counts,
             outcome=outcome,
         )
+        # The disks are gone after the run, so only this shows which topic has grown.
         with self.file.open("a") as file:
-            file.write(json.dumps(sample) + "\n")
+            file.write(json.dumps(sample | {"files by topic": files}) + "\n")
         return sample
 
 
