@@ -221,7 +221,8 @@ fn replicas_are_moved_over_http() {
         let replica = get(node, &format!("{path}/replicas/{gone}"));
         assert_eq!((&replica["is_adding"], &replica["is_offline"]), (&json!(true), &json!(true)));
     }
-    assert_eq!(request(node, "DELETE", &reassignment, &Value::Null).status, 204);
+    // A new controller first needs a heartbeat of a replica.
+    until("it is cancelled", || request(node, "DELETE", &reassignment, &Value::Null).status == 204);
     until("the replicas are back", || cluster.up().all(|node| assigned(node) == target));
 }
 

@@ -61,7 +61,7 @@ pub struct Controller {
     pub(super) space: SpaceReports,
     /// Likewise.
     pub(super) hold: Option<DiskHold>,
-    /// Likewise: the brokers with an unsynced or incomplete replica that a reassignment relies on.
+    /// Likewise: the brokers whose replicas in reassignments may be unsynced or incomplete.
     pub(super) unsynced: Vec<NodeId>,
     /// The partitions that are to lose replicas, each with an offset by which it last changed.
     pub(super) removals: OrdMap<TopicIdPartition, Offset>,

@@ -233,10 +233,11 @@ impl BrokerSessions {
         known.is_some_and(|it| it.metadata_offset >= offset && !it.has_unsynced_replacement)
     }
 
-    /// The brokers whose last heartbeat has reported an unsynced or incomplete replacement.
+    /// The brokers whose last heartbeat has reported an unsynced or incomplete replacement, or that
+    /// have sent none to this controller.
     pub(super) fn unsynced(&self) -> Vec<NodeId> {
-        let unsynced = self.brokers.iter().filter(|(_, known)| known.has_unsynced_replacement);
-        unsynced.map(|(id, _)| *id).collect()
+        let unsynced = self.brokers.keys().filter(|id| !self.has_synced_for(**id, Offset::ZERO));
+        unsynced.copied().collect()
     }
 
     /// Whether all other unfenced brokers have read that this one is shutting down.
