@@ -31,6 +31,8 @@ use crate::share::state::{SharePartitionKey, ShareState, ShareStateChange};
 pub const TOPIC: &str = "__share_group_state";
 /// The number of obsolete records tolerated in the log before states are rewritten to free them.
 const SPARE_RECORDS: i64 = 1_000;
+/// Keeps the log short even if no leader lasts for a whole upkeep interval.
+const FIRST_UPKEEP_DELAY: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug)]
 pub struct ShareCoordinatorSettings {
@@ -344,7 +346,8 @@ impl CoordinatorMachine for ShareCoordinator {
     fn replay_marker(&mut self, _: ProducerIdentity, _: bool) {}
 
     fn on_loaded(&mut self, now: ClockReading, _: &mut CoordinatorOutputs<Self>) {
-        self.next_upkeep_at = Some(now.instant.plus(self.settings.upkeep_interval));
+        let delay = self.settings.upkeep_interval.min(FIRST_UPKEEP_DELAY);
+        self.next_upkeep_at = Some(now.instant.plus(delay));
     }
 
     fn check_invariants(&self) {

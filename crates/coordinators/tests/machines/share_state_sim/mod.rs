@@ -169,3 +169,11 @@ fn an_idle_state_does_not_hold_the_log() {
     world.load();
     assert!(world.ask(&key(0), ShareStateOperation::Read(LeaderEpoch(0))).is_ok());
 }
+
+/// The log would grow without limit while no leader lasts for a whole interval.
+#[test]
+fn a_new_leader_prunes_early() {
+    let mut world = ShareStateSimulation::new(0, false);
+    world.load();
+    assert_eq!([world.upkeep(), world.upkeep()].map(|wait| wait.as_secs()), [30, 300]);
+}

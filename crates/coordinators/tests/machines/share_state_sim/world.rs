@@ -148,7 +148,7 @@ impl ShareStateSimulation {
         let at = self.rng.below(PARTITIONS);
         match self.rng.below(100) {
             0..=4 => self.load(),
-            5..=9 => self.upkeep(),
+            5..=9 => _ = self.upkeep(),
             10 => self.delete_topic(at),
             _ => {
                 self.is_read_only = self.rng.chance(50);
@@ -257,8 +257,9 @@ impl ShareStateSimulation {
         self.execute(outputs).expect("every request is answered at once")
     }
 
-    /// Advances the clock to the next periodic maintenance.
-    pub fn upkeep(&mut self) {
+    /// Advances the clock to the next periodic maintenance, and returns by how much.
+    pub fn upkeep(&mut self) -> Duration {
+        let before = self.now.instant;
         self.now.instant = self.machine.deadline().expect("there is always a next upkeep");
         let mut outputs = Vec::new();
         self.machine.on_metadata_update(&self.image);
@@ -266,6 +267,7 @@ impl ShareStateSimulation {
         assert_eq!(self.execute(outputs), None);
         let image = Arc::clone(&self.image);
         self.expected.retain(|key, _| image.topic_by_id(key.topic_id).is_some());
+        self.now.instant.since(before)
     }
 
     fn execute(
