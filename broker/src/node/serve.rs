@@ -186,6 +186,7 @@ impl Node {
             tasks::spawn(backup::keep_tree_saved(broker.clone()));
             tasks.spawn("writer token", backup::watch_for_copies(broker.clone()));
         }
+        let (last_known, image) = (self.metadata_offset_at_start, broker.metadata.image_owned());
         for bound in for_clients {
             tasks::spawn(listener::accept(broker.clone(), bound));
         }
@@ -214,7 +215,7 @@ impl Node {
         }
         tasks::spawn(status::export_metrics(broker.clone()));
         start_self_checks(&broker, logs);
-        tasks::spawn(set_aside::review_set_aside(broker.clone(), self.metadata_offset_at_start));
+        tasks::spawn(set_aside::review_set_aside(broker.clone(), last_known, image));
         if let Some(tracer) = broker.tracer.clone() {
             let resource = broker.config.otlp.resource(&broker.cluster_id, broker.node_id.0);
             tasks::spawn(tracer.export(resource));

@@ -61,22 +61,29 @@ struct SetAsideReview {
 }
 
 /// Runs until the runtime shuts down. `last_known` is the last offset that the metadata log had
-/// when this process started, unless it had lost records.
-pub(super) async fn review_set_aside(broker: Arc<Broker>, last_known: Option<Offset>) {
+/// when this process started, unless it had lost records. The first review uses `at_start`, because
+/// a replica that returns during the pause would hide that its old log was removed.
+pub(super) async fn review_set_aside(
+    broker: Arc<Broker>,
+    last_known: Option<Offset>,
+    at_start: Arc<MetadataImage>,
+) {
     let (unproven, undeletable) = Default::default();
     let mut review = SetAsideReview { broker, last_known, unproven, undeletable };
-    let mut pause = FIRST_PAUSE;
+    let (mut pause, mut at_start) = (FIRST_PAUSE, Some(at_start));
     loop {
         sleep(pause).await;
-        let reviewed = blocking::spawn(move || (review.run(), review));
+        let at_start = at_start.take();
+        let reviewed = blocking::spawn(move || (review.run(at_start), review));
         let Ok(next) = reviewed.await else { return };
         (pause, review) = next;
     }
 }
 
 impl SetAsideReview {
-    /// Reviews all directories, and returns the pause until the next review. Blocks.
-    fn run(&mut self) -> Duration {
+    /// Reviews all directories against `image`, or else the current one. Returns the pause until
+    /// the next review. Blocks.
+    fn run(&mut self, image: Option<Arc<MetadataImage>>) -> Duration {
         let broker = Arc::clone(&self.broker);
         let replicas = &broker.replicas;
         let mut found: Vec<(&Arc<LogDirectory>, SetAside)> = Vec::new();
@@ -94,9 +101,10 @@ impl SetAsideReview {
         let is_metadata = |kept: &SetAside| {
             kept.partition.as_ref().is_some_and(|it| it.topic == "__cluster_metadata")
         };
+        let image = image.unwrap_or_else(|| broker.metadata.image_owned());
         let proven = match found.iter().any(|(_, kept)| is_metadata(kept)) {
             true => OrdSet::new(),
-            false => self.find_proven(found.iter().map(|(_, kept)| kept)),
+            false => self.find_proven(found.iter().map(|(_, kept)| kept), &image),
         };
         let mut reports = Vec::new();
         for (directory, kept) in found {
@@ -123,18 +131,21 @@ impl SetAsideReview {
     }
 
     /// Returns the paths whose removal a committed record proves.
-    fn find_proven<'a>(&mut self, found: impl Iterator<Item = &'a SetAside>) -> OrdSet<PathBuf> {
-        let image = self.broker.metadata.image_owned();
+    fn find_proven<'a>(
+        &mut self,
+        found: impl Iterator<Item = &'a SetAside>,
+        image: &MetadataImage,
+    ) -> OrdSet<PathBuf> {
         let found = found.filter(|it| !self.undeletable.contains(&it.path));
         let candidates =
-            found.filter_map(|it| Some((it.path.clone(), self.removal_of(it, &image)?)));
+            found.filter_map(|it| Some((it.path.clone(), self.removal_of(it, image)?)));
         let candidates: OrdSet<(PathBuf, Removal)> = candidates.collect();
         if candidates.is_subset(&self.unproven) || DurabilityBug::DeletedTopicIsKept.is_planted() {
             return OrdSet::new();
         }
         let topics = candidates.iter().map(|(_, removal)| removal.topic_id()).collect();
         let mut search = RemovalSearch::new(self.broker.node_id, topics);
-        if let Err(error) = self.read_log(&mut search, &image) {
+        if let Err(error) = self.read_log(&mut search, image) {
             debug!(%error, "cannot search the metadata log for removed topics");
             return OrdSet::new();
         }

@@ -39,6 +39,20 @@ fn what_was_removed_while_a_node_was_down_is_deleted_when_it_returns() {
 }
 
 #[test]
+fn a_replica_that_returns_right_after_the_start_leaves_no_stray_log() {
+    let mut cluster = Cluster::live(3, &[]);
+    cluster.until_created("moved", 1, 2, &[]);
+    cluster.write("moved", batch(&[1]));
+    cluster.run("topic move moved --partition 0 --to 1,3");
+    cluster.node(3).stop();
+    until("it is moved away", || cluster.succeeds("topic move moved --partition 0 --to 1,2"));
+    cluster.node(3).start();
+    until("it is moved back", || cluster.succeeds("topic move moved --partition 0 --to 1,3"));
+    let directory = cluster.node(3).directory();
+    until("only the new log is left", || logs_of(directory, "moved") == 1);
+}
+
+#[test]
 fn what_no_record_has_removed_is_listed_with_its_size_or_expires() {
     let mut broker = Broker::start(&[]);
     broker.create("kept", &[]);
