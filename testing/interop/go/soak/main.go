@@ -69,24 +69,32 @@ func consume() {
 		kgo.ConsumeTopics(os.Args[4:]...),
 		kgo.ConsumerGroup("soak-franz-go"),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
-		// Otherwise the client passes a marker without noting its leader epoch, and reports a loss
-		// at the next election if that marker began an epoch.
+		// So that a lost marker counts as a loss too.
 		kgo.KeepControlRecords(),
 		kgo.FetchMinBytes(64<<10),
 		kgo.FetchMaxWait(time.Second),
 	)
+	type topicPartition struct {
+		topic     string
+		partition int32
+	}
+	returnedEnds := map[topicPartition]int64{}
 	for {
 		fetches := client.PollFetches(context.Background())
-		fetches.EachRecord(func(record *kgo.Record) {
-			if !record.Attrs.IsControl() {
-				report("read", record)
-			}
-		})
 		fetches.EachError(func(topic string, partition int32, err error) {
-			if _, isLoss := errors.AsType[*kgo.ErrDataLoss](err); isLoss {
+			// The client passes aborted records without noting their leader epoch. If they begin
+			// an epoch, it reports them as lost at the next election, and reads them again.
+			loss, isLoss := errors.AsType[*kgo.ErrDataLoss](err)
+			if isLoss && loss.ResetTo < returnedEnds[topicPartition{topic, partition}] {
 				log.Fatal(err)
 			}
 			log.Println(topic, partition, err)
+		})
+		fetches.EachRecord(func(record *kgo.Record) {
+			returnedEnds[topicPartition{record.Topic, record.Partition}] = record.Offset + 1
+			if !record.Attrs.IsControl() {
+				report("read", record)
+			}
 		})
 	}
 }
