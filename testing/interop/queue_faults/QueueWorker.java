@@ -60,10 +60,20 @@ record QueueWorker(String addresses, String group, String mode, PrintStream jour
             var records = consumer.poll(Duration.ofMillis(200));
             if (records.isEmpty()) {
                 requestedAt = polledAt - TRANSIT_MICROSECONDS;
+            } else if (hasDuplicates(records)) {
+                // A lock has expired in the client's buffer. The client would apply both
+                // acknowledgements to the first delivery, and then fail every poll.
+                return;
             } else {
                 work(consumer, records, requestedAt);
             }
         }
+    }
+
+    private static boolean hasDuplicates(ConsumerRecords<String, String> records) {
+        Set<List<Number>> positions = new HashSet<>();
+        records.forEach(it -> positions.add(List.of(it.partition(), it.offset())));
+        return positions.size() < records.count();
     }
 
     private void work(KafkaShareConsumer<String, String> consumer,
