@@ -40,7 +40,7 @@ impl<'a> Compiler<'a> {
 
     /// Returns the path of a binary that is optimized with a recorded profile.
     pub fn optimize(&self, profile: &Path) -> TaskResult<PathBuf> {
-        println!("building the binary; this takes about 25 CPU-minutes");
+        println!("building the binary; this takes 25 to 50 CPU-minutes");
         // The compiler runs in a different directory for each dependency.
         let absolute = profile.canonicalize().map_err(cannot("read", profile))?;
         self.build(&[&format!("-Cprofile-use={}", absolute.display()), HOT_CUTOFF])
