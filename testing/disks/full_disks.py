@@ -15,6 +15,7 @@ from disk_rig import Load, Node, Run, UnavailableError, check, prepare, until
 LOW, FULL = "is almost full", "disk is full"
 VALUE_BYTES = 100_000
 PARTITIONS = 6
+RESERVE_FILES = 4
 XFS_CREATE_BYTES = 256 << 10
 OFFSET_COMMIT, FIND_COORDINATOR = 8, 10
 # The most that offset.metadata.max.bytes allows by default.
@@ -81,7 +82,11 @@ def full_follower(run: Run) -> None:
         produce_bulk(first)
     small.check_alive()
     run.disk.sync()
-    check(free_share(run) > 1 / 128, "followers have used up the reserve")
+    kept = sorted(it.name for it in (run.disk.path / "data").glob("reserve*"))
+    check(len(kept) >= RESERVE_FILES, f"followers have used reserve files; {kept} remain")
+    # Btrfs reports an allocation only after its next commit, so records can overshoot there.
+    if run.disk.file_system != "btrfs":
+        check(free_share(run) > 1 / 128, "followers have used up the reserve")
     small.stop()
     small.start()
     until("the full node serves again", lambda: small.call("topic list").returncode == 0)
