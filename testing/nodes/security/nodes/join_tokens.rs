@@ -79,17 +79,25 @@ fn users_without_alter_on_the_cluster_cannot_command_the_ca() {
     assert_contains(&error.to_lowercase(), &["authorization"]);
 }
 
+const BROKER_ROLE: [&str; 2] = ["--set", "process.roles=broker"];
+
 #[test]
-fn a_broker_renews_its_certificate_and_invites_others_without_the_cas_key() {
+fn a_broker_renews_its_certificate_without_the_cas_key() {
     let lifetime = ["--set", "milena.certificate.lifetime.ms=9000"];
     let controller = SecureNode::founder(&lifetime);
-    let roles = ["--set", "process.roles=broker", "--set", "node.id=7"];
-    let broker = controller.invite(&[&lifetime[..], &roles].concat());
+    let broker = controller.invite(&[lifetime, BROKER_ROLE, ["--set", "node.id=7"]].concat());
     let first = broker.read("node.pem");
     assert_eq!(NodeCertificate::from_pem(&first).unwrap().node_id, Some(7));
     until("a renewal", || broker.read("node.pem") != first);
     assert!(!broker.file("authority.key").exists());
-    broker.invite(&roles[..2]).await_healthy(3, 1);
+}
+
+#[test]
+fn a_broker_invites_others_without_the_cas_key() {
+    let controller = SecureNode::founder(&[]);
+    let broker = controller.invite(&BROKER_ROLE);
+    broker.invite(&BROKER_ROLE).await_healthy(3, 1);
+    assert!(!broker.file("authority.key").exists());
 }
 
 /// Adds a user with Alter on the cluster, which registers a join token through the Kafka API.
@@ -125,5 +133,5 @@ async fn a_token_ends_with_the_password_or_the_permission_of_its_creator() {
         let output = SecureNode::default().failed_start(&["--join", &token]);
         assert!(output.contains(reason), "{user}: {output}");
     }
-    SecureNode::default().start(&["--join", &of_other_user, "--set", "process.roles=broker"]);
+    SecureNode::default().start(&[["--join", &of_other_user], BROKER_ROLE].concat());
 }
