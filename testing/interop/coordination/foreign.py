@@ -44,6 +44,8 @@ CURATOR_RACY = (
     "testCallbackNotifyLeader()",
     # It needs an ephemeral node to outlive `injectSessionExpiration`, which can close the session.
     "TestTreeCache.testKilledSession()",
+    # It mistakes a parent's event for the child's, and can change the child before it is cached.
+    "TestCuratorCache.testUpdateWhenNotCachingData()",
 )
 GO_MODULE = "github.com/go-zookeeper/zk@v1.0.4"
 GO_LEFT_OUT = "Reconfig|NoQuorum|ClientClusterFailover|DNSHostProvider"
