@@ -25,6 +25,7 @@ impl ShareGroup {
                 member.client_id = value.client_id.detach();
                 member.client_host = value.client_host.detach();
                 member.topics = value.subscribed_topic_names.iter().map(Text::detach).collect();
+                self.volatile_state.complete_at = None;
             }
             ShareGroupRecord::Member(key, None) => {
                 self.members.remove(&key.member_id);

@@ -144,6 +144,8 @@ impl ShareGroup {
             next.create_states(missing, &mut step);
         }
         self.volatile_state = next.volatile_state;
+        // The copy has states that the group lacks if the append fails.
+        self.volatile_state.complete_at = None;
         step
     }
 

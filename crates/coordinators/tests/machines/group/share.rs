@@ -341,6 +341,35 @@ fn a_member_joins_without_partitions_if_they_get_no_state() {
     assert_eq!(reported(&world.share(share_heartbeat("a", response.member_epoch))), of("t", &[0]));
 }
 
+#[test]
+fn states_are_retried_for_a_member_that_waited_while_the_others_had_theirs() {
+    let mut world = group(&[("t", 1), ("u", 1)]);
+    world.share_joined("a", &["t"]);
+    let ticket = world.send_share(share_join("b", &["u"]));
+    let place = *starts(&world.effect()).keys().next().unwrap();
+    world.share(share_heartbeat("a", 2));
+    world.report(&[(place, ErrorCode::COORDINATOR_NOT_AVAILABLE)]);
+    let epoch = world.share_response(ticket).unwrap().member_epoch;
+    world.pass(1_000);
+    world.share(share_heartbeat("b", epoch));
+    assert_eq!(starts(&world.effect()), OrdMap::from([(place, None)]));
+}
+
+#[test]
+fn states_are_retried_if_their_completion_is_not_written() {
+    let mut world = group(&[("t", 1)]);
+    world.share_joined("a", &["t"]);
+    let mut topics = Topics::new(&[("t", 1)]);
+    topics.grow("t", 2);
+    world.topics = Arc::new(topics.image.clone());
+    world.send_share(share_join("b", &["t"]));
+    let requested = starts(&world.effect());
+    let report = ShareStatesReport { group: GROUP.into(), failed: OrdMap::new() };
+    world.send_with_failing_appends(GroupRequest::ShareStatesChanged(report));
+    world.share(share_heartbeat("a", 2));
+    assert_eq!(starts(&world.effect()), requested);
+}
+
 /// A client whose request timed out may retry with other topics.
 #[test]
 fn a_delayed_heartbeat_does_not_undo_a_newer_subscription() {
