@@ -356,6 +356,21 @@ fn states_are_retried_for_a_member_that_waited_while_the_others_had_theirs() {
 }
 
 #[test]
+fn states_are_retried_for_a_member_that_joins_during_the_backoff() {
+    let mut world = group(&[("t", 1), ("u", 1)]);
+    world.share_joined("a", &["t"]);
+    world.send_share(share_join("b", &["u"]));
+    let place = *starts(&world.effect()).keys().next().unwrap();
+    world.report(&[(place, ErrorCode::COORDINATOR_NOT_AVAILABLE)]);
+    world.share(share_heartbeat("b", -1));
+    world.share(share_heartbeat("a", 2));
+    let epoch = world.share(share_join("c", &["u"])).member_epoch;
+    world.pass(1_000);
+    world.share(share_heartbeat("c", epoch));
+    assert_eq!(starts(&world.effect()), OrdMap::from([(place, None)]));
+}
+
+#[test]
 fn states_are_retried_if_their_completion_is_not_written() {
     let mut world = group(&[("t", 1)]);
     world.share_joined("a", &["t"]);
