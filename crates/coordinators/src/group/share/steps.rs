@@ -143,10 +143,18 @@ impl ShareGroup {
         if !missing.is_empty() {
             next.create_states(missing, &mut step);
         }
-        self.volatile_state = next.volatile_state;
-        // The copy has states that the group lacks if the append fails.
-        self.volatile_state.complete_at = None;
+        self.conclude(next, &step);
         step
+    }
+
+    /// Keeps the volatile state of the copy on which a step was decided.
+    pub(super) fn conclude(&mut self, copy: Self, step: &ShareGroupStep) {
+        self.volatile_state = copy.volatile_state;
+        if !step.records.is_empty() {
+            // The copy has applied records that the group lacks if the append fails.
+            self.volatile_state.compared_with = None;
+            self.volatile_state.complete_at = None;
+        }
     }
 
     /// Responds to members that have waited too long, without the partitions that they were waiting

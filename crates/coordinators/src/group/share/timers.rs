@@ -40,7 +40,7 @@ impl ShareGroup {
         next.admit_late(&context, &mut step);
         let planned = next.metadata_changed(now, topics, settings);
         next.decided(planned, &mut step);
-        self.volatile_state = next.volatile_state;
+        self.conclude(next, &step);
         self.volatile_state.timers.retry_removal(now.instant, late);
         self.volatile_state.timers.reschedule(now.instant);
         step

@@ -385,6 +385,22 @@ fn states_are_retried_if_their_completion_is_not_written() {
     assert_eq!(starts(&world.effect()), requested);
 }
 
+#[test]
+fn a_deleted_topic_is_revoked_although_the_admission_that_noticed_it_is_not_written() {
+    let all = [("t", 1), ("u", 1), ("v", 1)];
+    let mut world = group(&all);
+    world.share_joined("a", &["t", "u"]);
+    world.send_share(share_join("b", &["v"]));
+    world.effect();
+    let mut topics = Topics::new(&all);
+    topics.remove("u");
+    world.topics = Arc::new(topics.image.clone());
+    let report = ShareStatesReport { group: GROUP.into(), failed: OrdMap::new() };
+    world.send_with_failing_appends(GroupRequest::ShareStatesChanged(report));
+    world.pass(2_000);
+    assert_eq!(reported(&world.share(share_heartbeat("a", 2))), of("t", &[0]));
+}
+
 /// A client whose request timed out may retry with other topics.
 #[test]
 fn a_delayed_heartbeat_does_not_undo_a_newer_subscription() {
