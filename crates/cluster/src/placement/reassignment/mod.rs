@@ -93,6 +93,7 @@ impl ClusterSnapshot {
         if let Some(id) = nodes.iter().find(|id| !self.is_live(**id)) {
             return Err(MoveError::NotLive(*id));
         }
+        let distinct: OrdSet<NodeId> = nodes.iter().copied().collect();
         let goal = PlacementGoal::Among(nodes.to_vec());
         let mut counts = ReplicaCounts::of(&self.partitions);
         let mut wanted = OrdMap::new();
@@ -101,7 +102,7 @@ impl ClusterSnapshot {
         };
         for partition in self.partitions.iter().filter(|partition| is_selected(&partition.id)) {
             let (id, count) = (partition.id.clone(), partition.target().len());
-            if nodes.len() < count {
+            if distinct.len() < count {
                 return Err(MoveError::TooFewBrokers { partition: id, replicas: count });
             }
             let replicas = if index.is_some() && nodes.len() == count {

@@ -107,6 +107,7 @@ fn partitions_move_to_the_brokers_that_are_named() {
     assert_eq!(to(Some(0), &[3, 2]), Ok(vec![vec![3, 2]]));
     assert_eq!(to(None, &[1, 3]), Ok(vec![vec![1, 3], vec![1, 3]]), "the last one is there");
     assert_eq!(to(None, &[1]), Err(MoveError::TooFewBrokers { partition: key(0), replicas: 2 }));
+    assert_eq!(to(None, &[1, 1]), to(None, &[1]), "a repeated broker counts once");
     assert_eq!(to(None, &[1, 4]), Err(MoveError::NotLive(NodeId(4))));
     assert_eq!(to(Some(7), &[1, 2]), Err(MoveError::UnknownPartition));
 }
