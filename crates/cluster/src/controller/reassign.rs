@@ -6,7 +6,7 @@
 //! the original assignment. A replica of an abandoned target that may be needed is both adding and
 //! removing: it stays until the new target has its acknowledged records.
 //!
-//! The reassignment completes when the leader brings a target of several replicas into the ISR: a
+//! The reassignment completes when an ISR of several replicas grows to a target of several: a
 //! replica syncs before it joins. Otherwise it completes once the target's brokers have applied the
 //! partition's last change, and report complete, synced logs. Until then, even a replica outside
 //! the ISR may have the only copy of a record. Every change that removes a replica starts a new
@@ -88,10 +88,12 @@ fn is_target_in_sync(partition: &PartitionImage) -> bool {
     partition.target_replicas().all(|id| partition.isr.contains(&id))
 }
 
-/// A replica can join the ISR with a gap in its log, which it then needs another one to repair.
+/// A replica can join the ISR with a gap in its log, which it then needs another one to repair. A
+/// leader that is alone in the ISR may be incomplete too, and add a replica only to hand over.
 fn completes_by_isr_change(partition: &PartitionImage) -> bool {
     !is_target_in_sync(partition)
         && partition.target_replicas().count() > 1
+        && (partition.isr.len() > 1 || partition.removing_replicas.is_empty())
         && partition.target_replicas().any(|id| partition.adding_replicas.contains(&id))
 }
 
@@ -190,17 +192,6 @@ impl Controller {
         let least = self.least_in_sync(topic, &replicas).min(partition.isr.len());
         let is_unclean_allowed = self.allows_unclean(topic);
         let loses_eligible = partition.isr.is_empty() && elr.len() < partition.elr.len();
-        let mut eligible = partition.isr.iter().chain(&partition.elr);
-        let is_in_doubt = eligible.all(|id| self.unsynced.contains(id))
-            || partition.leader_recovery_state == RECOVERING;
-        if is_in_doubt && !partition.adding_replicas.is_empty() && !is_unclean_allowed {
-            return Err(invalid(format!(
-                "Unable to revert partition assignment for {} because an added replica may have \
-                 the only copy of records. Wait until the partition has recovered: `milena \
-                 cluster health` shows what it needs.",
-                topic.name()
-            )));
-        }
         if (isr.len() < least || loses_eligible) && !is_unclean_allowed {
             return Err(invalid(format!(
                 "Unable to revert partition assignment for {} because it would require an unclean \
@@ -210,12 +201,23 @@ impl Controller {
                 isr.len()
             )));
         }
+        let may_lead = |id: &NodeId| self.may_lead(partition, *id);
+        let is_complete = |id: &NodeId| may_lead(id) && !self.unsynced.contains(id);
+        let is_in_doubt = !isr.iter().chain(&elr).any(is_complete)
+            || partition.leader_recovery_state == RECOVERING;
+        if is_in_doubt && !partition.adding_replicas.is_empty() && !is_unclean_allowed {
+            return Err(invalid(format!(
+                "Unable to revert partition assignment for {} because an added replica may have \
+                 the only copy of records. Wait until the partition has recovered: `milena \
+                 cluster health` shows what it needs.",
+                topic.name()
+            )));
+        }
         let is_lost = isr.is_empty() && !partition.isr.is_empty();
         let mut record = self.assignment(partition, replicas.clone(), Vec::new(), Vec::new());
         if elr != partition.elr {
             record.eligible_leader_replicas = Some(elr);
         }
-        let may_lead = |id: &NodeId| self.may_lead(partition, *id);
         if is_lost {
             let leader = replicas.iter().copied().find(may_lead);
             let leader = leader.ok_or_else(|| {

@@ -1,5 +1,6 @@
 //! What a broker's heartbeats say about the replicas on which a reassignment relies.
 
+use std::fs::File;
 use std::sync::Arc;
 
 use milena_cluster::configs::StaticValues;
@@ -15,8 +16,18 @@ use super::*;
 
 const OTHER: NodeId = NodeId(2);
 
+#[derive(Clone, Copy)]
+enum LogCondition {
+    Intact,
+    Incomplete,
+    Offline,
+}
+
+const CONDITIONS: [LogCondition; 3] =
+    [LogCondition::Intact, LogCondition::Incomplete, LogCondition::Offline];
+
 /// Returns what the only in-sync replica reports once a reassignment has begun.
-fn is_reported(adding: &[NodeId], removing: &[NodeId], is_incomplete: bool) -> bool {
+fn is_reported(adding: &[NodeId], removing: &[NodeId], condition: LogCondition) -> bool {
     let root = tempfile::tempdir().unwrap();
     let manager = manager(root.path());
     let mut controller = Controller::new(NODE, StaticValues::default(), MetadataImage::default());
@@ -39,8 +50,21 @@ fn is_reported(adding: &[NodeId], removing: &[NodeId], is_incomplete: bool) -> b
         ..Default::default()
     };
     publish(&[TopicRecord { name: TOPIC.into(), topic_id }.into(), partition.into()]);
-    if is_incomplete {
-        manager.hosting(&TOPIC_ID, PARTITION).unwrap().mark_incomplete();
+    let hosted = manager.hosting(&TOPIC_ID, PARTITION).unwrap();
+    match condition {
+        LogCondition::Intact => {}
+        LogCondition::Incomplete => hosted.mark_incomplete(),
+        LogCondition::Offline => {
+            let append = |value| {
+                hosted.append_as_leader(parsed(&batch(value)), 1, Timestamp(1), None).is_ok()
+            };
+            assert!(append("first"));
+            let segment = root.path().join(format!("a/{TOPIC}-{PARTITION}/{:020}.log", 0));
+            File::options().write(true).open(segment).unwrap().set_len(0).unwrap();
+            // The log notices the truncation when its file has to grow.
+            let large = "v".repeat(900_000);
+            assert!(!append(&large) && hosted.reader().has_failed());
+        }
     }
     let change = PartitionChangeRecord {
         topic_id,
@@ -54,11 +78,11 @@ fn is_reported(adding: &[NodeId], removing: &[NodeId], is_incomplete: bool) -> b
 }
 
 #[test]
-fn only_an_incomplete_leader_holds_back_the_removal_of_another_replica() {
-    assert_eq!([true, false].map(|it| is_reported(&[], &[OTHER], it)), [true, false]);
+fn only_a_damaged_leader_holds_back_the_removal_of_another_replica() {
+    assert_eq!(CONDITIONS.map(|it| is_reported(&[], &[OTHER], it)), [false, true, true]);
 }
 
 #[test]
-fn only_an_incomplete_leader_holds_back_a_cancellation() {
-    assert_eq!([true, false].map(|it| is_reported(&[OTHER], &[NODE], it)), [true, false]);
+fn only_a_damaged_leader_holds_back_a_cancellation() {
+    assert_eq!(CONDITIONS.map(|it| is_reported(&[OTHER], &[NODE], it)), [false, true, true]);
 }

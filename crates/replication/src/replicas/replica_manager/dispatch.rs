@@ -146,7 +146,7 @@ impl ReplicaManager {
             }
         }
         drop(pending);
-        self.note_replacements(image, changed_keys(changes));
+        self.note_reassignments(image, changed_keys(changes));
     }
 
     /// Reports the directory of a new replica that has to wait for it. The controller can then take

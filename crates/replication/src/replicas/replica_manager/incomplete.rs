@@ -154,18 +154,6 @@ impl ReplicaManager {
         self.incomplete.has_any()
     }
 
-    /// Whether an eligible replica may lack records that an added one has copied.
-    pub(super) fn may_need_added_replica(&self) -> bool {
-        let image = self.image();
-        let needs_added = |key: &TopicIdPartition| {
-            image.partition(key.topic_id, key.partition).is_some_and(|it| {
-                let is_eligible = it.isr.contains(&self.node) || it.elr.contains(&self.node);
-                is_eligible && !it.adding_replicas.is_empty()
-            })
-        };
-        self.incomplete.with(|replicas| replicas.keys().any(needs_added))
-    }
-
     /// Notes the log of a follower whose fetch was rejected: an incomplete replica that is the
     /// leader in the metadata compares the logs of all replicas. Returns the end of the lost
     /// offsets, if the follower is the successor and has to reserve them.

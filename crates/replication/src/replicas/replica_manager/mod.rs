@@ -69,8 +69,8 @@ pub struct ReplicaManager {
     /// Partitions whose logs could not be opened, led or followed, for any reason.
     failed: RwLock<OrdSet<TopicIdPartition>>,
     incomplete: IncompleteReplicas,
-    /// The replicas that replace others in reassignments, until they are known to be synced.
-    replacements: Mutex<OrdSet<TopicIdPartition>>,
+    /// The partitions that are being reassigned, so that a heartbeat need not visit all others.
+    reassigning: Mutex<OrdSet<TopicIdPartition>>,
     /// Whether the cluster had a bucket when the topics were last configured.
     has_bucket: AtomicBool,
 }
@@ -143,7 +143,7 @@ impl ReplicaManager {
             configs,
             failed: RwLock::default(),
             incomplete: IncompleteReplicas::default(),
-            replacements: Mutex::default(),
+            reassigning: Mutex::default(),
         }
     }
 

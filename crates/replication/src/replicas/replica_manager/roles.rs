@@ -171,18 +171,16 @@ impl ReplicaManager {
         unopened.defer(deferred);
     }
 
-    /// Notes those of the changed partitions in which this broker replaces another.
-    pub(super) fn note_replacements(
+    /// Notes those of the changed partitions that are being reassigned.
+    pub(super) fn note_reassignments(
         &self,
         image: &MetadataImage,
         changed: impl Iterator<Item = TopicIdPartition>,
     ) {
         for key in changed {
-            if image
-                .partition(key.topic_id, key.partition)
-                .is_some_and(|it| self.is_replacement(it))
-            {
-                self.replacements.lock().insert(key);
+            let partition = image.partition(key.topic_id, key.partition);
+            if partition.is_some_and(PartitionImage::is_reassigning) {
+                self.reassigning.lock().insert(key);
             }
         }
     }
@@ -194,22 +192,26 @@ impl ReplicaManager {
     /// Whether a reassignment or its cancellation relies on a replica that may lack records or has
     /// not synced them yet. It covers the images that were published before the call.
     pub fn has_unsynced_replacement(&self) -> bool {
-        if self.may_need_added_replica() {
-            return true;
-        }
-        let mut replacements = self.replacements.lock();
+        let mut reassigning = self.reassigning.lock();
         let image = self.image();
-        replacements.retain(|key| {
-            let Some(partition) = image.partition(key.topic_id, key.partition) else {
-                return false;
-            };
-            self.is_replacement(partition)
-                && partition.isr.contains(&self.node)
-                && self
-                    .find(*key)
-                    .is_none_or(|it| !it.is_synced_replacement(partition.leader_epoch))
+        let mut is_unsynced = false;
+        reassigning.retain(|key| {
+            let partition = image.partition(key.topic_id, key.partition);
+            let Some(partition) = partition.filter(|it| it.is_reassigning()) else { return false };
+            is_unsynced = is_unsynced || self.holds_back_removal(*key, partition);
+            true
         });
-        !replacements.is_empty()
+        is_unsynced
+    }
+
+    fn holds_back_removal(&self, key: TopicIdPartition, partition: &PartitionImage) -> bool {
+        let (hosted, is_in_sync) = (self.find(key), partition.isr.contains(&self.node));
+        if is_in_sync && self.is_replacement(partition) {
+            return hosted.is_none_or(|it| !it.is_synced_replacement(partition.leader_epoch));
+        }
+        (is_in_sync || partition.elr.contains(&self.node))
+            && !partition.adding_replicas.is_empty()
+            && hosted.is_none_or(|it| it.may_lack_records() || it.reader().has_failed())
     }
 
     /// Leads or follows a partition according to the image. Returns false if that must be retried.
