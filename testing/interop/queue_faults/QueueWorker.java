@@ -10,6 +10,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ThreadLocalRandom;
 import org.apache.kafka.clients.consumer.AcknowledgeType;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.common.serialization.StringDeserializer;
@@ -63,6 +64,9 @@ record QueueWorker(String addresses, String group, String mode, PrintStream jour
             } else if (hasDuplicates(records)) {
                 // A lock has expired in the client's buffer. The client would apply both
                 // acknowledgements to the first delivery, and then fail every poll.
+                for (var it : records) {
+                    recordDelivery(it, "abandon", requestedAt, now());
+                }
                 return;
             } else {
                 work(consumer, records, requestedAt);
@@ -84,8 +88,7 @@ record QueueWorker(String addresses, String group, String mode, PrintStream jour
             String[] job = it.value().split(":");
             boolean fails = it.deliveryCount().orElseThrow() <= Integer.parseInt(job[2]);
             String action = fails ? "release" : job[3];
-            journal.print("delivered %d %d %s %s %s %d %d %d\n".formatted(it.partition(),
-                it.offset(), it.key(), it.value(), action, requestedAt, receivedAt, now()));
+            recordDelivery(it, action, requestedAt, receivedAt);
             consumer.acknowledge(it, AcknowledgeType.valueOf(action.toUpperCase(Locale.ROOT)));
         }
         // Otherwise the acknowledgements go with the next fetch, or with the close.
@@ -103,6 +106,12 @@ record QueueWorker(String addresses, String group, String mode, PrintStream jour
                 journal.print("confirmed %d %d %d\n".formatted(it.partition(), it.offset(), now()));
             }
         }
+    }
+
+    private void recordDelivery(ConsumerRecord<String, String> it, String action,
+            long requestedAt, long receivedAt) {
+        journal.print("delivered %d %d %s %s %s %d %d %d\n".formatted(it.partition(),
+            it.offset(), it.key(), it.value(), action, requestedAt, receivedAt, now()));
     }
 
     private static long now() {
