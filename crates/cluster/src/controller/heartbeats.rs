@@ -165,8 +165,12 @@ impl Controller {
         match next {
             BrokerTransition::Stays => Vec::new(),
             BrokerTransition::IsUnfenced => self.unfence_broker(broker.id).records,
-            BrokerTransition::IsFenced | BrokerTransition::MayStop => {
-                self.fence_broker(broker.id).records
+            BrokerTransition::IsFenced => self.fence_broker(broker.id).records,
+            BrokerTransition::MayStop => {
+                let mut records = self.fence_broker(broker.id).records;
+                // Otherwise a heartbeat that this one has overtaken would unfence it.
+                records.extend(broker.is_active().then(|| registration_change(broker, 0, STOPS)));
+                records
             }
             BrokerTransition::BeginsToStop => {
                 let mut records = vec![registration_change(broker, 0, STOPS)];
