@@ -23,7 +23,7 @@ use milena_protocol::ids::{
     Uuid,
 };
 use milena_protocol::metadata_record::{
-    FeatureLevelRecord, PartitionChangeRecord, RemoveTopicRecord,
+    BrokerRegistrationChangeRecord, FeatureLevelRecord, PartitionChangeRecord, RemoveTopicRecord,
 };
 use milena_protocol::record::{BatchBuilder, BatchOptions};
 use milena_replication::replicas::error_codes::append_fault;
@@ -572,4 +572,23 @@ async fn records_are_deleted_everywhere_before_that_is_said() {
     let waiting = partition.deleted_everywhere(Offset(3));
     cluster.elect(2, &[1, 2, 3]);
     assert_eq!(waiting.await, Err(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deletion_stops_waiting_for_a_replica_outside_the_isr_once_its_broker_is_fenced() {
+    let cluster = with_record(&[]).await;
+    cluster.cut_off(3);
+    cluster.elect(1, &[1, 2]);
+    cluster.produce(1, "kept").await;
+    let partition = cluster.partition(1);
+    partition.delete_records_before(Offset(1)).unwrap();
+    let mut waiting = std::pin::pin!(partition.deleted_everywhere(Offset(1)));
+    let limit = Duration::from_secs(5);
+    tokio::time::timeout(limit, &mut waiting).await.expect_err("a live replica has the record");
+    let broker_id = NodeId(3);
+    let broker_epoch = cluster.world.image().broker(broker_id).unwrap().epoch;
+    let fence =
+        BrokerRegistrationChangeRecord { broker_id, broker_epoch, fenced: 1, ..Default::default() };
+    cluster.world.write(&[fence.into()]);
+    assert_eq!(tokio::time::timeout(limit, waiting).await, Ok(Ok(Offset(1))));
 }

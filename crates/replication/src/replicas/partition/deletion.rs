@@ -59,7 +59,7 @@ impl Partition {
     }
 
     /// Waits until no live or electable replica has records below an offset. Returns their lowest
-    /// log start offset.
+    /// log start offset. Any change of the ISR, its minimum or the live brokers must wake it.
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER where this broker does not lead any more.

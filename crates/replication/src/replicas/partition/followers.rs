@@ -68,8 +68,9 @@ impl Partition {
     /// Handles the controller's response to this leader's proposal, or an error if none will
     /// arrive.
     pub fn on_response(&self, proposal: ProposalId, response: Result<CommittedIsr, ErrorCode>) {
-        let state = self.state.lock(Work::ServeFollower);
-        self.step_leader(state, LeaderInput::Answered { proposal, response });
+        let input = LeaderInput::Answered { proposal, response };
+        self.state.lock(Work::ServeFollower).step(&self.context, input);
+        self.progress.wake();
     }
 
     /// Sets the follower that is kept out of the ISR. Returns false if the partition lock is stuck.

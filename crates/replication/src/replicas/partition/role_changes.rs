@@ -48,11 +48,8 @@ impl Partition {
 
     /// Notifies the leader of the partition's state and its brokers. Does nothing on a follower.
     pub fn learn(&self, standing: PartitionEpochState) {
-        let has_moved =
-            self.state.lock(Work::ChangeRole).step(&self.context, LeaderInput::Learned(standing));
-        if has_moved {
-            self.progress.wake();
-        }
+        self.state.lock(Work::ChangeRole).step(&self.context, LeaderInput::Learned(standing));
+        self.progress.wake();
     }
 
     fn begin_to_lead(
@@ -195,12 +192,10 @@ impl Partition {
         self.validates_schemas.store(config.schema_validation.is_some(), Ordering::Release);
         self.is_compacted.store(config.cleanup.compact, Ordering::Release);
         state.log.set_config(config);
-        let has_moved = state.step(&self.context, LeaderInput::Configured(settings))
-            | self.update_durability(&mut state);
+        state.step(&self.context, LeaderInput::Configured(settings));
+        self.update_durability(&mut state);
         drop(state);
-        if has_moved {
-            self.progress.wake();
-        }
+        self.progress.wake();
     }
 
     /// Sets whether a reassignment relies on this replica to replace another. If so, it syncs every
