@@ -37,6 +37,7 @@ mod directory_work;
 mod dispatch;
 mod failures;
 mod incomplete;
+mod reassignments;
 mod relocation;
 mod remote_tier;
 mod roles;

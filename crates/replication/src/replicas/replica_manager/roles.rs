@@ -14,7 +14,7 @@ use milena_cluster::mirror::role::{MirrorRole, MirrorRoles};
 use milena_cluster::replica::PartitionEpochState;
 use milena_cluster::replica::follower::LeaderAndEpoch;
 use milena_cluster::replica::incomplete::IncompleteAction;
-use milena_cluster::replica::sync_duty::{is_synced_topic, replaces_replica};
+use milena_cluster::replica::sync_duty::is_synced_topic;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_storage::{OpenLogError, StorageError};
@@ -22,7 +22,6 @@ use milena_storage::{OpenLogError, StorageError};
 use super::super::event_digest::PartitionEvent;
 use super::super::log_config::TopicConfig;
 use super::super::partition::{Partition, PartitionIdentity};
-use super::super::planted::DurabilityBug;
 use super::ReplicaManager;
 use crate::replicas::disks::data_directories::OpenedLog;
 use crate::replicas::disks::opening_queue::UnopenedLogs;
@@ -169,49 +168,6 @@ impl ReplicaManager {
         let new: OrdSet<TopicIdPartition> = new.collect();
         unopened.mark_new(deferred.iter().copied().filter(|key| new.contains(key)));
         unopened.defer(deferred);
-    }
-
-    /// Notes those of the changed partitions that are being reassigned.
-    pub(super) fn note_reassignments(
-        &self,
-        image: &MetadataImage,
-        changed: impl Iterator<Item = TopicIdPartition>,
-    ) {
-        for key in changed {
-            let partition = image.partition(key.topic_id, key.partition);
-            if partition.is_some_and(PartitionImage::is_reassigning) {
-                self.reassigning.lock().insert(key);
-            }
-        }
-    }
-
-    fn is_replacement(&self, partition: &PartitionImage) -> bool {
-        replaces_replica(partition, self.node) && !DurabilityBug::ReplacementNotSynced.is_planted()
-    }
-
-    /// Whether a reassignment or its cancellation relies on a replica that may lack records or has
-    /// not synced them yet. It covers the images that were published before the call.
-    pub fn has_unsynced_replacement(&self) -> bool {
-        let mut reassigning = self.reassigning.lock();
-        let image = self.image();
-        let mut is_unsynced = false;
-        reassigning.retain(|key| {
-            let partition = image.partition(key.topic_id, key.partition);
-            let Some(partition) = partition.filter(|it| it.is_reassigning()) else { return false };
-            is_unsynced = is_unsynced || self.holds_back_removal(*key, partition);
-            true
-        });
-        is_unsynced
-    }
-
-    fn holds_back_removal(&self, key: TopicIdPartition, partition: &PartitionImage) -> bool {
-        let (hosted, is_in_sync) = (self.find(key), partition.isr.contains(&self.node));
-        if is_in_sync && self.is_replacement(partition) {
-            return hosted.is_none_or(|it| !it.is_synced_replacement(partition.leader_epoch));
-        }
-        (is_in_sync || partition.elr.contains(&self.node))
-            && !partition.adding_replicas.is_empty()
-            && hosted.is_none_or(|it| it.may_lack_records() || it.reader().has_failed())
     }
 
     /// Leads or follows a partition according to the image. Returns false if that must be retried.
