@@ -22,11 +22,13 @@ fn groups_outlive_the_first_node() {
     cluster.grow(2, &[]);
     cluster.until_voters(&[1, 2, 3]);
     for name in ["__consumer_offsets", "__transaction_state"] {
+        // One new node's reassignment can replace the other's, which then repeats its own.
+        until(&format!("each node is preferred for its share of {name}"), || {
+            let partitions = cluster.partitions(name);
+            BTreeSet::from_iter(partitions.iter().map(|it| it.replica_nodes[0].0)).len() == 3
+        });
         cluster.until_in_sync(name, 3);
-        let partitions = cluster.partitions(name);
-        assert_eq!(partitions.len(), 5);
-        let preferred: BTreeSet<i32> = partitions.iter().map(|it| it.replica_nodes[0].0).collect();
-        assert_eq!(preferred, BTreeSet::from([1, 2, 3]), "each node leads its share of {name}");
+        assert_eq!(cluster.partitions(name).len(), 5);
     }
     cluster.node(1).kill();
     let committed = |node: &Node| committed_offset(&mut node.connect(), GROUP, TOPIC);
