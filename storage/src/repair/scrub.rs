@@ -103,8 +103,15 @@ impl SegmentScrub {
         // The file may have been replaced, truncated or removed during the scan.
         let _alone = state.replacing.lock();
         let is_current = state.segments.load().iter().any(|it| Arc::ptr_eq(it, &segment));
-        let is_unchanged = is_current && state.truncation_count() == truncation_count;
-        if !is_unchanged || state.ensure_available().is_err() {
+        if !is_current || state.ensure_available().is_err() {
+            return Vec::new();
+        }
+        if state.truncation_count() != truncation_count {
+            // Only another scan can tell damage from the effects of the truncation.
+            if !damage.is_empty() || segment.integrity.is_doubted() {
+                segment.integrity.is_suspect.store(true, Ordering::Release);
+                state.environment.suspected_logs.report(state.topic_id, state.partition);
+            }
             return Vec::new();
         }
         damage.extend(end_gap.filter(|gap| is_sealed && state.is_hole(&segment, &gap.offsets)));

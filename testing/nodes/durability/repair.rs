@@ -145,6 +145,19 @@ fn a_repair_waits_for_the_replica_that_has_a_copy() {
 }
 
 #[test]
+fn unnoticed_damage_is_repaired_before_the_last_other_replica_is_removed() {
+    let (mut cluster, leader) = filled(2, &[NO_SCRUBBER]);
+    let file = &segments(cluster.node(leader))[2];
+    let intact = std::fs::read(file).unwrap();
+    // A single flipped bit could be corrected without a copy.
+    for batch in [2, 6] {
+        (900..904).for_each(|byte| damage(file, batch, byte));
+    }
+    assert_eq!(cluster.json("topic alter orders --replicas 1")["replicas"], 1);
+    assert!(std::fs::read(file).unwrap() == intact, "the only replica is damaged");
+}
+
+#[test]
 fn one_command_skips_offsets_that_no_replica_has() {
     let (mut cluster, _) = filled(2, &[NO_SCRUBBER]);
     let (first, second) = (segments(cluster.node(1)), segments(cluster.node(2)));

@@ -212,6 +212,11 @@ impl LogReader {
         self.place.load().has_failed()
     }
 
+    /// Returns whether a segment waits for a repair, or for a scan because it is suspect.
+    pub fn may_be_damaged(&self) -> bool {
+        self.place.load().segments.load().iter().any(|it| it.integrity.is_doubted())
+    }
+
     /// Returns whether its data directory is [full](crate::SpaceState::Full).
     #[inline]
     pub fn is_directory_full(&self) -> bool {

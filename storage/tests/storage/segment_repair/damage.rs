@@ -9,7 +9,8 @@ use milena_protocol::record::run::Batches;
 use milena_seeds::{Rng, quick_or_long};
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{
-    DamageKind, LogRepair, LogVerifier, ReadError, ReadLimit, RepairError, inspect_damage,
+    DamageKind, LogRepair, LogVerifier, ReadError, ReadLimit, RepairError, SegmentScrub,
+    inspect_damage,
 };
 
 use super::fixture::{Replica, config, damage_batch, flip, positions, set_len, transactional};
@@ -283,4 +284,18 @@ fn recovery_serves_no_batch_with_a_raised_base_offset() {
         assert!(batches(&source.log).starts_with(&served) && error.is_some(), "{from_end}");
         assert_eq!(replica.log.log_end_offset(), source.log.log_end_offset());
     }
+}
+
+#[test]
+fn a_truncation_during_a_scan_does_not_hide_its_damage() {
+    let mut replica = Replica::filled();
+    flip(&replica.segments()[0], 62, 1);
+    let reader = replica.log.reader();
+    let mut scrub = SegmentScrub::begin(&reader, Offset::ZERO).unwrap().unwrap();
+    while scrub.step().unwrap() > 0 {}
+    replica.log.truncate_to(Offset(replica.log.log_end_offset().0 - 1), NOW).unwrap();
+    assert!(!reader.may_be_damaged(), "the truncation has found the damage");
+    drop(scrub.finish());
+    assert!(reader.may_be_damaged());
+    assert_eq!(inspect_damage(&reader, NOW).unwrap().len(), 1);
 }

@@ -74,6 +74,9 @@ fn is_reported(adding: &[NodeId], removing: &[NodeId], condition: LogCondition) 
         ..Default::default()
     };
     publish(&[change.into()]);
+    // The first heartbeat requests the scans.
+    manager.has_unsynced_replacement();
+    manager.due_scans().into_iter().for_each(|key| manager.note_scan(key));
     manager.has_unsynced_replacement()
 }
 

@@ -26,6 +26,8 @@ const SETTINGS_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const MIN_STEP_BYTES: u64 = 128 << 10;
 /// The multiple of the configured rate at which adopted logs are first read.
 const ADOPTION_SPEEDUP: u64 = 16;
+/// The speedup of a scan that ignores the configured rate, even a rate of 0.
+const UNTHROTTLED: u64 = u64::MAX;
 /// The tries to confirm adopted logs after a start. The pause before each doubles from a second.
 const ADOPTION_ROUNDS: u32 = 12;
 
@@ -61,6 +63,28 @@ pub async fn scrub_logs<F: Future<Output = ()>>(
         tokio::join!(adopt_logs(context, id), run_passes(context, pass));
     }));
     tokio::join!(metadata, logs);
+}
+
+/// Scans each log that a reassignment leaves as the only replica, while the others can still repair
+/// it. Runs until the runtime shuts down.
+pub(super) async fn scan_last_replicas(context: Arc<MaintenanceContext>) {
+    let (context, replicas) = (&*context, &*context.replicas);
+    let ids: Vec<Uuid> = replicas.directories().iter().map(|directory| directory.id()).collect();
+    join_all(ids.into_iter().map(|id| async move {
+        loop {
+            replicas.scan_due.notified().await;
+            let due = replicas.due_scans().into_iter().filter_map(|key| replicas.find(key));
+            let due: Vec<_> = due.filter(|it| it.directory_id() == id).collect();
+            for partition in due {
+                // After an error, the next heartbeat requests the scan again.
+                match scan_log(context, partition.reader(), UNTHROTTLED).await {
+                    Ok(_) => replicas.note_scan(partition.key()),
+                    Err(error) => log_failure(&partition, &error),
+                }
+            }
+        }
+    }))
+    .await;
 }
 
 /// Gives the compacted logs of Apache Kafka or an earlier release their gap witnesses without
@@ -142,13 +166,16 @@ async fn run_pass(context: &MaintenanceContext, directory: Uuid) {
         if partition.reader().offsets().log_end_offset == Offset::ZERO {
             continue;
         }
-        match scrub_log(context, partition.reader()).await {
-            // An offline directory is logged once, not for each of its logs.
-            Ok(_) | Err(StorageError::Deleted | StorageError::Offline { .. }) => {}
-            Err(error) => warn!(
-                %partition, %error, "cannot scrub the log"
-            ),
+        if let Err(error) = scrub_log(context, partition.reader()).await {
+            log_failure(&partition, &error);
         }
+    }
+}
+
+fn log_failure(partition: &Partition, error: &StorageError) {
+    // An offline directory is logged once, not for each of its logs.
+    if !matches!(error, StorageError::Deleted | StorageError::Offline { .. }) {
+        warn!(%partition, %error, "cannot scrub the log");
     }
 }
 
@@ -171,7 +198,7 @@ async fn scan_log(
 ) -> Result<Vec<DamagedRange>, StorageError> {
     let (mut from, end) = (Offset::ZERO, log.offsets().log_end_offset);
     let (mut damage, mut current) = (Vec::new(), None::<SegmentScrub>);
-    while from < end && settings(context).1 > 0 {
+    while from < end && (speedup == UNTHROTTLED || settings(context).1 > 0) {
         let (mut pacer, log, scrub) = (log.pacer(), log.clone(), current.take());
         let step = blocking::spawn(move || {
             let scrub = scrub.map_or_else(|| SegmentScrub::begin(&log, from), |it| Ok(Some(it)));
@@ -211,7 +238,7 @@ pub async fn throttle(context: &MaintenanceContext, bytes: u64) {
 async fn pause(context: &MaintenanceContext, bytes: u64, speedup: u64) {
     context.metrics.observed.damage.scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);
     let bytes_per_second = settings(context).1.saturating_mul(speedup);
-    if bytes > 0 && bytes_per_second > 0 {
+    if bytes > 0 && bytes_per_second > 0 && speedup != UNTHROTTLED {
         let seconds = bytes.max(MIN_STEP_BYTES) as f64 / bytes_per_second as f64;
         let _alone = context.scrub_pause.lock().await;
         sleep(Duration::from_secs_f64(seconds).min(SETTINGS_CHECK_INTERVAL)).await;

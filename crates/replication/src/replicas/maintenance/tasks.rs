@@ -5,13 +5,14 @@ use std::sync::Arc;
 use milena_runtime::system::named_task::TaskBoard;
 
 use super::context::MaintenanceContext;
-use super::{directory_moves, log_cleaner, log_directories, log_repair, retention};
+use super::{directory_moves, log_cleaner, log_directories, log_repair, retention, scrubber};
 
 /// Starts all maintenance tasks except the scrubber, which also runs on a node without the broker
 /// role.
 pub fn spawn_tasks(context: &Arc<MaintenanceContext>, tasks: &TaskBoard) {
     tasks.spawn("retention", retention::enforce_retention(context.clone()));
     tasks.spawn("log repair", log_repair::repair_logs(context.clone()));
+    tasks.spawn("last replica scans", scrubber::scan_last_replicas(context.clone()));
     tasks.spawn("compaction", log_cleaner::compact(context.clone()));
     tasks.spawn("log loading", log_directories::open_remaining_logs(context.clone()));
     tasks.spawn("log deletion", log_directories::delete_removed_logs(context.clone()));

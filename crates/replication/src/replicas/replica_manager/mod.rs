@@ -17,6 +17,7 @@ use milena_protocol::partition::TopicIdPartition;
 use milena_reports::health::SlowFollower;
 use milena_storage::{LogDirectory, RecordValidation, StorageError};
 use parking_lot::{Mutex, RwLock};
+use tokio::sync::Notify;
 
 use super::context::ReplicaContext;
 use super::fetch_session::FetchSessionCache;
@@ -71,7 +72,9 @@ pub struct ReplicaManager {
     failed: RwLock<OrdSet<TopicIdPartition>>,
     incomplete: IncompleteReplicas,
     /// The partitions that are being reassigned, so that a heartbeat need not visit all others.
-    reassigning: Mutex<OrdSet<TopicIdPartition>>,
+    reassigning: Mutex<OrdMap<TopicIdPartition, reassignments::ScanState>>,
+    /// Notified with each heartbeat while a reassignment waits for a scan.
+    pub(crate) scan_due: Notify,
     /// Whether the cluster had a bucket when the topics were last configured.
     has_bucket: AtomicBool,
 }
@@ -145,6 +148,7 @@ impl ReplicaManager {
             failed: RwLock::default(),
             incomplete: IncompleteReplicas::default(),
             reassigning: Mutex::default(),
+            scan_due: Notify::new(),
         }
     }
 
