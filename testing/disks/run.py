@@ -339,6 +339,14 @@ def mounted(binary: str, first_port: int, file_system: str, volume: Volume) -> I
             run.disk.unmount()
 
 
+def enter_mount_namespace() -> None:
+    """A namespace that another program starts would copy the mounts, and outlast their unmount."""
+    marker = "DISKS_NAMESPACE"
+    if marker not in os.environ:
+        command = ["unshare", "--mount", sys.executable, *sys.argv]
+        os.execvpe("unshare", command, os.environ | {marker: "1"})
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--binary", default=os.environ.get("MILENA_BIN", "target/release/milena"))
@@ -353,6 +361,7 @@ def main() -> int:
     if not shutil.which(arguments.binary):
         print(f"NOT TESTED: there is no {arguments.binary}; build it, or name it with --binary")
         return 2
+    enter_mount_namespace()
     statuses = set()
     names = [name for name in SCENARIOS if name != "upgrade" or arguments.earlier_binary]
     for file_system in arguments.file_system or IMAGE_BYTES:
