@@ -145,16 +145,21 @@ fn a_repair_waits_for_the_replica_that_has_a_copy() {
 }
 
 #[test]
-fn unnoticed_damage_is_repaired_before_the_last_other_replica_is_removed() {
-    let (mut cluster, leader) = filled(2, &[NO_SCRUBBER]);
-    let file = &segments(cluster.node(leader))[2];
-    let intact = std::fs::read(file).unwrap();
-    // A single flipped bit could be corrected without a copy.
-    for batch in [2, 6] {
-        (900..904).for_each(|byte| damage(file, batch, byte));
+fn unnoticed_damage_is_repaired_before_the_intact_replica_is_removed() {
+    let (cluster, _) = filled(3, &[NO_SCRUBBER]);
+    let files: Vec<PathBuf> = cluster.up().map(|node| segments(node).remove(2)).collect();
+    let intact = std::fs::read(&files[0]).unwrap();
+    for remaining in [&[1, 2][..], &[1]] {
+        let files = &files[..remaining.len()];
+        for file in files {
+            // A single flipped bit could be corrected without a copy.
+            (900..904).for_each(|byte| damage(file, 4, byte));
+        }
+        cluster.reassign(TOPIC, remaining);
+        cluster.until_in_sync(TOPIC, remaining.len());
+        let is_repaired = files.iter().all(|file| std::fs::read(file).unwrap() == intact);
+        assert!(is_repaired, "the replicas {remaining:?} are damaged");
     }
-    assert_eq!(cluster.json("topic alter orders --replicas 1")["replicas"], 1);
-    assert!(std::fs::read(file).unwrap() == intact, "the only replica is damaged");
 }
 
 #[test]

@@ -13,12 +13,8 @@ use milena_harness::process::cluster::{Cluster, Node, topic};
 use milena_harness::process::{Connection, Process};
 use milena_harness::rest_client::{http_get, metric};
 use milena_harness::settings::{HTTP, STABLE_LEADERS};
-use milena_protocol::api::alter_partition_reassignments::{
-    AlterPartitionReassignmentsPartition, AlterPartitionReassignmentsRequest,
-    AlterPartitionReassignmentsTopic,
-};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{NodeId, Offset, PartitionIndex, ProducerId, Timestamp};
+use milena_protocol::ids::{NodeId, Offset, ProducerId, Timestamp};
 use milena_protocol::record::compression::decompress;
 use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
@@ -116,22 +112,6 @@ fn connect_all(cluster: &Cluster) -> Vec<Connection> {
     cluster.up().map(|node| node.connect()).collect()
 }
 
-fn reassign(cluster: &Cluster, replicas: &[i32]) {
-    let partition = AlterPartitionReassignmentsPartition {
-        partition_index: PartitionIndex(0),
-        replicas: Some(replicas.iter().copied().map(NodeId).collect()),
-    };
-    let topic =
-        AlterPartitionReassignmentsTopic { name: TOPIC.into(), partitions: vec![partition] };
-    let request = AlterPartitionReassignmentsRequest {
-        timeout_ms: 10_000,
-        topics: vec![topic],
-        ..Default::default()
-    };
-    let response = cluster.connect().ask(&request, 0);
-    assert_eq!(response.responses[0].partitions[0].error_code, ErrorCode::NONE);
-}
-
 /// Starts three nodes with the topic on all of them.
 fn start_cluster() -> Cluster {
     let settings = [&SETTINGS[..], &[HTTP, STABLE_LEADERS]].concat();
@@ -210,13 +190,13 @@ fn a_replica_that_is_removed_and_added_while_away_is_rebuilt() {
     put(&mut leader, "kept", Some("v"));
     put(&mut leader, "deleted", Some("v"));
     cluster.node(away).stop();
-    reassign(&cluster, &[leader_id, other]);
+    cluster.reassign(TOPIC, &[leader_id, other]);
     put(&mut leader, "deleted", None);
     until("the leader removes the tombstone", || {
         compact_once(&mut leader, &mut connect_all(&cluster));
         Contents::read(&mut leader).history("deleted").is_empty()
     });
-    reassign(&cluster, &[leader_id, other, away]);
+    cluster.reassign(TOPIC, &[leader_id, other, away]);
     cluster.node(away).start();
     cluster.until_in_sync(TOPIC, 3);
     compact_once(&mut leader, &mut connect_all(&cluster));

@@ -5,6 +5,10 @@ use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use milena_protocol::api::alter_partition_reassignments::{
+    AlterPartitionReassignmentsPartition, AlterPartitionReassignmentsRequest,
+    AlterPartitionReassignmentsTopic,
+};
 use milena_protocol::api::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
 use milena_protocol::api::describe_quorum::{
     DescribeQuorumPartition, DescribeQuorumPartitionResponse, DescribeQuorumRequest,
@@ -479,6 +483,23 @@ impl Cluster {
                 !partitions.is_empty() && partitions.iter().all(|it| it.isr_nodes.len() == count)
             });
         }
+    }
+
+    /// Starts a reassignment of partition 0 of a topic.
+    pub fn reassign(&self, name: &str, replicas: &[i32]) {
+        let partition = AlterPartitionReassignmentsPartition {
+            partition_index: PartitionIndex(0),
+            replicas: Some(replicas.iter().copied().map(NodeId).collect()),
+        };
+        let topic =
+            AlterPartitionReassignmentsTopic { name: name.into(), partitions: vec![partition] };
+        let request = AlterPartitionReassignmentsRequest {
+            timeout_ms: 10_000,
+            topics: vec![topic],
+            ..Default::default()
+        };
+        let response = self.connect().ask(&request, 0);
+        assert_eq!(response.responses[0].partitions[0].error_code, ErrorCode::NONE);
     }
 
     /// Waits until a running node leads partition 0 of a topic.

@@ -65,9 +65,9 @@ pub async fn scrub_logs<F: Future<Output = ()>>(
     tokio::join!(metadata, logs);
 }
 
-/// Scans each log that a reassignment leaves as the only replica, while the others can still repair
-/// it. Runs until the runtime shuts down.
-pub(super) async fn scan_last_replicas(context: Arc<MaintenanceContext>) {
+/// Scans the logs that remain when a replication factor is lowered, while the other replicas can
+/// still repair them. Runs until the runtime shuts down.
+pub(super) async fn scan_remaining_replicas(context: Arc<MaintenanceContext>) {
     let (context, replicas) = (&*context, &*context.replicas);
     let ids: Vec<Uuid> = replicas.directories().iter().map(|directory| directory.id()).collect();
     join_all(ids.into_iter().map(|id| async move {

@@ -12,7 +12,7 @@ use super::{directory_moves, log_cleaner, log_directories, log_repair, retention
 pub fn spawn_tasks(context: &Arc<MaintenanceContext>, tasks: &TaskBoard) {
     tasks.spawn("retention", retention::enforce_retention(context.clone()));
     tasks.spawn("log repair", log_repair::repair_logs(context.clone()));
-    tasks.spawn("last replica scans", scrubber::scan_last_replicas(context.clone()));
+    tasks.spawn("reassignment scans", scrubber::scan_remaining_replicas(context.clone()));
     tasks.spawn("compaction", log_cleaner::compact(context.clone()));
     tasks.spawn("log loading", log_directories::open_remaining_logs(context.clone()));
     tasks.spawn("log deletion", log_directories::delete_removed_logs(context.clone()));

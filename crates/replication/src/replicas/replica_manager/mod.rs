@@ -72,11 +72,20 @@ pub struct ReplicaManager {
     failed: RwLock<OrdSet<TopicIdPartition>>,
     incomplete: IncompleteReplicas,
     /// The partitions that are being reassigned, so that a heartbeat need not visit all others.
-    reassigning: Mutex<OrdMap<TopicIdPartition, reassignments::ScanState>>,
+    reassigning: Mutex<OrdMap<TopicIdPartition, ScanState>>,
     /// Notified with each heartbeat while a reassignment waits for a scan.
     pub(crate) scan_due: Notify,
     /// Whether the cluster had a bucket when the topics were last configured.
     has_bucket: AtomicBool,
+}
+
+/// The scan for damage that a replica needs before a reassignment that adds none removes another.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum ScanState {
+    #[default]
+    Unneeded,
+    Due,
+    Done,
 }
 
 /// The work that waits for one data directory.

@@ -4,17 +4,8 @@ use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_cluster::replica::sync_duty::replaces_replica;
 use milena_protocol::partition::TopicIdPartition;
 
-use super::ReplicaManager;
+use super::{ReplicaManager, ScanState};
 use crate::replicas::planted::DurabilityBug;
-
-/// The scan for damage that a replica needs before it becomes its partition's only one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum ScanState {
-    #[default]
-    Unneeded,
-    Due,
-    Done,
-}
 
 impl ReplicaManager {
     /// Notes those of the changed partitions that are being reassigned.
@@ -27,6 +18,9 @@ impl ReplicaManager {
             let partition = image.partition(key.topic_id, key.partition);
             if partition.is_some_and(PartitionImage::is_reassigning) {
                 self.reassigning.lock().entry(key).or_default();
+            } else if let Some(scan) = self.reassigning.lock().get_mut(&key) {
+                // Another reassignment may begin before the next heartbeat.
+                *scan = ScanState::Unneeded;
             }
         }
     }
@@ -45,7 +39,7 @@ impl ReplicaManager {
         reassigning.retain(|key, scan| {
             let partition = image.partition(key.topic_id, key.partition);
             let Some(partition) = partition.filter(|it| it.is_reassigning()) else { return false };
-            if !self.remains_alone(partition) {
+            if !self.needs_scan(partition) {
                 *scan = ScanState::Unneeded;
             } else if *scan != ScanState::Done {
                 (*scan, is_unsynced) = (ScanState::Due, true);
@@ -72,8 +66,8 @@ impl ReplicaManager {
     }
 
     /// An added replica needs no scan, because it has just checked every batch that it copied.
-    fn remains_alone(&self, partition: &PartitionImage) -> bool {
-        partition.target_replicas().eq([self.node])
+    fn needs_scan(&self, partition: &PartitionImage) -> bool {
+        self.is_replacement(partition)
             && partition.isr.contains(&self.node)
             && !partition.adding_replicas.contains(&self.node)
     }
