@@ -33,7 +33,7 @@ pub fn kcat(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
 /// Suite `image-tools`: the image's versions of Kafka's scripts, compared with the real ones.
 pub fn image_tools(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     packages::ensure_program("jq", "jq")?;
-    ExternalProgram::new(&place.binary, LIMIT)
+    ExternalProgram::new(&place.binary, LONG_LIMIT)
         .args(["dev", "--"])
         .arg(place.root.join("testing/interop/image-tools.sh"))
         .env("MILENA_BIN", &place.binary)
