@@ -4,6 +4,8 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutionException;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.apache.kafka.clients.admin.Admin;
@@ -79,10 +81,25 @@ final class Nodes {
         return admin.addRaftVoter(id, directory, Set.of(endpoint)).all().get();
     }
 
+    /**
+     * Changes the voters. An attempt that fails can still take effect, and a retry then gets
+     * {@code alreadyApplied}, so the caller must check the voters.
+     */
+    private static void change(Class<?> alreadyApplied, Callable<?> call) throws Exception {
+        try {
+            Check.once(call);
+        } catch (ExecutionException error) {
+            if (!alreadyApplied.isInstance(error.getCause())) {
+                throw error;
+            }
+            System.out.println("the change may be applied already: " + error.getCause());
+        }
+    }
+
     private void newVoter() throws Exception {
         Uuid directory = directory(3);
         // Refused until it has caught up.
-        Check.once(() -> add(3, directory));
+        change(DuplicateVoterException.class, () -> add(3, directory));
         Check.comes("a node is let in to the quorum", ALL, this::voters);
         Check.same("with the place where others ask for its vote", broker.addresses().get(2),
             quorum().nodes().get(3).endpoints().stream()
@@ -100,10 +117,11 @@ final class Nodes {
         int leader = quorum().leaderId();
         Uuid directory = directory(leader);
         List<Integer> others = ALL.stream().filter(id -> id != leader).toList();
-        Check.once(() -> admin.removeRaftVoter(leader, directory).all().get());
+        change(VoterNotFoundException.class,
+            () -> admin.removeRaftVoter(leader, directory).all().get());
         Check.comes("the quorum's leader is taken out", others, this::voters);
         Check.comes("and another one leads", true, () -> others.contains(quorum().leaderId()));
-        Check.once(() -> add(leader, directory));
+        change(DuplicateVoterException.class, () -> add(leader, directory));
         Check.comes("it may vote again", ALL, this::voters);
     }
 
