@@ -12,9 +12,8 @@ from pathlib import Path
 
 from disk_rig import check, prepare
 
+import faulty_image
 from launcher import Process, until
-
-from . import faulty_image
 
 IMAGE_BYTES = 16 << 30
 # The options of mkfs and of mount. Nothing is left to be initialized during a measurement.
