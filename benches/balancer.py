@@ -5,7 +5,6 @@ librdkafka produces with acks=all. Prints the tables of RESULTS.md. Needs conflu
 """
 
 import argparse
-import contextlib
 import json
 import os
 import random
@@ -13,7 +12,6 @@ import re
 import statistics
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 import urllib.request
@@ -32,69 +30,46 @@ from confluent_kafka import (
 )
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "testing/harness"))
-from launcher import free_port, launch, serve_command
+import launcher
 
 TOPIC = "orders"
 PARTITIONS = 60
 RECORDS_PER_SECOND = 1000
 RECORD_BYTES = 1000
 FILL_BYTES = 100_000
-SETTINGS = [
-    "milena.balance.mode=on",
+SETTINGS = {
+    "milena.balance.mode": "on",
     # The default is 15 minutes.
-    "milena.balance.dead.broker.ms=3000",
+    "milena.balance.dead.broker.ms": 3000,
     # The nodes share a disk with everything else on the machine.
-    "milena.balance.disk.limit.percent=100",
-    "min.insync.replicas=2",
-]
+    "milena.balance.disk.limit.percent": 100,
+    "min.insync.replicas": 2,
+}
 
 Json = dict[str, Any]
 
 
 def until(what: str, holds: Callable[[], object]) -> float:
     """Returns the time at which a condition was first seen to hold."""
-    deadline = time.monotonic() + 120
-    while not holds():
-        assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.1)
+    launcher.until(what, holds, 120)
     return time.monotonic()
 
 
-class Cluster:
-    def __init__(self, binary: str, directory: Path) -> None:
-        self.binary, self.directory = binary, directory
-        self.address, self.http = f"127.0.0.1:{free_port()}", f"http://127.0.0.1:{free_port()}"
-        self.nodes: dict[int, subprocess.Popen[bytes]] = {}
-        self.cluster_id = ""
-        self.opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+class Cluster(launcher.Cluster):
+    """Grows from node 1, through which all clients connect."""
+
+    cluster_id = ""
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
     def start(self, *ids: int) -> None:
         for node in ids:
-            address = self.address if node == 1 else f"127.0.0.1:{free_port()}"
-            settings = [f"node.id={node}", f"log.dirs={self.directory / str(node)}", *SETTINGS]
-            settings += [f"listeners=PLAINTEXT://{address}"]
-            settings += [f"http.listeners={self.http if node == 1 else ''}"]
-            command = serve_command(self.binary, settings, self.address)
-            self.nodes[node] = launch(command, self.directory / f"{node}.log")
-
-    def stop(self) -> None:
-        for process in self.nodes.values():
-            process.kill()
-            process.wait()
-
-    def command(self, line: str) -> subprocess.Popen[bytes]:
-        words = [self.binary, *line.split(), "--bootstrap", self.address]
-        return subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
+            http = self.url() if node == 1 else ""
+            self.serve(node, SETTINGS | {"http.listeners": http}, joins=True)
 
     def get(self, path: str) -> Json:
-        with self.opener.open(f"{self.http}/v3/clusters{path}", timeout=30) as response:
+        with self.opener.open(f"{self.url()}/v3/clusters{path}", timeout=30) as response:
             body: Json = json.load(response)
         return body
-
-    def is_serving(self) -> bool:
-        with contextlib.suppress(OSError):
-            self.cluster_id = self.get("")["data"][0]["cluster_id"]
-        return bool(self.cluster_id)
 
     def report(self) -> Json:
         return self.get(f"/{self.cluster_id}/balance")
@@ -173,7 +148,7 @@ class Load:
                     missing.remove(int(message.key() or b""))
             return not missing
 
-        until("all acknowledged records", has_read_all)
+        until("all acknowledged records are read", has_read_all)
         consumer.close()
 
 
@@ -187,8 +162,8 @@ class Step:
         needed = leaving or sum(sizes.values()) * len(after - set(before)) / len(after)
         acted_at = time.monotonic()
         act()
-        self.began_at = until("the first move", lambda: cluster.bytes_moved() > moved)
-        self.ended_at = until(f"balance after {name}", lambda: cluster.is_balanced(after))
+        self.began_at = until("a move starts", lambda: cluster.bytes_moved() > moved)
+        self.ended_at = until(f"{name} is balanced", lambda: cluster.is_balanced(after))
         moved = cluster.bytes_moved() - moved
         shares = [share for node, share in cluster.shares().items() if node in after]
         mean = statistics.mean(share["bytes"] for share in shares)
@@ -209,24 +184,27 @@ class Step:
 
 def measure(cluster: Cluster, arguments: argparse.Namespace) -> None:
     cluster.start(1)
-    until("the first node", cluster.is_serving)
+    clusters = launcher.until("node 1 serves", lambda: cluster.get(""))
+    cluster.cluster_id = clusters["data"][0]["cluster_id"]
     cluster.start(2, 3)
-    until("3 nodes", lambda: cluster.command("cluster health --brokers 3 --voters 3").wait() == 0)
-    assert cluster.command("cluster features upgrade milena.version=3").wait() == 0
-    assert cluster.command(f"topic create {TOPIC} --partitions {PARTITIONS}").wait() == 0
-    load = Load(cluster.address, arguments)
+    cluster.insist("cluster health --brokers 3 --voters 3")
+    cluster.run("cluster features upgrade milena.version=3")
+    cluster.run(f"topic create {TOPIC} --partitions {PARTITIONS}")
+    load = Load(cluster.address(), arguments)
     load.fill(arguments.megabytes)
     os.sync()
     load.thread.start()
     # The first two seconds are a warm-up. The reports are requested at rest as during the moves.
     rest_begin = time.monotonic() + 2
     rest_end = rest_begin + arguments.rest_seconds
-    until("the end of the rest", lambda: cluster.report() and time.monotonic() > rest_end)
+    until("the rest ends", lambda: cluster.report() and time.monotonic() > rest_end)
 
     removals: list[subprocess.Popen[bytes]] = []
 
     def remove() -> None:
-        removals.extend(cluster.command(f"cluster remove {node}") for node in [4, 5])
+        for node in [4, 5]:
+            command, quiet = cluster.command(f"cluster remove {node}"), subprocess.DEVNULL
+            removals.append(subprocess.Popen(command, stdin=quiet, stdout=quiet))
 
     steps = [Step(cluster, "3 → 5", {1, 2, 3, 4, 5}, lambda: cluster.start(4, 5))]
     steps.append(Step(cluster, "5 → 3", {1, 2, 3}, remove))
@@ -256,12 +234,8 @@ def main() -> None:
     parser.add_argument("--rest-seconds", type=int, default=10)
     parser.add_argument("--plans", type=int, default=5, help="how often the plan is timed")
     arguments = parser.parse_args()
-    with tempfile.TemporaryDirectory() as directory:
-        cluster = Cluster(arguments.binary, Path(directory))
-        try:
-            measure(cluster, arguments)
-        finally:
-            cluster.stop()
+    with launcher.scratch_directory() as directory, Cluster(arguments.binary, directory) as cluster:
+        measure(cluster, arguments)
     for _ in range(arguments.plans):
         subprocess.run([arguments.binary, "bench", "plan"], check=True)
 

@@ -8,9 +8,7 @@ large topic itself, with and without an idle period. Needs confluent-kafka.
 import argparse
 import json
 import os
-import subprocess
 import sys
-import tempfile
 import threading
 import time
 from collections.abc import Callable
@@ -21,7 +19,7 @@ from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "testing/harness"))
-from launcher import free_port, launch, serve_command
+from launcher import Cluster, scratch_directory, until
 
 NODES = 3
 LARGE = "large"
@@ -33,47 +31,14 @@ TIMEOUT = 120
 IDLE_SECONDS = (0, 0, 15, 0, 15)
 
 
-def until(what: str, holds: Callable[[], object]) -> None:
-    deadline = time.monotonic() + TIMEOUT
-    while not holds():
-        assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.25)
+def quorum_epoch(cluster: Cluster) -> int:
+    states = [cluster.data(it) / "__cluster_metadata-0/quorum-state" for it in cluster.ids]
+    return max(int(json.loads(state.read_text())["leaderEpoch"]) for state in states)
 
 
-class Cluster:
-    def __init__(self, binary: str, directory: Path) -> None:
-        self.binary, self.address = binary, f"127.0.0.1:{free_port()}"
-        self.directories = [directory / str(node) for node in range(1, NODES + 1)]
-        self.nodes: list[subprocess.Popen[bytes]] = []
-
-    def start(self) -> None:
-        for node, directory in enumerate(self.directories, 1):
-            address = self.address if node == 1 else f"127.0.0.1:{free_port()}"
-            settings = [f"node.id={node}", f"log.dirs={directory}", "min.insync.replicas=2"]
-            settings += [f"listeners=PLAINTEXT://{address}", "http.listeners="]
-            command = serve_command(self.binary, settings, self.address)
-            self.nodes.append(launch(command, directory.with_suffix(".log")))
-            health = [self.binary, "cluster", "health", f"--brokers={node}"]
-            health += [f"--voters={NODES}"] * (node == NODES) + ["--bootstrap", self.address]
-            self.wait_for_success(health)
-
-    @staticmethod
-    def wait_for_success(command: list[str]) -> None:
-        quiet = subprocess.DEVNULL
-        until("a node", lambda: subprocess.call(command, stdout=quiet, stderr=quiet) == 0)
-
-    def stop(self) -> None:
-        for process in self.nodes:
-            process.kill()
-            process.wait()
-
-    def quorum_epoch(self) -> int:
-        states = [it / "__cluster_metadata-0/quorum-state" for it in self.directories]
-        return max(int(json.loads(state.read_text())["leaderEpoch"]) for state in states)
-
-    def count_large_logs(self) -> int:
-        names = (name for directory in self.directories for name in os.listdir(directory))
-        return sum(name.removeprefix(f"{LARGE}-").isdigit() for name in names)
+def count_large_logs(cluster: Cluster) -> int:
+    names = (name for node in cluster.ids for name in os.listdir(cluster.data(node)))
+    return sum(name.removeprefix(f"{LARGE}-").isdigit() for name in names)
 
 
 class Writer:
@@ -114,13 +79,12 @@ def fill(address: str, partitions: int) -> None:
 def produce_p99_ms(cluster: Cluster, idle_seconds: int) -> float:
     """Leaves the large topic idle, then writes 5,000 records/s to all its partitions for 3 s."""
     time.sleep(idle_seconds)
-    load = ["--topic", LARGE, "--rate=5000", "--size=1024", "--seconds=3", "--json"]
-    command = [cluster.binary, "bench", "produce", "--bootstrap", cluster.address, *load]
-    return float(json.loads(subprocess.check_output(command))["latency_us"]["p99"]) / 1000
+    report = cluster.query(f"bench produce --topic {LARGE} --rate=5000 --size=1024 --seconds=3")
+    return float(report["latency_us"]["p99"]) / 1000
 
 
 def measure(cluster: Cluster, partitions: int) -> None:
-    admin = AdminClient({"bootstrap.servers": cluster.address, "log_level": 0})
+    admin = AdminClient({"bootstrap.servers": cluster.endpoint(), "log_level": 0})
 
     def create(topic: str, count: int) -> None:
         new = NewTopic(topic, count, NODES)
@@ -130,23 +94,23 @@ def measure(cluster: Cluster, partitions: int) -> None:
         admin.delete_topics([LARGE], request_timeout=TIMEOUT)[LARGE].result()
 
     def step(name: str, act: Callable[[], object], logs: int) -> None:
-        epoch, begin = cluster.quorum_epoch(), time.monotonic()
+        epoch, begin = quorum_epoch(cluster), time.monotonic()
         act()
         response = time.monotonic() - begin
-        until(f"{logs} logs", lambda: cluster.count_large_logs() == logs)
+        until(f"{logs} logs exist", lambda: count_large_logs(cluster) == logs, TIMEOUT, 0.25)
         finished = time.monotonic() - begin
         # Late effects count too, such as the next sync.
         time.sleep(2)
-        steps.append((name, begin, response, finished, cluster.quorum_epoch() - epoch))
+        steps.append((name, begin, response, finished, quorum_epoch(cluster) - epoch))
 
     steps: list[tuple[str, float, float, float, int]] = []
     create(OTHER, OTHER_PARTITIONS)
-    writer = Writer(cluster.address)
+    writer = Writer(cluster.endpoint())
     writer.thread.start()
-    until("the warm-up", lambda: len(writer.latencies) > 1 / WRITE_INTERVAL)
+    until("the warm-up ends", lambda: len(writer.latencies) > 1 / WRITE_INTERVAL)
     step("Nothing", lambda: None, 0)
     step("Create", lambda: create(LARGE, partitions), NODES * partitions)
-    fill(cluster.address, partitions)
+    fill(cluster.endpoint(), partitions)
     latencies = [(idle, produce_p99_ms(cluster, idle)) for idle in IDLE_SECONDS]
     step("Delete", delete, 0)
     writer.stopping.set()
@@ -167,13 +131,12 @@ def main() -> None:
     parser.add_argument("binary", help="a release build of milena")
     parser.add_argument("--partitions", type=int, default=10_000)
     arguments = parser.parse_args()
-    with tempfile.TemporaryDirectory() as directory:
-        cluster = Cluster(arguments.binary, Path(directory))
-        try:
-            cluster.start()
-            measure(cluster, arguments.partitions)
-        finally:
-            cluster.stop()
+    with scratch_directory() as directory, Cluster(arguments.binary, directory, NODES) as cluster:
+        for node in cluster.ids:
+            cluster.serve(node, {"min.insync.replicas": 2}, joins=True)
+            cluster.insist(f"cluster health --brokers {node}")
+        cluster.wait_until_healthy()
+        measure(cluster, arguments.partitions)
 
 
 if __name__ == "__main__":

@@ -18,7 +18,8 @@ from typing import TypeVar
 from disk_waits import messages
 from mirror.protocol import LATEST, LIST_OFFSETS, Connection, Response, one_topic, sized, string
 
-from launcher import free_port, serve_command, until
+import launcher
+from launcher import until
 
 from . import wire
 from .node import Node
@@ -40,25 +41,16 @@ class Cluster:
         self.directory = Path(tempfile.mkdtemp(prefix="counts-"))
         cleanup.callback(shutil.rmtree, self.directory)
         self.now_ns, self.wall_offset_ns = 1_000_000 * MS, (int(time.time()) - 1000) * 1000 * MS
-        self.ports = [free_port() for _ in range(size)]
+        self.servers = cleanup.enter_context(launcher.Cluster(binary, self.directory, size))
         self.nodes: list[Node] = []
         self.connections: list[Connection] = []
         preload, source = self.directory / "preload.so", Path(__file__).with_name("preload.c")
         subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", preload, source], check=True)
         for index in range(size):
-            self.start_node(index, binary, preload)
+            self.start_node(index, preload)
 
-    def start_node(self, index: int, binary: str, preload: Path) -> None:
-        directory = self.directory / f"node-{index + 1}"
-        settings = (
-            f"node.id={index + 1}",
-            f"listeners=PLAINTEXT://127.0.0.1:{self.ports[index]}",
-            f"http.listeners=http://127.0.0.1:{free_port()}",
-            f"log.dirs={directory}/data",
-        )
-        command = serve_command(binary, settings, f"127.0.0.1:{self.ports[0]}")
-        self.nodes.append(Node(command, directory, preload, self.now_ns, self.wall_offset_ns))
-        self.cleanup.callback(self.nodes[-1].server.kill)
+    def start_node(self, index: int, preload: Path) -> None:
+        self.nodes.append(Node(self.servers, index + 1, preload, self.now_ns, self.wall_offset_ns))
         self.connections.append(self.run_until("a node listens", lambda: self.connect(index)))
 
         def has_joined() -> bool:
@@ -84,7 +76,8 @@ class Cluster:
         return wire.decode_topic_id(self.call(0, wire.TOPIC_ID_REQUEST))
 
     def connect(self, index: int) -> Connection:
-        return self.cleanup.enter_context(closing(Connection(self.ports[index])))
+        port = self.nodes[index].server.ports["PLAINTEXT"]
+        return self.cleanup.enter_context(closing(Connection(port)))
 
     def call(self, index: int, request: messages.Request) -> Response:
         self.send(self.connections[index], request)

@@ -9,7 +9,7 @@ import sys
 from collections import Counter
 from pathlib import Path
 
-from launcher import Process
+from launcher import Cluster
 
 WAKE_SIGNAL, INSTRUMENT_SIGNAL, DUMP_SIGNAL = range(signal.SIGRTMIN, signal.SIGRTMIN + 3)
 # The shared file, in words of 64 bits.
@@ -29,8 +29,9 @@ LIBC = ctypes.CDLL(None)
 
 class Node:
     def __init__(
-        self, command: list[str], directory: Path, preload: Path, now_ns: int, wall_offset_ns: int
+        self, cluster: Cluster, node: int, preload: Path, now_ns: int, wall_offset_ns: int
     ) -> None:
+        directory = cluster.directory / f"node-{node}"
         self.directory, self.dump_count, self.trace_position = directory, 0, 0
         directory.mkdir()
         with (directory / "clock").open("w+b") as file:
@@ -43,7 +44,8 @@ class Node:
             *(f"LD_PRELOAD={preload}", f"COUNTS_CLOCK={directory}/clock", *VALGRIND.split()),
             *(f"--callgrind-out-file={directory}/dump", f"--log-file={directory}/trace"),
         ]
-        self.server = Process([*wrapper, *command], directory / "log")
+        settings = {"http.listeners": cluster.url(node), "log.dirs": directory / "data"}
+        self.server = cluster.serve(node, settings, joins=True, wrapper=wrapper)
         self.pid = self.server.process.pid
 
     def is_asleep(self) -> bool:
@@ -57,7 +59,7 @@ class Node:
             return False
 
     def last_output(self) -> str:
-        files = (self.directory / name for name in ("trace", "log"))
+        files = (self.directory / "trace", self.server.log)
         return "\n".join(it.read_text(errors="replace")[-2000:] for it in files if it.exists())
 
     def set_time(self, now_ns: int) -> None:

@@ -16,21 +16,16 @@ from contextlib import ExitStack, closing
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from disk_rig import UnavailableError, check, prepare
-from mirror.brokers import write_properties
+from disk_rig import check, prepare
 from mirror.protocol import Connection, Response
 
-from launcher import Process, free_port, serve_command, until
+import launcher
+from launcher import KAFKA_JVM, Node, Process, until, write_properties
 
 from . import messages
 from .disks import Disk, Throttle, mount
 
 OFFSETS_PARTITIONS = 4
-# Those of kafka-server-start.sh.
-JVM_OPTIONS = (
-    "-Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:MaxInlineLevel=15 "
-    "-XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent"
-)
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
@@ -70,17 +65,13 @@ class RequestTime:
         self.max_ms = max(self.max_ms, other.max_ms)
 
 
-class Cluster(ABC):
+class Cluster(launcher.Cluster, ABC):
     def __init__(self, cleanup: ExitStack, options: Options, layout: Layout, file_system: str):
         """Creates the disks. `cleanup` kills the nodes, and deletes everything."""
         self.cleanup, self.options, self.layout = cleanup, options, layout
-        self.directory = Path(tempfile.mkdtemp(prefix="disk-waits-"))
+        super().__init__(options.milena, Path(tempfile.mkdtemp(prefix="disk-waits-")), layout.nodes)
         cleanup.callback(shutil.rmtree, self.directory)
-        self.ids = range(1, layout.nodes + 1)
-        self.ports = {node: free_port() for node in self.ids}
-        self.http_ports = {node: free_port() for node in self.ids}
-        self.address = f"127.0.0.1:{self.ports[1]}"
-        self.nodes: dict[int, Process] = {}
+        self.client_ports = {node: self.ports[node]["PLAINTEXT"] for node in self.ids}
         self.throttle = Throttle(cleanup, options.disk_mbs * 1_000_000)
         self.disks: dict[int, list[Disk]] = {node: [] for node in self.ids}
         for node, disks in self.disks.items():
@@ -108,8 +99,6 @@ class Cluster(ABC):
 
     def shared_settings(self, node: int) -> dict[str, object]:
         return {
-            "node.id": node,
-            "listeners": f"PLAINTEXT://127.0.0.1:{self.ports[node]}",
             "log.dirs": ",".join(str(disk.data) for disk in self.disks[node]),
             "min.insync.replicas": len(self.ids) // 2 + 1,
             "offsets.topic.num.partitions": OFFSETS_PARTITIONS,
@@ -119,19 +108,16 @@ class Cluster(ABC):
             **self.layout.settings,
         }
 
-    def launch(self, node: int, command: list[str]) -> None:
+    def launch(self, node: int, command: list[str]) -> Node:
         log = self.directory / f"node-{node}.log"
         if self.layout.logs_to_pipe:
             pipe = log.with_suffix(".pipe")
             os.mkfifo(pipe)
             self.log_reader, log = Process(["cat", str(pipe)], log), pipe
             self.cleanup.callback(self.log_reader.kill)
-        self.nodes[node] = Process(self.throttle.wrap(command), log)
+        self.nodes[node] = Node(self.throttle.wrap(command), log, self.ports[node])
         self.cleanup.callback(self.nodes[node].kill)
-
-    def check_alive(self) -> None:
-        for node, server in self.nodes.items():
-            check(server.process.poll() is None, f"node {node} has exited")
+        return self.nodes[node]
 
     def wait_for_brokers(self) -> None:
         def knows_all(node: int) -> bool:
@@ -142,7 +128,7 @@ class Cluster(ABC):
         until("all brokers are live", lambda: all(map(knows_all, self.nodes)), 180)
 
     def connect(self, node: int) -> closing[Connection]:
-        return closing(Connection(self.ports[node]))
+        return closing(Connection(self.client_ports[node]))
 
     def call(self, node: int, request: messages.Request, seconds: float = 60) -> Response:
         with self.connect(node) as connection:
@@ -150,13 +136,12 @@ class Cluster(ABC):
             return connection.call(*request)
 
     def get(self, node: int, path: str) -> str:
-        with HTTP.open(f"http://127.0.0.1:{self.http_ports[node]}{path}", timeout=30) as response:
+        with HTTP.open(self.url(node) + path, timeout=30) as response:
             return str(response.read().decode())
 
-    def run(self, words: str) -> str:
-        """Runs a command of `milena` whose arguments have no spaces."""
-        command = [self.options.milena, *words.split(), "--bootstrap", self.address]
-        return prepare("timeout", "--verbose", "--foreground", 120, *command)
+    def command(self, words: str) -> list[str]:
+        command = [self.binary, *words.split(), "--bootstrap", self.endpoint()]
+        return ["timeout", "--verbose", "--foreground", "120", *command]
 
     def partitions(
         self, topic: str, node: int = 1, seconds: float = 60
@@ -207,22 +192,13 @@ class Milena(Cluster):
         threads = [f"TOKIO_WORKER_THREADS={self.layout.threads}"] if self.layout.threads else []
         for node in self.ids:
             settings = self.shared_settings(node)
-            settings["http.listeners"] = f"http://127.0.0.1:{self.http_ports[node]}"
+            settings["http.listeners"] = self.url(node)
             if self.layout.has_store:
                 settings["milena.tier.url"] = f"file://{self.store}"
                 settings["milena.tier.upload.interval.ms"] = 2000
-            pairs = (f"{key}={value}" for key, value in settings.items())
-            command = serve_command(self.options.milena, pairs, self.address)
-            self.launch(node, ["env", *threads, *command])
+            self.serve(node, settings, joins=True, wrapper=["env", *threads])
             self.wait_for_brokers()
-        until("the cluster is healthy", self.is_healthy, 60, 0.2)
-
-    def is_healthy(self) -> bool:
-        try:
-            self.run(f"cluster health --brokers {len(self.ids)} --voters {len(self.ids)}")
-        except UnavailableError:
-            return False
-        return True
+        self.wait_until_healthy()
 
     def metrics(self, prefix: str, node: int = 1) -> dict[str, float]:
         """Returns the series that start with `prefix`, by the rest of their name and labels."""
@@ -266,23 +242,18 @@ class Kafka(Cluster):
         prepare("javac", "-proc:none", "-cp", f"{jars}/*", "-d", options.output, source)
 
     def start(self) -> None:
-        controller = f"127.0.0.1:{free_port()}"
-        java = ["java", *JVM_OPTIONS.split(), "-cp", f"{self.options.jars}/*:{self.options.output}"]
+        java = ["java", *KAFKA_JVM, "-cp", f"{self.options.jars}/*:{self.options.output}"]
         for node in self.ids:
             settings = self.shared_settings(node) | {
-                "process.roles": "broker,controller" if node == 1 else "broker",
-                "controller.listener.names": "CONTROLLER",
-                "controller.quorum.voters": f"1@{controller}",
+                **self.quorum_settings(node, voters=[1]),
                 "log.initial.task.delay.ms": 1000,
                 # With the default of 50, opening many connections takes seconds.
                 "socket.listen.backlog.size": 1024,
             }
-            if node == 1:
-                settings["listeners"] = f"{settings['listeners']},CONTROLLER://{controller}"
             if self.layout.has_store:
                 settings |= self.store_settings()
             file = write_properties(self.directory / f"{node}.properties", settings)
-            self.launch(node, [*java, "TimedKafka", file, str(self.http_ports[node])])
+            self.launch(node, [*java, "TimedKafka", file, str(self.ports[node]["HTTP"])])
         self.wait_for_brokers()
         self.warm_up()
 

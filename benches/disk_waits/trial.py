@@ -51,7 +51,8 @@ class Trial:
     @contextmanager
     def load(self, streams: list[Stream], warm_up_seconds: float = 1) -> Iterator[None]:
         """Runs the streams. Their samples are available afterwards."""
-        child = Child(partial(client.run, [Sender(it, self.cluster.ports) for it in streams]))
+        senders = [Sender(it, self.cluster.client_ports) for it in streams]
+        child = Child(partial(client.run, senders))
         try:
             time.sleep(warm_up_seconds)
             yield

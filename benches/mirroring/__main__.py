@@ -2,7 +2,7 @@
 
 import argparse
 
-from mirror.brokers import scratch_directory
+from launcher import scratch_directory
 
 from .cost import measure_cost
 from .distance import measure_distance

@@ -11,16 +11,15 @@ import time
 from argparse import Namespace
 from pathlib import Path
 
-from mirror.brokers import Cluster, Kafka, Milena, java_command, write_properties
+from mirror.brokers import Cluster, Kafka, Milena, java_command
 from mirror.protocol import encode_batch
 from workloads.usage import machine_cpu_seconds
 
-from launcher import Process, until
+from launcher import KAFKA_JVM, Process, until, write_properties
 
 from .probes import (
     PARTITIONS,
     RECORD_BYTES,
-    SERVER_JVM,
     TOPIC,
     create_link,
     create_topic,
@@ -57,8 +56,8 @@ def start_mirror_maker(source: Kafka, destination: Kafka) -> Process:
     }
     file = write_properties(destination.directory / "mm2.properties", settings)
     main = "org.apache.kafka.connect.mirror.MirrorMaker"
-    command = java_command("CLASS_PATH_MM2", main, file, "--clusters", "b", options=SERVER_JVM)
-    return Process(command, destination.directory / "mm2.log")
+    command = java_command("CLASS_PATH_MM2", main, file, "--clusters", "b", options=KAFKA_JVM)
+    return destination.launch(2, command)
 
 
 def measure_lag(source: Cluster, destination: Cluster, seconds: int) -> list[float]:
@@ -114,8 +113,8 @@ def trim(*clusters: Cluster) -> None:
 
 def measure_mirror_maker(options: Namespace, source: Kafka, directory: Path) -> float:
     with Kafka(options.binary, directory / "mm2", 1, is_secure=False) as destination:
-        destination.start("4.4", SETTINGS, SERVER_JVM)
-        mirror_maker = destination.nodes[2] = start_mirror_maker(source, destination)
+        destination.start("4.4", SETTINGS, KAFKA_JVM)
+        mirror_maker = start_mirror_maker(source, destination)
         source.run(f"topic produce {TOPIC}", "first\n")
         wait_until_copied(source, destination)
         with load(source, options.rate, options.producer):
@@ -140,7 +139,7 @@ def measure_link(name: str, options: Namespace, source: Cluster, directory: Path
 def measure_cost(options: Namespace, directory: Path) -> None:
     if "kafka" in options.sources:
         with Kafka(options.binary, directory / "kafka", 1, is_secure=False) as kafka:
-            create_topic(kafka.start("4.4", SETTINGS, SERVER_JVM))
+            create_topic(kafka.start("4.4", SETTINGS, KAFKA_JVM))
             theirs = measure_mirror_maker(options, kafka, directory)
             ours = measure_link("Kafka, Milena", options, kafka, directory)
             print(f"MirrorMaker 2 and its destination take {theirs / ours:.1f} times the CPU time")

@@ -9,17 +9,17 @@ from pathlib import Path
 
 from mirror.brokers import Cluster, Kafka, Milena
 
-from launcher import Process, free_port, until
+from launcher import KAFKA_JVM, Process, free_port, until
 
 from .long_link import FAR, NEAR, measure_streams
-from .probes import LINK, RECORD_BYTES, SERVER_JVM, TOPIC, create_topic, load, record_count
+from .probes import LINK, RECORD_BYTES, TOPIC, create_topic, load, record_count
 
 FILL_RATE = 500
 
 
 def far_listener(source: Cluster, port: int) -> dict[str, str]:
     return {
-        "listeners": f"{source.listeners(1, has_controller=True)},FAR://{NEAR}:{port}",
+        "listeners": f"{source.listeners(1, 'PLAINTEXT', 'CONTROLLER')},FAR://{NEAR}:{port}",
         "advertised.listeners": f"PLAINTEXT://{source.address()},FAR://{FAR}:{port}",
     }
 
@@ -76,7 +76,7 @@ def measure_kafka(options: Namespace, directory: Path) -> None:
     """Kafka's default send buffer of 100 KiB is all that a connection carries per round trip."""
     with Kafka(options.binary, directory / "kafka", 1, is_secure=False) as kafka:
         port = free_port()
-        fill(kafka.start("4.4", far_listener(kafka, port), SERVER_JVM), options.backlog)
+        fill(kafka.start("4.4", far_listener(kafka, port), KAFKA_JVM), options.backlog)
         measure_copy("from Kafka", options, kafka, port)
         kafka.nodes[1].stop()
         kafka.nodes[1].command += ["--override", "socket.send.buffer.bytes=-1"]

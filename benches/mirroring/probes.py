@@ -19,11 +19,6 @@ RECORD_BYTES = 1000
 PROBE_INTERVAL = 0.02
 POLL_INTERVAL = 0.002
 DRAIN_SECONDS = 60
-# The options of kafka-server-start.sh.
-SERVER_JVM = [
-    *("-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:MaxInlineLevel=15"),
-    *("-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent"),
-]
 
 
 def create_topic(cluster: Cluster) -> None:

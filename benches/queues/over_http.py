@@ -27,7 +27,7 @@ def measure_http(options: Namespace, load: JavaLoad) -> None:
         pull(url=nats_url, fill=True, records=options.records)
         load.fill(cluster, "jobs", records=options.records)
         version = subprocess.check_output(["nats-server", "-v"], text=True).split()[-1]
-        url = f"{cluster.urls[1]}/v3/clusters/{cluster.query('cluster info')['cluster_id']}"
+        url = f"{cluster.url()}/v3/clusters/{cluster.query('cluster info')['cluster_id']}"
         servers = {"Milena": (cluster.nodes[1], url), f"NATS {version}": (nats, nats_url)}
         for workers, batch in SHAPES:
             shape = {"workers": workers, "batch": batch, "duration": f"{options.seconds}s"}

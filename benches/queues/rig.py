@@ -7,7 +7,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from mirror.brokers import Cluster, Kafka, Milena, java_command, scratch_directory
+from mirror.brokers import Cluster, Kafka, Milena, java_command
+
+from launcher import KAFKA_JVM, scratch_directory
 
 ORDERED = "milena.share.ordering=key"
 # Otherwise each new member of Kafka waits five seconds for its partitions.
@@ -16,9 +18,6 @@ SETTINGS = {
     "group.share.heartbeat.interval.ms": 500,
     "group.share.assignment.interval.ms": 0,
 }
-# The options of kafka-server-start.sh.
-KAFKA_JVM = ["-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"]
-KAFKA_JVM += ["-XX:InitiatingHeapOccupancyPercent=35", "-XX:MaxInlineLevel=15"]
 GROUP_NAMES = (f"group-{index}" for index in itertools.count())
 
 

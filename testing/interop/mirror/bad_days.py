@@ -4,9 +4,9 @@ import json
 import re
 import subprocess
 
-from launcher import check, until
+from launcher import check, scratch_directory, until
 
-from .brokers import Milena, scratch_directory
+from .brokers import Milena
 from .protocol import encode_v1_message
 from .shapes import plant_logs
 from .source import LINK, LINK_USER, Source, argument_parser, check_password_is_not_stored, verify

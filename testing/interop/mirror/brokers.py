@@ -6,22 +6,17 @@ test are the super user on ADMIN. A link authenticates with SCRAM over TLS on SE
 
 import base64
 import contextlib
-import json
 import os
-import shutil
 import subprocess
 import sys
-import tempfile
 import uuid
-from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any, Self
+from typing import Self
 
-from launcher import Process, free_port, until
+import launcher
+from launcher import Settings, until, write_properties
 
 from .protocol import EARLIEST, Batch, Connection
-
-Settings = Mapping[str, object]
 
 ADMIN = ("admin", "admin-secret")
 PLAIN_LOGIN = (
@@ -35,43 +30,25 @@ CONTROLLER_ID = 100
 ENDS_IN_GAP = "gap-at-the-end"
 
 
-def write_properties(file: Path, settings: Settings) -> str:
-    file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
-    return str(file)
-
-
 def java_command(jars: str, *arguments: str, options: list[str] = QUICK_JVM) -> list[str]:
     """`jars` names the variable that holds the class path."""
     return ["java", *options, "-cp", os.environ[jars], *arguments]
 
 
-class Cluster:
-    """Brokers with the ids 1 to `size`. Leaving the context kills them."""
+class Cluster(launcher.Cluster):
+    """The listeners, settings and probes that both brokers share."""
 
     def __init__(self, binary: str, directory: Path, size: int, is_secure: bool) -> None:
-        directory.mkdir()
-        self.binary, self.directory, self.is_secure = binary, directory, is_secure
-        self.ids = range(1, size + 1)
-        names = ["PLAINTEXT", "CONTROLLER", *(["ADMIN", "SECURE"] * is_secure)]
-        self.ports = {name: {node: free_port() for node in self.ids} for name in names}
+        super().__init__(binary, directory, size)
+        self.is_secure = is_secure
+        self.listener_names = ["PLAINTEXT", *(["ADMIN", "SECURE"] * is_secure)]
         self.admin_listener = "ADMIN" if is_secure else "PLAINTEXT"
-        self.nodes: dict[int, Process] = {}
         admin = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN"}
         admin["sasl.jaas.config"] = PLAIN_LOGIN
         self.admin_file = write_properties(directory / "admin", admin if is_secure else {})
         self.certificate = directory / "certificate.pem"
         if is_secure:
             self.create_certificate()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.kill()
-
-    def kill(self) -> None:
-        for node in self.nodes.values():
-            node.kill()
 
     def create_certificate(self) -> None:
         key, store = self.directory / "key.pem", self.directory / "keystore.p12"
@@ -82,18 +59,11 @@ class Cluster:
         ):
             subprocess.run(["openssl", *command.split()], check=True, capture_output=True)
 
-    def address(self, listener: str = "PLAINTEXT") -> str:
-        return ",".join(f"127.0.0.1:{port}" for port in self.ports[listener].values())
-
-    def listeners(self, node: int, has_controller: bool) -> str:
-        names = (name for name in self.ports if has_controller or name != "CONTROLLER")
-        return ",".join(f"{name}://127.0.0.1:{self.ports[name][node]}" for name in names)
-
     def shared_settings(self, node: int) -> dict[str, object]:
         replicas = len(self.ids)
         internal = "SASL_PLAINTEXT" if self.is_secure else "PLAINTEXT"
         settings: dict[str, object] = {
-            "log.dirs": self.directory / str(node),
+            "log.dirs": self.data(node),
             "inter.broker.listener.name": self.admin_listener,
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,FAR:PLAINTEXT,"
             f"ADMIN:SASL_PLAINTEXT,SECURE:SASL_SSL,CONTROLLER:{internal}",
@@ -129,11 +99,8 @@ class Cluster:
     def settings_file(self, node: int, settings: Settings) -> str:
         return write_properties(self.directory / f"{node}.properties", settings)
 
-    def launch(self, node: int, command: list[str]) -> None:
-        self.nodes[node] = Process(command, self.directory / f"{node}.log")
-
     def connect(self, node: int = 1) -> Connection:
-        return Connection(self.ports[self.admin_listener][node], ADMIN if self.is_secure else None)
+        return Connection(self.ports[node][self.admin_listener], ADMIN if self.is_secure else None)
 
     def wait_for_broker(self, node: int) -> None:
         def responds() -> bool:
@@ -145,25 +112,9 @@ class Cluster:
         until(f"broker {node} of {self.directory.name} responds", responds, 180, 0.3)
 
     def command(self, words: str) -> list[str]:
-        """Returns a command of `milena` for this cluster. Its arguments have no spaces."""
         address = self.address(self.admin_listener)
         connection = ["--bootstrap", address, "--command-config", self.admin_file]
         return [self.binary, *words.split(), *connection]
-
-    def attempt(self, words: str, text: str = "") -> subprocess.CompletedProcess[str]:
-        return subprocess.run(
-            self.command(words), input=text, capture_output=True, text=True, check=False
-        )
-
-    def run(self, words: str, text: str = "") -> str:
-        """Runs a command of `milena` that must succeed, and returns its output."""
-        result = self.attempt(words, text)
-        if result.returncode != 0:
-            sys.exit(f"failed: milena {words}\n{result.stdout}{result.stderr}")
-        return result.stdout
-
-    def query(self, words: str) -> Any:
-        return json.loads(self.run(f"{words} --json"))
 
     def read_log(self, topic: str, partition: int = 0) -> tuple[int, int, list[Batch]]:
         """Returns a partition's first offset, its end, and its batches that have records."""
@@ -198,27 +149,16 @@ class Milena(Cluster):
     """Nodes that all vote. Links find their client properties in the cluster's directory."""
 
     def start(self, settings: Settings | None = None, has_http: bool = False) -> Self:
-        self.urls = {node: f"http://127.0.0.1:{free_port()}" for node in self.ids if has_http}
-        voters = (f"{node}@127.0.0.1:{port}" for node, port in self.ports["CONTROLLER"].items())
-        common = {
-            "process.roles": "broker,controller",
-            "controller.listener.names": "CONTROLLER",
-            "controller.quorum.voters": ",".join(voters),
-            "milena.mirror.config.dir": self.directory,
-        }
         for node in self.ids:
-            own = {"node.id": node, "listeners": self.listeners(node, has_controller=True)}
-            own["http.listeners"] = self.urls.get(node, "")
+            own = self.quorum_settings(node, listeners=self.listener_names)
+            own["milena.mirror.config.dir"] = self.directory
+            own["http.listeners"] = self.url(node) if has_http else ""
             if self.is_secure:
-                own["milena.schema.registry.listeners"] = f"http://127.0.0.1:{free_port()}"
-            file = self.settings_file(
-                node, {**self.shared_settings(node), **common, **own, **(settings or {})}
-            )
-            self.launch(node, [self.binary, "serve", "--config", file])
+                own["milena.schema.registry.listeners"] = self.url(node, "REGISTRY")
+            self.serve(node, {**self.shared_settings(node), **own, **(settings or {})})
         for node in self.ids:
             self.wait_for_broker(node)
-        health = f"cluster health --brokers {len(self.ids)}"
-        until("Milena is healthy", lambda: self.attempt(health).returncode == 0)
+        self.wait_until_healthy()
         return self
 
 
@@ -239,7 +179,7 @@ class Kafka(Cluster):
         return self
 
     def with_zookeeper(self) -> dict[int, dict[str, object]]:
-        port = self.ports["CONTROLLER"][1]
+        port = self.ports[CONTROLLER_ID]["ZOOKEEPER"]
         zookeeper = {"clientPortAddress": "127.0.0.1", "clientPort": port, "forceSync": "no"}
         zookeeper |= {"dataDir": self.directory / "zookeeper", "admin.enableServer": "false"}
         file = self.settings_file(CONTROLLER_ID, zookeeper)
@@ -248,7 +188,7 @@ class Kafka(Cluster):
         return {
             node: {
                 "broker.id": node,
-                "listeners": self.listeners(node, has_controller=False),
+                "listeners": self.listeners(node, *self.listener_names),
                 "zookeeper.connect": f"127.0.0.1:{port}",
                 "zookeeper.connection.timeout.ms": 60_000,
                 "authorizer.class.name": "kafka.security.authorizer.AclAuthorizer",
@@ -257,22 +197,9 @@ class Kafka(Cluster):
         }
 
     def with_controller(self) -> dict[int, dict[str, object]]:
-        address = f"127.0.0.1:{self.ports['CONTROLLER'][1]}"
-        is_combined = len(self.ids) == 1
-        roles = "broker,controller" if is_combined else "broker"
-        nodes = {node: (roles, self.listeners(node, is_combined)) for node in self.ids}
-        if not is_combined:
-            nodes[CONTROLLER_ID] = ("controller", f"CONTROLLER://{address}")
-        settings: dict[int, dict[str, object]] = {
-            node: {
-                "node.id": node,
-                "process.roles": roles,
-                "listeners": listeners,
-                "controller.listener.names": "CONTROLLER",
-                "controller.quorum.voters": f"{1 if is_combined else CONTROLLER_ID}@{address}",
-            }
-            for node, (roles, listeners) in nodes.items()
-        }
+        voters = [1 if len(self.ids) == 1 else CONTROLLER_ID]
+        nodes = [*self.ids, *voters]
+        settings = {it: self.quorum_settings(it, voters, self.listener_names) for it in nodes}
         cluster_id = base64.urlsafe_b64encode(b"\0" + uuid.uuid4().bytes[1:]).decode().rstrip("=")
         for node, own in settings.items():
             file = self.settings_file(node, self.shared_settings(node) | own)
@@ -280,15 +207,3 @@ class Kafka(Cluster):
             command = java_command("CLASS_PATH_4_4", *tool)
             subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
         return settings
-
-
-@contextlib.contextmanager
-def scratch_directory(prefix: str = "mirror-") -> Iterator[Path]:
-    """Yields a directory that is kept, with the servers' logs, only after a failure."""
-    directory = Path(tempfile.mkdtemp(prefix=prefix))
-    try:
-        yield directory
-    except BaseException:
-        print(f"logs and data are in {directory}", file=sys.stderr)
-        raise
-    shutil.rmtree(directory)

@@ -4,7 +4,7 @@ import contextlib
 import subprocess
 from functools import partial
 
-from launcher import check, until
+from launcher import check, scratch_directory, until
 
 from . import shapes
 from .applications import (
@@ -18,7 +18,7 @@ from .applications import (
     read_committed,
     streams_output,
 )
-from .brokers import Cluster, Milena, scratch_directory
+from .brokers import Cluster, Milena
 from .source import LINK, LINK_USER, Source, argument_parser, check_password_is_not_stored, verify
 
 ELECTIONS = 52

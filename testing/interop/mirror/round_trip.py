@@ -10,10 +10,10 @@ import subprocess
 from collections.abc import Iterator
 from itertools import zip_longest
 
-from launcher import check, until
+from launcher import check, scratch_directory, until, write_properties
 
 from .applications import AUDIT_PREFIX, PARTITIONS, STREAMS_OUTPUT, java_program, streams_output
-from .brokers import Milena, scratch_directory, write_properties
+from .brokers import Milena
 from .protocol import EARLIEST
 from .source import LINK_PASSWORD, LINK_USER
 

@@ -3,9 +3,9 @@
 import json
 import random
 
-from launcher import check, until
+from launcher import Settings, check, until
 
-from .brokers import ENDS_IN_GAP, Milena, Settings
+from .brokers import ENDS_IN_GAP, Milena
 from .protocol import encode_batch
 from .source import Source, send
 

@@ -9,9 +9,9 @@ from confluent_kafka import KafkaError, Message, Producer
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
-from launcher import check, until
+from launcher import Settings, check, until, write_properties
 
-from .brokers import ADMIN, SCRAM_MODULE, Kafka, Milena, Settings, write_properties
+from .brokers import ADMIN, SCRAM_MODULE, Kafka, Milena
 
 LINK = "old"
 LINK_USER = "mirror"
