@@ -2,51 +2,54 @@
 //!
 //! | Module | Contents |
 //! | --- | --- |
-//! | [`history`] | client operations, the checker, history files |
-//! | `cluster` | node processes, and the cluster state that they report |
-//! | `network` | proxies or virtual cables between the nodes |
-//! | `fault` | the faults and their schedules |
-//! | `workload` | the clients |
+//! | `campaign`, `spec` | a row of `campaigns.toml`, and the options of its parts |
+//! | `run`, `runner`, `soak` | a campaign from start to verdict, one round of faults, growth |
+//! | `deployment`, `up` | a whole topology, for a campaign or another command |
+//! | `cluster`, `network`, `volume` | nodes, their namespaces and their file systems |
+//! | `workload` | the clients of each feature |
+//! | `fault` | the faults and their schedule |
+//! | `outage`, `probe` | the availability of partitions and of the controller |
+//! | [`history`] | one checker per subject, which the simulations use too |
+//! | [`operator`] | an operator's actions on a cluster with a bucket, real or simulated |
 //! | `report` | the outcome of a run |
-//! | `run` | a run from cluster startup to the verdict |
-//! | `runner` | one round of faults, and the recovery from it |
-//! | `kill9` | the `nemesis kill9` run |
-//! | `pairs` | `nemesis pairs`: many short runs with overlapping faults |
-//! | [`operator`], `bucket` | `bucket-nemesis`: an operator's actions as the faults of a cluster with a bucket |
-//! | `mirror` | `mirror-nemesis`: failovers and reversals between two clusters |
 //! | `namespace`, `tool` | kernel namespaces and system tools |
 //!
-//! All but [`history`] and [`operator`] need the feature `long`. The workload, and the runs that
-//! use it, need `librdkafka`.
+//! All but [`history`] and [`operator`] need the feature `librdkafka`.
 #![forbid(unsafe_code)]
 
-#[cfg(feature = "long")]
-pub mod bucket;
-#[cfg(feature = "long")]
+#[cfg(feature = "librdkafka")]
+pub mod campaign;
+#[cfg(feature = "librdkafka")]
 pub mod cluster;
-#[cfg(feature = "long")]
+#[cfg(feature = "librdkafka")]
+pub mod deployment;
+#[cfg(feature = "librdkafka")]
+pub mod error;
+#[cfg(feature = "librdkafka")]
 pub mod fault;
 pub mod history;
 #[cfg(feature = "librdkafka")]
-pub mod kill9;
-#[cfg(feature = "long")]
-pub mod mirror;
-#[cfg(feature = "long")]
 pub mod namespace;
-#[cfg(feature = "long")]
+#[cfg(feature = "librdkafka")]
 pub mod network;
 pub mod operator;
-#[cfg(feature = "long")]
-pub mod pairs;
-#[cfg(feature = "long")]
+#[cfg(feature = "librdkafka")]
+pub mod probe;
+#[cfg(feature = "librdkafka")]
 pub mod report;
 #[cfg(feature = "librdkafka")]
 pub mod run;
-#[cfg(feature = "long")]
+#[cfg(feature = "librdkafka")]
 pub mod runner;
-#[cfg(feature = "long")]
+#[cfg(feature = "librdkafka")]
+pub mod soak;
+#[cfg(feature = "librdkafka")]
+pub mod spec;
+#[cfg(feature = "librdkafka")]
 pub mod tool;
-#[cfg(feature = "long")]
+#[cfg(feature = "librdkafka")]
 pub mod topic_names;
+#[cfg(feature = "librdkafka")]
+pub mod volume;
 #[cfg(feature = "librdkafka")]
 pub mod workload;

@@ -36,7 +36,7 @@ pub fn has_network() -> bool {
 /// # Errors
 /// When it does not, with the message of the kernel or its tools.
 pub fn check_network() -> io::Result<()> {
-    tool::run(&mut before(unshare(true), &ip()), PARTS)
+    tool::run(&mut before(unshare("private", true), &ip()), PARTS)
 }
 
 /// Checks whether this machine allows mount namespaces.
@@ -49,7 +49,13 @@ pub fn check_mounts() -> io::Result<()> {
 
 /// Wraps a command so that it sees the same files through new mounts, as a new container does.
 pub fn in_new_mounts(program: &Command) -> Command {
-    before(unshare(false), program)
+    before(unshare("slave", false), program)
+}
+
+/// Lets this process's unmounts reach [`in_new_mounts`]. Otherwise every running node would keep
+/// the volumes of the others mounted. The caller must have been started by [`enter`].
+pub fn share_mounts() -> io::Result<()> {
+    tool::run(tool::find("mount").args(["--make-rshared", "/"]), "")
 }
 
 /// Re-executes this process in a new mount namespace and, optionally, a new network namespace.
@@ -60,8 +66,12 @@ pub fn enter(with_network: bool) -> io::Error {
         Err(error) => return error,
     };
     let mark = if with_network { MOUNTS_AND_NETWORK } else { MOUNTS };
-    let mut command = unshare(with_network);
+    let mut command = unshare("private", with_network);
     command.arg(program).args(std::env::args_os().skip(1)).env(MARK, mark);
+    // No proxy is reachable from a new network.
+    for name in ["http_proxy", "https_proxy", "all_proxy"].into_iter().filter(|_| with_network) {
+        command.env_remove(name).env_remove(name.to_uppercase());
+    }
     io::Error::other(format!("namespaces need `unshare`: {}", command.exec()))
 }
 
@@ -94,9 +104,9 @@ pub fn unmount(place: &Path) {
 }
 
 /// Builds an `unshare` command with root privileges in the new namespaces.
-fn unshare(with_network: bool) -> Command {
+fn unshare(propagation: &str, with_network: bool) -> Command {
     let mut unshare = tool::find("unshare");
-    unshare.args(["--mount", "--propagation", "private"]);
+    unshare.args(["--mount", "--propagation", propagation]);
     if with_network {
         unshare.arg("--net");
     }

@@ -1,14 +1,16 @@
-//! Runs rounds of faults: injects one or two, heals them, and waits for the recovery.
+//! Runs a round of faults: injects one or two, heals them, and waits for the recovery.
 
-use std::io;
 use std::time::{Duration, Instant};
+
+use milena_seeds::Rng;
 
 use crate::cluster::plan::NodeId;
 use crate::cluster::watch::ClusterWatcher;
-use crate::fault::injector::FaultInjector;
-use crate::fault::kind::Kind;
-use crate::fault::schedule::{FaultTarget, PlannedFault};
-use crate::history::operation::{HistoryInstant, PartitionKey};
+use crate::deployment::Deployment;
+use crate::error::RunResult;
+use crate::fault::contract::{ActiveFault, Effect, Fault, Hit, Victims};
+use crate::fault::schedule::PlannedFault;
+use crate::history::operation::PartitionKey;
 use crate::history::recorder::HistoryRecorder;
 use crate::report::rounds::FaultRound;
 
@@ -18,197 +20,189 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 const LONGEST_DISK_HOLD: Duration = Duration::from_secs(16 * 60);
 /// How often the state of the cluster is checked.
 const POLL_PAUSE: Duration = Duration::from_millis(10);
-/// How often the health check and the check of damaged files run until they pass.
-const HEALTH_PAUSE: Duration = Duration::from_millis(200);
+/// How often the health check and the faults' own checks run until they pass.
+const HEALTH_PAUSE: Duration = Duration::from_millis(300);
 
-#[derive(Debug)]
 pub struct FaultRunner {
-    pub injector: FaultInjector,
+    pub deployment: Deployment,
     pub watch: ClusterWatcher,
-    /// The clock of the history.
+    /// The clock of the run.
     pub recorder: HistoryRecorder,
     /// Whether recovery also requires `milena cluster health` to succeed.
     pub checks_health: bool,
+    /// Nodes that are not restarted, so that their leaks show.
+    pub spared: Vec<NodeId>,
+    /// The faults so far.
+    pub rounds: Vec<FaultRound>,
+    /// The nodes that exited under no fault that justifies it.
+    pub crashes: Vec<String>,
+}
+
+struct Injected {
+    fault: &'static Fault,
+    active: ActiveFault,
+    round: FaultRound,
 }
 
 impl FaultRunner {
-    /// Runs faults at the same time, for the duration of the first. Returns one entry for each.
+    /// Runs faults at the same time.
     ///
     /// # Errors
-    /// When this machine cannot inject or heal one of them.
-    pub fn run_round(&mut self, faults: &[PlannedFault]) -> io::Result<Vec<FaultRound>> {
-        let mut rounds: Vec<FaultRound> = Vec::new();
-        for planned in faults {
-            let node = self.choose_victim(planned.target, rounds.first().map(|first| first.node));
-            rounds.push(self.begin_round(planned, node, faults.len() > 1));
+    /// When one cannot be injected or healed, or the cluster does not recover.
+    pub fn run_round(&mut self, faults: &[PlannedFault], duration: Duration) -> RunResult {
+        let mut injected = Vec::new();
+        let mut result = self.hold(faults, duration, &mut injected);
+        for Injected { fault, active, round } in &mut injected {
+            let healed = active.heal(&mut self.deployment).map(|it| round.detail += &it);
+            result = result.and(healed.map_err(|error| format!("{}: {error}", fault.name).into()));
         }
-        for (planned, round) in faults.iter().zip(&mut rounds) {
-            round.detail = self.injector.inject(planned, round.node)?;
-            self.watch.forget(round.node);
+        injected.iter_mut().for_each(|it| it.round.healed = self.recorder.now());
+        let result = result.and_then(|()| self.await_recovery(&mut injected));
+        for Injected { round, .. } in injected {
+            eprintln!("{}: {round}", self.rounds.len() + 1);
+            self.rounds.push(round);
         }
-        self.watch.update_addresses(self.injector.members.nodes());
-        let over = Instant::now() + faults.first().map_or(Duration::ZERO, |first| first.duration);
+        result
+    }
+
+    fn hold(
+        &mut self,
+        faults: &[PlannedFault],
+        duration: Duration,
+        injected: &mut Vec<Injected>,
+    ) -> RunResult {
+        let (controller, mut claimed) = (self.watch.controller(None), Vec::new());
+        for PlannedFault { fault, options, seed } in faults.iter().cloned() {
+            let mut random = Rng::from_state(seed);
+            let taken = injected.first().and_then(|first| first.round.node);
+            let Some(victim) = self.choose_victim(fault, taken, &mut random) else { continue };
+            let mut round = self.begin_round(fault, victim, faults);
+            let (watch, claimed, detail) = (&self.watch, &mut claimed, String::new());
+            let mut hit = Hit { victim, controller, random, options, detail, watch, claimed };
+            let active = (fault.inject)(&mut self.deployment, &mut hit)
+                .map_err(|error| format!("{} of node {}: {error}", fault.name, victim.0))?;
+            round.detail = hit.detail;
+            injected.push(Injected { fault, active, round });
+            hit.options.reject_unknown()?;
+            self.watch.forget(victim);
+        }
+        self.watch.update_addresses(self.deployment.members.nodes());
+        let over = Instant::now() + duration;
         while Instant::now() < over {
-            self.observe(&mut rounds)?;
+            self.observe(injected)?;
             std::thread::sleep(POLL_PAUSE);
         }
-        let healed = self.recorder.now();
-        for round in &mut rounds {
-            round.healed = healed;
-            self.injector.heal(round.kind, round.node)?;
-        }
-        self.injector.start()?;
-        // A response from before a restart must not count as a recovery.
-        self.injector.members.nodes().iter().for_each(|node| self.watch.forget(node.id));
-        self.await_recovery(&mut rounds)?;
-        Ok(rounds)
+        Ok(())
     }
 
-    /// Waits until every replica is in sync, up to the recovery timeout.
-    pub fn await_full_replication(&self) {
-        self.poll_until(|| self.is_fully_replicated());
-    }
-
-    /// Waits until this many partitions have a record. Otherwise, the first fault's recovery times
-    /// would include client startup.
-    pub fn await_records(&self, partitions: u32) {
-        self.poll_until(|| self.recorder.acknowledged().len() >= partitions as usize);
-    }
-
-    fn poll_until(&self, holds: impl Fn() -> bool) {
-        let deadline = Instant::now() + RECOVERY_TIMEOUT;
-        while !holds() && Instant::now() < deadline {
-            std::thread::sleep(POLL_PAUSE * 5);
-        }
-    }
-
-    fn is_fully_replicated(&self) -> bool {
-        self.watch.is_fully_replicated(self.injector.members.nodes().len())
-    }
-
-    /// Resolves a target to a node, choosing another one if that node is `taken`.
-    fn choose_victim(&self, target: FaultTarget, taken: Option<NodeId>) -> NodeId {
-        let nodes = self.injector.members.nodes();
-        let wanted = match target {
-            FaultTarget::Leader(partition) => {
-                self.watch.leader(i32::try_from(partition).unwrap_or(0))
-            }
-            FaultTarget::Controller => self.watch.controller(None),
-            FaultTarget::Node(index) => nodes.get(index).map(|node| node.id),
+    /// Prefers leaders and the active controller, because a fault can do more harm there.
+    fn choose_victim(
+        &self,
+        fault: &Fault,
+        taken: Option<NodeId>,
+        random: &mut Rng,
+    ) -> Option<NodeId> {
+        let spared = if fault.has(Effect::Restarts) { self.spared.as_slice() } else { &[] };
+        let mut nodes = match fault.victims {
+            Victims::SeveralNodes | Victims::Mirror if !spared.is_empty() => return None,
+            Victims::AnyNode => self.deployment.node_ids(),
+            Victims::Controllers => self.deployment.controller_ids(),
+            _ => self.deployment.broker_ids(),
         };
-        let mut candidates = wanted.into_iter().chain(nodes.iter().map(|node| node.id));
-        candidates.find(|node| Some(*node) != taken).unwrap_or(NodeId(1))
+        nodes.retain(|node| Some(*node) != taken && !spared.contains(node));
+        let mut preferred = nodes.clone();
+        match random.below(4) {
+            0 | 1 => preferred.retain(|node| !self.watch.led_by(*node).is_empty()),
+            2 => preferred.retain(|node| self.watch.controller(None) == Some(*node)),
+            _ => {}
+        }
+        random.pick(if preferred.is_empty() { &nodes } else { &preferred }).copied()
     }
 
-    fn begin_round(&self, planned: &PlannedFault, node: NodeId, overlaps: bool) -> FaultRound {
-        let keys = |indexes: Vec<i32>| {
-            let indexes = indexes.into_iter().filter_map(|index| u32::try_from(index).ok());
-            indexes.map(PartitionKey).collect()
+    fn begin_round(&self, fault: &Fault, victim: NodeId, all: &[PlannedFault]) -> FaultRound {
+        let node = fault.hits_nodes().then_some(victim);
+        let keys = |of: fn(&ClusterWatcher, NodeId) -> Vec<i32>| {
+            let indexes = node.into_iter().flat_map(|node| of(&self.watch, node));
+            indexes.map(|index| PartitionKey(index.cast_unsigned())).collect()
         };
+        let tolerated = usize::from(self.deployment.broker_ids().len() >= 3);
         FaultRound {
-            kind: planned.kind,
+            name: fault.name,
             node,
-            detail: String::new(),
-            overlaps,
-            led: keys(self.watch.led_by(node)),
-            followed: keys(self.watch.followed_by(node)),
-            was_controller: self.watch.controller(None) == Some(node),
+            overlaps: all.len() > 1,
+            may_stop_service: all.iter().filter(|it| it.fault.hits_nodes()).count() > tolerated
+                || all.iter().any(|it| it.fault.has(Effect::StopsService)),
+            led: keys(ClusterWatcher::led_by),
+            followed: keys(ClusterWatcher::followed_by),
+            was_controller: node.is_some() && self.watch.controller(None) == node,
             began: self.recorder.now(),
-            elected: None,
-            healed: self.recorder.now(),
-            in_sync: None,
-            whole: None,
-            ended: Vec::new(),
+            ..FaultRound::default()
         }
     }
 
-    fn await_recovery(&mut self, rounds: &mut [FaultRound]) -> io::Result<()> {
+    /// Waits until all nodes run, every replica is in sync, and health passes.
+    pub fn await_health(&mut self) -> RunResult {
+        self.await_recovery(&mut [])
+    }
+
+    fn await_recovery(&mut self, injected: &mut [Injected]) -> RunResult {
+        self.deployment.start_missing()?;
+        // A response from before a restart must not count as a recovery.
+        self.deployment.node_ids().into_iter().for_each(|node| self.watch.forget(node));
         let mut deadline = Instant::now() + RECOVERY_TIMEOUT;
-        if rounds.iter().any(|round| matches!(round.kind, Kind::Fsfreeze | Kind::SlowSync)) {
+        if injected.iter().any(|it| it.fault.has(Effect::DegradesDisk)) {
             deadline += LONGEST_DISK_HOLD;
         }
         let mut obstacle = String::new();
         while Instant::now() < deadline {
             std::thread::sleep(POLL_PAUSE);
-            self.observe(rounds)?;
-            self.injector.start()?;
-            for round in rounds.iter_mut().filter(|round| self.watch.is_in_sync(round.node)) {
-                round.in_sync.get_or_insert(self.recorder.now());
+            self.observe(injected)?;
+            self.deployment.start_missing()?;
+            let now = self.recorder.now();
+            for Injected { round, .. } in &mut *injected {
+                if round.node.is_some_and(|node| self.watch.is_in_sync(node)) {
+                    round.in_sync.get_or_insert(now);
+                }
             }
-            if !self.is_fully_replicated() {
+            if !self.watch.is_fully_replicated() {
                 "replicas are out of sync, or nodes do not respond".clone_into(&mut obstacle);
                 continue;
             }
-            let now = self.recorder.now();
-            let Err(error) = self.check_health() else {
-                rounds.iter_mut().for_each(|round| round.whole = Some(now));
+            let Err(error) = self.check_recovery(injected) else {
+                injected.iter_mut().for_each(|it| it.round.whole = Some(now));
                 return Ok(());
             };
             obstacle = error.to_string();
             std::thread::sleep(HEALTH_PAUSE);
         }
-        eprintln!("the cluster did not recover: {obstacle}");
-        Ok(())
+        Err(format!("the cluster did not recover: {obstacle}").into())
     }
 
-    fn check_health(&mut self) -> io::Result<()> {
-        self.injector.complete_recovery()?;
-        if !self.checks_health {
-            return Ok(());
-        }
-        let members = &self.injector.members;
-        // Nodes that join with a token become voters only until there are three.
-        let [brokers, voters] =
-            [members.nodes().len(), members.nodes().len().min(3)].map(|it| it.to_string());
-        members.administer(&["cluster", "health", "--brokers", &brokers, "--voters", &voters])
+    fn check_recovery(&mut self, injected: &mut [Injected]) -> RunResult {
+        injected.iter_mut().try_for_each(|it| it.active.recover(&mut self.deployment))?;
+        if self.checks_health { Ok(self.deployment.check_health()?) } else { Ok(()) }
     }
 
-    fn observe(&mut self, rounds: &mut [FaultRound]) -> io::Result<()> {
-        for (node, status) in self.injector.members.take_exited()? {
-            let is_damaged = rounds.iter().any(|round| round.kind.is_damage());
-            if is_damaged && self.injector.members.has_requested_replay(node, status) {
-                eprintln!("node {} has exited to restore a segment from its journal", node.0);
-                continue;
-            }
-            let index = rounds.iter().position(|round| round.node == node).unwrap_or(0);
-            if let Some(round) = rounds.get_mut(index) {
-                round.ended.push((node, status.to_string()));
+    /// Notes the nodes that have exited, and the election of another controller.
+    fn observe(&mut self, injected: &mut [Injected]) -> RunResult {
+        let is_damaged = injected.iter().any(|it| it.fault.has(Effect::DamagesFiles));
+        let Deployment { members, mirror, .. } = &mut self.deployment;
+        for cluster in [members].into_iter().chain(mirror) {
+            for (node, status) in cluster.take_exited()? {
+                let exit =
+                    format!("node {} has exited: {}", node.0, cluster.describe_exit(node, status));
+                eprintln!("{exit}");
+                let mut own = injected.iter().filter(|it| it.round.node == Some(node));
+                let is_expected = own.any(|it| it.fault.has(Effect::MayEndNodes))
+                    || (is_damaged && cluster.has_requested_replay(node, status));
+                self.crashes.extend((!is_expected).then_some(exit));
             }
         }
-        for round in rounds.iter_mut().filter(|it| it.elected.is_none() && it.was_controller) {
-            let controller = self.watch.controller(Some(round.node));
-            if controller.is_some_and(|controller| controller != round.node) {
-                round.elected = Some(self.recorder.now());
+        for Injected { round, .. } in injected.iter_mut().filter(|it| it.round.was_controller) {
+            if self.watch.controller(round.node).is_some_and(|it| Some(it) != round.node) {
+                round.elected.get_or_insert(self.recorder.now());
             }
         }
         Ok(())
     }
-}
-
-/// Formats a one-line progress message for a fault.
-pub fn describe_round(round: &FaultRound) -> String {
-    let seconds = |from: u64, to: u64| to.saturating_sub(from) as f64 / 1e9;
-    let after = |at: Option<HistoryInstant>| match at {
-        Some(at) => format!("{:.2} s", seconds(round.healed.0, at.0)),
-        None => "NEVER".to_owned(),
-    };
-    let led: Vec<String> = round.led.iter().map(|key| key.0.to_string()).collect();
-    let role = if round.was_controller { ", controller" } else { "" };
-    let victim = format!(" of node {} (leads {}{role})", round.node.0, led.join(" "));
-    let mut line = format!(
-        "{}{}{} for {:.1} s; in sync after {}, recovered after {}",
-        if round.overlaps { "+" } else { "" },
-        round.kind.name(),
-        if round.kind.is_of_store() { "" } else { victim.as_str() },
-        seconds(round.began.0, round.healed.0),
-        after(round.in_sync),
-        after(round.whole),
-    );
-    if !round.detail.is_empty() {
-        line += &format!("; {}", round.detail);
-    }
-    if !round.ended.is_empty() {
-        line += &format!("; ended: {:?}", round.ended);
-    }
-    line
 }

@@ -21,6 +21,11 @@ pub fn find(name: &str) -> Command {
 /// # Errors
 /// When it cannot be run or fails. The error includes its output.
 pub fn run(command: &mut Command, text: &str) -> io::Result<()> {
+    output(command, text).map(drop)
+}
+
+/// As [`run`], but returns the tool's stdout.
+pub fn output(command: &mut Command, text: &str) -> io::Result<String> {
     let name = command.get_program().to_owned();
     let failed = |why: &dyn Display| io::Error::other(format!("{}: {why}", name.display()));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -31,7 +36,7 @@ pub fn run(command: &mut Command, text: &str) -> io::Result<()> {
     }
     let output = child.wait_with_output()?;
     if output.status.success() {
-        return Ok(());
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let printed = [output.stdout, output.stderr].concat();
     Err(failed(&String::from_utf8_lossy(&printed).trim()))

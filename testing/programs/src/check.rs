@@ -32,6 +32,8 @@ impl Display for TaskError {
     }
 }
 
+impl std::error::Error for TaskError {}
+
 /// Prints and counts the checks.
 #[derive(Debug, Default)]
 pub struct CheckReporter {

@@ -1,6 +1,7 @@
 //! The processes of a run: nodes that are started again whenever they have ended, and two stores.
 
 use std::cell::RefCell;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::rc::Rc;
@@ -8,16 +9,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use std::{fs, io};
 
-use milena_seeds::Rng;
 use milena_tier::backup::RestorePlan;
 use milena_tier::store::Store;
-use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use super::proxy::{StoreFaults, StoreProxy};
 use crate::cluster::plan::free_port;
 use crate::cluster::process::ChildProcess;
-use crate::cluster::store::{ObjectStore, access_settings};
+use crate::cluster::store::{ObjectStore, StoreProxy, access_settings};
 use crate::operator::{CopyKind, Failure, Plan, Site, StoreFault, Transcript, operate};
 use crate::tool;
 
@@ -32,25 +30,21 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 /// # Errors
 /// The first violation, or why this machine cannot run the plan.
 pub fn run(plan: &Plan, milena: &Path, minio: &Path, directory: &Path) -> Result<(), Failure> {
-    let mut bucket = ObjectStore::prepare(minio, directory)?;
-    let mut empty = ObjectStore::prepare(minio, &directory.join("mount-point"))?;
+    let mut bucket = ObjectStore::prepare(minio, directory, Ipv4Addr::LOCALHOST)?;
+    let mut empty =
+        ObjectStore::prepare(minio, &directory.join("mount-point"), Ipv4Addr::LOCALHOST)?;
     bucket.start()?;
     empty.start()?;
-    let faults = Arc::new(Mutex::new(StoreFaults {
-        rng: Rng::new(plan.seed),
-        active: Vec::new(),
-        bucket_port: bucket.port(),
-        empty_port: empty.port(),
-    }));
     // The last one is for the copy of a node.
-    let machines = (0..=plan.nodes).map(|_| Machine::new(milena, &faults).map(RefCell::new));
+    let machines = (0..=plan.nodes).map(|_| Machine::new(milena, &bucket).map(RefCell::new));
     let machines = machines.collect::<io::Result<Vec<_>>>()?;
     let site = RealSite {
         plan,
         milena,
         machines: &machines,
         bucket,
-        faults,
+        empty,
+        mounted_at: Instant::now(),
         below: directory,
         directories: 0,
         restored: PathBuf::new(),
@@ -84,11 +78,11 @@ struct Machine {
 }
 
 impl Machine {
-    fn new(milena: &Path, faults: &Arc<Mutex<StoreFaults>>) -> io::Result<Self> {
+    fn new(milena: &Path, bucket: &ObjectStore) -> io::Result<Self> {
         Ok(Self {
             milena: milena.to_owned(),
             ports: [free_port()?, free_port()?],
-            proxy: StoreProxy::begin(Arc::clone(faults))?,
+            proxy: bucket.add_proxy()?,
             root: None,
             process: None,
             start_at: Instant::now(),
@@ -106,7 +100,7 @@ impl Machine {
     fn install(&mut self, root: Option<PathBuf>) {
         self.kill(Duration::ZERO);
         self.root = root;
-        *self.proxy.mounted_at.lock() = Instant::now();
+        self.proxy.divert(&self.proxy, Duration::ZERO);
     }
 
     fn supervise(&mut self) -> Result<(), Failure> {
@@ -134,7 +128,9 @@ struct RealSite<'a> {
     milena: &'a Path,
     machines: &'a [RefCell<Machine>],
     bucket: ObjectStore,
-    faults: Arc<Mutex<StoreFaults>>,
+    /// It stands for an empty mount point.
+    empty: ObjectStore,
+    mounted_at: Instant,
     below: &'a Path,
     /// The number of data directories so far.
     directories: usize,
@@ -155,7 +151,7 @@ impl RealSite<'_> {
         let mut machine = self.machines[index].borrow_mut();
         let addresses = machine.addresses();
         let mut settings = self.plan.node_settings(node, [&addresses, &addresses], &voter, &root);
-        settings.extend(access_settings(machine.proxy.port));
+        settings.extend(access_settings(&machine.proxy));
         fs::write(root.with_extension("properties"), settings.join("\n"))?;
         machine.install(Some(root));
         Ok(())
@@ -199,7 +195,8 @@ impl Site for RealSite<'_> {
 
     fn restart_unmounted(&mut self, node: usize, duration: Duration) {
         self.kill(node, Duration::ZERO);
-        *self.machines[node].borrow().proxy.mounted_at.lock() = Instant::now() + duration;
+        self.machines[node].borrow().proxy.divert(&self.empty.proxy, duration);
+        self.mounted_at = self.mounted_at.max(Instant::now() + duration);
     }
 
     fn destroy_cluster(&mut self) {
@@ -231,13 +228,12 @@ impl Site for RealSite<'_> {
     }
 
     fn inject(&mut self, fault: StoreFault, duration: Duration) {
-        self.faults.lock().active.push((fault, Instant::now() + duration));
+        self.bucket.inject(fault, Some(duration));
     }
 
     fn heal(&mut self) -> Duration {
-        self.faults.lock().active.clear();
-        let mounted_at = self.machines.iter().map(|it| *it.borrow().proxy.mounted_at.lock()).max();
-        mounted_at.map_or(Duration::ZERO, |at| at.saturating_duration_since(Instant::now()))
+        self.bucket.heal();
+        self.mounted_at.saturating_duration_since(Instant::now())
     }
 
     fn store(&self) -> Result<Arc<dyn Store>, Failure> {

@@ -15,16 +15,18 @@ pub enum BrokerProgram {
 }
 
 impl BrokerProgram {
-    pub fn settings(&self, node: &ClusterNode) -> Vec<String> {
+    /// # Errors
+    /// When the broker under test is not Milena.
+    pub fn milena_binary(&self) -> io::Result<&Path> {
         match self {
-            Self::Milena { .. } => milena::settings(node),
-            Self::Kafka { .. } => Vec::new(),
+            Self::Milena { binary } => Ok(binary),
+            Self::Kafka { .. } => Err(io::Error::other("this run needs `--broker milena`")),
         }
     }
 
-    /// Creates the data directory of a node whose settings file exists.
+    /// Creates the data directories of a node whose settings file exists.
     pub fn format(&self, node: &ClusterNode) -> io::Result<()> {
-        fs::create_dir_all(node.data())?;
+        node.data_directories().iter().try_for_each(fs::create_dir_all)?;
         match self {
             Self::Milena { .. } => Ok(()),
             Self::Kafka { class_path } => kafka::format(class_path, node),

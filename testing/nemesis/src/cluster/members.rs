@@ -3,28 +3,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
-use std::process::{Command, ExitStatus};
-use std::sync::Arc;
+use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use parking_lot::Mutex;
 use rustix::process::Signal;
 
 use super::broker::BrokerProgram;
-use super::clock;
+use super::memory::MemoryLimit;
 use super::plan::{ClusterNode, NodeId};
 use super::process::ChildProcess;
 use super::properties::{self, QuorumKind};
-use super::secure::{self, ClientIdentity};
-use crate::{namespace, tool};
+use super::secure::ClusterSecurity;
+use super::{clock, milena};
+use crate::namespace;
 
 /// How long a node may take to exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 const STOP_POLL: Duration = Duration::from_millis(5);
-
-/// The process ids of the running nodes.
-pub type NodePids = Arc<Mutex<BTreeMap<NodeId, u32>>>;
 
 #[derive(Clone, Debug)]
 pub struct LaunchOptions {
@@ -37,24 +33,62 @@ pub struct LaunchOptions {
     pub settings: Vec<String>,
     /// The path of libfaketime, if clocks jump.
     pub clock_library: Option<PathBuf>,
-    /// The identity of the clients, if the nodes run with `--secure`.
-    pub secure: Option<ClientIdentity>,
+    pub security: Option<ClusterSecurity>,
+    pub has_registry: bool,
+    pub has_zookeeper: bool,
     /// Whether each start gets a mount namespace of its own, as in a container.
     pub has_new_mounts: bool,
+}
+
+impl LaunchOptions {
+    pub fn has_built_in_ca(&self) -> bool {
+        self.security.as_ref().is_some_and(|security| security.has_built_in_ca)
+    }
+
+    /// Returns the settings of the listeners that only Milena has.
+    fn service_settings(&self, node: &ClusterNode) -> Vec<String> {
+        let url = |port| node.url(port, self.security.is_some());
+        let mut settings = vec![format!("http.listeners={}", url(node.http_port))];
+        if self.security.is_none() && !node.address.is_loopback() {
+            settings.push("http.allow.unauthenticated=true".to_owned());
+        }
+        if self.has_registry && node.is_broker {
+            settings.push(format!("milena.schema.registry.listeners={}", url(node.registry_port)));
+        }
+        if self.has_zookeeper && node.is_broker {
+            let address = format!("{}:{}", node.address, node.zookeeper_port);
+            settings.push(match &self.security {
+                Some(security) => format!(
+                    "milena.zookeeper.listeners=SSL://{address}\n\
+                     listener.name.zookeeper.ssl.client.auth=required\n\
+                     listener.name.zookeeper.ssl.truststore.location={}",
+                    security.external_ca().display()
+                ),
+                None => format!(
+                    "milena.zookeeper.listeners={address}\n\
+                     milena.zookeeper.allow.unauthenticated=true"
+                ),
+            });
+        }
+        settings
+    }
 }
 
 #[derive(Debug)]
 pub struct NodeProcesses {
     options: LaunchOptions,
     nodes: Vec<ClusterNode>,
-    /// An unused address, if nodes change their addresses.
-    spare: Option<ClusterNode>,
+    /// An unused address for each role, if nodes change their addresses.
+    spares: Vec<ClusterNode>,
     /// The nodes that start with the previous release.
     rolled_back: BTreeSet<NodeId>,
     running: BTreeMap<NodeId, ChildProcess>,
+    /// Dropped after the processes in them.
+    memory_limits: BTreeMap<NodeId, MemoryLimit>,
     /// Where the output of each node's latest process begins in its log.
     log_starts: BTreeMap<NodeId, usize>,
-    ids: NodePids,
+    /// Lines that replace the generated settings of a node.
+    own_settings: BTreeMap<NodeId, Vec<String>>,
 }
 
 impl NodeProcesses {
@@ -63,12 +97,19 @@ impl NodeProcesses {
     pub fn prepare(
         options: LaunchOptions,
         nodes: Vec<ClusterNode>,
-        spare: Option<ClusterNode>,
+        spares: Vec<ClusterNode>,
     ) -> io::Result<Self> {
         let rolled_back = nodes.iter().map(|node| node.id).collect();
-        let (running, ids) = (BTreeMap::new(), NodePids::default());
-        let members =
-            Self { options, nodes, spare, rolled_back, running, log_starts: BTreeMap::new(), ids };
+        let members = Self {
+            options,
+            nodes,
+            spares,
+            rolled_back,
+            running: BTreeMap::new(),
+            memory_limits: BTreeMap::new(),
+            log_starts: BTreeMap::new(),
+            own_settings: BTreeMap::new(),
+        };
         for node in &members.nodes {
             fs::create_dir_all(&node.directory)?;
             members.write_settings(node)?;
@@ -78,14 +119,40 @@ impl NodeProcesses {
         Ok(members)
     }
 
+    /// Limits the memory of each node from its next start on.
+    pub fn limit_memory(&mut self, mib: u64) -> io::Result<()> {
+        let limits = self.nodes.iter().map(|it| Ok((it.id, MemoryLimit::create(it.id, mib)?)));
+        self.memory_limits = limits.collect::<io::Result<_>>()?;
+        Ok(())
+    }
+
+    /// Replaces all settings of a node from its next start on.
+    pub fn set_node_settings(&mut self, id: NodeId, lines: Vec<String>) {
+        self.own_settings.insert(id, lines);
+    }
+
     fn write_settings(&self, node: &ClusterNode) -> io::Result<()> {
-        let secure = self.options.secure.as_ref();
-        let own = if secure.is_some() { Vec::new() } else { self.options.broker.settings(node) };
-        let more = [own, self.options.settings.clone()].concat();
-        fs::write(
-            node.properties(),
-            properties::text(node, &self.nodes, self.options.quorum, secure, &more),
-        )
+        if let Some(lines) = self.own_settings.get(&node.id) {
+            return fs::write(node.properties(), lines.join("\n"));
+        }
+        let LaunchOptions { broker, quorum, security, settings, .. } = &self.options;
+        let services = broker.milena_binary().map(|_| self.options.service_settings(node));
+        let more = [services.unwrap_or_default(), settings.clone()].concat();
+        let text = properties::text(node, &self.nodes, *quorum, security.as_ref(), &more);
+        fs::write(node.properties(), text)
+    }
+
+    pub fn options(&self) -> &LaunchOptions {
+        &self.options
+    }
+
+    pub fn ids(&self, is_wanted: impl Fn(&ClusterNode) -> bool) -> Vec<NodeId> {
+        self.nodes.iter().filter(|node| is_wanted(node)).map(|node| node.id).collect()
+    }
+
+    /// Returns the least number of voters. Nodes that join become voters until there are three.
+    pub fn voter_count(&self) -> usize {
+        self.ids(|node| node.is_controller).len().min(3)
     }
 
     pub fn node(&self, id: NodeId) -> io::Result<&ClusterNode> {
@@ -102,48 +169,28 @@ impl NodeProcesses {
         }
     }
 
+    pub fn is_rolled_back(&self, id: NodeId) -> bool {
+        self.options.previous.is_some() && self.rolled_back.contains(&id)
+    }
+
     /// Swaps the address of a stopped node with that of another one, or with the unused address.
     pub fn swap_addresses(&mut self, id: NodeId, other: Option<NodeId>) {
         let is_chosen = |node: &&mut ClusterNode| node.id == id || Some(node.id) == other;
-        let mut chosen = self.nodes.iter_mut().filter(is_chosen).chain(&mut self.spare);
+        let is_broker = self.node(id).is_ok_and(|node| node.is_broker);
+        let spares = self.spares.iter_mut().filter(|spare| spare.is_broker == is_broker);
+        let mut chosen = self.nodes.iter_mut().filter(is_chosen).chain(spares);
         if let (Some(first), Some(second)) = (chosen.next(), chosen.next()) {
             first.swap_addresses(second);
         }
-    }
-
-    /// Runs a `milena` command against the cluster.
-    ///
-    /// # Errors
-    /// When it fails, with its output, or when the broker under test is not Milena.
-    pub fn administer(&self, arguments: &[&str]) -> io::Result<()> {
-        tool::run(&mut self.admin_command(arguments)?, "")
-    }
-
-    /// Builds the command that [`Self::administer`] runs.
-    ///
-    /// # Errors
-    /// When the broker under test is not Milena.
-    pub fn admin_command(&self, arguments: &[&str]) -> io::Result<Command> {
-        let BrokerProgram::Milena { binary } = &self.options.broker else {
-            return Err(io::Error::other("this fault needs `--broker milena`"));
-        };
-        let mut command = Command::new(binary);
-        command.args(arguments).args(["-b", &self.bootstrap()]);
-        Ok(command)
     }
 
     pub fn nodes(&self) -> &[ClusterNode] {
         &self.nodes
     }
 
-    /// Returns a live view of the running nodes' process ids.
-    pub fn pids(&self) -> NodePids {
-        Arc::clone(&self.ids)
-    }
-
-    pub fn bootstrap(&self) -> String {
-        let address = |node: &ClusterNode| node.client_address().to_string();
-        self.nodes.iter().chain(&self.spare).map(address).collect::<Vec<_>>().join(",")
+    /// Returns the brokers, and the unused address to which one of them can move.
+    pub fn broker_addresses(&self) -> Vec<ClusterNode> {
+        self.nodes.iter().chain(&self.spares).filter(|node| node.is_broker).cloned().collect()
     }
 
     /// Starts a node unless it is running. The calling thread must outlive the node.
@@ -155,12 +202,7 @@ impl NodeProcesses {
         self.write_settings(node)?;
         let previous = self.options.previous.as_ref().filter(|_| self.rolled_back.contains(&id));
         let mut command = previous.unwrap_or(&self.options.broker).command(node);
-        if let (Some(_), BrokerProgram::Milena { binary }) =
-            (&self.options.secure, &self.options.broker)
-        {
-            let others = self.nodes.iter().filter(|other| self.running.contains_key(&other.id));
-            command.args(secure::arguments(binary, node, &others.collect::<Vec<_>>())?);
-        }
+        command.args(self.join_arguments(node)?);
         let command = match &self.options.clock_library {
             Some(library) => clock::with_own_clock(library, node, &command),
             None => command,
@@ -173,19 +215,38 @@ impl NodeProcesses {
             Some(network) => namespace::inside(network, &command),
             None => command,
         };
+        let command = match self.memory_limits.get(&id) {
+            Some(limit) => limit.inside(&command),
+            None => command,
+        };
         let log_start = fs::metadata(node.log()).map_or(0, |it| it.len() as usize);
         let process = ChildProcess::start(&command, &node.log())?;
         self.log_starts.insert(id, log_start);
-        self.ids.lock().insert(id, process.id());
         self.running.insert(id, process);
         Ok(())
     }
 
+    /// Returns the arguments that make a node part of the cluster, if its settings do not.
+    fn join_arguments(&self, node: &ClusterNode) -> io::Result<Vec<String>> {
+        if self.options.quorum != QuorumKind::Join || !node.is_new() {
+            return Ok(Vec::new());
+        }
+        let binary = self.options.broker.milena_binary()?;
+        let running = self.nodes.iter().filter(|other| self.running.contains_key(&other.id));
+        let controller = running.clone().filter(|it| it.is_controller).min_by_key(|it| it.is_new());
+        let brokers: Vec<&ClusterNode> = running.filter(|other| other.is_broker).collect();
+        Ok(match (controller, self.options.has_built_in_ca()) {
+            (None, false) => Vec::new(),
+            (None, true) => vec!["--secure".into()],
+            (Some(other), false) => vec!["--join".into(), other.controller_address().to_string()],
+            (Some(_), true) => vec!["--join".into(), milena::join_token(binary, &brokers)?],
+        })
+    }
+
     pub fn start_missing(&mut self) -> io::Result<()> {
-        let mut ids: Vec<NodeId> = self.nodes.iter().map(|node| node.id).collect();
-        // A secure node without data needs a token of the running cluster.
-        let is_new = |node: &ClusterNode| !node.data().join("meta.properties").exists();
-        ids.sort_by_key(|id| self.node(*id).is_ok_and(is_new));
+        let mut ids = self.ids(|node| !self.running.contains_key(&node.id));
+        // A node without data joins through a running controller.
+        ids.sort_by_key(|id| self.node(*id).ok().map(|node| (node.is_new(), !node.is_controller)));
         ids.into_iter().try_for_each(|id| self.start(id))
     }
 
@@ -198,7 +259,6 @@ impl NodeProcesses {
         }
         process.kill()?;
         self.running.remove(&id);
-        self.ids.lock().remove(&id);
         Ok(())
     }
 
@@ -229,7 +289,6 @@ impl NodeProcesses {
     /// Drops the process of a node whose end is expected.
     pub fn forget(&mut self, id: NodeId) {
         self.running.remove(&id);
-        self.ids.lock().remove(&id);
     }
 
     pub fn process(&mut self, id: NodeId) -> Option<&mut ChildProcess> {
@@ -246,9 +305,15 @@ impl NodeProcesses {
         }
         for (id, _) in &ended {
             self.running.remove(id);
-            self.ids.lock().remove(id);
         }
         Ok(ended)
+    }
+
+    /// Says how a node has exited.
+    pub fn describe_exit(&self, id: NodeId, status: ExitStatus) -> String {
+        let is_out_of_memory = status.signal() == Some(Signal::KILL.as_raw())
+            && self.memory_limits.get(&id).is_some_and(|limit| limit.oom_kills() > 0);
+        if is_out_of_memory { "OOM kill at its memory limit".into() } else { status.to_string() }
     }
 
     /// Returns whether a node has exited deliberately, because a segment lacks journaled bytes.

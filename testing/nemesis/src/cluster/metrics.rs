@@ -1,23 +1,24 @@
 //! Reads the nodes' metrics, to make sure that a fault hits the code that a run is meant to test.
 
-use std::io::{self, Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpStream};
+use std::io;
 use std::time::{Duration, Instant};
 
+use super::access::{ClusterAccess, block_on};
 use super::plan::ClusterNode;
+use crate::error::RunResult;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_PAUSE: Duration = Duration::from_millis(200);
 
-/// Waits until each node has reported a series of the metric that is above 0.
+/// Waits until each broker has reported a series of the metric that is above 0.
 ///
 /// # Errors
 /// When one has not after a minute.
-pub fn await_positive(nodes: &[ClusterNode], name: &str) -> io::Result<()> {
+pub fn await_positive(access: &ClusterAccess, nodes: &[ClusterNode], name: &str) -> io::Result<()> {
     let deadline = Instant::now() + TIMEOUT;
-    for node in nodes {
+    for node in nodes.iter().filter(|node| node.is_broker) {
         loop {
-            let cause = match scrape(node) {
+            let cause = match scrape(access, node) {
                 Ok(page) if is_positive(&page, name) => break,
                 Ok(_) => format!("{name} is not above 0: raise --rate or --size"),
                 Err(error) => format!("cannot read the metrics: {error}"),
@@ -31,12 +32,13 @@ pub fn await_positive(nodes: &[ClusterNode], name: &str) -> io::Result<()> {
     Ok(())
 }
 
-fn scrape(node: &ClusterNode) -> io::Result<String> {
-    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, node.http_port))?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n")?;
-    let mut page = String::new();
-    stream.read_to_string(&mut page).map(|_| page)
+/// Returns a node's metrics in Prometheus's text format.
+pub fn scrape(access: &ClusterAccess, node: &ClusterNode) -> RunResult<String> {
+    let url = format!("{}/metrics", access.http_url(node));
+    match block_on(access.http("GET", &url, ""))? {
+        (200, page) => Ok(page),
+        (status, body) => Err(format!("{url}: {status} {body}").into()),
+    }
 }
 
 fn is_positive(page: &str, name: &str) -> bool {

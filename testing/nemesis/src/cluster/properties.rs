@@ -2,19 +2,23 @@
 
 use std::fmt::Write;
 
+use clap::ValueEnum;
+
 use super::plan::ClusterNode;
-use super::secure::ClientIdentity;
+use super::secure::ClusterSecurity;
 
 /// The partition count of each internal topic. It is low so that the topic under test dominates
 /// restart time.
 const INTERNAL_PARTITIONS: usize = 8;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum QuorumKind {
     /// `controller.quorum.voters`.
     Static,
     /// `controller.quorum.bootstrap.servers`: voters and their addresses can change.
     Dynamic,
+    /// `--join`: a dynamic quorum that the first node creates.
+    Join,
 }
 
 /// Renders a node's settings file. `more` holds additional lines.
@@ -22,34 +26,19 @@ pub fn text(
     node: &ClusterNode,
     nodes: &[ClusterNode],
     quorum: QuorumKind,
-    secure: Option<&ClientIdentity>,
+    security: Option<&ClusterSecurity>,
     more: &[String],
 ) -> String {
-    let host = node.address;
-    let (clients, controllers) = (node.clients, node.controllers);
-    let quorum_key = if quorum == QuorumKind::Static { "voters" } else { "bootstrap.servers" };
-    let voter = |node: &ClusterNode| match quorum {
-        QuorumKind::Static => format!("{}@{}", node.id.0, node.controller_address()),
-        QuorumKind::Dynamic => node.controller_address().to_string(),
-    };
-    let voters = nodes.iter().map(voter).collect::<Vec<_>>().join(",");
-    let copies = nodes.len().min(3);
-    let in_sync = min_in_sync(nodes.len());
-    let network = match secure {
-        Some(clients) => clients.node_settings(node),
-        None => format!(
-            "controller.quorum.{quorum_key}={voters}\n\
-             listeners=PLAINTEXT://{host}:{},CONTROLLER://{host}:{}\n\
-             advertised.listeners=PLAINTEXT://{host}:{},CONTROLLER://{host}:{}\n\
-             controller.listener.names=CONTROLLER\n\
-             listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n",
-            clients.port, controllers.port, clients.advertised, controllers.advertised,
-        ),
+    let brokers = nodes.iter().filter(|node| node.is_broker).count();
+    let (copies, in_sync) = (brokers.min(3), min_in_sync(brokers));
+    let roles = match (node.is_broker, node.is_controller) {
+        (true, true) => "broker,controller",
+        (true, false) => "broker",
+        (false, _) => "controller",
     };
     let mut text = format!(
-        "process.roles=broker,controller\n\
+        "process.roles={roles}\n\
          node.id={id}\n\
-         {network}\
          log.dirs={data}\n\
          default.replication.factor={copies}\n\
          min.insync.replicas={in_sync}\n\
@@ -64,8 +53,13 @@ pub fn text(
          auto.create.topics.enable=false\n\
          group.initial.rebalance.delay.ms=0\n",
         id = node.id.0,
-        data = node.data().display(),
+        data = join(node.data_directories().iter().map(|path| path.display().to_string())),
     );
+    let has_combined_nodes = nodes.iter().any(|node| node.is_broker && node.is_controller);
+    text += &listener_lines(node, has_combined_nodes, security);
+    text.extend(quorum_line(nodes, quorum));
+    text.extend(node.rack.iter().map(|rack| format!("broker.rack={rack}\n")));
+    text.extend(security.map(|security| security.node_settings(node, has_combined_nodes)));
     for line in more {
         // Writing to a string does not fail.
         let _ = writeln!(text, "{line}");
@@ -73,45 +67,53 @@ pub fn text(
     text
 }
 
-/// Returns `min.insync.replicas` for a cluster of this many nodes.
-pub fn min_in_sync(nodes: usize) -> usize {
-    if nodes < 3 { 1 } else { 2 }
+fn quorum_line(nodes: &[ClusterNode], quorum: QuorumKind) -> Option<String> {
+    let voters = nodes.iter().filter(|node| node.is_controller);
+    let address = |node: &ClusterNode| node.controller_address().to_string();
+    let with_id = |node: &ClusterNode| format!("{}@{}", node.id.0, address(node));
+    let (key, value) = match quorum {
+        QuorumKind::Static => ("voters", join(voters.map(with_id))),
+        QuorumKind::Dynamic => ("bootstrap.servers", join(voters.map(address))),
+        QuorumKind::Join => return None,
+    };
+    Some(format!("controller.quorum.{key}={value}\n"))
 }
 
-#[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    use super::super::plan;
-    use super::*;
-
-    /// Nodes must advertise their proxies, or traffic would bypass them.
-    #[test]
-    fn the_proxies_are_advertised() {
-        let nodes = plan::nodes(3, Path::new("/x"), true).unwrap();
-        let text = text(&nodes[1], &nodes, QuorumKind::Static, None, &["a=b".to_owned()]);
-        let line = |key: &str| text.lines().find(|line| line.starts_with(key)).unwrap().to_owned();
-        let port = nodes[1].clients;
-        assert!(line("listeners").contains(&format!("PLAINTEXT://127.0.0.1:{}", port.port)));
-        assert!(line("advertised").contains(&format!("127.0.0.1:{}", port.advertised)));
-        let voter = format!("3@127.0.0.1:{}", nodes[2].controllers.advertised);
-        assert!(line("controller.quorum.voters").ends_with(&voter));
-        assert_eq!(line("min.insync"), "min.insync.replicas=2");
-        assert_eq!(line("a="), "a=b");
+fn listener_lines(
+    node: &ClusterNode,
+    has_combined_nodes: bool,
+    security: Option<&ClusterSecurity>,
+) -> String {
+    let has_built_in_ca = security.is_some_and(|security| security.has_built_in_ca);
+    let (clients, among_nodes) =
+        security.map_or(("PLAINTEXT", "PLAINTEXT"), |_| ("SASL_SSL", "SSL"));
+    let name = |port: u16| match port == node.client_port {
+        true => clients,
+        false if has_built_in_ca => "NODES",
+        false if node.is_controller => "CONTROLLER",
+        false => "REPLICATION",
+    };
+    let listener = |port| format!("{}://{}:{port}", name(port), node.address);
+    let list = join(node.kafka_ports().into_iter().map(listener));
+    let mut lines = vec![format!("listeners={list}\nadvertised.listeners={list}\n")];
+    if !has_built_in_ca && node.is_broker {
+        let replication = if has_combined_nodes { clients } else { "REPLICATION" };
+        lines.push(format!("inter.broker.listener.name={replication}\n"));
     }
-
-    /// Nodes in their own network namespaces must not advertise loopback.
-    #[test]
-    fn addresses_are_advertised() {
-        let mut nodes = plan::nodes(3, Path::new("/x"), false).unwrap();
-        for (node, last) in nodes.iter_mut().zip(1_u8..) {
-            node.address = [10, 0, 0, last].into();
-        }
-        let text = text(&nodes[1], &nodes, QuorumKind::Static, None, &[]);
-        let (port, voter) = (nodes[1].clients.port, nodes[2].controllers.port);
-        assert!(text.contains(&format!("\nlisteners=PLAINTEXT://10.0.0.2:{port},")));
-        assert!(text.contains(&format!("\nadvertised.listeners=PLAINTEXT://10.0.0.2:{port},")));
-        assert!(text.contains(&format!(",3@10.0.0.3:{voter}\n")));
-        assert!(!text.contains("127.0.0.1"));
+    if !has_built_in_ca && !node.has_one_listener() {
+        lines.push(format!(
+            "controller.listener.names=CONTROLLER\nlistener.security.protocol.map=\
+             CONTROLLER:{among_nodes},REPLICATION:{among_nodes},{clients}:{clients}\n"
+        ));
     }
+    lines.concat()
+}
+
+fn join(items: impl Iterator<Item = String>) -> String {
+    items.collect::<Vec<_>>().join(",")
+}
+
+/// Returns `min.insync.replicas` for a cluster of this many brokers.
+pub fn min_in_sync(brokers: usize) -> usize {
+    if brokers < 3 { 1 } else { 2 }
 }

@@ -1,86 +1,137 @@
-//! Nodes that run with `--secure`. The first one creates the CA, and the others join with tokens.
-//!
-//! Clients authenticate with a certificate, through a [gateway](super::gateway) before each node.
+//! TLS, SCRAM and ACLs for the nodes: with Kafka's settings and an external CA, or with `--secure`.
 
-use std::io;
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use clap::ValueEnum;
 
 use super::plan::ClusterNode;
 use crate::tool;
 
-/// How long a node that is to join waits for a token.
-const TOKEN_TIMEOUT: Duration = Duration::from_secs(60);
-const TOKEN_PAUSE: Duration = Duration::from_millis(100);
+/// The super user.
+pub const ADMINISTRATOR: &str = "admin";
 
-/// The files with which the clients of a run authenticate, in PEM.
+/// Certificates are valid from long ago, because the clock of a node may be days behind. Only
+/// `openssl ca` can set that date in every version of OpenSSL.
+const CA_CONFIG: &str = "[ca]\ndefault_ca=own\n[own]\ndatabase=index\nserial=serial\n\
+    new_certs_dir=.\nprivate_key=ca.key\ncertificate=ca.pem\ndefault_md=sha256\npolicy=policy\n\
+    default_startdate=200101000000Z\ndefault_days=3650\n[policy]\ncommonName=supplied\n\
+    [root]\nbasicConstraints=critical,CA:TRUE\nkeyUsage=critical,keyCertSign\n\
+    subjectKeyIdentifier=hash\n\
+    [leaf]\nbasicConstraints=CA:FALSE\nauthorityKeyIdentifier=keyid\n";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum SecurityKind {
+    None,
+    ExternalCa,
+    /// `--secure`: the first node creates the CA, and the others join with tokens.
+    BuiltInCa,
+}
+
+/// The key and the certificate of a client, in PEM.
 #[derive(Clone, Debug)]
 pub struct ClientIdentity {
     pub key: PathBuf,
-    /// Its self-signed certificate, which the nodes trust.
     pub certificate: PathBuf,
 }
 
-impl ClientIdentity {
-    pub fn create(directory: &Path) -> io::Result<Self> {
-        let (key, certificate) = (directory.join("client.key"), directory.join("client.pem"));
-        let mut openssl = tool::find("openssl");
-        openssl.args(["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=nemesis"]);
-        tool::run(openssl.arg("-keyout").arg(&key).arg("-out").arg(&certificate), "")?;
-        Ok(Self { key, certificate })
+/// The files of a secure cluster. The external CA also signs the certificate of ZooKeeper clients.
+#[derive(Clone, Debug)]
+pub struct ClusterSecurity {
+    directory: PathBuf,
+    pub has_built_in_ca: bool,
+}
+
+impl ClusterSecurity {
+    /// Creates the files in a new directory. The nodes share one certificate for all their
+    /// addresses, so that they can swap these.
+    pub fn create(
+        kind: SecurityKind,
+        directory: PathBuf,
+        nodes: &[ClusterNode],
+    ) -> io::Result<Option<Self>> {
+        if kind == SecurityKind::None {
+            return Ok(None);
+        }
+        fs::create_dir_all(&directory)?;
+        let write = |name: &str, text: &str| write_private(&directory.join(name), text);
+        let read = |name: &str| fs::read_to_string(directory.join(name));
+        let openssl = |line: String| {
+            tool::run(tool::find("openssl").args(line.split(' ')).current_dir(&directory), "")
+        };
+        let names: Vec<String> = nodes.iter().map(|node| format!("IP:{}", node.address)).collect();
+        write("ca.conf", &format!("{CA_CONFIG}subjectAltName={}\n", names.join(",")))?;
+        write("index", "")?;
+        write("serial", "01\n")?;
+        for (name, role) in [("ca", "root -selfsign"), ("node", "leaf"), ("nemesis", "leaf")] {
+            openssl(format!(
+                "req -new -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN={name} \
+                 -keyout {name}.key -out request"
+            ))?;
+            openssl(format!(
+                "ca -batch -notext -config ca.conf -in request -out {name}.pem -extensions {role}"
+            ))?;
+        }
+        write("keystore.pem", &(read("node.key")? + &read("node.pem")?))?;
+        write("users", &format!("{ADMINISTRATOR}:{}\n", password_of(ADMINISTRATOR)))?;
+        Ok(Some(Self { directory, has_built_in_ca: kind == SecurityKind::BuiltInCa }))
     }
 
-    /// The settings of a node that accepts these clients. They replace those of a plain node.
-    pub fn node_settings(&self, node: &ClusterNode) -> String {
-        let (host, nodes) = (node.address, node.controllers.port);
+    pub fn external_ca(&self) -> PathBuf {
+        self.directory.join("ca.pem")
+    }
+
+    pub fn zookeeper_identity(&self) -> ClientIdentity {
+        let [key, certificate] = ["nemesis.key", "nemesis.pem"].map(|it| self.directory.join(it));
+        ClientIdentity { key, certificate }
+    }
+
+    /// Returns the lines of a node's settings file, except for its listeners.
+    pub fn node_settings(&self, node: &ClusterNode, has_combined_nodes: bool) -> String {
+        if self.has_built_in_ca {
+            return String::new();
+        }
+        let (directory, password) = (self.directory.display(), password_of("node"));
+        let mut among_nodes = if node.is_broker && has_combined_nodes {
+            // These use the clients' listener. SCRAM cannot serve a quorum that shares it, because
+            // its users are in the metadata.
+            format!(
+                "sasl.enabled.mechanisms=SCRAM-SHA-512,SCRAM-SHA-256,PLAIN\n\
+                 sasl.mechanism.inter.broker.protocol=PLAIN\n\
+                 listener.name.sasl_ssl.plain.sasl.jaas.config=\
+                 org.apache.kafka.common.security.plain.PlainLoginModule required \
+                 username=\"node\" password=\"{password}\" user_node=\"{password}\";\n"
+            )
+        } else {
+            "sasl.enabled.mechanisms=SCRAM-SHA-512,SCRAM-SHA-256\n".to_owned()
+        };
+        if !node.has_one_listener() {
+            let listener = if node.is_controller { "controller" } else { "replication" };
+            among_nodes += &format!("listener.name.{listener}.ssl.client.auth=required\n");
+        }
         format!(
-            "listeners=SASL_SSL://{host}:0,SSL://{host}:{clients},NODES://{host}:{nodes}\n\
-             advertised.listeners=SSL://{gateway},NODES://{advertised}\n\
-             http.listeners=https://127.0.0.1:{http}\n\
-             ssl.truststore.location={trusted}\n\
-             super.users=User:CN=nemesis\n",
-            clients = node.clients.port,
-            gateway = node.client_address(),
-            advertised = node.controller_address(),
-            http = node.http_port,
-            trusted = self.certificate.display(),
+            "{among_nodes}\
+             ssl.keystore.location={directory}/keystore.pem\n\
+             ssl.truststore.location={directory}/ca.pem\n\
+             initial.users.file={directory}/users\n\
+             authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+             super.users=User:{ADMINISTRATOR};User:node;User:CN=node\n"
         )
     }
 }
 
-/// The arguments that make a node part of the cluster; none if it is already.
-///
-/// # Errors
-/// When no other node issues a token in time.
-pub fn arguments(
-    binary: &Path,
-    node: &ClusterNode,
-    others: &[&ClusterNode],
-) -> io::Result<Vec<String>> {
-    if node.data().join("meta.properties").exists() {
-        return Ok(Vec::new());
-    }
-    if others.is_empty() {
-        return Ok(vec!["--secure".to_owned()]);
-    }
-    let deadline = Instant::now() + TOKEN_TIMEOUT;
-    loop {
-        let mut stderr = Vec::new();
-        for other in others {
-            let mut command = Command::new(binary);
-            let output =
-                command.args(["cluster", "token", "--log-dir"]).arg(other.data()).output()?;
-            if output.status.success() {
-                let token = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-                return Ok(vec!["--join".to_owned(), token]);
-            }
-            stderr = output.stderr;
-        }
-        if Instant::now() >= deadline {
-            let reason = String::from_utf8_lossy(&stderr);
-            return Err(io::Error::other(format!("no join token: {}", reason.trim())));
-        }
-        std::thread::sleep(TOKEN_PAUSE);
-    }
+/// Returns the password of a user that the tests create.
+pub fn password_of(user: &str) -> String {
+    format!("the-test-password-of-{user}")
+}
+
+/// Replaces a file atomically with one that only this user can read.
+pub fn write_private(path: &Path, text: &str) -> io::Result<()> {
+    let temporary = path.with_extension("tmp");
+    let mut options = fs::File::options();
+    options.create(true).write(true).truncate(true).mode(0o600);
+    options.open(&temporary)?.write_all(text.as_bytes())?;
+    fs::rename(temporary, path)
 }

@@ -1,14 +1,24 @@
 //! The object store of a run with tiered topics: a MinIO server on loopback, with one bucket.
+//! Nodes reach it through a proxy, which injects its faults.
+
+mod proxy;
 
 use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use milena_seeds::Rng;
 use milena_tier::TierError;
 use milena_tier::store::{self, Credentials, Store, StoreUrl};
+use parking_lot::Mutex;
 
+use self::proxy::StoreFaults;
+pub use self::proxy::StoreProxy;
 use super::process::ChildProcess;
+use crate::operator::StoreFault;
 use crate::tool;
 
 /// Where `cargo xtask nemesis` installs the server, relative to the repository root.
@@ -37,25 +47,40 @@ pub struct ObjectStore {
     binary: PathBuf,
     directory: PathBuf,
     port: u16,
+    pub proxy: StoreProxy,
     process: Option<ChildProcess>,
 }
 
 impl ObjectStore {
-    /// Creates the bucket under a directory, without starting the server.
-    pub fn prepare(binary: &Path, below: &Path) -> io::Result<Self> {
+    /// Creates the bucket under a directory, without starting the server. Nodes connect to `host`,
+    /// which must be an address of this process's network.
+    pub fn prepare(binary: &Path, below: &Path, host: Ipv4Addr) -> io::Result<Self> {
         let directory = below.join("minio");
         std::fs::create_dir_all(directory.join("data").join(BUCKET))?;
-        Ok(Self {
-            binary: binary.into(),
-            directory,
-            port: super::plan::free_port()?,
-            process: None,
-        })
+        let port = super::plan::free_port()?;
+        let faults = StoreFaults { rng: Rng::new(0), active: Vec::new() };
+        let proxy = StoreProxy::begin(host, port, Arc::new(Mutex::new(faults)))?;
+        Ok(Self { binary: binary.into(), directory, port, proxy, process: None })
+    }
+
+    /// Starts another proxy on loopback with the same faults, so that one node can be diverted.
+    pub fn add_proxy(&self) -> io::Result<StoreProxy> {
+        StoreProxy::begin(Ipv4Addr::LOCALHOST, self.port, Arc::clone(&self.proxy.faults))
+    }
+
+    /// Applies a fault to the nodes' requests, for a time or until [`Self::heal`].
+    pub fn inject(&self, fault: StoreFault, duration: Option<Duration>) {
+        self.proxy.faults.lock().active.push((fault, duration.map(|it| Instant::now() + it)));
+    }
+
+    /// Ends the faults of [`Self::inject`].
+    pub fn heal(&self) {
+        self.proxy.faults.lock().active.clear();
     }
 
     /// Returns the settings with which nodes use the bucket.
     pub fn node_settings(&self) -> Vec<String> {
-        access_settings(self.port).into_iter().chain(FREQUENT_TASKS.map(String::from)).collect()
+        access_settings(&self.proxy).into_iter().chain(FREQUENT_TASKS.map(String::from)).collect()
     }
 
     /// Starts the server unless it is running. The calling thread must outlive it.
@@ -75,6 +100,11 @@ impl ObjectStore {
             .args(["certificates", "data"].map(|name| self.directory.join(name)));
         self.process = Some(ChildProcess::start(&command, &self.directory.join("log"))?);
         Ok(())
+    }
+
+    /// Returns where the server keeps the bucket's objects.
+    pub fn directory(&self) -> PathBuf {
+        self.directory.join("data").join(BUCKET)
     }
 
     pub fn kill(&mut self) {
@@ -106,31 +136,30 @@ impl ObjectStore {
     /// Opens the bucket in this process.
     pub fn open(&self) -> Result<Arc<dyn Store>, TierError> {
         let keys = Credentials { key_id: Some(KEY_ID.into()), secret: Some(SECRET.into()) };
-        store::open(&StoreUrl::parse(&url(self.port))?, &keys)
+        store::open(&StoreUrl::parse(&self.direct_url())?, &keys)
     }
 
-    /// The port of the server on loopback.
-    pub fn port(&self) -> u16 {
-        self.port
+    fn direct_url(&self) -> String {
+        url((Ipv4Addr::LOCALHOST, self.port).into())
     }
 
     fn command(&self, milena: &Path, arguments: &[&str]) -> Command {
         let mut command = Command::new(milena);
-        command.args(arguments).arg(url(self.port)).env_remove("AWS_SESSION_TOKEN");
+        command.args(arguments).arg(self.direct_url()).env_remove("AWS_SESSION_TOKEN");
         command.envs([("AWS_ACCESS_KEY_ID", KEY_ID), ("AWS_SECRET_ACCESS_KEY", SECRET)]);
         command
     }
 }
 
-/// Returns the settings with which a node reaches the bucket through a port on loopback.
-pub fn access_settings(port: u16) -> [String; 3] {
+/// Returns the settings with which a node reaches the bucket through a proxy.
+pub fn access_settings(proxy: &StoreProxy) -> [String; 3] {
     [
-        format!("milena.tier.url={}", url(port)),
+        format!("milena.tier.url={}", url(proxy.address)),
         format!("milena.tier.access.key.id={KEY_ID}"),
         format!("milena.tier.secret.access.key={SECRET}"),
     ]
 }
 
-fn url(port: u16) -> String {
-    format!("s3://{BUCKET}/cluster?endpoint=http://127.0.0.1:{port}")
+fn url(address: SocketAddr) -> String {
+    format!("s3://{BUCKET}/cluster?endpoint=http://{address}")
 }

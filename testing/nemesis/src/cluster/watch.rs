@@ -1,4 +1,4 @@
-//! Polls each node for its view of the cluster many times a second.
+//! Polls each broker for its view of the cluster several times a second.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,9 +15,10 @@ use milena_protocol::ids::{PartitionIndex, Uuid};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
+use super::access::ClusterAccess;
 use super::plan::{ClusterNode, NodeId};
 
-const PERIOD: Duration = Duration::from_millis(20);
+const PERIOD: Duration = Duration::from_millis(100);
 /// How long to wait for a response.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -50,19 +51,27 @@ pub struct ClusterWatcher {
 }
 
 impl ClusterWatcher {
-    /// Starts polling each node about a topic, for as long as the runtime lives.
-    pub fn begin(runtime: &Handle, nodes: &[ClusterNode], topic: &str, slowdown: u32) -> Self {
+    /// Starts polling each broker about a topic, for as long as the runtime lives.
+    pub fn begin(
+        runtime: &Handle,
+        access: &ClusterAccess,
+        nodes: &[ClusterNode],
+        topic: &str,
+        slowdown: u32,
+    ) -> Self {
         let watch = Self::default();
         watch.update_addresses(nodes);
-        for node in nodes {
-            runtime.spawn(follow(watch.clone(), node.id, topic.to_owned(), PERIOD * slowdown));
+        let period = PERIOD * slowdown.isqrt();
+        for node in nodes.iter().filter(|node| node.is_broker) {
+            runtime.spawn(follow(watch.clone(), access.clone(), node.id, topic.into(), period));
         }
         watch
     }
 
     /// Sets the addresses for new connections to the nodes.
     pub fn update_addresses(&self, nodes: &[ClusterNode]) {
-        let addresses = nodes.iter().map(|node| (node.id, node.client_address().to_string()));
+        let brokers = nodes.iter().filter(|node| node.is_broker);
+        let addresses = brokers.map(|node| (node.id, node.client_address().to_string()));
         *self.addresses.lock() = addresses.collect();
     }
 
@@ -123,7 +132,11 @@ impl ClusterWatcher {
     }
 
     /// Returns whether a node responds, and all other responding nodes report its replicas in sync.
+    /// A dedicated controller has no replicas, and counts once the quorum has a leader.
     pub fn is_in_sync(&self, id: NodeId) -> bool {
+        if !self.addresses.lock().contains_key(&id) {
+            return self.controller(None).is_some();
+        }
         let views = self.views.lock();
         let mut others = views.iter().filter(|(other, _)| views.len() == 1 || **other != id);
         let is_in_sync = |view: &ClusterView| {
@@ -133,9 +146,9 @@ impl ClusterWatcher {
         views.contains_key(&id) && others.all(|(_, view)| is_in_sync(view))
     }
 
-    /// Returns whether this many nodes respond, agree on all leaders, and report every replica in
+    /// Returns whether all brokers respond, agree on all leaders, and report every replica in
     /// sync.
-    pub fn is_fully_replicated(&self, nodes: usize) -> bool {
+    pub fn is_fully_replicated(&self) -> bool {
         let views = self.views.lock();
         let is_whole = |view: &ClusterView| {
             let is_led = |partition: &PartitionView| {
@@ -150,22 +163,28 @@ impl ClusterWatcher {
         };
         let mut agreed = views.values().map(|view| (view.controller, leaders(view)));
         let first = agreed.next();
-        views.len() == nodes
+        views.len() == self.addresses.lock().len()
             && views.values().all(is_whole)
             && agreed.all(|other| Some(other) == first)
     }
 }
 
-async fn follow(watch: ClusterWatcher, id: NodeId, topic: String, period: Duration) {
+async fn follow(
+    watch: ClusterWatcher,
+    access: ClusterAccess,
+    id: NodeId,
+    topic: String,
+    period: Duration,
+) {
     let options = ConnectionOptions {
-        client_id: "nemesis".to_owned(),
         connect_timeout: TIMEOUT,
         request_timeout: TIMEOUT,
-        ..Default::default()
+        ..access.connection_options()
     };
+    let transport = access.transport();
     loop {
         let address = watch.addresses.lock().get(&id).cloned().unwrap_or_default();
-        if let Ok(connection) = Connection::open(&address, options.clone()).await {
+        if let Ok(connection) = Connection::open_over(&address, options.clone(), &transport).await {
             loop {
                 let requested_at = Instant::now();
                 let Ok(view) = ask(&connection, &topic).await else { break };
@@ -242,6 +261,7 @@ mod tests {
 
     fn watch(views: &[ClusterView]) -> ClusterWatcher {
         let watch = ClusterWatcher::default();
+        *watch.addresses.lock() = [1, 2].map(|id| (NodeId(id), String::new())).into();
         *watch.views.lock() = (1..).map(NodeId).zip(views.iter().cloned()).collect();
         watch
     }
@@ -250,12 +270,12 @@ mod tests {
     #[test]
     fn a_cluster_has_recovered_once_all_agree_and_every_replica_is_in_sync() {
         let good = view(Some(1), &[1, 2]);
-        assert!(watch(&[good.clone(), good.clone()]).is_fully_replicated(2));
-        assert!(!watch(std::slice::from_ref(&good)).is_fully_replicated(2));
+        assert!(watch(&[good.clone(), good.clone()]).is_fully_replicated());
+        assert!(!watch(std::slice::from_ref(&good)).is_fully_replicated());
         for bad in [view(Some(1), &[1]), view(None, &[1, 2]), view(Some(2), &[1, 2])] {
-            assert!(!watch(&[good.clone(), bad]).is_fully_replicated(2));
+            assert!(!watch(&[good.clone(), bad]).is_fully_replicated());
         }
-        assert!(!watch(&[ClusterView::default(), ClusterView::default()]).is_fully_replicated(2));
+        assert!(!watch(&[ClusterView::default(), ClusterView::default()]).is_fully_replicated());
     }
 
     /// A node that was just killed must not count as recovered before it has restarted.
@@ -266,9 +286,9 @@ mod tests {
         let requested_at = Instant::now();
         watch.forget(NodeId(2));
         watch.learn(NodeId(2), requested_at, good.clone());
-        assert!(!watch.is_fully_replicated(2));
+        assert!(!watch.is_fully_replicated());
         watch.learn(NodeId(2), requested_at + Duration::from_secs(60), good);
-        assert!(watch.is_fully_replicated(2));
+        assert!(watch.is_fully_replicated());
     }
 
     /// A lagging replica must not count as recovered.

@@ -1,143 +1,127 @@
-//! The schedule of `nemesis run`: a seed decides which fault comes next, where, and for how long.
+//! A seed decides which fault comes next, where, and for how long. Faults are drawn from a deck, so
+//! that each occurs before any is repeated.
 
+use std::str::FromStr;
 use std::time::Duration;
 
 use milena_seeds::Rng;
 
-use super::kind::Kind;
+use super::contract::Fault;
+use crate::spec::Spec;
 
-/// The node that a fault hits. Leaders are looked up when the fault starts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FaultTarget {
-    /// The leader of a partition.
-    Leader(u32),
-    /// The leader of the metadata quorum.
-    Controller,
-    /// The n-th node.
-    Node(usize),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct PlannedFault {
-    pub kind: Kind,
-    pub target: FaultTarget,
-    /// The fault-free interval before this fault.
-    pub rest: Duration,
-    pub duration: Duration,
-    /// The seed for the random choices within the fault.
-    pub random_seed: u64,
+    pub fault: &'static Fault,
+    pub options: Spec,
+    /// The seed for the victim and the other choices within the fault.
+    pub seed: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DurationRange {
-    pub least: Duration,
-    pub most: Duration,
-}
-
-/// An endless sequence of faults; the same seed gives the same ones.
-#[derive(Clone, Debug)]
-pub struct FaultSchedule {
-    pub kinds: Vec<Kind>,
-    pub nodes: usize,
-    pub partitions: u32,
-    pub fault_duration: DurationRange,
-    /// The fault-free interval before each fault.
-    pub rest: DurationRange,
-    pub random: Rng,
+    least: Duration,
+    most: Duration,
 }
 
 impl DurationRange {
-    fn choose(self, random: &mut Rng) -> Duration {
-        let width = self.most.saturating_sub(self.least).as_millis();
-        let width = u64::try_from(width).unwrap_or(u64::MAX - 1);
-        self.least + Duration::from_millis(random.below(width + 1))
+    pub fn choose(self, random: &mut Rng) -> Duration {
+        self.least + (self.most - self.least).mul_f64(random.below(1_001) as f64 / 1e3)
     }
+}
+
+/// Parses seconds as `A..B`, or a single number for both bounds.
+impl FromStr for DurationRange {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (least, most) = text.split_once("..").unwrap_or((text, text));
+        let seconds = |text: &str| Duration::try_from_secs_f64(text.parse().ok()?).ok();
+        match (seconds(least), seconds(most)) {
+            (Some(least), Some(most)) if least <= most => Ok(Self { least, most }),
+            _ => Err("expected seconds, such as 2 or 0.5..3"),
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct FaultSchedule {
+    faults: Vec<(&'static Fault, Spec)>,
+    /// The indexes of the faults that have not led a round since the deck was filled.
+    deck: Vec<usize>,
+    has_dealt_all: bool,
+    is_in_order: bool,
+    random: Rng,
 }
 
 impl FaultSchedule {
-    /// Returns the faults of the next round: one, or two at once in `overlap_percent` of the
-    /// rounds.
-    pub fn next_round(&mut self, overlap_percent: u64) -> Option<Vec<PlannedFault>> {
-        let first = self.next()?;
-        let has_partner = self.kinds.iter().any(|kind| first.kind.can_overlap(*kind));
-        let overlaps = overlap_percent > 0 && self.random.below(100) < overlap_percent;
-        if !has_partner || !overlaps {
-            return Some(vec![first]);
-        }
-        Some(vec![first, self.find(|second| first.kind.can_overlap(second.kind))?])
+    pub fn new(faults: Vec<(&'static Fault, Spec)>, is_in_order: bool, random: Rng) -> Self {
+        Self { has_dealt_all: faults.is_empty(), faults, deck: Vec::new(), is_in_order, random }
     }
-}
 
-impl Iterator for FaultSchedule {
-    type Item = PlannedFault;
+    /// Returns whether every fault has occurred.
+    pub fn has_dealt_all(&self) -> bool {
+        self.has_dealt_all
+    }
 
-    fn next(&mut self) -> Option<PlannedFault> {
-        let random = &mut self.random;
-        let kind = *self.kinds.get(random.index(self.kinds.len()))?;
-        // Target leaders more often, because a fault can do more harm there.
-        let target = match random.below(4) {
-            0 | 1 => {
-                let partition = random.below(u64::from(self.partitions));
-                FaultTarget::Leader(u32::try_from(partition).unwrap_or(0))
-            }
-            2 => FaultTarget::Controller,
-            _ => FaultTarget::Node(random.index(self.nodes)),
-        };
-        let (lasting, rest) = (self.fault_duration.choose(random), self.rest.choose(random));
-        Some(PlannedFault { kind, target, duration: lasting, rest, random_seed: random.draw() })
+    /// Returns one fault, or two in `overlap_percent` of the rounds, or none if it has none.
+    pub fn next_round(&mut self, overlap_percent: u64) -> Vec<PlannedFault> {
+        if self.faults.is_empty() {
+            return Vec::new();
+        }
+        if self.deck.is_empty() {
+            self.deck.extend(0..self.faults.len());
+        }
+        let card = if self.is_in_order { 0 } else { self.random.index(self.deck.len()) };
+        let first = &self.faults[self.deck.remove(card)];
+        self.has_dealt_all |= self.deck.is_empty();
+        let overlaps = self.random.below(100) < overlap_percent;
+        let partners = self.faults.iter().filter(|it| overlaps && first.0.can_overlap(it.0));
+        let second = self.random.pick(&partners.collect::<Vec<_>>()).copied();
+        let round = [first].into_iter().chain(second).cloned();
+        round
+            .map(|(fault, options)| PlannedFault { fault, options, seed: self.random.draw() })
+            .collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::contract::{ActiveFault, Effect};
     use super::*;
 
-    fn schedule(seed: u64, kinds: &[Kind]) -> FaultSchedule {
-        let span = |least, most| DurationRange {
-            least: Duration::from_millis(least),
-            most: Duration::from_millis(most),
-        };
-        FaultSchedule {
-            kinds: kinds.to_vec(),
-            nodes: 3,
-            partitions: 6,
-            fault_duration: span(100, 200),
-            rest: span(0, 0),
-            random: Rng::from_state(seed),
-        }
+    const fn fault(name: &'static str, effects: &'static [Effect]) -> Fault {
+        Fault::new(name, "", |_, _| Ok(ActiveFault::default())).with(effects)
     }
 
-    /// A failed run must be reproducible.
+    static FAULTS: [Fault; 3] = [
+        fault("damage", &[Effect::DestroysData]),
+        fault("kill", &[]),
+        fault("wipe", &[Effect::DestroysData]),
+    ];
+
+    fn rounds(seed: u64, overlap_percent: u64) -> Vec<Vec<&'static str>> {
+        let faults = FAULTS.iter().map(|fault| (fault, Spec::default())).collect();
+        let mut schedule = FaultSchedule::new(faults, false, Rng::new(seed));
+        let rounds = (0..99).map(|_| schedule.next_round(overlap_percent));
+        rounds.map(|round| round.iter().map(|it| it.fault.name).collect()).collect()
+    }
+
     #[test]
     fn a_seed_gives_the_same_faults_again() {
-        let faults =
-            |seed| schedule(seed, &[Kind::Kill, Kind::Pause]).take(100).collect::<Vec<_>>();
-        assert_eq!(faults(7), faults(7));
-        assert_ne!(faults(7), faults(8));
+        assert_eq!(rounds(7, 50), rounds(7, 50));
+        assert_ne!(rounds(7, 50), rounds(8, 50));
     }
 
     #[test]
     fn faults_overlap_but_never_destroy_two_replicas_of_a_log() {
-        let mut schedule = schedule(1, &[Kind::KillAllDamage, Kind::Wipe, Kind::Kill]);
-        for _ in 0..100 {
-            let round = schedule.next_round(100).unwrap();
-            assert_eq!(round.len(), 2);
-            assert!(round.iter().any(|fault| fault.kind == Kind::Kill));
-        }
+        assert!(rounds(1, 100).iter().all(|round| round.len() == 2 && round.contains(&"kill")));
     }
 
-    /// Also checks that no fault lasts too long.
     #[test]
-    fn every_kind_and_every_target_is_chosen() {
-        let kinds = [Kind::Kill, Kind::Bridge, Kind::Loss];
-        let faults: Vec<PlannedFault> = schedule(1, &kinds).take(300).collect();
-        assert!(kinds.iter().all(|kind| faults.iter().any(|fault| fault.kind == *kind)));
-        let targets = |wanted: fn(&FaultTarget) -> bool| faults.iter().any(|it| wanted(&it.target));
-        assert!(targets(|target| *target == FaultTarget::Controller));
-        assert!(targets(|target| *target == FaultTarget::Leader(5)));
-        assert!(targets(|target| *target == FaultTarget::Node(2)));
-        let span = Duration::from_millis(100)..=Duration::from_millis(200);
-        assert!(faults.iter().all(|fault| span.contains(&fault.duration)));
-        assert!(schedule(1, &[]).next().is_none());
+    fn every_fault_occurs_before_one_is_repeated() {
+        for deck in rounds(1, 0).concat().chunks_mut(3) {
+            deck.sort_unstable();
+            assert_eq!(deck, ["damage", "kill", "wipe"]);
+        }
     }
 }

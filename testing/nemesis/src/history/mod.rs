@@ -2,6 +2,7 @@
 
 pub mod check;
 pub mod file;
+pub mod growth;
 pub mod model;
 pub mod operation;
 pub mod queue;

@@ -1,15 +1,17 @@
 //! Records the operations of all clients.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::time::SystemTime;
 
 use parking_lot::Mutex;
 
 use super::operation::{
-    ClientAction, ClientOperation, ClientProcess, HistoryInstant, OperationOutcome, PartitionKey,
+    ClientAction, ClientOperation, ClientProcess, HistoryInstant, OperationOutcome,
 };
+
+/// How many clients are committing or aborting a transaction, so that a fault can hit that moment.
+pub static ENDING_TRANSACTIONS: AtomicUsize = AtomicUsize::new(0);
 
 /// A history that is being recorded. Clones write to the same one.
 #[derive(Clone, Debug)]
@@ -71,10 +73,9 @@ impl HistoryRecorder {
         self.shared.operations.lock().push(operation);
     }
 
-    pub fn acknowledged(&self) -> BTreeSet<PartitionKey> {
-        let operations = self.shared.operations.lock();
-        let succeeded = operations.iter().filter(|one| one.outcome == OperationOutcome::Ok);
-        succeeded.flat_map(|one| one.sends().map(|send| send.key)).collect()
+    /// Reads the operations so far. Clients wait meanwhile.
+    pub fn inspect<T>(&self, read: impl FnOnce(&[ClientOperation]) -> T) -> T {
+        read(&self.shared.operations.lock())
     }
 
     pub fn take(&self) -> Vec<ClientOperation> {

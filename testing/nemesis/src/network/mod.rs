@@ -1,13 +1,6 @@
-//! The network between the nodes, and its faults. Either a proxy in front of every listener
-//! forwards the data over links, one per direction between two ends, or each node has a network
-//! namespace and a virtual cable.
+//! The network between the nodes: a namespace and a virtual cable for each, on which packets are
+//! dropped or delayed.
 
-pub mod bursts;
-pub mod disturbance;
-pub mod faults;
-pub mod link;
-pub mod owner;
-pub mod proxies;
-pub mod proxy;
-pub mod pump;
+pub mod congestion;
+pub mod filter;
 pub mod wires;

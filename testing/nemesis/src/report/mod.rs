@@ -3,4 +3,4 @@
 pub mod outcome;
 pub mod rounds;
 pub mod statistics;
-pub mod table;
+pub mod verdict;

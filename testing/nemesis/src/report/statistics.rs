@@ -1,12 +1,12 @@
 //! Recovery times.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
 use serde::Serialize;
 
 use super::rounds::FaultRound;
-use crate::fault::kind::Kind;
 use crate::history::operation::{
     ClientAction, ClientOperation, HistoryInstant, OperationOutcome, PartitionKey,
 };
@@ -29,6 +29,16 @@ impl DurationSummary {
             spans.get(index).map_or(0, millis)
         };
         Self { count: spans.len(), p50_ms: at(50), p99_ms: at(99), max_ms: at(100) }
+    }
+}
+
+impl fmt::Display for DurationSummary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { count, p50_ms, p99_ms, max_ms } = self;
+        match count {
+            0 => write!(f, "–"),
+            _ => write!(f, "{p50_ms} / {p99_ms} / {max_ms} ({count})"),
+        }
     }
 }
 
@@ -79,10 +89,10 @@ impl AcknowledgementTimes {
     }
 
     /// Computes the statistics for each kind of fault.
-    pub fn metrics(&self, rounds: &[FaultRound]) -> BTreeMap<Kind, RecoveryStats> {
-        let mut by_kind: BTreeMap<Kind, Vec<&FaultRound>> = BTreeMap::new();
+    pub fn metrics(&self, rounds: &[FaultRound]) -> BTreeMap<&'static str, RecoveryStats> {
+        let mut by_kind: BTreeMap<&'static str, Vec<&FaultRound>> = BTreeMap::new();
         for round in rounds {
-            by_kind.entry(round.kind).or_default().push(round);
+            by_kind.entry(round.name).or_default().push(round);
         }
         by_kind.into_iter().map(|(kind, rounds)| (kind, self.of_rounds(&rounds))).collect()
     }
@@ -96,7 +106,7 @@ impl AcknowledgementTimes {
                 longest_gap(times, round.began, round.end())
             };
             let mut spans = Vec::new();
-            for round in &rounds {
+            for round in rounds.iter().filter(|_| !self.records.is_empty()) {
                 spans.extend(of(round).iter().map(|key| gap(round, key)));
             }
             DurationSummary::of(spans)
@@ -143,7 +153,6 @@ fn longest_gap(events: &[HistoryInstant], from: HistoryInstant, to: HistoryInsta
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::plan::NodeId;
     use crate::history::operation::{ClientProcess, RecordValue, SentRecord};
 
     fn at(millis: u64) -> HistoryInstant {
@@ -197,10 +206,7 @@ mod tests {
         let mut history: Vec<ClientOperation> = (0..200).map(|step| send(1, step * 10)).collect();
         history.extend([send(0, 0), send(0, 700)]);
         let round = FaultRound {
-            kind: Kind::Kill,
-            node: NodeId(1),
-            detail: String::new(),
-            overlaps: false,
+            name: "kill",
             led: vec![PartitionKey(0)],
             followed: vec![PartitionKey(1)],
             was_controller: true,
@@ -209,10 +215,10 @@ mod tests {
             healed: at(800),
             in_sync: Some(at(1_000)),
             whole: Some(at(1_000)),
-            ended: Vec::new(),
+            ..FaultRound::default()
         };
         let acknowledged = AcknowledgementTimes::of(&history, vec![at(0), at(300), at(310)]);
-        let metrics = acknowledged.metrics(&[round])[&Kind::Kill];
+        let metrics = acknowledged.metrics(&[round])["kill"];
         assert_eq!((metrics.rounds, metrics.write_gap.max_ms), (1, 700));
         assert_eq!(metrics.follower_gap.max_ms, 10);
         assert_eq!((metrics.back_in_sync.max_ms, metrics.elected.max_ms), (200, 100));

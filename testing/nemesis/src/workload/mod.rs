@@ -1,17 +1,14 @@
-//! The clients of a run, and the final read.
+//! The workloads, and the parts that they share.
 
+pub mod balancer;
+pub mod catalog;
 pub mod churn;
-pub mod clients;
-pub mod compacted;
-pub mod consumer;
-pub mod final_read;
-pub mod foreign;
-pub mod group;
-pub mod offload;
-pub mod payload;
-pub mod probe;
-pub mod producer;
-pub mod queue;
+pub mod contract;
+pub mod program;
+pub mod progress;
+pub mod records;
+pub mod set;
 pub mod settings;
+pub mod table;
+pub mod threads;
 pub mod topics;
-pub mod transaction;

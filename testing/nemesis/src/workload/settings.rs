@@ -1,32 +1,32 @@
-//! The client settings. Clients retry quickly, so that the measurements reflect the cluster.
+//! The settings of librdkafka. Clients retry quickly, so that the measurements reflect the cluster.
 
 use rdkafka::ClientConfig;
 
-pub use crate::topic_names::TOPIC;
+use super::contract::WorkloadContext;
+use crate::cluster::access::ClusterAccess;
+use crate::error::RunResult;
 
-/// The topic whose config is changed to probe the controller.
-pub const PROBE_TOPIC: &str = "nemesis-probe";
-
-/// The compacted topic.
-pub const COMPACTED_TOPIC: &str = "nemesis-table";
-pub const COMPACTED_PARTITIONS: u32 = 3;
-
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct ClientSettings {
-    pub bootstrap: String,
-    pub partitions: u32,
-    /// The record size in bytes.
-    pub size: usize,
+    pub access: ClusterAccess,
     /// The factor by which pauses, polls and backoffs are longer than usual.
     pub slowdown: u32,
 }
 
 impl ClientSettings {
+    /// Creates a user who may write and read a topic. Its groups and transactional ids must start
+    /// with the topic's name.
+    pub fn for_topic(context: &WorkloadContext, name: &str) -> RunResult<Self> {
+        let producer = format!("--producer --prefixed --topic {name} --txn {name}");
+        let consumer = format!("--consumer --prefixed --topic {name} --group {name}");
+        let access = context.cluster.user(name, &[&producer, &consumer])?;
+        Ok(Self { access, slowdown: context.slowdown })
+    }
+
     fn client(&self) -> ClientConfig {
-        let mut config = ClientConfig::new();
+        let mut config = ClientConfig::from_iter(self.access.librdkafka_properties());
         let longest_backoff = (100 * self.slowdown.isqrt()).to_string();
         config
-            .set("bootstrap.servers", &self.bootstrap)
             .set("reconnect.backoff.ms", (10 * self.slowdown).to_string())
             .set("reconnect.backoff.max.ms", &longest_backoff)
             .set("retry.backoff.ms", (10 * self.slowdown).to_string())
@@ -48,7 +48,7 @@ impl ClientSettings {
             // Longer than any fault, so that no record times out because of one.
             .set("message.timeout.ms", "120000")
             .set("queue.buffering.max.messages", "200000")
-            .set("linger.ms", "5");
+            .set("linger.ms", (5 * self.slowdown.pow(2)).to_string());
         config
     }
 
@@ -63,16 +63,6 @@ impl ClientSettings {
             .set("check.crcs", "true")
             .set("fetch.wait.max.ms", (50 * self.slowdown).to_string())
             .set("fetch.error.backoff.ms", (50 * self.slowdown).to_string());
-        config
-    }
-
-    pub fn member(&self, group: &str) -> ClientConfig {
-        let mut config = self.consumer(group);
-        config
-            .set("enable.auto.commit", "true")
-            .set("auto.commit.interval.ms", "1000")
-            .set("auto.offset.reset", "earliest")
-            .set("session.timeout.ms", "10000");
         config
     }
 }

@@ -1,84 +1,54 @@
-//! Creates the topics once all nodes have joined the cluster.
+//! Creates the topics of workloads.
 
 use std::time::{Duration, Instant};
 
-use milena_client::ClientError;
 use milena_client::admin::{Admin, NewTopic};
-use milena_client::client::{Client, ClientOptions};
 use milena_protocol::error_code::ErrorCode;
 
-use super::settings::{COMPACTED_PARTITIONS, COMPACTED_TOPIC, ClientSettings, PROBE_TOPIC, TOPIC};
+use super::contract::WorkloadContext;
+use crate::error::RunResult;
 
-/// How long the cluster may take to start.
-const TIMEOUT: Duration = Duration::from_secs(120);
-/// The pause between two attempts.
-const PAUSE: Duration = Duration::from_millis(100);
-/// `message.timestamp.after.max.ms` of the main topic: one day, more than any clock jump. With the
-/// default, a leader whose clock is hours behind rejects records. librdkafka then bumps its epoch
-/// and can duplicate records of other partitions, whichever broker it writes to.
-const TIMESTAMP_AFTER_MAX_MS: &str = "86400000";
+const TIMEOUT: Duration = Duration::from_secs(240);
+const PAUSE: Duration = Duration::from_millis(200);
 
-/// Waits for this many brokers and creates the topics. With `is_durable`, brokers sync each record
-/// before they acknowledge it.
-///
-/// # Errors
-/// When that takes too long, with the reason of the last failed attempt.
-pub async fn create(
-    settings: &ClientSettings,
-    nodes: usize,
-    min_in_sync: usize,
-    is_durable: bool,
-) -> Result<(), String> {
+/// The local retention is shorter than most faults, so that returning replicas need the bucket.
+pub const TIER_CONFIGS: [(&str, &str); 2] =
+    [("remote.storage.enable", "true"), ("local.retention.ms", "2000")];
+
+pub fn is_tier_config(key: &str) -> bool {
+    TIER_CONFIGS.iter().any(|(name, _)| *name == key)
+}
+
+/// Describes a topic with the replication factor and the configs of the run.
+pub fn describe(context: &WorkloadContext, name: &str, partitions: u32) -> NewTopic {
+    let topic = NewTopic::new(name)
+        .partitions(partitions.cast_signed())
+        .replication_factor(context.cluster.replication_factor());
+    context.topic_configs.iter().fold(topic, |topic, (key, value)| topic.config(key, value))
+}
+
+/// Creates a topic unless it exists, with retries.
+pub fn create(context: &WorkloadContext, topic: &NewTopic) -> RunResult {
+    retry(|| context.runtime.block_on(attempt(context, topic)))
+}
+
+/// Repeats an operation until it succeeds, for longer than any fault lasts.
+pub fn retry<T>(mut operation: impl FnMut() -> RunResult<T>) -> RunResult<T> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        match attempt(settings, nodes, min_in_sync, is_durable).await {
-            Ok(None) => return Ok(()),
-            Ok(Some(why)) if Instant::now() > deadline => return Err(why),
-            Err(error) if Instant::now() > deadline => return Err(error.to_string()),
-            _ => tokio::time::sleep(PAUSE).await,
+        match operation() {
+            Err(_) if Instant::now() < deadline => std::thread::sleep(PAUSE),
+            result => return result,
         }
     }
 }
 
-/// Tries once. Returns what is still missing, if anything is.
-async fn attempt(
-    settings: &ClientSettings,
-    nodes: usize,
-    min_in_sync: usize,
-    is_durable: bool,
-) -> Result<Option<String>, ClientError> {
-    let admin = Admin::new(Client::connect(ClientOptions::new(&settings.bootstrap)).await?);
-    let found = admin.describe_cluster().await?.brokers;
-    let alive = found.iter().filter(|broker| !broker.is_fenced).count();
-    if alive < nodes {
-        return Ok(Some(format!("{alive} of {nodes} brokers have joined")));
-    }
-    let copies = i16::try_from(nodes.min(3)).unwrap_or(1);
-    let topic = |name: &str, partitions: u32| {
-        let mut topic = NewTopic::new(name)
-            .partitions(i32::try_from(partitions).unwrap_or(1))
-            .replication_factor(copies)
-            .config("min.insync.replicas", min_in_sync.to_string());
-        if is_durable {
-            topic = topic.config("flush.messages", "1");
+async fn attempt(context: &WorkloadContext, topic: &NewTopic) -> RunResult {
+    let admin = Admin::new(context.cluster.connect().await?);
+    match admin.create_topics(std::slice::from_ref(topic), false).await?.into_iter().next() {
+        Some((name, Err(error))) if error.code != ErrorCode::TOPIC_ALREADY_EXISTS => {
+            Err(format!("cannot create the topic {name}: {error}").into())
         }
-        topic
-    };
-    // Tombstones and markers expire sooner than most faults end.
-    let compacted = topic(COMPACTED_TOPIC, COMPACTED_PARTITIONS)
-        .config("cleanup.policy", "compact")
-        .config("delete.retention.ms", "500")
-        .config("min.cleanable.dirty.ratio", "0.01")
-        .config("segment.ms", "500");
-    let main = topic(TOPIC, settings.partitions)
-        .config("message.timestamp.after.max.ms", TIMESTAMP_AFTER_MAX_MS);
-    let topics = [main, topic(PROBE_TOPIC, 1), compacted];
-    for (name, created) in admin.create_topics(&topics, false).await? {
-        match created {
-            Ok(_) => {}
-            Err(error) if error.code == ErrorCode::TOPIC_ALREADY_EXISTS => {}
-            Err(error) => return Ok(Some(format!("topic {name}: {error}"))),
-        }
+        _ => Ok(()),
     }
-    Ok(None)
 }

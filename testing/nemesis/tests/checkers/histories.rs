@@ -5,6 +5,8 @@
 //! in a transaction `!` marks a send and `?` a read.
 
 use milena_nemesis::history::check::anomaly::Anomaly;
+use milena_nemesis::history::check::facts::HistoryIndex;
+use milena_nemesis::history::check::lost::unread_by;
 use milena_nemesis::history::check::verdict::HistoryVerdict;
 use milena_nemesis::history::model;
 use milena_nemesis::history::operation::{
@@ -278,4 +280,14 @@ fn one_lost_record_among_many_is_found() {
     }
     let verdict = HistoryVerdict::of(&history);
     assert_eq!(verdict.findings.count(Anomaly::LostWrite), 1, "{verdict}");
+}
+
+#[test]
+fn a_record_that_a_group_skips_between_two_members_is_unread() {
+    let polls = ["1 ok poll 0=1@0", "2 ok poll 0=3@2", "3 ok poll 0=1@0 0=2@1 0=3@2"];
+    let lines = (0..).zip(THREE_SENDS.iter().chain(&polls));
+    let history: Vec<_> = lines.map(|(at, line)| operation(at, line)).collect();
+    let facts = HistoryIndex::of(&history);
+    assert_eq!(unread_by(&facts, &[1, 2].map(ClientProcess).into()), [record("0=2@1")]);
+    assert_eq!(unread_by(&facts, &[ClientProcess(3)].into()), []);
 }

@@ -1,4 +1,5 @@
 //! The checkers accept correct histories and find planted anomalies.
 
+mod growth;
 mod histories;
 mod queues;

@@ -1,11 +1,11 @@
 //! Check: every acknowledged record is read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::anomaly::Anomaly;
 use super::facts::HistoryIndex;
 use super::findings::AnomalyReport;
-use crate::history::operation::PartitionKey;
+use crate::history::operation::{ClientOperation, ClientProcess, PartitionKey, PolledRecord};
 
 /// Finds committed values that were never read.
 ///
@@ -27,6 +27,16 @@ pub fn check(facts: &HistoryIndex, findings: &mut AnomalyReport) {
             format!("key {}: value {} at {offset}", write.key.0, write.value.0)
         });
     }
+}
+
+/// Returns the records that none of these clients has read, such as the members of one group.
+pub fn unread_by(facts: &HistoryIndex, clients: &BTreeSet<ClientProcess>) -> Vec<PolledRecord> {
+    let own = facts.history.iter().filter(|operation| clients.contains(&operation.process));
+    let read: BTreeSet<&PolledRecord> = own.flat_map(ClientOperation::reads).collect();
+    let all = facts.logs.iter().flat_map(|(key, log)| {
+        log.iter().map(|entry| PolledRecord(*key, entry.offset, entry.value))
+    });
+    all.filter(|record| !read.contains(record)).collect()
 }
 
 /// Returns the last index read for each key. For a value at two positions, only the first counts.

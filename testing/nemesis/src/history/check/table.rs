@@ -2,9 +2,6 @@
 //! visible.
 
 use std::collections::BTreeMap;
-use std::fmt;
-
-use serde::Serialize;
 
 /// The last value of each key that a consumer read.
 pub type TableContents = BTreeMap<u64, u64>;
@@ -56,39 +53,6 @@ impl TableModel {
             Some((*key, difference))
         };
         stable.filter_map(describe).collect()
-    }
-}
-
-#[derive(Clone, Debug, Default, Serialize)]
-pub struct TableVerdict {
-    /// The number of keys with a known state at the end.
-    pub keys: usize,
-    /// How often the whole topic was compared with the model.
-    pub audits: usize,
-    /// Whether the audit after the last fault could read the topic.
-    pub was_read_to_the_end: bool,
-    /// What was wrong, by key.
-    pub differences: BTreeMap<u64, String>,
-}
-
-impl TableVerdict {
-    /// Returns whether the topic always matched the model.
-    pub fn is_good(&self) -> bool {
-        self.was_read_to_the_end && self.differences.is_empty()
-    }
-}
-
-impl fmt::Display for TableVerdict {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let wrong = self.differences.len();
-        write!(f, "compacted topic: {} keys, {} audits, {wrong} wrong", self.keys, self.audits)?;
-        if let Some((key, difference)) = self.differences.first_key_value() {
-            write!(f, "\nVIOLATION: key {key} {difference}")?;
-        }
-        if !self.was_read_to_the_end {
-            write!(f, "\nVIOLATION: the last audit could not read the compacted topic")?;
-        }
-        Ok(())
     }
 }
 

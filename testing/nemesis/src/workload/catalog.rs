@@ -1,0 +1,25 @@
+//! All workloads, by name.
+
+use super::contract::Workload;
+use crate::error::RunResult;
+use crate::spec::Spec;
+
+type Create = fn(&mut Spec) -> RunResult<Box<dyn Workload>>;
+
+/// The name, description and constructor of each.
+pub const WORKLOADS: &[(&str, &str, Create)] = &[
+    ("records", "Producers, transactions and consumers on one topic.", super::records::create),
+    ("transactions", "Transactions that also commit offsets.", super::records::create),
+    ("groups", "Groups of both protocols, with changing members.", super::records::create),
+    ("table", "Transactions that set and delete keys of a compacted topic.", super::table::create),
+    ("churn", "Creates, writes and deletes topics.", super::churn::create),
+    ("balancer", "Empties a broker, which the balancer must fill.", super::balancer::create),
+];
+
+pub fn create(mut spec: Spec) -> RunResult<Box<dyn Workload>> {
+    let Some((.., create)) = WORKLOADS.iter().find(|(name, ..)| *name == spec.name()) else {
+        return Err(format!("there is no workload {}; see `nemesis list`", spec.name()).into());
+    };
+    let workload = create(&mut spec)?;
+    spec.reject_unknown().map(|()| workload)
+}
