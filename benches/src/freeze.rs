@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
 use milena_client::connection::{Connection, ConnectionOptions};
-use milena_programs::node::{NodeProcess, add_serve_arguments};
+use milena_programs::layout::{FindBy, NodeLayout};
+use milena_programs::milena::MilenaNode;
 use milena_protocol::api::create_topics::{
     CreateTopicsReplicaAssignment, CreateTopicsRequest, CreateTopicsTopic,
 };
@@ -23,7 +23,6 @@ use milena_protocol::api::produce::{ProducePartitionData, ProduceRequest, Produc
 use milena_protocol::codec::Records;
 use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp};
 use milena_protocol::record::{BatchBuilder, BatchOptions};
-use rustix::process::{Pid, Signal, kill_process};
 
 type BenchResult<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
@@ -41,60 +40,31 @@ struct Arguments {
     /// The number of freezes. Every second one hits the active controller.
     #[arg(long, default_value_t = 200)]
     freezes: u32,
-    /// The first of six ports on 127.0.0.1.
-    #[arg(long, default_value_t = 19_500)]
-    port: u16,
     /// A new directory for the nodes' data and logs; it is removed after a successful run.
     #[arg(long, default_value = "target/freeze")]
     directory: PathBuf,
 }
 
 /// Three nodes, killed on drop.
-struct Cluster {
-    processes: Vec<NodeProcess>,
-    port: u16,
-}
+struct Cluster(Vec<MilenaNode>);
 
 impl Cluster {
     fn start(arguments: &Arguments) -> BenchResult<Self> {
-        let Arguments { programs, port, directory, .. } = arguments;
+        let Arguments { programs, directory, .. } = arguments;
         std::fs::create_dir(directory)
             .map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
-        let mut cluster = Self { processes: Vec::new(), port: *port };
-        let voters = NODES.map(|id| format!("{id}@{}", cluster.address(id + 3))).join(",");
-        for (id, program) in NODES.into_iter().zip(programs.iter().cycle()) {
-            let (clients, quorum) = (cluster.address(id), cluster.address(id + 3));
-            let settings = [
-                format!("node.id={id}"),
-                format!("listeners=PLAINTEXT://{clients},CONTROLLER://{quorum}"),
-                format!("controller.quorum.voters={voters}"),
-                "controller.listener.names=CONTROLLER".to_owned(),
-                "min.insync.replicas=2".to_owned(),
-            ];
-            let mut command = Command::new(program);
-            let settings = settings.each_ref().map(String::as_str);
-            add_serve_arguments(&mut command, &directory.join(id.to_string()), &settings);
-            let log = std::fs::File::create(directory.join(format!("{id}.log")))?;
-            cluster
-                .processes
-                .push(NodeProcess::spawn_with_output(command.stderr(log), Stdio::null())?);
-        }
-        Ok(cluster)
+        let layouts = NodeLayout::on_loopback(1..=NODES.len(), 1..=NODES.len())?;
+        let voters = FindBy::Voters.setting_for(&layouts);
+        let settings = layouts.iter().map(|it| it.settings(&[&voters, "min.insync.replicas=2"]));
+        Ok(Self(MilenaNode::start_all(directory, programs.iter().cycle().zip(settings))?))
     }
 
-    fn address(&self, slot: i32) -> String {
-        format!("127.0.0.1:{}", i32::from(self.port) + slot - 1)
-    }
-
-    fn signal(&self, node: i32, signal: Signal) -> BenchResult {
-        let process = self.processes.get(usize::try_from(node - 1)?).ok_or("no such node")?;
-        // Running `kill` would add to the measured pause.
-        let id = Pid::from_raw(process.id().try_into()?).ok_or("no process id")?;
-        Ok(kill_process(id, signal)?)
+    fn node(&self, id: i32) -> BenchResult<&MilenaNode> {
+        Ok(self.0.get(usize::try_from(id - 1)?).ok_or("no such node")?)
     }
 
     async fn connect(&self, node: i32) -> BenchResult<Connection> {
-        Ok(Connection::open(&self.address(node), ConnectionOptions::default()).await?)
+        Ok(Connection::open(&self.node(node)?.address, ConnectionOptions::default()).await?)
     }
 
     async fn active_controller(&self) -> BenchResult<i32> {
@@ -210,11 +180,11 @@ async fn run(arguments: &Arguments) -> BenchResult {
         };
         // Spreads the freezes over the 500 ms between two fetches of the metadata log.
         tokio::time::sleep(Duration::from_millis(u64::from(round) * 193 % 500)).await;
-        cluster.signal(frozen, Signal::STOP)?;
+        cluster.node(frozen)?.process.signal("STOP")?;
         let frozen_at = Instant::now();
         let measure = |index| cluster.measure_pause((&topic, index), frozen, frozen_at);
         let (led, followed) = tokio::try_join!(measure(frozen - 1), measure(frozen % 3))?;
-        cluster.signal(frozen, Signal::CONT)?;
+        cluster.node(frozen)?.process.signal("CONT")?;
         for (role, pause) in roles.into_iter().zip([led, followed]) {
             pauses.entry(role).or_default().push(pause);
         }

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use milena_programs::check::{CheckReporter, TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
+use milena_programs::milena::MilenaNode;
 use milena_programs::ports::free_port;
 
 use super::java;
-use super::milena::MilenaNode;
 use super::server::TestTarget;
 
 /// How long the copies may take.

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use milena_programs::check::{CheckReporter, TaskError, TaskResult};
 use milena_programs::environment::{ScratchDirectory, TestEnvironment};
+use milena_programs::milena::MilenaNode;
 
 use super::classes::DUMP;
 use super::kafka::KafkaTools;
-use super::milena::MilenaNode;
 use super::records::{CODECS, create, fill, read};
 
 /// How long a file may take to appear.

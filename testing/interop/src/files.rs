@@ -10,12 +10,12 @@ use std::path::Path;
 
 use milena_programs::check::{CheckReporter, TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
+use milena_programs::milena::MilenaNode;
 use milena_programs::packages;
 
 use super::dump::{self, IdleBroker};
 use super::java;
 use super::kafka::{KafkaNode, KafkaTools};
-use super::milena::MilenaNode;
 use super::records::{
     FILLING, create, digest, fill, fill_without_idempotence, first_filling, first_timestamp,
     offset_for_timestamp, read,

@@ -4,15 +4,16 @@
 //! The clients reach the brokers through a relay in `testing/interop/java/Relay.java`, whose
 //! address the brokers advertise.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use milena_programs::check::{CheckReporter, TaskResult};
 use milena_programs::environment::TestEnvironment;
-use milena_programs::ports::free_ports;
+use milena_programs::layout::{FindBy, NodeLayout};
+use milena_programs::milena::MilenaNode;
+use milena_programs::ports::{free_port, free_ports};
 
 use super::java;
-use super::milena::MilenaNode;
 
 /// How long the clients may take.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -45,41 +46,22 @@ struct RelayedNodes {
 
 impl RelayedNodes {
     fn start(place: &TestEnvironment, data: &Path, count: usize) -> TaskResult<Self> {
-        let ports = free_ports(1 + 3 * count)?;
-        let (relay_port, ports) = (ports[0], &ports[1..]);
-        let (clients, ports) = ports.split_at(count);
-        let (brokers, controllers) = ports.split_at(count);
-        let local = |port: &u16| format!("127.0.0.1:{port}");
-        let voters =
-            (1..).zip(controllers).map(|(id, port): (i32, _)| format!("{id}@{}", local(port)));
-        let voters = voters.collect::<Vec<_>>().join(",");
-        let mut nodes = Vec::new();
-        for (index, client) in clients.iter().enumerate() {
-            let (broker, controller) = (local(&brokers[index]), local(&controllers[index]));
-            let settings = [
-                format!("node.id={}", index + 1),
-                format!(
-                    "listeners=PLAINTEXT://{},NODES://{broker},CONTROLLER://{controller}",
-                    local(client)
-                ),
-                format!("advertised.listeners=PLAINTEXT://{},NODES://{broker}", local(&relay_port)),
+        let (relay_port, layouts) = (free_port()?, NodeLayout::on_loopback(1..=count, 1..=count)?);
+        let nodes = layouts.iter().zip(free_ports(count)?).map(|(node, port)| {
+            let peers = format!("NODES://127.0.0.1:{port}");
+            let settings = node.settings(&[
+                &FindBy::Voters.setting_for(&layouts),
+                &format!("listeners={},{peers}", node.listeners()),
+                &format!("advertised.listeners=PLAINTEXT://127.0.0.1:{relay_port},{peers}"),
                 "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,NODES:PLAINTEXT,\
-                 CONTROLLER:PLAINTEXT"
-                    .to_owned(),
-                "inter.broker.listener.name=NODES".to_owned(),
-                "controller.listener.names=CONTROLLER".to_owned(),
-                format!("controller.quorum.voters={voters}"),
-                format!("milena.cluster.check.enable={}", count == 1),
-            ];
-            let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
-            let directory: PathBuf = data.with_extension((index + 1).to_string());
-            nodes.push(MilenaNode::spawn(place, &directory, *client, &settings)?);
-        }
-        // With several voters, no node becomes ready alone.
-        for node in &mut nodes {
-            node.wait_until_ready()?;
-        }
-        let addresses = clients.iter().map(local).collect::<Vec<_>>().join(",");
+                 CONTROLLER:PLAINTEXT",
+                "inter.broker.listener.name=NODES",
+                &format!("milena.cluster.check.enable={}", count == 1),
+            ]);
+            (&place.binary, settings)
+        });
+        let nodes = MilenaNode::start_all(data, nodes)?;
+        let addresses = Vec::from_iter(layouts.into_iter().filter_map(|it| it.broker)).join(",");
         Ok(Self { relay_port, addresses, _nodes: nodes })
     }
 }

@@ -31,7 +31,6 @@ mod kafka;
 mod keystores;
 mod logins;
 mod migration;
-mod milena;
 mod mixed;
 mod nodes;
 mod operator;

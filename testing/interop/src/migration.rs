@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use milena_programs::check::{CheckReporter, TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
+use milena_programs::milena::MilenaNode;
 use milena_programs::packages;
 use milena_programs::ports::free_port;
 
 use super::classes::{CONFIGS, CONSUMER, FEATURES, GROUPS, PRODUCER, STORAGE};
 use super::java;
 use super::kafka::{CLUSTER_ID, KafkaNode, KafkaTools};
-use super::milena::MilenaNode;
 use super::records::{create, digest, read};
 use super::tools::collapse_whitespace;
 

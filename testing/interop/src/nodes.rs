@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use milena_programs::check::{CheckReporter, TaskError, TaskResult, poll_until};
 use milena_programs::environment::TestEnvironment;
+use milena_programs::layout::FindBy;
+use milena_programs::milena::MilenaNode;
 
 use super::classes::QUORUM;
 use super::java;
-use super::milena::MilenaNode;
 use super::tools::{KafkaToolSession, collapse_whitespace, find_row};
 
 /// The nodes that stay. The first one starts before the others.
@@ -59,7 +60,7 @@ fn start(place: &TestEnvironment, directory: &Path) -> TaskResult<Vec<MilenaNode
     for id in STAYING.into_iter().chain(DYING) {
         let mut own = vec![format!("node.id={id}")];
         if let Some(first) = nodes.first() {
-            own.push(format!("controller.quorum.bootstrap.servers={}", first.address));
+            own.push(FindBy::BootstrapServers.setting([(1, &first.address)]));
         }
         let settings: Vec<&str> = own.iter().map(String::as_str).chain(SETTINGS).collect();
         nodes.push(MilenaNode::start(place, &directory.join(format!("node-{id}")), 0, &settings)?);

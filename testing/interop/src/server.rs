@@ -2,11 +2,11 @@
 
 use milena_programs::check::TaskResult;
 use milena_programs::environment::{ScratchDirectory, TestEnvironment};
+use milena_programs::milena::MilenaNode;
 
 use super::cluster::MilenaCluster;
 use super::java;
 use super::kafka::KafkaNode;
-use super::milena::MilenaNode;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TestedBroker {

@@ -5,9 +5,14 @@ use std::io::{self, BufRead, BufReader};
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::mpsc;
+use std::time::Duration;
 
 use crate::blocking_calls::BlockingCallReport;
 use crate::process::BackgroundProcess;
+
+/// It only ends the wait for a node that hangs.
+const START_LIMIT: Duration = Duration::from_secs(180);
 
 /// Appends `serve` and the settings of a test node: a data directory, a free port on loopback, and
 /// no HTTP. `settings` override them.
@@ -20,12 +25,25 @@ pub fn add_serve_arguments(command: &mut Command, data: &Path, settings: &[&str]
     }
 }
 
+/// Builds `milena serve` without the settings of a test node, and with those of a file.
+pub fn serve_command(binary: &Path, log_level: &str, file: Option<&Path>) -> Command {
+    let mut command = Command::new(binary);
+    command.args(["serve", "--log-level", log_level]);
+    if let Some(file) = file {
+        command.arg("--config").arg(file);
+    }
+    command
+}
+
 /// The addresses that a node prints when it starts, as `HOST:PORT`.
 #[derive(Debug, Default)]
 pub struct NodeAddresses {
     /// The Kafka listeners by name, and those for ZooKeeper as `ZOOKEEPER` and `ZOOKEEPER_SSL`.
     pub listeners: BTreeMap<String, String>,
+    /// The first Kafka listener.
+    pub first: String,
     pub http: Option<String>,
+    pub cluster_id: String,
 }
 
 /// A node's process, killed on drop. The drop panics if a runtime worker has made a blocking call.
@@ -52,13 +70,19 @@ impl NodeProcess {
         Ok(Self(BackgroundProcess(command.stdout(output).spawn()?), report))
     }
 
-    /// Waits until the node prints that it has started. Returns `None` if it exits first, and on
-    /// every later call.
+    /// Waits until the node prints that it has started. Returns `None` if it exits first or hangs,
+    /// and on every later call.
     pub fn wait_until_ready(&mut self) -> Option<NodeAddresses> {
-        let mut lines = BufReader::new(self.0.0.stdout.take()?).lines().map_while(Result::ok);
+        let output = BufReader::new(self.0.0.stdout.take()?).lines().map_while(Result::ok);
+        let (sender, lines) = mpsc::channel();
+        // The whole output is read, so that the node never writes to a closed pipe.
+        std::thread::spawn(move || output.for_each(|line| drop(sender.send(line))));
         let mut addresses = NodeAddresses::default();
         loop {
-            let line = lines.next()?;
+            let line = lines.recv_timeout(START_LIMIT).ok()?;
+            if let Some((_, id)) = line.split_once(" of cluster ") {
+                id.clone_into(&mut addresses.cluster_id);
+            }
             let address = line.split_once("://").map(|(before, rest)| (before, rest.trim()));
             match address {
                 _ if line.starts_with("  zk ") => {
@@ -72,17 +96,17 @@ impl NodeProcess {
                 Some((_, address)) if line.starts_with("  schemas ") => {
                     addresses.listeners.insert("SCHEMAS".to_owned(), address.to_owned());
                 }
-                _ if line.contains("started") => break,
+                _ if line.starts_with("  started ") => return Some(addresses),
                 Some((before, address)) => {
+                    if line.starts_with("  kafka ") {
+                        address.clone_into(&mut addresses.first);
+                    }
                     let name = before.split_whitespace().last().unwrap_or_default();
                     addresses.listeners.insert(name.to_owned(), address.to_owned());
                 }
                 None => {}
             }
         }
-        // Keep reading, so that the node never writes to a closed pipe.
-        std::thread::spawn(move || lines.for_each(drop));
-        Some(addresses)
     }
 }
 

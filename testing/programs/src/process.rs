@@ -1,8 +1,12 @@
 //! Programs that run beside a test.
 
+use std::fs::File;
 use std::io;
-use std::process::{Child, Command, ExitStatus};
+use std::path::Path;
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::check::{TaskError, TaskResult};
 
@@ -19,6 +23,12 @@ impl BackgroundProcess {
         command.spawn().map(Self).map_err(failed)
     }
 
+    /// Starts a program with both outputs appended to a file.
+    pub fn start_with_log(command: &mut Command, log: &Path) -> io::Result<Self> {
+        let log = File::options().create(true).append(true).open(log)?;
+        command.stdin(Stdio::null()).stderr(log.try_clone()?).stdout(log).spawn().map(Self)
+    }
+
     pub fn id(&self) -> u32 {
         self.0.id()
     }
@@ -29,9 +39,28 @@ impl BackgroundProcess {
 
     /// Sends a signal such as `TERM`.
     pub fn signal(&self, name: &str) -> io::Result<()> {
-        let status =
-            Command::new("kill").args([format!("-{name}"), self.id().to_string()]).status()?;
-        if status.success() { Ok(()) } else { Err(io::Error::other(format!("kill: {status}"))) }
+        let signal = match name {
+            "CONT" => Signal::CONT,
+            "HUP" => Signal::HUP,
+            "INT" => Signal::INT,
+            "KILL" => Signal::KILL,
+            "QUIT" => Signal::QUIT,
+            "STOP" => Signal::STOP,
+            "TERM" => Signal::TERM,
+            "TSTP" => Signal::TSTP,
+            "USR1" => Signal::USR1,
+            "USR2" => Signal::USR2,
+            _ => return Err(io::Error::other(format!("unknown signal {name}"))),
+        };
+        Ok(kill_process(Pid::from_child(&self.0), signal)?)
+    }
+
+    /// Requests a shutdown unless the process has exited, and resumes it in case it is suspended.
+    pub fn terminate(&mut self) -> io::Result<()> {
+        match self.exit_status()? {
+            Some(_) => Ok(()),
+            None => self.signal("TERM").and_then(|()| self.signal("CONT")),
+        }
     }
 
     /// Sends SIGTERM and waits for the process to exit. Errors call it `name`.

@@ -8,11 +8,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use milena_programs::check::{TaskError, TaskResult};
+use milena_programs::check::TaskResult;
 use milena_programs::environment::TestEnvironment;
-use milena_programs::node::{NodeProcess, add_serve_arguments};
+use milena_programs::milena::MilenaNode;
+use milena_programs::node::add_serve_arguments;
 use milena_programs::packages;
 use milena_programs::ports::free_port;
 use milena_programs::program::ExternalProgram;
@@ -21,7 +22,6 @@ use super::failure::cannot;
 
 /// How long a command may take.
 const LIMIT: Duration = Duration::from_secs(600);
-const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The variable that tells an instrumented process where to write its counters.
 const PROFILE_VARIABLE: &str = "LLVM_PROFILE_FILE";
 /// The options of each `milena bench produce`. Its records are consumed afterwards.
@@ -77,7 +77,8 @@ impl Training<'_> {
         self.run_loads(&address, 1, &[])?;
         let applications = ExternalProgram::new(packages::python(&self.place)?, LIMIT);
         applications.arg(self.place.root.join(APPLICATIONS)).arg(&address).run_for_stdout()?;
-        stop(node)
+        // A killed process writes no counters.
+        node.stop()
     }
 
     /// Covers replication and TLS.
@@ -96,7 +97,7 @@ impl Training<'_> {
         }
         let credentials = format!("--command-config={}", data.join("admin.properties").display());
         self.run_loads(&address, 3, &[&credentials])?;
-        nodes.into_iter().rev().try_for_each(stop)
+        nodes.into_iter().rev().try_for_each(MilenaNode::stop)
     }
 
     fn run_loads(&self, address: &str, replicas: u8, options: &[&str]) -> TaskResult {
@@ -130,30 +131,13 @@ impl Training<'_> {
         ExternalProgram::new(self.binary, LIMIT).env(PROFILE_VARIABLE, self.counters())
     }
 
-    fn start(&self, name: &str, listeners: &str, arguments: &[&str]) -> TaskResult<NodeProcess> {
+    fn start(&self, name: &str, listeners: &str, arguments: &[&str]) -> TaskResult<MilenaNode> {
         let mut command = Command::new(self.binary);
         let listeners = format!("listeners={listeners}");
         add_serve_arguments(&mut command, &self.directory.join(name), &[&listeners]);
         command.args(arguments).arg("--log-level=error").env(PROFILE_VARIABLE, self.counters());
         // A secure node would register itself in the user's home directory.
         command.env("XDG_STATE_HOME", &self.directory);
-        let mut node = NodeProcess::spawn(&mut command).map_err(cannot("run", self.binary))?;
-        let started = node.wait_until_ready().map(|_| node);
-        started.ok_or_else(|| TaskError::new(format!("the {name} node did not start")))
+        MilenaNode::run(&mut command, &self.directory.join(name))?.into_ready()
     }
-}
-
-/// Stops a node cleanly, because a killed process writes no counters.
-fn stop(mut node: NodeProcess) -> TaskResult {
-    let failed = || TaskError::context("cannot stop a node");
-    node.signal("TERM").map_err(failed())?;
-    let deadline = Instant::now() + LIMIT;
-    while Instant::now() < deadline {
-        match node.exit_status().map_err(failed())? {
-            Some(status) if status.success() => return Ok(()),
-            Some(status) => return Err(TaskError::new(format!("a node failed: {status}"))),
-            None => std::thread::sleep(EXIT_POLL_INTERVAL),
-        }
-    }
-    Err(TaskError::new("a node did not stop"))
 }

@@ -28,6 +28,8 @@ use crate::background::Background;
 use crate::binary::milena;
 use crate::command::{CommandLine, milena_at, stdout};
 
+pub use milena_programs::layout::{FindBy, NodeLayout};
+
 /// Longer than the leader delays a request to become a voter while another voter change is in
 /// progress.
 const QUIET: Duration = Duration::from_secs(2);
@@ -45,15 +47,6 @@ pub struct Node {
 /// A cluster of nodes that are both broker and controller, unless stated otherwise.
 pub struct Cluster {
     pub nodes: Vec<Node>,
-}
-
-/// The setting by which broker-only nodes find the quorum.
-#[derive(Clone, Copy, Debug)]
-pub enum FindBy {
-    /// `controller.quorum.voters`
-    Voters,
-    /// `controller.quorum.bootstrap.servers`
-    BootstrapServers,
 }
 
 /// Finds `count` free ports.
@@ -75,18 +68,6 @@ impl Node {
             node.settings.push(format!("listeners=PLAINTEXT://127.0.0.1:{}", free_ports(1)[0]));
         }
         node
-    }
-
-    /// Creates a broker and controller that finds the others by the setting `quorum`.
-    fn combined(id: i32, ports: &[u16], quorum: &str, more: &[&str]) -> Self {
-        let &[client, controller] = ports else { panic!("a node has two ports") };
-        let settings = vec![
-            format!("node.id={id}"),
-            format!("listeners=PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{controller}"),
-            "controller.listener.names=CONTROLLER".to_owned(),
-            quorum.to_owned(),
-        ];
-        Self::new(id, settings, more)
     }
 
     pub fn is_up(&self) -> bool {
@@ -201,13 +182,13 @@ impl Cluster {
 
     /// As [`Self::start_in`], without starting the nodes.
     pub fn stopped(parent: &Path, count: usize, more: &[&str]) -> Self {
-        let ports = free_ports(2 * count);
-        let voters = voters_setting(ports.chunks(2).map(|own| format!("127.0.0.1:{}", own[1])));
-        let node = |(id, ports)| Node {
+        let layouts = NodeLayout::on_loopback(1..=count, 1..=count).expect("free ports");
+        let voters = FindBy::Voters.setting_for(&layouts);
+        let node = |layout: &NodeLayout| Node {
             directory: tempfile::tempdir_in(parent).expect("a directory"),
-            ..Node::combined(id, ports, &voters, more)
+            ..Node::new(layout.id, layout.settings(&[&voters]), more)
         };
-        Self { nodes: (1..).zip(ports.chunks(2)).map(node).collect() }
+        Self { nodes: layouts.iter().map(node).collect() }
     }
 
     /// As [`Self::start`], and waits until every broker knows all others.
@@ -228,45 +209,24 @@ impl Cluster {
     /// Starts controller-only and broker-only nodes; the brokers get the higher ids. Brokers find
     /// the quorum by `key`.
     pub fn split(controllers: usize, brokers: usize, key: FindBy, more: &[&str]) -> Self {
-        let ports = free_ports(controllers + brokers);
-        let (quorum, client) = ports.split_at(controllers);
-        let servers: Vec<String> = quorum.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        let voters = voters_setting(servers.clone());
-        let found = match key {
-            FindBy::Voters => voters.clone(),
-            FindBy::BootstrapServers => {
-                format!("controller.quorum.bootstrap.servers={}", servers.join(","))
-            }
+        let brokers = controllers + 1..=controllers + brokers;
+        let layouts = NodeLayout::on_loopback(brokers, 1..=controllers).expect("free ports");
+        let node = |layout: &NodeLayout| {
+            let key = if layout.controller.is_some() { FindBy::Voters } else { key };
+            Node::new(layout.id, layout.settings(&[&key.setting_for(&layouts)]), more)
         };
-        let node = |(id, port): (i32, &u16)| {
-            let is_controller = id <= controllers as i32;
-            let (role, name, quorum) = if is_controller {
-                ("controller", "CONTROLLER", &voters)
-            } else {
-                ("broker", "PLAINTEXT", &found)
-            };
-            let settings = vec![
-                format!("process.roles={role}"),
-                format!("node.id={id}"),
-                format!("listeners={name}://127.0.0.1:{port}"),
-                "controller.listener.names=CONTROLLER".to_owned(),
-                quorum.clone(),
-            ];
-            Node::new(id, settings, more)
-        };
-        let nodes = (1..).zip(quorum.iter().chain(client)).map(node).collect();
-        let mut cluster = Self { nodes };
+        let mut cluster = Self { nodes: layouts.iter().map(node).collect() };
         cluster.start_all();
         cluster
     }
 
     /// Creates stopped nodes that all list each other as the controllers.
     pub fn listed(count: usize, more: &[&str]) -> Self {
-        let ports = free_ports(2 * count);
-        let servers: Vec<_> = ports.chunks(2).map(|own| format!("localhost:{}", own[1])).collect();
-        let servers = format!("controller.quorum.bootstrap.servers={}", servers.join(","));
-        let node = |(id, ports)| Node::combined(id, ports, &servers, more);
-        Self { nodes: (1..).zip(ports.chunks(2)).map(node).collect() }
+        let layouts = NodeLayout::on_loopback(1..=count, 1..=count).expect("free ports");
+        let servers = FindBy::BootstrapServers.setting_for(&layouts);
+        let servers = servers.replace("127.0.0.1", "localhost");
+        let node = |layout: &NodeLayout| Node::new(layout.id, layout.settings(&[&servers]), more);
+        Self { nodes: layouts.iter().map(node).collect() }
     }
 
     /// Starts one node without any configuration, not even an id.
@@ -538,8 +498,7 @@ impl CommandLine for Cluster {
 
 /// Builds `controller.quorum.voters` from these addresses, with ids starting at 1.
 pub fn voters_setting(addresses: impl IntoIterator<Item = String>) -> String {
-    let voters: Vec<String> = (1..).zip(addresses).map(|(id, at)| format!("{id}@{at}")).collect();
-    format!("controller.quorum.voters={}", voters.join(","))
+    FindBy::Voters.setting((1..).zip(addresses))
 }
 
 pub fn sorted_ids(ids: impl IntoIterator<Item = NodeId>) -> Vec<i32> {

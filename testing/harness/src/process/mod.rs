@@ -78,7 +78,7 @@ impl Process {
     /// Starts a broker using a command whose last word is the broker binary.
     pub fn launch(command: Command, directory: &Path, settings: &[&str]) -> Self {
         let mut process = Self::attempt(command, directory, settings);
-        let NodeAddresses { listeners, http } =
+        let NodeAddresses { listeners, http, .. } =
             process.node.wait_until_ready().expect("the broker starts");
         // Secure and controller-only nodes have no plaintext listener for clients.
         let names = ["PLAINTEXT", "SASL_SSL", "CONTROLLER"];

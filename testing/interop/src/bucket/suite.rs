@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use milena_programs::check::{CheckReporter, TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
+use milena_programs::milena::MilenaNode;
 use milena_programs::program::ExternalProgram;
 use serde_json::Value;
 
 use super::minio::{BUCKET, KEY_ID, Minio, SECRET};
 use super::relay::{Relay, StoreFault};
-use crate::milena::MilenaNode;
 
 const LIMIT: Duration = Duration::from_secs(120);
 /// The records that each step produces: about 2 MB, which fill several blocks.

@@ -1,28 +1,18 @@
 //! Starts a Milena node with a configuration.
 
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
+use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
-use std::sync::mpsc::{self, Receiver};
-use std::time::Duration;
 
 use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
-use milena_programs::node::NodeProcess;
-
-/// How long a node may take to start or to reject its configuration.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use milena_programs::milena::MilenaNode;
+use milena_programs::node::serve_command;
 
 /// Settings with the node's own ports and paths.
 pub type ResolvedSettings = Vec<(String, String)>;
 
 /// A node that was started; killed when it is dropped.
-pub struct StartedNode {
-    process: NodeProcess,
-    screen: Receiver<String>,
-    log: std::path::PathBuf,
-}
+pub struct StartedNode(MilenaNode);
 
 pub struct ServingNode {
     pub cluster: String,
@@ -40,63 +30,34 @@ impl StartedNode {
     ) -> TaskResult<Self> {
         let making = || TaskError::context(format!("cannot write into {}", directory.display()));
         fs::create_dir_all(directory).map_err(making())?;
-        let log = directory.join("log");
-        let mut command = Command::new(&place.binary);
+        let path = directory.join("server.properties");
+        let lines = Vec::from_iter(file.iter().map(|(key, value)| format!("{key}={value}\n")));
+        fs::write(&path, lines.concat()).map_err(making())?;
+        let mut command =
+            serve_command(&place.binary, "warn", (!file.is_empty()).then_some(&*path));
         for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("KAFKA_")) {
             command.env_remove(name);
         }
-        command.arg("serve").envs(environment.iter().map(|(name, value)| (name, value)));
-        if !file.is_empty() {
-            let path = directory.join("server.properties");
-            let lines: Vec<String> =
-                file.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
-            fs::write(&path, lines.concat()).map_err(making())?;
-            command.arg("--config").arg(path);
-        }
         // Kafka has no HTTP, so its configurations set no port for it.
-        command.args(["--set", "http.listeners=", "--log-level", "warn"]);
-        command.stdin(Stdio::null()).stderr(File::create(&log).map_err(making())?);
-        let running = || TaskError::context(format!("cannot run {}", place.binary.display()));
-        let (output, writer) = std::io::pipe().map_err(running())?;
-        let process = NodeProcess::spawn_with_output(&mut command, writer).map_err(running())?;
-        let (sender, screen) = mpsc::channel();
-        // The whole output is read, so that the node never writes to a closed pipe.
-        let lines = BufReader::new(output).lines().map_while(Result::ok);
-        std::thread::spawn(move || lines.for_each(|line| drop(sender.send(line))));
-        Ok(Self { process, screen, log })
+        command.envs(environment.iter().cloned()).args(["--set", "http.listeners="]);
+        MilenaNode::run(&mut command, &directory.join("node")).map(Self)
     }
 
-    pub fn wait_until_serving(&self) -> TaskResult<ServingNode> {
-        let mut serving = ServingNode { cluster: String::new(), address: String::new() };
-        while let Ok(line) = self.screen.recv_timeout(TIMEOUT) {
-            if let Some((_, cluster)) = line.split_once(" of cluster ") {
-                cluster.clone_into(&mut serving.cluster);
-            } else if let Some((_, address)) = line.split_once("  kafka ") {
-                let port = address.rsplit(':').next().unwrap_or_default();
-                serving.address = format!("localhost:{port}");
-            } else if line.contains("  started ") {
-                return Ok(serving);
-            }
-        }
-        Err(TaskError::new(format!("the node did not start:\n{}", self.log_text())))
+    pub fn wait_until_serving(&mut self) -> TaskResult<ServingNode> {
+        self.0.wait_until_ready()?;
+        let printed = self.0.printed.take().unwrap_or_default();
+        let port = printed.first.rsplit(':').next().unwrap_or_default();
+        Ok(ServingNode { cluster: printed.cluster_id, address: format!("localhost:{port}") })
     }
 
     /// Waits until the node exits without serving, and returns its error message.
     pub fn wait_for_startup_failure(mut self) -> TaskResult<String> {
-        if let Ok(line) = self.screen.recv_timeout(TIMEOUT) {
-            return Err(TaskError::new(format!("the node started: {line}")));
+        match (self.0.wait_until_ready(), self.0.process.exit_status()) {
+            (Ok(()), _) => Err(TaskError::new("the node started")),
+            (_, Ok(Some(status))) if status.success() => {
+                Err(TaskError::new("the node ended without an error"))
+            }
+            (Err(error), _) => Ok(error.to_string()),
         }
-        let ended = self
-            .process
-            .exit_status()
-            .map_err(TaskError::context("cannot get the state of the node"))?;
-        if ended.is_some_and(|status| status.success()) {
-            return Err(TaskError::new("the node ended without an error"));
-        }
-        Ok(self.log_text())
-    }
-
-    fn log_text(&self) -> String {
-        fs::read_to_string(&self.log).unwrap_or_default()
     }
 }

@@ -120,10 +120,10 @@ impl<'t> ConfigurationTrial<'t> {
         let start = |node: &ConfiguredNode| {
             StartedNode::start(self.place, &node.directory, &node.file, &node.environment)
         };
-        let started: Vec<StartedNode> = self.nodes.iter().map(start).collect::<TaskResult<_>>()?;
+        let mut started: Vec<_> = self.nodes.iter().map(start).collect::<TaskResult<_>>()?;
         let about = |failure: TaskError| TaskError::new(format!("{}: {failure}", self.name));
         let serving = started
-            .iter()
+            .iter_mut()
             .map(StartedNode::wait_until_serving)
             .collect::<TaskResult<Vec<ServingNode>>>();
         let serving = serving.map_err(about)?;

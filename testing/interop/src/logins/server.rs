@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use milena_programs::check::{CheckReporter, TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
+use milena_programs::milena::MilenaNode;
 use milena_programs::ports::free_ports;
 use milena_programs::program::ExternalProgram;
 use serde::Serialize;
@@ -14,7 +15,6 @@ use serde::Serialize;
 use super::table::{BY_PASSWORD, FORBIDDEN, LOGINS, Login, PASSWORD, TOPIC, USER};
 use crate::classes::{CONSUMER, PRODUCER, TOPICS};
 use crate::kafka::KafkaTools;
-use crate::milena::MilenaNode;
 
 /// How long a command may take.
 const LIMIT: Duration = Duration::from_secs(60);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use milena_programs::check::{CheckReporter, TaskError, TaskResult, poll_until};
 use milena_programs::environment::{ScratchDirectory, TestEnvironment};
+use milena_programs::layout::FindBy;
 use milena_programs::ports::free_ports;
 use milena_programs::program::ExternalProgram;
 use serde_json::Value;
@@ -50,7 +51,8 @@ impl<'c> MixedCluster<'c> {
             .zip(ports)
             .map(|((id, kind), ports)| MixedNode::new(id, kind, ports, scratch.path()))
             .collect();
-        let voters = nodes.iter().map(MixedNode::voter).collect::<Vec<_>>().join(",");
+        let voters =
+            FindBy::Voters.setting(nodes.iter().map(|it| (it.id, it.controller_address())));
         Ok(Self { tools, checks, place, nodes, voters, scratch })
     }
 

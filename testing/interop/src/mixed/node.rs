@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 
 use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
+use milena_programs::layout::NodeLayout;
+use milena_programs::milena::MilenaNode;
 
 use crate::kafka::{CLUSTER_ID, KafkaNode, KafkaTools};
-use crate::milena::MilenaNode;
 
 /// The feature level with which directories are formatted, which selects static voters.
 const FEATURES: [&str; 1] = ["kraft.version=0"];
@@ -92,11 +93,6 @@ impl MixedNode {
         format!("127.0.0.1:{}", self.ports.quorum)
     }
 
-    /// Returns the node's entry in `controller.quorum.voters`.
-    pub fn voter(&self) -> String {
-        format!("{}@{}", self.id, self.controller_address())
-    }
-
     pub fn is_running(&self) -> bool {
         self.process.is_some()
     }
@@ -108,20 +104,12 @@ impl MixedNode {
         tools: &KafkaTools,
         voters: &str,
     ) -> TaskResult {
-        let own = [
-            format!("node.id={}", self.id),
-            format!("controller.quorum.voters={voters}"),
-            "controller.listener.names=CONTROLLER".to_owned(),
-            format!(
-                "listeners=PLAINTEXT://{},CONTROLLER://{}",
-                self.address(),
-                self.controller_address()
-            ),
-        ];
-        let settings = own.iter().map(String::as_str).chain(SETTINGS);
+        let (broker, controller) = (Some(self.address()), Some(self.controller_address()));
+        let mut settings = NodeLayout { id: self.id, broker, controller }.settings(&SETTINGS);
+        settings.push(voters.to_owned());
         self.process = Some(match self.kind {
             BrokerKind::Kafka => {
-                let mut text = settings.collect::<Vec<_>>().join("\n");
+                let mut text = settings.join("\n");
                 text += "\nprocess.roles=broker,controller\n";
                 text += "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n";
                 text += &format!("log.dirs={}\n", self.data.display());
@@ -129,9 +117,8 @@ impl MixedNode {
                 NodeProcess::Kafka(KafkaNode::spawn(tools, &self.data, self.ports.client)?)
             }
             BrokerKind::Milena => {
-                let id = format!("cluster.id={CLUSTER_ID}");
-                let all: Vec<&str> = settings.chain([id.as_str()]).collect();
-                NodeProcess::Milena(MilenaNode::spawn(place, &self.data, self.ports.client, &all)?)
+                settings.push(format!("cluster.id={CLUSTER_ID}"));
+                NodeProcess::Milena(MilenaNode::spawn(&place.binary, &self.data, &settings)?)
             }
         });
         Ok(())

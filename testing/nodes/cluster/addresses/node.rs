@@ -11,7 +11,7 @@ use milena_harness::background::Background;
 use milena_harness::command::{CommandLine, milena_line, stdout};
 use milena_harness::files::copy_directory;
 use milena_harness::process::broker::until_some;
-use milena_harness::process::cluster::free_ports;
+use milena_harness::process::cluster::{NodeLayout, free_ports};
 use milena_harness::process::serve;
 
 pub struct Node {
@@ -49,10 +49,8 @@ impl Node {
 
     /// Returns the settings of a node whose controller has its own listener, and `more`.
     pub fn with_controller_listener(&self, id: usize, more: &[&str]) -> Vec<String> {
-        let (clients, controllers) = (self.address(), self.second_address());
-        let listeners = format!("listeners=PLAINTEXT://{clients},CONTROLLER://{controllers}");
-        let own = [&format!("node.id={id}"), &listeners, "controller.listener.names=CONTROLLER"];
-        own.iter().chain(more).map(|word| (*word).to_owned()).collect()
+        let (broker, controller) = (Some(self.address()), Some(self.second_address()));
+        NodeLayout { id: id as i32, broker, controller }.settings(more)
     }
 
     /// Starts a broker that joins `first`, and advertises this address.

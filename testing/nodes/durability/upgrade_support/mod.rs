@@ -5,7 +5,7 @@ use milena_harness::command::CommandLine;
 use milena_harness::files::unpack;
 use milena_harness::group_client::commit_request;
 use milena_harness::process::broker::{now_ms, produce_request, transactional_options, until_some};
-use milena_harness::process::cluster::{free_ports, voters_setting};
+use milena_harness::process::cluster::{FindBy, NodeLayout};
 use milena_harness::process::{Connection, Process};
 use milena_protocol::api::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use milena_protocol::api::delete_groups::DeleteGroupsRequest;
@@ -63,25 +63,10 @@ impl Fixture {
 
     /// Starts five brokers, of which the first three are voters.
     pub fn cluster(archive: &str) -> Self {
-        let ports = free_ports(8);
-        let voters = voters_setting(ports[5..].iter().map(|port| format!("127.0.0.1:{port}")));
-        let node = |id: usize| {
-            let (mut roles, mut listeners) =
-                ("broker", format!("PLAINTEXT://127.0.0.1:{}", ports[id - 1]));
-            if id <= 3 {
-                roles = "broker,controller";
-                listeners += &format!(",CONTROLLER://127.0.0.1:{}", ports[4 + id]);
-            }
-            let settings = vec![
-                format!("node.id={id}"),
-                format!("process.roles={roles}"),
-                format!("listeners={listeners}"),
-                "controller.listener.names=CONTROLLER".to_owned(),
-                voters.clone(),
-            ];
-            (id.to_string(), settings)
-        };
-        Self::open(archive, "input", (1..=5).map(node).collect())
+        let layouts = NodeLayout::on_loopback(1..=5, 1..=3).unwrap();
+        let voters = FindBy::Voters.setting_for(&layouts);
+        let nodes = layouts.iter().map(|node| (node.id.to_string(), node.settings(&[&voters])));
+        Self::open(archive, "input", nodes.collect())
     }
 
     fn open(archive: &str, topic: &'static str, nodes: Vec<(String, Vec<String>)>) -> Self {
