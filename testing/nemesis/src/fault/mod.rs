@@ -2,5 +2,6 @@
 
 pub mod catalog;
 pub mod contract;
+pub mod disk;
 pub mod process;
 pub mod schedule;

@@ -10,4 +10,4 @@ pub mod space;
 mod spec;
 
 pub use mounted::{FrozenVolume, Volume, empty_directory};
-pub use spec::{FileSystem, VolumeSpec};
+pub use spec::{DeviceKind, FileSystem, VolumeSpec};

@@ -14,7 +14,7 @@ use rustix::mount::{MountFlags, UnmountFlags, mount, mount_bind, unmount};
 use super::device::{LoopDevice, mount_tmpfs};
 use super::keeper::Keeper;
 use super::space::Space;
-use super::spec::{FileSystem, VolumeSpec};
+use super::spec::{DeviceKind, FileSystem, VolumeSpec};
 use crate::{namespace, tool};
 
 const FREEZE: &str = r#""$0" --freeze "$1" || exit; echo; read _; exec "$0" --unfreeze "$1""#;
@@ -65,7 +65,7 @@ impl Volume {
     /// Returns the pool of a thin volume. While it is full, writes to new blocks fail.
     pub fn pool(&self) -> io::Result<Space> {
         let pool = self.require_device()?.pool.clone().map(Space);
-        pool.ok_or_else(|| io::Error::other("the topology lacks the option thin-volumes"))
+        pool.ok_or_else(|| io::Error::other("the volume is not thin"))
     }
 
     pub fn freeze(&self) -> io::Result<FrozenVolume> {
@@ -94,6 +94,24 @@ impl Volume {
         self.detach()?;
         self.device = None;
         self.format_and_attach()
+    }
+
+    /// Moves the files to a new device, without deleted logs. The node must have stopped cleanly.
+    pub fn migrate(&mut self, kind: DeviceKind) -> io::Result<()> {
+        self.require_device()?;
+        let (data, archive) = (self.directory.clone(), self.directory.with_extension("tar"));
+        let tar = |options: &[&str]| {
+            tool::run(
+                tool::find("tar").arg("-f").arg(&archive).arg("-C").arg(&data).args(options),
+                "",
+            )
+        };
+        tar(&["--create", "--exclude=*-delete", "."])?;
+        self.spec = self.spec.on_device(kind);
+        self.replace()?;
+        tar(&["--extract"])?;
+        fs::remove_file(&archive)?;
+        self.space.sync()
     }
 
     fn require_device(&self) -> io::Result<&LoopDevice> {

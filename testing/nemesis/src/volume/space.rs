@@ -72,8 +72,10 @@ impl Space {
 
     /// Gives back what [`Self::leave`] and [`Self::fill`] have taken.
     pub fn free(&self) -> io::Result<()> {
-        fs::remove_file(self.0.join(BALLAST))?;
-        self.sync()
+        match fs::remove_file(self.0.join(BALLAST)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| self.sync()),
+        }
     }
 
     fn allocate_except(&self, kept_bytes: u64) -> io::Result<File> {

@@ -39,6 +39,17 @@ impl FromStr for FileSystem {
     }
 }
 
+/// A device that a scenario needs.
+#[derive(Clone, Copy, Debug)]
+pub enum DeviceKind {
+    Small,
+    Large,
+    /// For ext4 only.
+    Thin,
+    /// Sectors of 16 KiB, for XFS only.
+    LargeSectors,
+}
+
 /// The file system and the device of each data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VolumeSpec {
@@ -67,7 +78,7 @@ impl Default for VolumeSpec {
 }
 
 impl VolumeSpec {
-    /// Takes `file-system=`, `disk-mib=`, `sector-bytes=`, `slow-volumes` and `thin-volumes`.
+    /// Takes `file-system=`, `disk-mib=`, `sector-bytes=` and `slow-volumes`.
     pub fn parse(spec: &mut Spec) -> RunResult<Self> {
         let default = Self::default();
         let (name, mib) = (spec.take("file-system", String::new())?, spec.take("disk-mib", 0)?);
@@ -76,17 +87,28 @@ impl VolumeSpec {
             mib: if mib == 0 { default.mib } else { mib },
             sector_bytes: spec.take("sector-bytes", default.sector_bytes)?,
             is_slow: spec.take("slow-volumes", false)?,
-            is_thin: spec.take("thin-volumes", false)?,
+            is_thin: false,
             is_requested: !name.is_empty() || mib != 0,
         };
-        if parsed.is_thin && (parsed.is_slow || parsed.file_system != FileSystem::Ext4) {
-            return Err("thin volumes are ext4, and not slow".into());
-        }
         let needs_device = parsed.is_slow || parsed.sector_bytes != default.sector_bytes;
         if needs_device && parsed.file_system == FileSystem::Tmpfs {
             return Err("tmpfs has no device that could be slow or have sectors".into());
         }
         Ok(parsed)
+    }
+
+    /// Returns the same file system on another device.
+    pub(super) fn on_device(&self, kind: DeviceKind) -> Self {
+        let large = Self { file_system: self.file_system, ..Self::default() };
+        match (kind, self.file_system) {
+            // XFS needs at least 300 MB.
+            (DeviceKind::Small, FileSystem::Xfs) => Self { mib: 320, ..large },
+            (DeviceKind::Small, FileSystem::Btrfs) => Self { mib: 256, ..large },
+            (DeviceKind::Small, _) => Self { mib: 128, ..large },
+            (DeviceKind::Large, _) => large,
+            (DeviceKind::Thin, _) => Self { is_thin: true, ..large },
+            (DeviceKind::LargeSectors, _) => Self { sector_bytes: 16 << 10, ..large },
+        }
     }
 
     /// Returns whether any option was given.

@@ -11,6 +11,8 @@ use clap::ValueEnum;
 use milena_protocol::record::batch::{Batch, CRC_POSITION, HEADER_BYTES, LOG_OVERHEAD_BYTES};
 use milena_seeds::Rng;
 
+use crate::fault::disk::victim::{file_name, list};
+use crate::tool;
 use crate::topic_names::TOPIC;
 
 /// The files that a node can rebuild from its segments, by their extension or name.
@@ -21,6 +23,8 @@ const TIER_START_FILE: &str = "milena-tier-start";
 /// The directory of the metadata log.
 const METADATA_LOG: &str = "__cluster_metadata-0";
 
+/// The claim of damage after which any replica of a node may have lost records.
+const ALL_LOGS: &str = "all logs";
 /// Parts of the names of the files that a data directory has for all its logs.
 const STATE_FILES: [&str; 5] = ["marks", "-checkpoint", "witness", "write-buffer", "sync-journal"];
 /// How much of such a file is searched for a byte that is in use.
@@ -84,25 +88,22 @@ pub struct DamagedFiles {
     pub description: String,
 }
 
-/// Applies one of `damages` to the data directory of a stopped node, but to no log that `earlier`
-/// has hit on another node. Returns `None` if there is nothing to damage.
+/// Applies one of `damages` to the data directories of a stopped node, but to no log that is
+/// `claimed` on another node. Returns `None` if there is nothing to damage.
 pub fn inject(
-    data: &Path,
+    data: &[PathBuf],
     damages: &[Damage],
-    earlier: &[DamagedFiles],
+    claimed: &[String],
     random: &mut Rng,
 ) -> io::Result<Option<DamagedFiles>> {
-    let is_allowed = |damage: &&Damage| earlier.is_empty() || !damage.is_of_data_directory();
+    let is_allowed = |damage: &&Damage| claimed.is_empty() || !damage.is_of_data_directory();
     let damages: Vec<Damage> = damages.iter().filter(is_allowed).copied().collect();
     let Some(&damage) = damages.get(random.index(damages.len())) else { return Ok(None) };
     if damage.is_of_data_directory() {
         return damage_state_file(damage, data, random);
     }
-    let is_spared = |path: &Path| {
-        let has_hit = |replica: &Path| file_name(replica) == file_name(path);
-        earlier.iter().any(|it| it.replica.as_deref().is_none_or(has_hit))
-    };
-    let mut replicas = list(data)?;
+    let is_spared = |path: &Path| claimed.iter().any(|it| it == ALL_LOGS || it == file_name(path));
+    let mut replicas = list_all(data)?;
     replicas.retain(|path| is_target(path) && !is_spared(path));
     while !replicas.is_empty() {
         let directory = replicas.swap_remove(random.index(replicas.len()));
@@ -127,7 +128,7 @@ pub fn inject_everywhere(
     random: &mut Rng,
 ) -> io::Result<Vec<DamagedFiles>> {
     let damages: Vec<_> = damages.iter().copied().filter(|it| it.is_within_one_batch()).collect();
-    let mut partitions = data.first().map_or(Ok(Vec::new()), |first| list(first))?;
+    let mut partitions = list_all(data)?;
     partitions.retain(|path| path.is_dir() && is_dense(path));
     let Some(partition) = partitions.get(random.index(partitions.len())) else {
         return Ok(Vec::new());
@@ -165,10 +166,10 @@ fn choose_batch<T: Copy>(damage: Damage, batches: &[T], random: &mut Rng) -> T {
 
 fn damage_state_file(
     damage: Damage,
-    data: &Path,
+    data: &[PathBuf],
     random: &mut Rng,
 ) -> io::Result<Option<DamagedFiles>> {
-    let mut files = list(data)?;
+    let mut files = list_all(data)?;
     files.retain(|it| it.is_file() && STATE_FILES.iter().any(|part| file_name(it).contains(part)));
     let Some(file) = files.get(random.index(files.len())) else { return Ok(None) };
     let mut bytes = Vec::new();
@@ -218,7 +219,8 @@ fn apply(
         Damage::LinkDirectory => {
             let data = directory.parent().unwrap_or(directory);
             let elsewhere = data.with_file_name(format!("linked-{}", random.draw()));
-            fs::rename(directory, &elsewhere)?;
+            // The data directory may be a mount point.
+            tool::run(tool::find("mv").arg(directory).arg(&elsewhere), "")?;
             std::os::unix::fs::symlink(&elsewhere, directory)?;
         }
         Damage::FlipState | Damage::CutState | Damage::DeleteState => {}
@@ -240,18 +242,30 @@ impl DamagedFiles {
         Self { replica: Some(replica), description }
     }
 
-    /// Reads the replica's segments without the broker's code.
+    /// Returns what a second damage in the same round must spare.
+    pub fn claim(&self) -> String {
+        self.replica.as_deref().map_or(ALL_LOGS, file_name).to_owned()
+    }
+
+    /// Reads the replica's segments without the broker's code. `data` has the data directories of
+    /// all nodes.
     ///
     /// # Errors
     /// Reports the first invalid batch or missing offset. A running node can cause a transient
     /// error by changing a file.
-    pub fn verify(&self) -> io::Result<()> {
-        let Some(directory) = &self.replica else { return Ok(()) };
+    pub fn verify(&self, data: &[PathBuf]) -> io::Result<()> {
+        let Some(damaged) = &self.replica else { return Ok(()) };
+        // A deleted replica may return in another data directory of its node.
+        let is_own = |replica: &PathBuf| replica.ancestors().nth(2) == damaged.ancestors().nth(2);
+        let replicas = data.iter().map(|it| it.join(file_name(damaged))).filter(|it| it.is_dir());
+        let (own, others): (Vec<_>, Vec<_>) = replicas.partition(is_own);
+        let missing = || io::Error::other(format!("{} is missing", damaged.display()));
+        let directory = own.first().ok_or_else(missing)?;
         let (is_dense, segments) = (is_dense(directory), segments(directory)?);
-        // The earlier records of a tiered replica are in the bucket.
-        let first = segments.first().filter(|_| directory.join(TIER_START_FILE).exists());
-        let local_start = first.and_then(|it| file_name(it).strip_suffix(".log")?.parse().ok());
-        let mut next_offset: i64 = local_start.unwrap_or(0);
+        // Earlier records may be in the bucket, or may have expired.
+        let may_start_later = directory.join(TIER_START_FILE).exists()
+            || others.iter().any(|other| first_offset(other) > 0);
+        let mut next_offset = if may_start_later { first_offset(directory) } else { 0 };
         let mut epoch = 0;
         for segment in segments {
             let defect = |what: String| io::Error::other(format!("{}: {what}", segment.display()));
@@ -329,98 +343,14 @@ fn derived_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Lists a directory, sorted by name.
-fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(directory)?.map(|entry| Ok(entry?.path()));
-    let mut paths = entries.collect::<io::Result<Vec<_>>>()?;
-    paths.sort();
-    Ok(paths)
+fn first_offset(directory: &Path) -> i64 {
+    let first = segments(directory).unwrap_or_default().into_iter().next();
+    first.and_then(|it| file_name(&it).strip_suffix(".log")?.parse().ok()).unwrap_or(0)
 }
 
-fn file_name(path: &Path) -> &str {
-    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+fn list_all(data: &[PathBuf]) -> io::Result<Vec<PathBuf>> {
+    Ok(data.iter().map(|it| list(it)).collect::<io::Result<Vec<_>>>()?.concat())
 }
 
 #[cfg(test)]
-mod tests {
-    use milena_protocol::record::batch::{
-        ATTRIBUTES_POSITION, CRC_POSITION, LENGTH_POSITION, LOG_OVERHEAD_BYTES, MAGIC_POSITION,
-        crc32c,
-    };
-
-    use super::*;
-
-    /// Builds the header of a batch that covers one offset.
-    fn batch(offset: i64) -> Vec<u8> {
-        let mut bytes = vec![0; HEADER_BYTES];
-        let length = u32::try_from(HEADER_BYTES - LOG_OVERHEAD_BYTES).unwrap();
-        bytes[..LENGTH_POSITION].copy_from_slice(&offset.to_be_bytes());
-        bytes[LENGTH_POSITION..LOG_OVERHEAD_BYTES].copy_from_slice(&length.to_be_bytes());
-        bytes[MAGIC_POSITION] = 2;
-        let crc = crc32c(&bytes[ATTRIBUTES_POSITION..]);
-        bytes[CRC_POSITION..ATTRIBUTES_POSITION].copy_from_slice(&crc.to_be_bytes());
-        bytes
-    }
-
-    #[test]
-    fn a_replica_verifies_only_after_its_damage_is_undone() {
-        for damage in [Damage::FlipBaseOffset, Damage::EmptySegment, Damage::DeleteSegment] {
-            let data = tempfile::tempdir().unwrap();
-            let directory = data.path().join(format!("{TOPIC}-0"));
-            let write = |base: i64| {
-                let segment = directory.join(format!("{base:020}.log"));
-                fs::write(segment, [batch(base), batch(base + 1)].concat()).unwrap();
-            };
-            fs::create_dir(&directory).unwrap();
-            write(0);
-            let damaged =
-                inject(data.path(), &[damage], &[], &mut Rng::from_state(1)).unwrap().unwrap();
-            write(2);
-            assert!(damaged.verify().is_err(), "{}", damaged.description);
-            write(0);
-            damaged.verify().unwrap();
-        }
-    }
-
-    /// Writes a replica with four batches on each of three nodes, and returns their directories.
-    fn three_replicas(root: &Path) -> Vec<PathBuf> {
-        let data = ["1", "2", "3"].map(|node| root.join(node));
-        for directory in data.iter().map(|it| it.join(format!("{TOPIC}-0"))) {
-            fs::create_dir_all(&directory).unwrap();
-            fs::write(directory.join("0.log"), [0, 1, 2, 3].map(batch).concat()).unwrap();
-        }
-        data.to_vec()
-    }
-
-    #[test]
-    fn damage_to_all_replicas_leaves_two_copies_of_each_batch() {
-        for seed in 0..20 {
-            let root = tempfile::tempdir().unwrap();
-            let (data, mut random) = (three_replicas(root.path()), Rng::from_state(seed));
-            let damaged = inject_everywhere(&data, Damage::value_variants(), &mut random).unwrap();
-            let read = |it: &DamagedFiles| fs::read(it.replica.as_ref().unwrap().join("0.log"));
-            let logs: Vec<Vec<u8>> = damaged.iter().map(|it| read(it).unwrap()).collect();
-            let intact_copies = (0..4).map(|index| {
-                let is_intact = |log: &&Vec<u8>| {
-                    log.chunks(HEADER_BYTES).nth(index) == Some(&batch(index as i64)[..])
-                };
-                logs.iter().filter(is_intact).count()
-            });
-            let mut intact_copies: Vec<usize> = intact_copies.collect();
-            intact_copies.sort_unstable();
-            assert_eq!(intact_copies, [2, 2, 2, 3], "seed {seed}");
-        }
-    }
-
-    #[test]
-    fn a_second_damage_spares_what_the_first_has_hit() {
-        for first in [Damage::FlipBit, Damage::DeleteState] {
-            let root = tempfile::tempdir().unwrap();
-            let (data, mut random) = (three_replicas(root.path()), Rng::from_state(1));
-            data.iter().for_each(|it| fs::write(it.join("loss-witness"), "1").unwrap());
-            let earlier = [inject(&data[0], &[first], &[], &mut random).unwrap().unwrap()];
-            let second = inject(&data[1], Damage::value_variants(), &earlier, &mut random);
-            assert!(second.unwrap().is_none(), "{first:?}");
-        }
-    }
-}
+mod tests;

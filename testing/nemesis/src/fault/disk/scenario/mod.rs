@@ -1,0 +1,12 @@
+//! Faults that follow a script and check each step against the manual.
+//!
+//! Each moves a data directory to the device that it needs, with the topology's file system, and
+//! writes its own records. They run without workloads, for which those devices have no space.
+
+mod catalog;
+mod devices;
+mod full_cluster;
+mod full_node;
+mod setup;
+
+pub use catalog::SCENARIOS;
