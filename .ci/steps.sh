@@ -1,25 +1,75 @@
 # shellcheck shell=bash
-# Runs the steps of .ci/nightly, which sets MILENA_BIN, declares them and calls `main`.
+# Runs the steps that a script declares, and prints one table. A step that has passed does not run
+# again until its inputs change, so an interrupted run resumes. The script sets `logs`.
 
-logs=${NIGHTLY_LOGS:-target/nightly}
-run_limit=${NIGHTLY_SECONDS:-18000}
-names=()
-declare -A lanes limits commands
+usage="usage: $0 [--list] [--again] [--minutes N] [STEP...]
 
-lane() { current_lane=$1; }
+--list       prints the last result of each step, and runs none
+--again      also repeats the steps that have passed
+--minutes N  starts no further step after this time
+MILENA_BIN   a binary to test instead of the package"
+
+packaged=$PWD/target/dist/milena
+MILENA_BIN=$(realpath -m "${MILENA_BIN:-$packaged}")
+export MILENA_BIN packaged
+names=() widths=(1) current_inputs=package
+declare -A phases limits commands input_lists
+
+# phase N: the next steps start when the earlier ones have ended, and run N at a time.
+phase() { widths+=("$1"); }
+
+# inputs WORD...: what the next steps depend on: Git pathspecs, `package` for the binary, or `none`.
+# A step with the input `build` runs whenever any step does, and its failure ends the run.
+inputs() { current_inputs=$*; }
 
 # step NAME LIMIT_SECONDS COMMAND...: declares a step. A function must be exported.
 step() {
+  [[ -z ${phases[$1]-} ]] || { echo "there are two steps $1" >&2 && exit 2; }
   names+=("$1")
-  lanes[$1]=$current_lane limits[$1]=$2 commands[$1]=$(printf '%q ' "${@:3}")
+  phases[$1]=$((${#widths[@]} - 1)) limits[$1]=$2 input_lists[$1]=$current_inputs
+  commands[$1]=$(printf '%q ' "${@:3}")
 }
+
+# campaigns STAGE: prints the rows of the nemesis for a stage, except those that are known to fail.
+campaigns() {
+  awk -v RS= -v stage="\nstage = \"$1\"" '
+    index($0, stage) && !/\nknown-failure/ && match($0, /\[[a-z0-9-]+\]\n/) {
+      print substr($0, RSTART + 1, RLENGTH - 3)
+    }' testing/nemesis/campaigns.toml
+}
+
+build_package() { [[ $MILENA_BIN != "$packaged" ]] || env -u MILENA_BIN cargo xtask dist; }
+export -f build_package
 
 checksum() { if [[ -f $MILENA_BIN ]]; then sha256sum < "$MILENA_BIN" | cut -c -12; else echo -; fi; }
 
-# record NAME SECONDS RESULT
-record() { echo "| $1 | $(checksum) | $commit | $2 | $3 |" | tee "$logs/$1.result"; }
+# Prints a hash of a step's command and inputs, with uncommitted changes.
+fingerprint() {
+  local words
+  read -ra words <<< "${input_lists[$1]}"
+  {
+    echo "${commands[$1]}"
+    [[ " ${words[*]} " != *" package "* ]] || echo "$package"
+    git ls-files --stage -- "${words[@]}"
+    git diff -- "${words[@]}"
+    git ls-files -z --others --exclude-standard -- "${words[@]}" | xargs -0r sha256sum
+  } | sha256sum
+}
 
-has_passed() { grep -qsx "| $1 | $(checksum) | .* | passed |" "$logs/$1.result"; }
+is_build() { [[ ${input_lists[$1]} == build ]]; }
+is_current() { grep -qsxF "$(fingerprint "$1")" "${logs:?}/$1.result"; }
+has_passed() { grep -qs '| passed' "$logs/$1.result" && is_current "$1"; }
+# A script may replace this.
+is_due() { ! has_passed "$1"; }
+
+# record NAME FINGERPRINT SECONDS RESULT
+record() {
+  local row
+  row="| $1 | $(checksum) | $commit | $3 | $4 |"
+  printf '%s\n' "$row" "$2" > "$logs/$1.result"
+  echo "$row ${commands[$1]}|" >> "$logs/history.md"
+  echo "$row"
+}
 
 # Ends a process group, which has ten seconds to clean up.
 end_group() {
@@ -36,77 +86,86 @@ end_group() {
 on_signal() { trap "trap '' INT TERM HUP; set +e; $1; exit 1" INT TERM HUP; }
 
 run_step() {
-  local name=$1 began=$SECONDS limit=${limits[$1]} left=$((run_limit - SECONDS))
-  local niceness=0 result=passed
-  [[ ${lanes[$name]} != compute ]] || niceness=19
-  [[ ${lanes[$name]} == release ]] || limit=$((left < limit ? left : limit))
-  ((limit > 0)) || return 0
+  local name=$1 began=$SECONDS result=passed key missing
+  key=$(fingerprint "$name")
   echo "== $name (after $began s)"
-  on_signal "end_group \$!; record $name \$((SECONDS - began)) interrupted"
+  on_signal "end_group \$!; record $name '$key' \$((SECONDS - began)) interrupted"
   # `timeout` starts a process group. A background job would ignore the two signals.
-  env --default-signal=INT,QUIT timeout --kill-after 10 "$limit" \
-    nice -n "$niceness" bash -euo pipefail -c "${commands[$name]}" &> "$logs/$name.log" &
+  env --default-signal=INT,QUIT timeout --kill-after 10 "${limits[$name]}" \
+    bash -euo pipefail -c "${commands[$name]}" &> "$logs/$name.log" &
   wait $! || result=failed
-  [[ $result == passed ]] || ((SECONDS - began < limit)) || result="timed out"
+  [[ $result == passed ]] || ((SECONDS - began < limits[$name])) || result="failed: timeout"
   end_group $!
   trap - INT TERM HUP
-  [[ $result == passed ]] || tail -n 30 "$logs/$name.log"
-  record "$name" $((SECONDS - began)) "$result"
+  [[ $result == passed ]] || { tail -n 30 "$logs/$name.log" && echo "Repeat: ${commands[$name]}"; }
+  missing=$(sed -n 's/^UNAVAILABLE: \([^:]*\).*/ \1/p' "$logs/$name.log" | sort -u | paste -sd ,)
+  record "$name" "$key" $((SECONDS - began)) "$result${missing:+, without$missing}"
 }
 
-# Runs these lanes side by side, and the steps of each in order.
-run_lanes() {
-  local lane name
-  for lane in "$@"; do
-    for name in "${selected[@]}"; do
-      [[ ${lanes[$name]} != "$lane" ]] || has_passed "$name" || run_step "$name"
-    done &
+run_steps() {
+  local name phase=0
+  for name in "${selected[@]}"; do
+    ((phases[$name] == phase)) || wait
+    phase=${phases[$name]}
+    while (($(jobs -pr | wc -l) >= widths[phase])); do wait -n || true; done
+    ((SECONDS < minutes * 60)) || break
+    if is_build "$name"; then
+      run_step "$name" &
+      wait
+      has_passed "$name" || break
+      package=$(checksum)
+    elif is_due "$name"; then
+      run_step "$name" &
+    fi
   done
   wait
 }
 
-# Prints the table, and fails unless every step has passed on the current package.
+# Prints the table. Fails if a step has not passed, unless `--minutes` has left it for later.
 report() {
-  local name missing=()
+  local name failed=() pending=()
   printf '\n| Step | Package | Commit | Seconds | Result |\n| --- | --- | --- | --- | --- |\n'
   for name in "${selected[@]}"; do
-    cat "$logs/$name.result" 2> /dev/null || echo "| $name | - | - | - | not run |"
-    has_passed "$name" || missing+=("$name")
+    if is_current "$name"; then
+      head -n 1 "$logs/$name.result"
+      grep -q '| passed' "$logs/$name.result" || failed+=("$name")
+    else
+      echo "| $name | - | - | - | not run |" && pending+=("$name")
+    fi
   done
-  printf '\nThis run took %s s. The logs are in %s.\n' "$SECONDS" "$logs"
-  ((${#missing[@]} > 0)) || return 0
-  echo "Not passed on package $(checksum): ${missing[*]}. Add --continue to run only these."
-  return 1
+  echo
+  awk -v package="$package" '$1 == package { sum += $2; runs++ }
+    END { printf "Package %s: %d s in %d runs.\n", package, sum, runs }' "$logs/durations"
+  echo "${#failed[@]} steps failed, and ${#pending[@]} have not run. The logs are in $logs."
+  ((${#failed[@]} == 0 && (${#pending[@]} == 0 || SECONDS >= minutes * 60)))
+}
+
+finish() {
+  echo "$package $SECONDS" >> "$logs/durations"
+  report | tee "$logs/results.md"
 }
 
 main() {
-  local name is_release='' is_list='' continues='' named=''
-  for name in "$@"; do
-    case $name in
-      --release) is_release=1 ;;
+  local name is_list='' repeats='' named=''
+  minutes=1000000 selected=()
+  while (($# > 0)); do
+    case $1 in
       --list) is_list=1 ;;
-      --continue) continues=1 ;;
-      *)
-        [[ -n ${lanes[$name]-} ]] ||
-          { echo "there is no step $name; see $0 --release --list" >&2 && exit 2; }
-        named+=" $name "
-        ;;
+      --again) repeats=1 ;;
+      --minutes) [[ ${2-} =~ ^[1-9][0-9]*$ ]] || { echo "$usage" >&2 && exit 2; }; minutes=$2 && shift ;;
+      *) [[ -n ${phases[${1:--}]-} ]] || { echo "$usage" >&2 && exit 2; }; named+=" $1 " ;;
     esac
+    shift
   done
-  selected=()
   for name in "${names[@]}"; do
-    [[ -z $named || $named == *" $name "* ]] || continue
-    [[ ${lanes[$name]} == release && -z $is_release$named ]] || selected+=("$name")
+    if [[ -z $named || $named == *" $name "* ]] || is_build "$name"; then selected+=("$name"); fi
   done
-  [[ -z $is_list ]] || { printf '%s\n' "${selected[@]}" && exit; }
-
-  commit=$(git describe --always --dirty)
-  mkdir -p "$logs"
-  [[ -n $continues ]] || for name in "${selected[@]}"; do rm -f "$logs/$name.result"; done
-  on_signal "jobs -p | xargs -r kill 2> /dev/null; until wait; do :; done; report"
-  run_lanes build
-  run_lanes compute clients faults
-  run_lanes alone
-  run_lanes release
-  report | tee "$logs/results.md"
+  commit=$(git describe --always --dirty) package=$(checksum)
+  mkdir -p "$logs" && touch "$logs/durations"
+  [[ -z $is_list ]] || { report || true; exit; }
+  [[ -z $repeats ]] || for name in "${selected[@]}"; do rm -f "$logs/$name.result"; done
+  [[ -z $repeats || -n $named ]] || : > "$logs/durations"
+  on_signal "jobs -p | xargs -r kill 2> /dev/null; until wait; do :; done; finish"
+  run_steps
+  finish
 }

@@ -2,9 +2,8 @@
 # Measures every result of RESULTS.md on one binary, and keeps the logs in target/benches. It needs
 # root and an idle machine; see README.md.
 #
-# usage: benches/all.sh [--continue] [--list] [STEP...]
+# It skips the steps that have passed on the same binary; see --help.
 #
-# --continue       skips the steps that have passed on the same binary
 # MILENA_BIN       the binary to measure; the packaged one by default
 # BASELINE         the previous release, built the same way; `transactions` needs it, and `queues`
 #                  uses it
@@ -18,8 +17,7 @@ cd "$(dirname "$0")/.."
 . .ci/steps.sh
 
 logs=target/benches
-MILENA_BIN=$(realpath -m "${MILENA_BIN:-target/dist/milena}")
-[[ -x $MILENA_BIN || $* == *--list* ]] ||
+[[ -x $MILENA_BIN || $* =~ --list|--help ]] ||
   { echo "there is no binary $MILENA_BIN; run cargo xtask dist, or set MILENA_BIN" >&2 && exit 2; }
 export MILENA_BIN MILENA=$MILENA_BIN PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1
 export BENCH_PROGRAMS=${CARGO_TARGET_DIR:-target}/simulation BENCH_TOOLS=$PWD/$logs/tools
@@ -35,7 +33,7 @@ install_tools() {
   install_confluent_kafka "$BENCH_TOOLS/python"
   [[ -x $MINIO ]] || micromamba create --yes --quiet --prefix "$BENCH_TOOLS/minio" \
     --channel conda-forge minio-server=2025.01.20
-  # The build of the long tests, which .ci/nightly leaves behind.
+  # The build of the long tests, which .ci/search leaves behind.
   cargo build --workspace --profile simulation --features long,librdkafka --test golden \
     --bin={freeze,group,growth,nemesis,unusual}
   sync
@@ -105,11 +103,11 @@ bench_numenta() {
 }
 export -f install_tools bench_{startup,growth,groups,freezes,disk_waits,coordination,numenta}
 
-lane build
+inputs build
 step tools 3600 install_tools
 
 # In the order of RESULTS.md.
-lane alone
+inputs package
 step comparison 1500 env TABLES=comparison "${compare[@]}"
 step workloads 1500 env TABLES=workloads SYSTEMS=milena,kafka ROWS=A-time,C-reads,D,G \
   "${compare[@]}"
@@ -127,9 +125,7 @@ step startup 1200 bench_startup
 step dev 600 benches/dev.sh
 step growth 600 bench_growth
 step groups 600 bench_groups
-step kills 900 "$BENCH_PROGRAMS/nemesis" run --broker milena --network proxy --nodes 3 \
-  --faults kill --seconds 600 --rounds 60 --fault-seconds 0.3..1 --rest-seconds 0.2..0.8 \
-  --seed 300 --rate 2000 --movers 0
+step kills 900 "$BENCH_PROGRAMS/nemesis" run failover-times
 step freezes 600 bench_freezes "$logs/freezes"
 step disk-waits 1800 bench_disk_waits "$logs/disk-waits"
 step balancer 600 "$python" benches/balancer.py "$MILENA"

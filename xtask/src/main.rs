@@ -5,8 +5,6 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 use milena_programs::check::{TaskError, TaskResult};
-use milena_programs::environment::TestEnvironment;
-use milena_programs::packages;
 use xtask::{code_size, dist, elections, long_build, mutants, sim, tidy, upgrade};
 
 const USAGE: &str = "usage: cargo xtask COMMAND
@@ -14,7 +12,7 @@ const USAGE: &str = "usage: cargo xtask COMMAND
   test-long  all tests with all their seeds, crash points and models, and with librdkafka
              [ARGUMENTS OF cargo test]
   tool       a program of the long tests, optimized and with assertions
-             simulate-brokers|milena-fuzz|bucket-nemesis|mirror-nemesis [ARGUMENTS]
+             simulate-brokers|milena-fuzz|nemesis [ARGUMENTS]
   tidy       rules of the source tree that a program can check
   code-size  each crate's machine code in a release build, against its budget
   models     all models at their larger scope, as a table
@@ -24,9 +22,8 @@ const USAGE: &str = "usage: cargo xtask COMMAND
   dist       packages in target/dist: tarball, Debian package, container image, Helm chart
              [--binary FILE | --train] [--try]
              --try-source
-  nemesis    real nodes under faults; installs the jars of Apache Kafka first
-             kill9 [--rounds N] [--seed S] [--client librdkafka|java|go]…
-             run [--help] …
+  nemesis    real nodes under faults
+             list | run [ROW] [--help] | up [--help]
   upgrade    five brokers under load: upgrade from each release, rollback, feature levels
              [--binary COMMIT=FILE]… [--python FILE] [--rate N] [COMMIT…]
   mutants    in how many schedules the simulations find each planted bug
@@ -97,15 +94,12 @@ fn interop(root: &Path, arguments: &[String]) -> TaskResult {
     run(cargo.args(arguments))
 }
 
-/// Runs the nemesis on the broker that the interop suites test, with the jars that its Java
-/// producer needs, and the object store of `--tiered`.
+/// Runs the nemesis unoptimized, which reuses the build of the quick tests.
 fn nemesis(root: &Path, arguments: &[String]) -> TaskResult {
-    let place = TestEnvironment::of(root)?;
-    packages::kafka(&place)?;
-    if arguments.iter().any(|argument| argument == "--tiered") {
-        packages::minio(&place)?;
-    }
-    run(tool(root, "nemesis")?.env("MILENA_BIN", &place.binary).args(arguments))
+    let build = "build --workspace --features librdkafka --bin nemesis --test golden";
+    run(long_build::plain_cargo(root).args(build.split(' ')))?;
+    let xtask = std::env::current_exe().map_err(TaskError::context("cannot find xtask"))?;
+    run(Command::new(xtask.with_file_name("nemesis")).current_dir(root).args(arguments))
 }
 
 /// Runs the whole of every test of which `cargo test` runs a sample, and those that it leaves out.

@@ -1,5 +1,5 @@
 name: Install the tools
-description: Installs what .ci/run and .ci/nightly need into the image rust:1.95-bookworm.
+description: Installs what the scripts of .ci need into the image rust:1.95-bookworm.
 
 runs:
   using: composite
@@ -23,4 +23,4 @@ runs:
         apt-get update
         apt-get install -y --no-install-recommends \
           binutils btrfs-progs default-jdk-headless e2fsprogs iproute2 libssl-dev lz4 make maven \
-          jq nftables perl pkg-config procps python3-venv strace valgrind xfsprogs
+          jq libfaketime nftables perl pkg-config procps python3-venv strace valgrind xfsprogs
