@@ -27,7 +27,7 @@ pub fn run(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
         .current_dir(&place.sources("avro"))
         .run_for_stdout()?;
     ExternalProgram::new("cargo", LIMIT)
-        .args(["build", "--quiet", "--package", "milena-schemas", "--example", "avro_pairs"])
+        .args(["build", "--quiet", "--workspace", "--example", "avro_pairs"])
         .current_dir(&place.root)
         .run_for_stdout()?;
     ExternalProgram::new("java", LIMIT)

@@ -35,7 +35,7 @@ pub fn run(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
 /// Runs groups and transactions of the client through a program, since no command covers them.
 pub fn groups(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
     let cargo = || ExternalProgram::new("cargo", BUILD_LIMIT).current_dir(&target.place.root);
-    let example = ["--quiet", "--package=milena-client", "--example", "groups_and_transactions"];
+    let example = ["--quiet", "--workspace", "--example", "groups_and_transactions"];
     cargo().arg("build").args(example).run_for_stdout()?;
     let server = target.start("client-groups")?;
     let program = target.place.root.join("target/debug/examples/groups_and_transactions");

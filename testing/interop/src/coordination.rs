@@ -8,6 +8,8 @@ use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
 use milena_programs::program::ExternalProgram;
 
+use super::side_by_side;
+
 /// Curator's tests take the longest, most of it asleep.
 const LIMIT: Duration = Duration::from_secs(3600);
 const FOLDER: &str = "coordination";
@@ -39,11 +41,10 @@ fn on_one_and_three_nodes(
     name: &str,
     arguments: &[&str],
 ) -> TaskResult {
-    for nodes in ["--nodes=1", "--nodes=3"] {
-        checks.take_line(&format!("{name} {nodes}"));
-        script(place, name, &class_path(place)?)?.arg(nodes).args(arguments).run_checks(checks)?;
-    }
-    Ok(())
+    let clusters = [("one node", "--nodes=1"), ("three nodes", "--nodes=3")];
+    side_by_side::run(&clusters, checks, |nodes, checks| {
+        script(place, name, &class_path(place)?)?.arg(nodes).args(arguments).run_checks(checks)
+    })
 }
 
 fn script(place: &TestEnvironment, name: &str, class_path: &str) -> TaskResult<ExternalProgram> {

@@ -37,6 +37,7 @@ mod operator;
 mod rdkafka;
 mod records;
 mod server;
+mod side_by_side;
 mod suite;
 mod tier_rules;
 mod tools;

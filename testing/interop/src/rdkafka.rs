@@ -19,6 +19,7 @@ use milena_programs::program::{ExternalProgram, ProgramOutput};
 use serde_json::Value;
 
 use super::server::{TestTarget, TestedBroker};
+use super::side_by_side;
 
 /// How long one run may take.
 const LIMIT: Duration = Duration::from_secs(2400);
@@ -208,15 +209,11 @@ const ROUNDS: [LibrdkafkaTestRun; 3] = [
 /// When one fails, is skipped without a known reason, or does not exist.
 pub fn run(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     let tests = build_tests(place)?;
-    let scratch = place.scratch("librdkafka-own-tools")?;
-    link_tools(place, scratch.path())?;
-    let rounds = ROUNDS.iter().map(|round| round.run(place, &tests, scratch.path(), checks));
-    let failures: Vec<String> =
-        rounds.filter_map(Result::err).map(|failure| failure.to_string()).collect();
-    if failures.is_empty() {
-        return Ok(());
-    }
-    Err(TaskError::new(failures.join("\n")))
+    side_by_side::run(&ROUNDS.map(|round| (round.name, round)), checks, |round, checks| {
+        let scratch = place.scratch("librdkafka-own-tools")?;
+        link_tools(place, scratch.path())?;
+        round.run(place, &tests, scratch.path(), checks)
+    })
 }
 
 impl LibrdkafkaTestRun {
@@ -287,7 +284,7 @@ impl LibrdkafkaTestRun {
         let (held, rest): (Vec<TestSummaryRow>, Vec<TestSummaryRow>) =
             requested.partition(|it| it.state == PASSED);
         for verdict in &held {
-            checks.pass(&format!("librdkafka, {}: {}", self.name, verdict.name));
+            checks.pass(&format!("librdkafka: {}", verdict.name));
         }
         if rest.is_empty() && held.len() == self.expected_passes {
             return Ok(());
