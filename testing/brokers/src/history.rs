@@ -3,7 +3,12 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
+
+use milena_nemesis::history::schemas::SchemaOperation;
+use milena_nemesis::history::znodes::ZnodeEvent;
+use milena_nemesis::services::recorder::ServiceRecorder;
 
 /// A partition index.
 pub type PartitionNumber = i32;
@@ -30,30 +35,6 @@ impl RecordId {
     }
 }
 
-/// A successful operation on the znode: a read after a sync, or a compare-and-set that appends.
-#[derive(Clone, Debug)]
-pub struct ZnodeOperation {
-    /// The number of operations that had completed when this one began.
-    pub preceding_count: usize,
-    /// The version that a write required; `None` for a read.
-    pub expected_version: Option<i32>,
-    /// The znode's version after the operation.
-    pub version: i32,
-    /// The zxid of the response.
-    pub zxid: i64,
-    /// The znode's data after the operation.
-    pub data: Vec<u8>,
-}
-
-/// An acknowledged registration of a schema.
-#[derive(Clone, Debug)]
-pub struct Registration {
-    pub id: u32,
-    pub text: String,
-    /// Whether its subject is never deleted.
-    pub is_kept: bool,
-}
-
 /// Everything that clients observed during a run.
 #[derive(Debug, Default)]
 pub struct ClientObservations {
@@ -68,12 +49,8 @@ pub struct ClientObservations {
     /// The bounds on the log start offset of each partition of the copies: at least the offset
     /// confirmed to a client, and at most the offset that a client requested.
     pub trimmed: BTreeMap<PartitionNumber, (i64, i64)>,
-    /// The operations of all ZooKeeper clients, in the order of their completion.
-    pub znode: Vec<ZnodeOperation>,
-    /// The schemas that were registered, in the order of their acknowledgement.
-    pub registrations: Vec<Registration>,
-    /// The lookups of kept schemas: the id, and the text if it was found.
-    pub schema_lookups: Vec<(u32, Option<String>)>,
+    pub znodes: Arc<ServiceRecorder<ZnodeEvent>>,
+    pub schemas: Arc<ServiceRecorder<SchemaOperation>>,
     /// One line per event.
     pub transcript: Vec<String>,
     /// The duration of the run, in virtual time.
@@ -131,35 +108,12 @@ impl RunHistory {
         *earliest = start.max(*earliest);
     }
 
-    /// Returns the number of completed operations on the znode.
-    pub fn znode_operation_count(&self) -> usize {
-        self.0.borrow().znode.len()
+    pub fn znodes(&self) -> Arc<ServiceRecorder<ZnodeEvent>> {
+        Arc::clone(&self.0.borrow().znodes)
     }
 
-    /// Notes that a ZooKeeper client has completed an operation.
-    pub fn note_znode(&self, writer: usize, operation: ZnodeOperation) {
-        let ZnodeOperation { version, zxid, .. } = operation;
-        let verb = if operation.expected_version.is_some() { "writes" } else { "reads" };
-        self.note(None, format_args!("client {writer} {verb} znode version {version} at {zxid:x}"));
-        self.0.borrow_mut().znode.push(operation);
-    }
-
-    /// Notes that a node has acknowledged a schema.
-    pub fn registered(&self, node: usize, registration: Registration) {
-        self.note(None, format_args!("node {} registers schema {}", node + 1, registration.id));
-        self.0.borrow_mut().registrations.push(registration);
-    }
-
-    /// Returns the ids of the schemas that are never deleted, in the order of their registration.
-    pub fn kept_schema_ids(&self) -> Vec<u32> {
-        let seen = self.0.borrow();
-        seen.registrations.iter().filter(|it| it.is_kept).map(|it| it.id).collect()
-    }
-
-    /// Notes a node's response to a lookup by id.
-    pub fn looked_up(&self, node: usize, id: u32, text: Option<String>) {
-        self.note(None, format_args!("node {} looks up schema {id}", node + 1));
-        self.0.borrow_mut().schema_lookups.push((id, text));
+    pub fn schemas(&self) -> Arc<ServiceRecorder<SchemaOperation>> {
+        Arc::clone(&self.0.borrow().schemas)
     }
 
     pub fn into_observations(self) -> ClientObservations {

@@ -7,14 +7,16 @@ use std::time::Duration;
 
 use milena_broker::access::Requester;
 use milena_broker::api::Broker;
+use milena_nemesis::history::schemas::SchemaAction;
+use milena_nemesis::services::schema_client::{RegistryNodes, SchemaClient};
 use milena_schemas::registry::{HttpRequest, RegistryError, Response};
+use milena_seeds::Rng;
 use tokio::time::sleep;
 
-use crate::history::{Registration, RunHistory};
+use crate::history::RunHistory;
 use crate::progress::{REST, RunPhase, RunProgress};
 
-/// How long all nodes register the same schema, each in its own subject.
-const SCHEMA_PERIOD: Duration = Duration::from_millis(500);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The calls of one process.
 pub struct RegistryWorkload {
@@ -24,73 +26,52 @@ pub struct RegistryWorkload {
 }
 
 impl RegistryWorkload {
-    /// Changes schemas until the cluster has recovered, and then looks up all that were kept.
+    /// Changes schemas until the cluster has recovered, and then looks up all ids.
     pub async fn run(self, progress: RunProgress) -> Infallible {
         progress.wait_for(RunPhase::Faulty).await;
         self.broker.readiness.ready().await;
+        let now = turmoil::sim_elapsed().unwrap_or_default().as_micros() as u64;
+        let mut client = SchemaClient {
+            nodes: &self,
+            timeouts: vec![REQUEST_TIMEOUT],
+            random: Rng::new(now + self.node as u64),
+            history: self.history.schemas(),
+        };
         while progress.phase() < RunPhase::Recovered {
-            if let Err(error) = self.change_schemas().await {
-                let node = self.node + 1;
-                self.history.note(None, format_args!("node {node} fails a request: {error}"));
+            if let Some(id) = client.step(u64::MAX).await {
+                self.history
+                    .note(None, format_args!("node {} registers schema {id}", self.node + 1));
             }
             sleep(REST).await;
         }
-        for id in self.history.kept_schema_ids() {
-            while self.look_up(id).await.is_err() {
-                sleep(REST).await;
-            }
+        while client.audit(0, &[SchemaAction::ById]).await.is_none() {
+            sleep(REST).await;
         }
         progress.has_read_schemas[self.node].set(true);
         std::future::pending().await
     }
+}
 
-    async fn change_schemas(&self) -> Result<(), RegistryError> {
-        // Another node may have acknowledged it a moment ago.
-        if let Some(id) = self.history.kept_schema_ids().pop() {
-            self.look_up(id).await?;
-        }
-        let (node, now) = (self.node, turmoil::sim_elapsed().unwrap_or_default().as_millis());
-        let shared = format!("f{}", now / SCHEMA_PERIOD.as_millis());
-        self.register(&format!("/subjects/kept-{node}"), &shared, true).await?;
-        // This removes the highest id, which must not be assigned again.
-        let subject = format!("/subjects/deleted-{node}");
-        self.register(&subject, &format!("f{node}_{now}"), false).await?;
-        self.call("DELETE", &subject, "", "").await?;
-        self.call("DELETE", &subject, "permanent=true", "").await.map(drop)
+impl RegistryNodes for &RegistryWorkload {
+    fn count(&self) -> usize {
+        1
     }
 
-    /// Registers a record with one field. All of them are compatible.
-    async fn register(&self, path: &str, field: &str, is_kept: bool) -> Result<(), RegistryError> {
-        let field = format!(r#"{{"name":"{field}","type":"int","default":0}}"#);
-        let text = format!(r#"{{"type":"record","name":"R","fields":[{field}]}}"#);
-        let (path, body) = (format!("{path}/versions"), format!(r#"{{"schema":{text:?}}}"#));
-        if let Response::Schema(view) = self.call("POST", &path, "", &body).await?
-            && let Some(id) = view.id
-        {
-            self.history.registered(self.node, Registration { id, text, is_kept });
-        }
-        Ok(())
-    }
-
-    /// Fails only if the registry is unavailable.
-    async fn look_up(&self, id: u32) -> Result<(), RegistryError> {
-        let text = match self.call("GET", &format!("/schemas/ids/{id}"), "", "").await {
-            Ok(Response::Schema(view)) => view.schema,
-            Err(error) if error.status() >= 500 => return Err(error),
-            _ => None,
-        };
-        self.history.looked_up(self.node, id, text);
-        Ok(())
-    }
-
-    async fn call(
+    async fn request(
         &self,
+        _: usize,
         method: &str,
-        path: &str,
-        query: &str,
+        target: &str,
         body: &str,
-    ) -> Result<Response, RegistryError> {
-        call_registry(&self.broker, method, path, query, body).await
+    ) -> Option<(u16, String)> {
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let (status, body) = match call_registry(&self.broker, method, path, query, body).await {
+            Ok(response) => (200, String::from_utf8_lossy(&response.body()).into_owned()),
+            Err(error) => (error.status(), error.to_string()),
+        };
+        self.history
+            .note(None, format_args!("node {}: {method} {target}: {status}", self.node + 1));
+        Some((status, body))
     }
 }
 

@@ -83,8 +83,7 @@ fn check_run(
     });
     let logs = logs.collect::<Result<Vec<_>, _>>()?;
     check::acknowledged_records_survive(seen, &logs)?;
-    check::znode_is_linearizable(&seen.znode)?;
-    check::schemas_keep_their_ids(seen)?;
+    check::services(seen)?;
     ended.map_err(InvariantViolation)?;
     check::check(seen, &logs)
 }
@@ -169,7 +168,7 @@ fn start_clients(
     if plan::has_services(seed) {
         for writer in 0..ZNODE_WRITERS {
             let (progress, history) = run();
-            let client = clients::append_to_znode(writer, seed, bug, progress, history);
+            let client = clients::write_znode(writer, seed, bug, progress, history);
             hosts.add(format!("znode-writer-{writer}"), client);
         }
     }

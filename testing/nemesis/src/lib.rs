@@ -41,6 +41,7 @@ pub mod report;
 pub mod run;
 #[cfg(feature = "librdkafka")]
 pub mod runner;
+pub mod services;
 #[cfg(feature = "librdkafka")]
 pub mod soak;
 #[cfg(feature = "librdkafka")]

@@ -2,12 +2,11 @@
 
 mod copies;
 mod logs;
-mod schema_ids;
 mod violation;
-mod znode;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_nemesis::history::{schemas, znodes};
 use milena_protocol::ids::PartitionIndex;
 
 use crate::history::{ClientObservations, PartitionNumber, RecordId};
@@ -15,9 +14,17 @@ use crate::layout::{COPIES, PARTITIONS, READERS, TOPIC};
 use logs::PartitionLogs;
 pub use logs::{NodeLogs, logs};
 pub(crate) use logs::{RecordKind, kind};
-pub use schema_ids::schemas_keep_their_ids;
 pub use violation::InvariantViolation;
-pub use znode::znode_is_linearizable;
+
+/// Checks the histories of the ZooKeeper clients and of the schema registry.
+///
+/// # Errors
+/// Returns the first violation.
+pub fn services(seen: &ClientObservations) -> Result<(), InvariantViolation> {
+    let mut found = znodes::violations(&seen.znodes.events.lock(), false);
+    found.extend(schemas::violations(&seen.schemas.events.lock()));
+    found.into_iter().next().map_or(Ok(()), |first| Err(InvariantViolation(first)))
+}
 
 /// Checks all invariants.
 ///

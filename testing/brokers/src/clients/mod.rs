@@ -19,4 +19,4 @@ pub(crate) use copier::{Copier, GROUP as COPIER_GROUP};
 pub use records::{read, write};
 pub(crate) use watcher::{check_health, set_features};
 pub use watcher::{monitor_isr, watch};
-pub use zookeeper::append_to_znode;
+pub use zookeeper::write_znode;

@@ -2,8 +2,6 @@
 
 use std::process::Command;
 
-use milena_brokers::check::{schemas_keep_their_ids, znode_is_linearizable};
-use milena_brokers::history::{ClientObservations, Registration, ZnodeOperation};
 use milena_seeds::simulation::{Coverage, campaign};
 
 use crate::command::{run_seed, simulator};
@@ -60,49 +58,4 @@ fn replicas_move_and_znodes_change_between_faults() {
 fn schemas_are_registered_between_faults() {
     let seed = (0..40).find(|seed| milena_brokers::plan::has_registry(*seed)).unwrap();
     assert!(events_between_faults(seed).contains("registers schema"), "seed {seed}");
-}
-
-#[test]
-fn wrong_histories_of_the_znode_are_rejected() {
-    let operation = |preceding_count, expected_version, version, zxid, data: &str| ZnodeOperation {
-        preceding_count,
-        expected_version,
-        version,
-        zxid,
-        data: data.into(),
-    };
-    let after_write = |next| znode_is_linearizable(&[operation(0, Some(0), 1, 10, "a"), next]);
-    assert_eq!(after_write(operation(1, Some(1), 2, 11, "ab")), Ok(()));
-    assert_eq!(after_write(operation(0, None, 0, 9, "")), Ok(()), "a concurrent read");
-    for (next, expected) in [
-        (operation(0, Some(0), 1, 11, "b"), "wins twice"),
-        (operation(1, Some(1), 3, 11, "ab"), "another version"),
-        (operation(1, None, 0, 11, ""), "version goes back"),
-        (operation(1, None, 1, 9, "a"), "zxid goes back"),
-        (operation(1, None, 1, 11, "b"), "is lost"),
-    ] {
-        assert!(after_write(next).unwrap_err().0.contains(expected), "{expected}");
-    }
-}
-
-#[test]
-fn wrong_histories_of_schemas_are_rejected() {
-    let check = |second: (u32, &str), found: Option<&str>| {
-        let registration =
-            |(id, text): (u32, &str)| Registration { id, text: text.into(), is_kept: true };
-        schemas_keep_their_ids(&ClientObservations {
-            registrations: vec![registration((1, "a")), registration(second)],
-            schema_lookups: vec![(1, found.map(str::to_owned))],
-            ..ClientObservations::default()
-        })
-    };
-    assert_eq!(check((2, "b"), Some("a")), Ok(()));
-    for (second, found, expected) in [
-        ((1, "b"), Some("a"), "two schemas"),
-        ((2, "a"), Some("a"), "two ids"),
-        ((2, "b"), Some("b"), "not served"),
-        ((2, "b"), None, "not served"),
-    ] {
-        assert!(check(second, found).unwrap_err().0.contains(expected), "{expected}");
-    }
 }

@@ -7,3 +7,5 @@ pub mod model;
 pub mod operation;
 pub mod queue;
 pub mod recorder;
+pub mod schemas;
+pub mod znodes;

@@ -11,6 +11,8 @@ pub const WORKLOADS: &[(&str, &str, Create)] = &[
     ("records", "Producers, transactions and consumers on one topic.", super::records::create),
     ("transactions", "Transactions that also commit offsets.", super::records::create),
     ("groups", "Groups of both protocols, with changing members.", super::records::create),
+    ("znodes", "ZooKeeper clients with a register, watches and a lock.", super::znodes::create),
+    ("schemas", "Registers, deletes and reads schemas.", super::schemas::create),
     ("table", "Transactions that set and delete keys of a compacted topic.", super::table::create),
     ("churn", "Creates, writes and deletes topics.", super::churn::create),
     ("balancer", "Empties a broker, which the balancer must fill.", super::balancer::create),

@@ -3,3 +3,5 @@
 mod growth;
 mod histories;
 mod queues;
+mod schemas;
+mod znodes;
