@@ -14,7 +14,8 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from ensemble import Ensemble, Server, argument_parser, running, until
+from ensemble import Ensemble, argument_parser, port_of, running
+from launcher import Node, until
 from wire import SEQUENTIAL, Op, Request, Session, create, encode
 
 VALUE = bytes(100)
@@ -47,8 +48,8 @@ def cpu_seconds_without_jit(ensemble: Ensemble) -> float:
     return cpu_seconds(ensemble) - compiling
 
 
-def connect_all(sessions: list[Session], servers: list[Server]) -> list[Session]:
-    ports = itertools.cycle(server.port for server in servers)
+def connect_all(sessions: list[Session], servers: list[Node]) -> list[Session]:
+    ports = itertools.cycle(port_of(server) for server in servers)
     for start in range(0, len(sessions), CONCURRENT_HANDSHAKES):
         batch = sessions[start : start + CONCURRENT_HANDSHAKES]
         for session in batch:
@@ -132,7 +133,7 @@ def fail_over(ensemble: Ensemble, fault: str, others: list[Session]) -> tuple[fl
     """Returns the pause, and the time until the other sessions have resumed too."""
     leader = ensemble.leader()
     survivors = [server for server in ensemble.servers if server is not leader]
-    ports = itertools.cycle(server.port for server in survivors)
+    ports = itertools.cycle(port_of(server) for server in survivors)
     writer = Session(40).connect(next(ports), 2)
     start = time.monotonic()
     if fault == "kill":

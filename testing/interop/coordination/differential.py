@@ -8,7 +8,7 @@ import random
 import sys
 from typing import Any
 
-from ensemble import argument_parser, running
+from ensemble import argument_parser, port_of, running
 from wire import OPEN_ACL, Acl, Long, Op, Request, Session, Stat
 
 SESSIONS = 3
@@ -200,7 +200,7 @@ def main() -> None:
     arguments = parser.parse_args()
     oracle = argparse.Namespace(server="apache", nodes=1, class_path=arguments.class_path)
     with running(arguments) as milena, running(oracle) as apache:
-        ports = [[server.port for server in each.servers] for each in (milena, apache)]
+        ports = [[port_of(server) for server in each.servers] for each in (milena, apache)]
         seeds = range(arguments.seed, arguments.seed + arguments.sequences)
         differing = [seed for seed in seeds if not compare(seed, arguments.steps, ports)]
     if differing:

@@ -4,11 +4,10 @@ It relays the file's client port to one of ZOOKEEPER_SERVERS, and empties the tr
 """
 
 import os
-import signal
 import sys
 from pathlib import Path
 
-from relay import Relay
+from relay import relay
 from wire import Op, Request, Session
 
 
@@ -30,8 +29,7 @@ def main() -> None:
         session.call(Request(Op.AUTH, (0, "digest", "super:test")))
         delete_children(session, "")
         session.close()
-    Relay(int(settings["clientPort"]), ports[server_id % len(ports)])
-    signal.pause()
+    relay(int(settings["clientPort"]), ports[server_id % len(ports)])
 
 
 if __name__ == "__main__":

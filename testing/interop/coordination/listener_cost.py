@@ -2,44 +2,29 @@
 
 import re
 import statistics
-import subprocess
-import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Iterator
-from pathlib import Path
 
-from ensemble import Server, argument_parser, free_port, serve_command, until
+from ensemble import argument_parser
+from launcher import Cluster, scratch_directory, until
 
 
 def measure(binary: str, has_listener: bool, seconds: int) -> Iterator[tuple[str, float]]:
-    port = free_port()
-    with tempfile.TemporaryDirectory(prefix="listener-") as directory:
-        settings = [f"log.dirs={directory}/data", f"listeners=PLAINTEXT://127.0.0.1:{port}"]
-        settings += ["http.listeners=", *["milena.zookeeper.listeners=127.0.0.1:0"] * has_listener]
-        node = Server(port, serve_command(binary, settings), Path(directory, "log"))
-        try:
-            started = until("it starts", lambda: re.search(r"took_ms=(\d+)", node.log.read_text()))
-            yield "start ms", float(started[1])
-            time.sleep(1)
-            yield "idle anonymous KiB", node.anonymous_bytes() / 1024
-            before = node.cpu_seconds()
-            produce = [binary, "bench", "produce", f"--bootstrap=127.0.0.1:{port}", "--prepared=1"]
-            subprocess.run([*produce, f"--seconds={seconds}"], capture_output=True, check=True)
-            used = node.cpu_seconds() - before
-            describe = [
-                binary,
-                "topic",
-                "describe",
-                f"--bootstrap=127.0.0.1:{port}",
-                "milena-bench",
-            ]
-            report = subprocess.run(describe, capture_output=True, check=True, text=True).stdout
-            requests = int(report.split("offsets")[1].split()[0].replace(",", ""))
-            yield "produce requests per second", requests / seconds
-            yield "CPU µs per produce request", used / requests * 1e6
-        finally:
-            node.kill()
+    with scratch_directory() as directory, Cluster(binary, directory) as cluster:
+        settings = {"milena.zookeeper.listeners": "127.0.0.1:0"} if has_listener else {}
+        node = cluster.serve(1, settings)
+        started = until("it starts", lambda: re.search(r"took_ms=(\d+)", node.log.read_text()))
+        yield "start ms", float(started[1])
+        time.sleep(1)
+        yield "idle anonymous KiB", node.anonymous_bytes() / 1024
+        before = node.cpu_seconds()
+        cluster.run(f"bench produce --prepared=1 --seconds={seconds}")
+        used = node.cpu_seconds() - before
+        report = cluster.run("topic describe milena-bench")
+        requests = int(report.split("offsets")[1].split()[0].replace(",", ""))
+        yield "produce requests per second", requests / seconds
+        yield "CPU µs per produce request", used / requests * 1e6
 
 
 def main() -> None:

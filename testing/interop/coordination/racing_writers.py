@@ -71,9 +71,9 @@ def kill_leaders(ensemble: Ensemble, admin: AdminClient, kills: int) -> None:
     for _ in range(kills):
         wait_for_wins()
         [leader] = until("all replicas are in sync", leader_with_all_replicas)
-        ensemble.servers[leader].kill()
+        ensemble.nodes[leader].kill()
         wait_for_wins()
-        ensemble.servers[leader].start()
+        ensemble.nodes[leader].start()
 
 
 def read_log(settings: dict[str, str]) -> list[tuple[str, int]]:
@@ -105,11 +105,11 @@ def main() -> None:
     parser.add_argument("--kills", type=int, default=6)
     arguments = parser.parse_args()
     with running(arguments) as ensemble, ThreadPoolExecutor(len(CODECS) + 1) as pool:
-        settings = {"bootstrap.servers": ensemble.bootstrap, "log_level": "0"}
+        settings = {"bootstrap.servers": ensemble.address(), "log_level": "0"}
         admin = AdminClient(dict(settings))
         config = {"milena.conditional.append": "required", "min.insync.replicas": "2"}
         admin.create_topics([NewTopic(TOPIC, 1, arguments.nodes, config=config)])[TOPIC].result()
-        command = [*JAVA, "-cp", arguments.class_path, "RacingWriters", ensemble.bootstrap, TOPIC]
+        command = [*JAVA, "-cp", arguments.class_path, "RacingWriters", ensemble.address(), TOPIC]
         java = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         assert java.stdin and java.stdout
         tasks = [pool.submit(collect, java.stdout)]

@@ -9,7 +9,7 @@ from .plugin import Session
 
 def pytest_configure(config: Any) -> None:
     session = Session(config)
-    os.environ.update(BROKERS=session.cluster.bootstrap, SR_URL=session.cluster.urls[0])
+    os.environ.update(BROKERS=session.cluster.address(), SR_URL=session.cluster.urls[0])
 
     module = "confluent_kafka.schema_registry._sync.schema_registry_client"
     client = importlib.import_module(module)._RestClient

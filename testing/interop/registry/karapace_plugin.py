@@ -66,7 +66,7 @@ class KarapaceSession(Session):
 
 def pytest_configure(config: Any) -> None:
     session = KarapaceSession(config)
-    config.option.kafka_bootstrap_servers = session.cluster.bootstrap.split(",")
+    config.option.kafka_bootstrap_servers = session.cluster.address().split(",")
     config.option.registry_url = session.cluster.urls[0]
 
     module = importlib.import_module("karapace.core.client")

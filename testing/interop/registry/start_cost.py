@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from launcher import Process, until
 
 from .api import Api, avro_schema
-from .cluster import TOPIC, Cluster, Node, running
+from .cluster import TOPIC, Cluster, end_offset, running
 from .table import print_header, print_row, summary
 
 VERSIONS = 10
@@ -39,8 +39,9 @@ def memory_mib(process: Process) -> list[float]:
     return [process.resident_bytes() / 2**20, process.anonymous_bytes() / 2**20]
 
 
-def measure_restart(node: Node, count: int, has_listener: bool) -> list[float]:
+def measure_restart(cluster: Cluster, count: int, has_listener: bool) -> list[float]:
     """Returns the ms until Kafka clients and the registry are served, and the memory."""
+    node, url = cluster.nodes[1], cluster.urls[0]
     node.stop()
     started_at = time.monotonic()
     node.start()
@@ -49,7 +50,7 @@ def measure_restart(node: Node, count: int, has_listener: bool) -> list[float]:
         until("the node has started", is_ready, pause=0.002)
         return (time.monotonic() - started_at) * 1000
 
-    conditions = [lambda: node.end_offset(30), *[serves_id(node.url, count)] * has_listener]
+    conditions = [lambda: end_offset(node, 30), *[serves_id(url, count)] * has_listener]
     with ThreadPoolExecutor() as pool:
         return [*pool.map(milliseconds_until, conditions), *memory_mib(node)]
 
@@ -72,12 +73,13 @@ def report(arguments: argparse.Namespace) -> None:
     for count in arguments.schemas or [10_000, 100_000]:
         with running(arguments.binary, 1, None) as cluster:
             write_schemas(cluster, count)
-            node = cluster.nodes[0]
             for name, has_listener in [("Milena, listener off", False), ("Milena", True)]:
                 if has_listener:
-                    node.restart_with_listener()
-                    until("the registry has started", serves_id(node.url, count))
-                runs = [measure_restart(node, count, has_listener) for _ in range(arguments.rounds)]
+                    cluster.restart_with_listener(1)
+                    until("the registry has started", serves_id(cluster.urls[0], count))
+                runs = [
+                    measure_restart(cluster, count, has_listener) for _ in range(arguments.rounds)
+                ]
                 cells = [summary(samples) for samples in zip(*runs, strict=True)]
                 if not has_listener:
                     cells.insert(1, "")

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from launcher import check, until
 
 from .api import Api, Json, avro_schema
-from .cluster import Cluster, argument_parser, running
+from .cluster import Cluster, argument_parser, end_offset, running
 from .shop import SHOPS
 
 
@@ -101,13 +101,13 @@ def comparable(version: Json) -> Json:
 
 
 def check_writes_are_rejected(cluster: Cluster) -> None:
-    def end_offset() -> int:
+    def high_watermark() -> int:
         return until(
             "`_schemas` has a leader",
-            lambda: next(filter(None, (node.end_offset() for node in cluster.nodes)), None),
+            lambda: next(filter(None, map(end_offset, cluster.nodes.values())), None),
         )
 
-    before = end_offset()
+    before = high_watermark()
     writes = [
         ("POST", "/subjects/rejected/versions", avro_schema("rejected")),
         ("DELETE", "/subjects/shared", None),
@@ -119,7 +119,7 @@ def check_writes_are_rejected(cluster: Cluster) -> None:
         responses = [Api(url).request(*write) for write in writes]
         accepted = [it for it in responses if it.status < 400 or "error_code" not in it.body]
         check(f"{url} rejects writes while Karapace is active: {responses[0]}", [], accepted)
-    check("the rejected writes appended nothing", before, end_offset())
+    check("the rejected writes appended nothing", before, high_watermark())
 
 
 def main() -> None:
@@ -132,8 +132,8 @@ def main() -> None:
         theirs.call("PUT", "/config", {"compatibility": "FULL"})
         ledger.write_everything(theirs, "karapace")
 
-        for node in cluster.nodes:
-            node.restart_with_listener()
+        for node in cluster.ids:
+            cluster.restart_with_listener(node)
             cluster.wait_until_healthy()
         cluster.wait_until_serving()
         karapace.wait_until_leading()

@@ -66,14 +66,14 @@ def measure(
     cluster: Cluster, size: int, codec: str, batch_bytes: int, rounds: int
 ) -> dict[str, list[float]]:
     """Returns the nanoseconds per record of each mode and round."""
-    node, api = cluster.nodes[0], Api(cluster.urls[0])
+    node, api = cluster.nodes[1], Api(cluster.urls[0])
     topics = {mode: f"{mode}-{size}-{codec}-{batch_bytes}" for mode in MODES}
     for mode, topic in topics.items():
         cluster.run(f"topic create {topic} {MODES[mode]}")
         schema_id = api.register(f"{topic}-value", avro_schema(*FIELDS))
     contents = list(itertools.islice(values(schema_id, size), batch_bytes // size))
     batch, requests = record_batch(contents, codec), TURN_BYTES // batch_bytes
-    connection = Connection(node.port)
+    connection = Connection(node.ports["PLAINTEXT"])
     until(
         "the topics accept valid records",
         lambda: not any(connection.produce(topic, batch) for topic in topics.values()),

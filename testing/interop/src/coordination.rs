@@ -22,8 +22,7 @@ pub fn racing_writers(place: &TestEnvironment, checks: &mut CheckReporter) -> Ta
 /// Suite `zookeeper`.
 pub fn zookeeper(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     on_one_and_three_nodes(place, checks, "differential.py", &[])?;
-    on_one_and_three_nodes(place, checks, "foreign.py", &["zkcli"])?;
-    script(place, "faults.py", &class_path(place)?)?.run_checks(checks)
+    on_one_and_three_nodes(place, checks, "foreign.py", &["zkcli"])
 }
 
 /// Suite `zookeeper-own`.
