@@ -51,6 +51,8 @@ pub mod tool;
 #[cfg(feature = "librdkafka")]
 pub mod topic_names;
 #[cfg(feature = "librdkafka")]
+pub mod up;
+#[cfg(feature = "librdkafka")]
 pub mod volume;
 #[cfg(feature = "librdkafka")]
 pub mod workload;

@@ -10,6 +10,7 @@ use milena_nemesis::error::RunResult;
 use milena_nemesis::history::check::verdict::HistoryVerdict;
 use milena_nemesis::history::file;
 use milena_nemesis::run::Run;
+use milena_nemesis::up::{self, UpArguments};
 use milena_nemesis::{fault, workload};
 
 /// Runs real brokers under faults, and checks what their clients saw.
@@ -17,6 +18,8 @@ use milena_nemesis::{fault, workload};
 enum Command {
     /// Run a campaign. Exits with 2 after a violation, and with 1 if it cannot start.
     Run(Box<Campaign>),
+    /// Start a topology, and run a shell or a command as its client. Exits with 2 if that fails.
+    Up(UpArguments),
     /// Validate and list the rows, workloads and faults.
     List,
     /// Check a history of records that a failed run has left.
@@ -28,6 +31,7 @@ enum Command {
 fn main() -> ExitCode {
     let outcome = match Command::parse() {
         Command::Run(campaign) => run(*campaign),
+        Command::Up(arguments) => up::run(&arguments),
         Command::List => list(),
         Command::Check { file } => file::read(&file).map_err(Into::into).map(|history| {
             let verdict = HistoryVerdict::of(&history);

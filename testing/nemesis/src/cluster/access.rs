@@ -73,15 +73,33 @@ impl ClusterAccess {
     /// With `--secure`, until the first node has written the credentials.
     pub fn administrator(&self, members: &NodeProcesses) -> RunResult<Self> {
         let Some(security) = &members.options().security else { return Ok(self.clone()) };
-        let (password, ca) = if security.has_built_in_ca {
-            let mut directories = members.nodes().iter().map(ClusterNode::data);
-            directories.find_map(|it| read_generated(&it)).ok_or("no node has admin.properties")?
-        } else {
-            (secure::password_of(ADMINISTRATOR), security.external_ca())
-        };
         let ca_file = self.file_stem.with_extension("pem");
-        fs::copy(ca, &ca_file)?;
+        let password = if security.has_built_in_ca {
+            let first = &members.nodes()[0];
+            self.trust_cas_of(first)?;
+            generated_password(first).ok_or("the first node has no admin.properties")?
+        } else {
+            fs::copy(security.external_ca(), &ca_file)?;
+            secure::password_of(ADMINISTRATOR)
+        };
         self.with_credentials(Some(Credentials { user: ADMINISTRATOR.into(), password, ca_file }))
+    }
+
+    /// Gives all clients of a cluster with `--secure` the CAs that a node trusts now. A running Java
+    /// client does not notice, and works for three rotations.
+    pub fn trust_cas_of(&self, node: &ClusterNode) -> io::Result<()> {
+        let cas = fs::read_to_string(node.data().join("authority.pem"))?;
+        fs::create_dir_all(self.ca_directory())?;
+        for ca in cas.split_inclusive("-----END CERTIFICATE-----\n") {
+            let hash = tool::output(tool::find("openssl").args(["x509", "-noout", "-hash"]), ca)?;
+            secure::write_private(&self.ca_directory().join(format!("{}.0", hash.trim())), ca)?;
+        }
+        secure::write_private(&self.file_stem.with_extension("pem"), &cas)
+    }
+
+    /// librdkafka reads a CA file only once, but searches a directory for each unknown issuer.
+    fn ca_directory(&self) -> PathBuf {
+        self.file_stem.with_extension("cas")
     }
 
     fn with_credentials(&self, credentials: Option<Credentials>) -> RunResult<Self> {
@@ -173,8 +191,10 @@ impl ClusterAccess {
 
     pub fn librdkafka_properties(&self) -> Vec<(String, String)> {
         self.properties(|Credentials { user, password, ca_file }| {
+            let directory = self.ca_directory();
+            let cas = if directory.exists() { &directory } else { ca_file };
             [
-                ("ssl.ca.location", ca_file.display().to_string()),
+                ("ssl.ca.location", cas.display().to_string()),
                 ("sasl.username", user.clone()),
                 ("sasl.password", password.clone()),
             ]
@@ -306,9 +326,7 @@ pub fn write_properties(path: &Path, properties: &[(String, String)]) -> io::Res
     secure::write_private(path, &lines.concat())
 }
 
-/// Returns the password and the CA that `--secure` has generated in a data directory.
-fn read_generated(data: &Path) -> Option<(String, PathBuf)> {
-    let text = fs::read_to_string(data.join("admin.properties")).ok()?;
-    let (password, _) = text.split_once("password=\"")?.1.split_once('"')?;
-    Some((password.to_owned(), data.join("authority.pem")))
+fn generated_password(node: &ClusterNode) -> Option<String> {
+    let text = fs::read_to_string(node.data().join("admin.properties")).ok()?;
+    Some(text.split_once("password=\"")?.1.split_once('"')?.0.to_owned())
 }

@@ -45,6 +45,11 @@ impl LaunchOptions {
         self.security.as_ref().is_some_and(|security| security.has_built_in_ca)
     }
 
+    /// With `--secure`, a new node can only join with a token.
+    fn quorum_of(&self, node: &ClusterNode) -> QuorumKind {
+        if self.has_built_in_ca() && node.is_new() { QuorumKind::Join } else { self.quorum }
+    }
+
     /// Returns the settings of the listeners that only Milena has.
     fn service_settings(&self, node: &ClusterNode) -> Vec<String> {
         let url = |port| node.url(port, self.security.is_some());
@@ -135,10 +140,11 @@ impl NodeProcesses {
         if let Some(lines) = self.own_settings.get(&node.id) {
             return fs::write(node.properties(), lines.join("\n"));
         }
-        let LaunchOptions { broker, quorum, security, settings, .. } = &self.options;
+        let LaunchOptions { broker, security, settings, .. } = &self.options;
         let services = broker.milena_binary().map(|_| self.options.service_settings(node));
         let more = [services.unwrap_or_default(), settings.clone()].concat();
-        let text = properties::text(node, &self.nodes, *quorum, security.as_ref(), &more);
+        let quorum = self.options.quorum_of(node);
+        let text = properties::text(node, &self.nodes, quorum, security.as_ref(), &more);
         fs::write(node.properties(), text)
     }
 
@@ -166,6 +172,13 @@ impl NodeProcesses {
             self.rolled_back.insert(id);
         } else {
             self.rolled_back.remove(&id);
+        }
+    }
+
+    /// Gives a broker the controller role from its next start on, or takes it away.
+    pub fn set_controller(&mut self, id: NodeId, is_controller: bool) {
+        for node in self.nodes.iter_mut().filter(|node| node.id == id) {
+            node.is_controller = is_controller;
         }
     }
 
@@ -228,7 +241,7 @@ impl NodeProcesses {
 
     /// Returns the arguments that make a node part of the cluster, if its settings do not.
     fn join_arguments(&self, node: &ClusterNode) -> io::Result<Vec<String>> {
-        if self.options.quorum != QuorumKind::Join || !node.is_new() {
+        if self.options.quorum_of(node) != QuorumKind::Join || !node.is_new() {
             return Ok(Vec::new());
         }
         let binary = self.options.broker.milena_binary()?;

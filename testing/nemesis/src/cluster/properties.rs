@@ -94,7 +94,13 @@ fn listener_lines(
         false => "REPLICATION",
     };
     let listener = |port| format!("{}://{}:{port}", name(port), node.address);
-    let list = join(node.kafka_ports().into_iter().map(listener));
+    // `--secure` gives even a dedicated controller a listener for clients.
+    let ports = if has_built_in_ca {
+        vec![node.client_port, node.internal_port]
+    } else {
+        node.kafka_ports()
+    };
+    let list = join(ports.into_iter().map(listener));
     let mut lines = vec![format!("listeners={list}\nadvertised.listeners={list}\n")];
     if !has_built_in_ca && node.is_broker {
         let replication = if has_combined_nodes { clients } else { "REPLICATION" };

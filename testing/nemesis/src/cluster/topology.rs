@@ -101,7 +101,8 @@ impl Topology {
         }
         if needs.built_in_ca || self.security == SecurityKind::BuiltInCa {
             adapted.security = SecurityKind::BuiltInCa;
-            adapted.quorum = QuorumKind::Join;
+            let needs_list = needs.spare_address || self.combined_nodes == 0;
+            adapted.quorum = if needs_list { QuorumKind::Dynamic } else { QuorumKind::Join };
             adapted.has_one_listener = false;
         }
         adapted

@@ -20,13 +20,11 @@ use crate::cluster::store::{self, ObjectStore};
 use crate::cluster::topology::Topology;
 use crate::error::RunResult;
 use crate::namespace;
-use crate::network::wires::VethNetwork;
+use crate::network::wires::{HOST_ADDRESS, VethNetwork};
 use crate::volume::Volume;
 
 const FIRST_SPARE_ID: NodeId = NodeId(51);
 const FIRST_MIRROR_ID: NodeId = NodeId(101);
-/// The clients' address on the bridge between the network namespaces.
-const BRIDGE_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 85, 0, 254);
 /// How long each step of a cluster's first start may take.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 const START_POLL: Duration = Duration::from_millis(200);
@@ -39,6 +37,9 @@ impl Deployment {
     /// When a cluster does not start, or this machine lacks one of the plan's needs.
     pub fn start(plan: &DeploymentPlan, runtime: &Handle) -> RunResult<Self> {
         let mut deployment = Self::prepare(plan)?;
+        if deployment.members.options().has_built_in_ca() && plan.topology.combined_nodes == 0 {
+            deployment.form_through_broker()?;
+        }
         deployment.start_missing()?;
         let Self { members, access, mirror, mirror_access, .. } = &mut deployment;
         for (members, access) in
@@ -54,13 +55,30 @@ impl Deployment {
         Ok(deployment)
     }
 
+    /// Only a combined node can create a cluster with `--secure`. So the first broker is a
+    /// controller until a dedicated one has become a voter.
+    fn form_through_broker(&mut self) -> RunResult {
+        self.members.set_controller(NodeId(1), true);
+        self.start_missing()?;
+        await_step(&mut self.members, |members| {
+            let access = self.access.administrator(members)?;
+            // The others must have joined, because their tokens lead to this node.
+            if members.nodes().iter().any(ClusterNode::is_new) {
+                return Err("a node has not joined".into());
+            }
+            Ok(access.administer(&["cluster", "voters", "remove", "1"])?)
+        })?;
+        self.members.set_controller(NodeId(1), false);
+        Ok(self.stop(&[NodeId(1)])?)
+    }
+
     /// Creates the network, the volumes and the files, without starting any process. Its
     /// [`Self::access`] has no credentials.
     pub fn prepare(plan: &DeploymentPlan) -> RunResult<Self> {
         let mut setup = DeploymentSetup::new(plan)?;
         let mut nodes = setup.plan_nodes()?;
         let network = setup.create_network(&mut nodes)?;
-        let host = if network.is_some() { BRIDGE_ADDRESS } else { Ipv4Addr::LOCALHOST };
+        let host = if network.is_some() { HOST_ADDRESS } else { Ipv4Addr::LOCALHOST };
         let minio =
             plan.needs.store.then(|| store::find_minio(plan.minio.as_deref())).transpose()?;
         let store =

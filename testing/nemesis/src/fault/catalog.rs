@@ -6,6 +6,7 @@ use crate::error::RunResult;
 const FAMILIES: &[&[Fault]] = &[
     super::disk::FAULTS,
     super::disk::SCENARIOS,
+    super::membership::FAULTS,
     super::process::FAULTS, //
 ];
 

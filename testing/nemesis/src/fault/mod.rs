@@ -3,5 +3,6 @@
 pub mod catalog;
 pub mod contract;
 pub mod disk;
+pub mod membership;
 pub mod process;
 pub mod schedule;
