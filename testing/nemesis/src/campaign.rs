@@ -45,6 +45,10 @@ pub struct Campaign {
     /// The pause before each fault.
     #[arg(long, default_value = "1..3")]
     pub rest_seconds: DurationRange,
+    /// The most seconds for which a partition may be unavailable. If the faults of a round may stop
+    /// it, they count from the healing.
+    #[arg(long, default_value_t = 15)]
+    pub max_outage: u64,
     /// Determines the sequence of faults.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,

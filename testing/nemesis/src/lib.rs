@@ -34,6 +34,8 @@ pub mod namespace;
 pub mod network;
 pub mod operator;
 #[cfg(feature = "librdkafka")]
+pub mod outage;
+#[cfg(feature = "librdkafka")]
 pub mod probe;
 #[cfg(feature = "librdkafka")]
 pub mod report;

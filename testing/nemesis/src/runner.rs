@@ -53,7 +53,10 @@ impl FaultRunner {
         let mut injected = Vec::new();
         let mut result = self.hold(faults, duration, &mut injected);
         for Injected { fault, active, round } in &mut injected {
-            let healed = active.heal(&mut self.deployment).map(|it| round.detail += &it);
+            let healed = active.heal(&mut self.deployment).map(|more| {
+                let separator = if round.detail.is_empty() || more.is_empty() { "" } else { ", " };
+                round.detail.extend([separator, &more]);
+            });
             result = result.and(healed.map_err(|error| format!("{}: {error}", fault.name).into()));
         }
         injected.iter_mut().for_each(|it| it.round.healed = self.recorder.now());

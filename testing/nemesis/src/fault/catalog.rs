@@ -7,6 +7,8 @@ const FAMILIES: &[&[Fault]] = &[
     super::disk::FAULTS,
     super::disk::SCENARIOS,
     super::membership::FAULTS,
+    super::clock::FAULTS,
+    super::network::FAULTS,
     super::process::FAULTS, //
 ];
 

@@ -1,8 +1,10 @@
 //! The faults: their kinds, their schedules, and how they are injected.
 
 pub mod catalog;
+pub mod clock;
 pub mod contract;
 pub mod disk;
 pub mod membership;
+pub mod network;
 pub mod process;
 pub mod schedule;

@@ -5,6 +5,7 @@ pub mod file;
 pub mod growth;
 pub mod model;
 pub mod operation;
+pub mod outages;
 pub mod queue;
 pub mod recorder;
 pub mod schemas;

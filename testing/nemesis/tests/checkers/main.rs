@@ -2,6 +2,7 @@
 
 mod growth;
 mod histories;
+mod outages;
 mod queues;
 mod schemas;
 mod znodes;
