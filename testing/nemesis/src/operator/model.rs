@@ -1,12 +1,17 @@
-//! The checker: what clients know about a topic, and so what it must still contain.
+//! What an operator's actions allow a topic to lose. [`HistoryVerdict`] checks the other records.
 //!
-//! - An offset has one value, until a restore ends the log below it.
-//! - A committed record stays readable, unless retention, compaction or a command removes it.
-//! - An aborted record never becomes readable.
+//! - An offset is used again only after a restore has ended the log below it.
+//! - Retention, compaction, a trim and switching tiering off may remove committed records.
 //! - A restore brings back everything that a flush has confirmed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+
+use crate::history::check::verdict::HistoryVerdict;
+use crate::history::operation::{
+    ClientAction, ClientOperation, ClientProcess, HistoryInstant, Offset, OperationOutcome,
+    PartitionKey, PolledRecord, RecordValue, SentRecord,
+};
 
 /// `local.retention.ms`, while it is short.
 pub(super) const SHORT_RETENTION_MS: i64 = 400;
@@ -181,40 +186,54 @@ impl TopicModel {
         Ok(())
     }
 
+    /// Restates the known records as a history with one read. One that may be gone is in doubt.
     pub(super) fn check(&mut self, reading: &Reading, now: i64) -> Result<(), String> {
-        for (offset, record) in &reading.records {
-            self.check_read(*offset, record)?;
-        }
-        let stable = self.known.range(self.start..).take_while(|it| *it.0 < reading.end);
-        for (offset, (record, outcome)) in stable {
-            let is_lost = matches!(outcome, Outcome::Committed(_))
-                && !reading.records.contains_key(offset)
+        reading.records.iter().for_each(|(offset, record)| self.resolve_doubt(*offset, record));
+        let (key, mut values, mut actions) = (PartitionKey(0), BTreeMap::new(), Vec::new());
+        let mut value_of = |offset: i64, record: &Record| {
+            let next = RecordValue(values.len() as u64);
+            // Two tombstones can be equal.
+            *values
+                .entry((record.clone(), record.value.is_none().then_some(offset)))
+                .or_insert(next)
+        };
+        for (&offset, (record, outcome)) in &self.known {
+            let is_due = (self.start..reading.end).contains(&offset)
                 && !self.has_expired(record, now)
-                && !self.may_be_compacted(*offset, record, reading);
-            if is_lost {
-                return Err(format!("{record} at offset {offset} was acknowledged, and is lost"));
-            }
+                && !self.may_be_compacted(offset, record, reading);
+            let outcome = match outcome {
+                Outcome::Committed(_) if is_due => OperationOutcome::Ok,
+                Outcome::Committed(_) | Outcome::InDoubt => OperationOutcome::Info,
+                Outcome::Aborted | Outcome::Open(_) => OperationOutcome::Fail,
+            };
+            let (value, offset) = (value_of(offset, record), Some(Offset(offset)));
+            actions.push((outcome, ClientAction::Send(SentRecord { key, value, offset })));
         }
-        Ok(())
+        let read = reading.records.iter();
+        let read = read.map(|(&at, record)| PolledRecord(key, Offset(at), value_of(at, record)));
+        actions.push((OperationOutcome::Ok, ClientAction::Poll(read.collect())));
+        let history = (0..).zip(actions).map(|(index, (outcome, action))| {
+            let (process, invoked) = (ClientProcess(index), HistoryInstant(index.into()));
+            ClientOperation { process, invoked, completed: None, outcome, action }
+        });
+        let verdict = HistoryVerdict::of(&Vec::from_iter(history));
+        if verdict.is_good() {
+            Ok(())
+        } else {
+            Err(verdict.findings.to_string().replace('\n', " "))
+        }
     }
 
-    fn check_read(&mut self, offset: i64, record: &Record) -> Result<(), String> {
+    /// A record of unknown outcome must stay once it has been read.
+    fn resolve_doubt(&mut self, offset: i64, record: &Record) {
         match self.known.get_mut(&offset) {
-            Some((known, _)) if known != record => {
-                return Err(format!("offset {offset} had {known}, and now has {record}"));
-            }
-            Some((_, Outcome::Aborted | Outcome::Open(_))) => {
-                return Err(format!("{record} at offset {offset} is read, but is not committed"));
-            }
             Some((_, outcome @ Outcome::InDoubt)) => *outcome = Outcome::Committed(None),
-            Some((_, Outcome::Committed(_))) => {}
             None if self.unconfirmed.contains(record) => {
                 self.known.insert(offset, (record.clone(), Outcome::Committed(None)));
                 self.end = self.end.max(offset + 1);
             }
-            None => return Err(format!("{record} was never written at offset {offset}")),
+            _ => {}
         }
-        Ok(())
     }
 
     fn has_expired(&self, record: &Record, now: i64) -> bool {
