@@ -112,8 +112,8 @@ impl ObjectStore {
     }
 
     /// Returns the server's process, unless it has been killed.
-    pub fn process(&mut self) -> Option<&mut ChildProcess> {
-        self.process.as_mut()
+    pub fn process(&mut self) -> io::Result<&mut ChildProcess> {
+        self.process.as_mut().ok_or_else(|| io::Error::other("the object store is down"))
     }
 
     /// Checks every object in the bucket with `milena tier verify`.

@@ -4,6 +4,8 @@ use super::contract::Fault;
 use crate::error::RunResult;
 
 const FAMILIES: &[&[Fault]] = &[
+    super::mirror::FAULTS,
+    super::store::FAULTS,
     super::disk::FAULTS,
     super::disk::SCENARIOS,
     super::membership::FAULTS,

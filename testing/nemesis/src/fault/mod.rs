@@ -5,6 +5,8 @@ pub mod clock;
 pub mod contract;
 pub mod disk;
 pub mod membership;
+pub mod mirror;
 pub mod network;
 pub mod process;
 pub mod schedule;
+pub mod store;

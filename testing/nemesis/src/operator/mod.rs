@@ -1,13 +1,13 @@
 //! An operator of a cluster with a bucket, whose actions are the faults. It writes records and
 //! takes the actions one at a time, while the brokers work in the background. The same operator
-//! runs real nodes (`crate::bucket`) and simulated ones (`testing/brokers`).
+//! runs real nodes (`workload::operator`) and simulated ones (`testing/brokers`).
 //!
 //! | Module | Purpose |
 //! | --- | --- |
 //! | `plan` | the cluster and the actions of a seed |
 //! | `site` | what the operator needs from machines and a store |
 //! | `session`, `responses` | requests, and what they return |
-//! | `model` | the checker: what a topic must still contain |
+//! | `model` | what a topic must still contain |
 //! | `workload` | writes records and transactions |
 //! | `actions` | carries out a plan |
 
@@ -21,9 +21,6 @@ mod workload;
 
 pub use actions::operate;
 pub use plan::Plan;
-#[cfg(feature = "long")]
-pub(crate) use responses::visible_records;
-pub use responses::{batches_of, succeeded};
-#[cfg(feature = "long")]
-pub(crate) use session::retry;
+pub use responses::{batches_of, committed_batches, succeeded, visible_records};
+pub use session::retry;
 pub use site::{CopyKind, Failure, Site, StoreFault, Transcript};

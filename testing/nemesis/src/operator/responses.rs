@@ -18,9 +18,21 @@ pub fn batches_of(response: &FetchPartitionResponse) -> Batches<'_> {
 
 /// Verifies the batches, and returns each with the records that a consumer gets from it: none of a
 /// marker or of an aborted transaction.
-pub(crate) fn visible_records(
+pub fn visible_records(
     response: &FetchPartitionResponse,
 ) -> Result<Vec<(Batch<'_>, Records<'_>)>, Failure> {
+    let batches = committed_batches(response)?.into_iter();
+    let visible = batches.map(|(batch, is_visible)| match is_visible {
+        true => (batch, Records::new(batch.records_bytes(), batch.record_count())),
+        false => (batch, Records::new(&[], 0)),
+    });
+    Ok(visible.collect())
+}
+
+/// Verifies the batches, and returns each with whether a consumer gets its records.
+pub fn committed_batches(
+    response: &FetchPartitionResponse,
+) -> Result<Vec<(Batch<'_>, bool)>, Failure> {
     let mut aborted: Vec<_> = response.aborted_transactions.iter().flatten().collect();
     let mut visible = Vec::new();
     for batch in batches_of(response) {
@@ -33,11 +45,7 @@ pub(crate) fn visible_records(
             position.map(|position| aborted.remove(position));
         }
         let is_aborted = position.is_some() && attributes.is_transactional();
-        let records = match attributes.is_control() || is_aborted {
-            true => Records::new(&[], 0),
-            false => Records::new(batch.records_bytes(), batch.record_count()),
-        };
-        visible.push((batch, records));
+        visible.push((batch, !attributes.is_control() && !is_aborted));
     }
     Ok(visible)
 }

@@ -30,7 +30,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Repeats an attempt until it succeeds, or returns its last error.
-pub(crate) async fn retry<T>(
+pub async fn retry<T>(
     timeout: Duration,
     mut attempt: impl AsyncFnMut() -> Result<T, Failure>,
 ) -> Result<T, Failure> {

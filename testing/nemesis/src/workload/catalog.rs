@@ -14,6 +14,9 @@ pub const WORKLOADS: &[(&str, &str, Create)] = &[
     ("znodes", "ZooKeeper clients with a register, watches and a lock.", super::znodes::create),
     ("schemas", "Registers, deletes and reads schemas.", super::schemas::create),
     ("table", "Transactions that set and delete keys of a compacted topic.", super::table::create),
+    ("tiering", "Tiers the topics of the others, and checks the bucket.", super::tiering::create),
+    ("mirroring", "Mirrors those topics, and fails its own over.", super::mirroring::create),
+    ("operator", "Trims, copies and restores clusters with a bucket.", super::operator::create),
     ("churn", "Creates, writes and deletes topics.", super::churn::create),
     ("balancer", "Empties a broker, which the balancer must fill.", super::balancer::create),
 ];

@@ -3,7 +3,10 @@
 pub mod balancer;
 pub mod catalog;
 pub mod churn;
+pub mod comparison;
 pub mod contract;
+pub mod mirroring;
+pub mod operator;
 pub mod program;
 pub mod progress;
 pub mod records;
@@ -12,5 +15,6 @@ pub mod set;
 pub mod settings;
 pub mod table;
 pub mod threads;
+pub mod tiering;
 pub mod topics;
 pub mod znodes;

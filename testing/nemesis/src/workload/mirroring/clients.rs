@@ -48,7 +48,7 @@ pub(super) struct LaneHistory {
 }
 
 /// The clients of one cluster, from their start until they are stopped.
-pub(super) struct Workload {
+pub(super) struct LaneClients {
     clients: Rc<Clients>,
     task: JoinHandle<Result<(), Failure>>,
 }
@@ -62,7 +62,7 @@ struct Clients {
     stopped: Notify,
 }
 
-impl Workload {
+impl LaneClients {
     pub(super) fn begin(session: &Session, history: &Rc<LaneHistory>, rng: &mut Rng) -> Self {
         let clients = Rc::new(Clients {
             session: session.clone(),

@@ -1,12 +1,10 @@
 //! One topic that moves back and forth. A cycle is: writes on the source, a failover or a
 //! promotion, writes on both sides, a reversal during writes, and the checks.
 
-use std::cell::RefCell;
-use std::path::PathBuf;
+use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
-use milena_client::admin::NewTopic;
 use milena_client::consumer::Isolation;
 use milena_client::group::CommittedOffset;
 use milena_cluster::mirror::commands::MirrorCommand;
@@ -14,44 +12,43 @@ use milena_cluster::mirror::ledger::FenceMethod;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
 use milena_reports::mirror::{CheckScope, NodeLink, NodeTopic};
 use milena_seeds::Rng;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use super::faults::FaultLog;
+use super::clients::{Ending, LaneClients, LaneHistory};
 use super::invariants::{self, INPUT, OUTPUT, PartitionLog};
 use super::session::{Session, TIMEOUT};
-use super::workload::{Ending, LaneHistory, Workload};
 use crate::history::operation::{ClientOperation, OperationOutcome};
 use crate::operator::{Failure, retry};
 
 /// The share of planned switches, in per mille.
 const PROMOTIONS: u64 = 150;
-/// The number of failovers between two lines of progress.
-const PROGRESS_INTERVAL: u64 = 50;
-
-/// A lane's view of one cluster.
-pub(super) struct Side {
-    pub(super) session: Session,
-    /// The data directories of its nodes.
-    pub(super) directories: Vec<PathBuf>,
-}
 
 /// What the lanes of a run have done. Only cycles that have passed all checks count.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     pub(super) failovers: u64,
-    pub(super) promotions: u64,
-    /// The cycles during which a fault was in effect.
-    pub(super) hit_cycles: u64,
-    /// The same from the command to switch until it is reported as done.
-    pub(super) hit_switches: u64,
-    pub(super) acknowledged_records: u64,
-    pub(super) aborted_transactions: u64,
-    pub(super) quarantined_batches: u64,
+    promotions: u64,
+    acknowledged_records: u64,
+    aborted_transactions: u64,
+    quarantined_batches: u64,
+}
+
+impl fmt::Display for Tally {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { failovers, promotions, acknowledged_records, .. } = self;
+        write!(
+            f,
+            "{failovers} failovers and {promotions} promotions with {acknowledged_records} \
+             records, {} open transactions aborted, {} batches quarantined",
+            self.aborted_transactions, self.quarantined_batches
+        )
+    }
 }
 
 pub(super) struct Lane {
-    source: Side,
-    mirror: Side,
+    source: Session,
+    mirror: Session,
     /// The epoch of the last switch.
     epoch: LeaderEpoch,
     shared: Rc<LaneHistory>,
@@ -74,19 +71,17 @@ struct Split {
 }
 
 impl Lane {
-    pub(super) fn new([source, mirror]: [Side; 2], rng: Rng) -> Self {
+    pub(super) fn new([source, mirror]: [Session; 2], rng: Rng) -> Self {
         let (epoch, shared, history) = (LeaderEpoch::NONE, Rc::default(), Vec::new());
         Self { source, mirror, epoch, shared, history, rng, step: "creating the link" }
     }
 
-    /// Creates the topic, the group and the link.
+    /// Creates the group and the link.
     pub(super) async fn prepare(&self) -> Result<(), Failure> {
-        let (source, mirror) = (&self.source.session, &self.mirror.session);
+        let (source, mirror) = (&self.source, &self.mirror);
         let name = source.name.to_string();
         let start = [((name.clone(), PartitionIndex(INPUT as i32)), Offset::ZERO)].into();
         retry(TIMEOUT, async || {
-            // The commit fails unless the topic exists, from this attempt or an earlier one.
-            source.admin.create_topics(&[NewTopic::new(&name).partitions(2)], false).await?;
             source.admin.set_group_offsets(&name, &start).await?;
             source.group_offset().await
         })
@@ -98,38 +93,31 @@ impl Lane {
     }
 
     /// Adds the state of both links to a failure.
-    pub(super) async fn explain(&self, failure: &Failure) -> Failure {
-        let (source, mirror) = (&self.source.session, &self.mirror.session);
+    pub(super) async fn explain(&self, failure: &Failure) -> String {
+        let (source, mirror) = (&self.source, &self.mirror);
         let (old, new) = (source.reports().await, mirror.reports().await);
         let (name, step, epoch) = (&source.name, self.step, self.epoch);
         let [old, new] = [old, new].map(|reports| match reports {
             Ok(reports) => Vec::from_iter(reports.iter().map(describe)).join("\n"),
             Err(failure) => failure.to_string(),
         });
-        format!("{name}, epoch {epoch}, {step}: {failure}\nsource:\n{old}\nmirror:\n{new}").into()
+        format!("{name}, epoch {epoch}, {step}: {failure}\nsource:\n{old}\nmirror:\n{new}")
     }
 
-    pub(super) async fn cycle(
-        &mut self,
-        faults: &FaultLog,
-        tally: &RefCell<Tally>,
-    ) -> Result<(), Failure> {
-        let (began, is_failover) = (faults.mark(), !self.rng.chance(PROMOTIONS));
-        let old = Workload::begin(&self.source.session, &self.shared, &mut self.rng);
+    pub(super) async fn cycle(&mut self, tally: &Mutex<Tally>) -> Result<(), Failure> {
+        let is_failover = !self.rng.chance(PROMOTIONS);
+        let old = LaneClients::begin(&self.source, &self.shared, &mut self.rng);
         self.let_clients_work().await;
-        let commanded = faults.mark();
         self.switch(is_failover).await?;
-        let is_switch_hit = faults.has_hit_since(commanded);
-        let position = position_in(&self.mirror.session).await?;
-        let new = Workload::begin(&self.mirror.session, &self.shared, &mut self.rng);
+        let position = position_in(&self.mirror).await?;
+        let new = LaneClients::begin(&self.mirror, &self.shared, &mut self.rng);
         self.let_clients_work().await;
 
         self.step = "reading the source";
         let ending = if is_failover { Ending::Abandoned } else { Ending::Settled };
         let old_operations = old.finish(ending).await?;
         let old_logs = self.read_source(&old_operations).await?;
-        let old_position =
-            if is_failover { None } else { Some(position_in(&self.source.session).await?) };
+        let old_position = if is_failover { None } else { Some(position_in(&self.source).await?) };
         self.reverse().await?;
         self.let_clients_work().await;
         let new_operations = new.finish(Ending::Settled).await?;
@@ -143,15 +131,10 @@ impl Lane {
         let split =
             Split { is_failover, position, old_logs, old_position, old_operations, new_logs };
         self.check(split, tally).await?;
-        let mut tally = tally.borrow_mut();
+        let mut tally = tally.lock();
         tally.failovers += u64::from(is_failover);
         tally.promotions += u64::from(!is_failover);
-        tally.hit_cycles += u64::from(faults.has_hit_since(began));
-        tally.hit_switches += u64::from(is_switch_hit);
         tally.acknowledged_records += acknowledged;
-        if is_failover && tally.failovers.is_multiple_of(PROGRESS_INTERVAL) {
-            println!("{} failovers have passed", tally.failovers);
-        }
         std::mem::swap(&mut self.source, &mut self.mirror);
         Ok(())
     }
@@ -162,7 +145,7 @@ impl Lane {
 
     async fn switch(&mut self, is_failover: bool) -> Result<(), Failure> {
         self.step = if is_failover { "failing over" } else { "promoting" };
-        let session = &self.mirror.session;
+        let session = &self.mirror;
         let (link, topics) = (session.name.to_string(), Vec::new());
         let command = match is_failover {
             true => MirrorCommand::Failover { link, topics, lags: Default::default() },
@@ -185,8 +168,8 @@ impl Lane {
         operations: &[ClientOperation],
     ) -> Result<[PartitionLog; 2], Failure> {
         retry(TIMEOUT, async || {
-            let copies = self.mirror.session.read_all(Isolation::ReadUncommitted).await?;
-            let logs = self.source.session.read_all(Isolation::ReadUncommitted).await?;
+            let copies = self.mirror.read_all(Isolation::ReadUncommitted).await?;
+            let logs = self.source.read_all(Isolation::ReadUncommitted).await?;
             let has_copies =
                 logs.iter().zip(&copies).all(|(log, it)| log.end >= it.switch_offset(self.epoch));
             let mut sends = operations.iter().flat_map(ClientOperation::sends);
@@ -199,7 +182,7 @@ impl Lane {
 
     async fn reverse(&mut self) -> Result<(), Failure> {
         self.step = "reversing";
-        let (old, new) = (&self.source.session, &self.mirror.session);
+        let (old, new) = (&self.source, &self.mirror);
         let command = retry(TIMEOUT, async || {
             let check = old.check(new, CheckScope::Reversal).await?;
             let reversed = check.topics.values().find_map(|it| it.reversed.clone());
@@ -217,7 +200,7 @@ impl Lane {
     /// Waits until the reversal has ended, and no transaction is open on either side.
     async fn await_equal_logs(&mut self) -> Result<[PartitionLog; 2], Failure> {
         self.step = "waiting for equal logs";
-        let (old, new) = (&self.source.session, &self.mirror.session);
+        let (old, new) = (&self.source, &self.mirror);
         retry(TIMEOUT, async || {
             let mut topics = topics_in(old).await?;
             // A broker that lags reports an earlier reversal.
@@ -237,18 +220,18 @@ impl Lane {
         .await
     }
 
-    async fn check(&mut self, split: Split, tally: &RefCell<Tally>) -> Result<(), Failure> {
+    async fn check(&mut self, split: Split, tally: &Mutex<Tally>) -> Result<(), Failure> {
         let Split { old_logs, new_logs, position, .. } = &split;
         let switch = new_logs.each_ref().map(|log| log.switch_offset(self.epoch));
         for index in [INPUT, OUTPUT] {
-            let name = format!("{}-{index}", self.source.session.name);
+            let name = format!("{}-{index}", self.source.name);
             let named = |failure| format!("{name}, switched at {}: {failure}", switch[index]);
-            let replicas = self.source.directories.iter().map(|it| it.join(&name));
+            let replicas = self.source.user.data_directories().into_iter().map(|it| it.join(&name));
             let (old, new) = (&old_logs[index], &new_logs[index]);
             let aborted = invariants::check_prefix(old, new, self.epoch).map_err(named)?;
             let kept = invariants::check_quarantine(old, switch[index], replicas).map_err(named)?;
-            tally.borrow_mut().aborted_transactions += aborted;
-            tally.borrow_mut().quarantined_batches += kept;
+            tally.lock().aborted_transactions += aborted;
+            tally.lock().quarantined_batches += kept;
         }
         invariants::check_group(new_logs, switch, position.offset.0)?;
         if let Some(old) = &split.old_position {
@@ -265,7 +248,7 @@ impl Lane {
     /// Checks the group and the leader epochs of the former source.
     async fn check_follower(&mut self, logs: &[PartitionLog; 2]) -> Result<(), Failure> {
         self.step = "checking the reversed side";
-        let session = &self.source.session;
+        let session = &self.source;
         let position = position_in(session).await?;
         invariants::check_group(logs, logs.each_ref().map(|log| log.end), position.offset.0)?;
         let batches = |index: usize| logs[index].batches().map(|it| it.leader_epoch()).max();

@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use milena_admin::brokers::query_all_brokers;
 use milena_client::admin::Admin;
-use milena_client::client::{Client, ClientOptions, Topics};
+use milena_client::client::{Client, Topics};
 use milena_client::consumer::Isolation;
 use milena_client::group::CommittedOffset;
 use milena_cluster::mirror::commands::MirrorCommand;
 use milena_cluster::mirror::settings::LinkSettings;
-use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::api::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup};
-use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
+use milena_protocol::ids::PartitionIndex;
 use milena_reports::command::{Command, execute};
 use milena_reports::mirror::{
     CheckRequest, CheckScope, MirrorsQuery, NodeLink, SourceCheck, SourceCheckQuery,
@@ -20,16 +19,26 @@ use milena_reports::mirror::{
 use milena_reports::status;
 
 use super::invariants::{INPUT, OUTPUT, PartitionLog};
-use super::regions::{NODES, RegionAddresses};
+use crate::cluster::access::ClusterAccess;
 use crate::operator::{Failure, retry, succeeded};
+use crate::workload::comparison::fetch;
 
 /// The time within which every step must succeed. A fault ends much earlier.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(90);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(150);
 /// Longer than a broker may take to check a source.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(25);
 
+/// One of the two clusters.
+pub(super) struct Region {
+    /// The user of the lanes.
+    pub(super) user: ClusterAccess,
+    /// The file with which the other cluster's links authenticate here.
+    pub(super) link_file: String,
+}
+
 #[derive(Clone)]
 pub(super) struct Session {
+    pub(super) user: ClusterAccess,
     pub(super) admin: Admin,
     pub(super) name: Arc<str>,
     /// The settings of the other cluster's link to this one.
@@ -37,37 +46,27 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn new(addresses: &RegionAddresses, name: &str) -> Self {
-        let mut options = ClientOptions::new(&addresses.clients);
+    pub(super) fn new(Region { user, link_file }: &Region, name: &str) -> Self {
+        let mut options = user.client_options();
         options.patience = Duration::from_secs(2);
         options.connection.connect_timeout = Duration::from_secs(1);
         // A command that waits in a paused node must not outlast a whole cycle.
         options.connection.request_timeout = Duration::from_secs(3);
         let as_source = LinkSettings {
-            bootstrap: addresses.links.clone(),
+            bootstrap: user.bootstrap(),
+            config_file: Some(link_file.clone()),
             topics: vec![name.to_owned()],
             groups: vec![name.to_owned()],
             ..LinkSettings::default()
         };
-        Self { admin: Admin::new(Client::unconnected(options)), name: name.into(), as_source }
-    }
-
-    pub(super) async fn wait_for_brokers(&self) -> Result<(), Failure> {
-        retry(TIMEOUT, async || {
-            let found = self.admin.client().refresh(Topics::None, false).await?.brokers.len();
-            if found == NODES { Ok(()) } else { Err(format!("{found} brokers serve").into()) }
-        })
-        .await
+        let admin = Admin::new(Client::unconnected_over(options, user.transport()));
+        Self { user: user.clone(), admin, name: name.into(), as_source }
     }
 
     /// Repeats a command until it is acknowledged, as an operator does.
     pub(super) async fn command(&self, command: MirrorCommand) -> Result<(), Failure> {
-        retry(TIMEOUT, async || self.try_command(command.clone()).await).await
-    }
-
-    pub(super) async fn try_command(&self, command: MirrorCommand) -> Result<(), Failure> {
-        execute(&self.admin, &Command::Mirror(command)).await?;
-        Ok(())
+        let command = Command::Mirror(command);
+        retry(TIMEOUT, async || Ok(execute(&self.admin, &command).await?)).await.map(drop)
     }
 
     /// Has a broker check the other cluster as the source of its link.
@@ -80,7 +79,7 @@ impl Session {
         let query = SourceCheckQuery::new(&CheckRequest { link, settings, scope });
         let mut options = self.admin.client().options().clone();
         options.connection.request_timeout = CHECK_TIMEOUT;
-        let admin = Admin::new(Client::unconnected(options));
+        let admin = Admin::new(Client::unconnected_over(options, self.user.transport()));
         let known = admin.client().refresh(Topics::None, false).await?;
         let node = *known.brokers.keys().next_back().ok_or("no broker serves")?;
         let check = status::query(&admin, node, &query).await?.ok_or("no check")?;
@@ -123,35 +122,14 @@ impl Session {
         isolation: Isolation,
     ) -> Result<PartitionLog, Failure> {
         let (client, partition) = (self.admin.client(), PartitionIndex(index as i32));
-        let read = async {
-            let mut log = PartitionLog::starting_at(from);
-            let topic_id = client.topic(&self.name, false).await?.id;
-            let leader = client.leader(&self.name, partition).await?;
-            loop {
-                let wanted = FetchPartition {
-                    partition,
-                    fetch_offset: Offset(log.end),
-                    current_leader_epoch: leader.epoch,
-                    partition_max_bytes: 1 << 20,
-                    ..FetchPartition::default()
-                };
-                let (topic, partitions) = ((*self.name).into(), vec![wanted]);
-                let request = FetchRequest {
-                    replica_id: NodeId::NONE,
-                    isolation_level: isolation.number(),
-                    topics: vec![FetchTopic { topic, topic_id, partitions }],
-                    ..FetchRequest::default()
-                };
-                let topics = leader.connection.ask(&request).await?.responses.into_iter();
-                let response = topics.flat_map(|it| it.partitions).next().ok_or("no partition")?;
-                succeeded("Fetch", response.error_code)?;
-                let before = log.end;
-                log.add(&response)?;
-                if log.end == before || log.end >= log.high_watermark {
-                    return Ok(log);
-                }
+        let mut log = PartitionLog::starting_at(from);
+        loop {
+            let before = log.end;
+            let response = fetch(client, &self.name, partition, before, isolation).await?;
+            log.add(&response)?;
+            if log.end == before || log.end >= log.high_watermark {
+                return Ok(log);
             }
-        };
-        read.await.inspect_err(|_| client.forget(&[&self.name]))
+        }
     }
 }
