@@ -47,6 +47,7 @@ pub struct Campaign {
     pub rest_seconds: DurationRange,
     /// The most seconds for which a partition may be unavailable. If the faults of a round may stop
     /// it, they count from the healing.
+    /// With 0, no probes are written, and outages are not checked.
     #[arg(long, default_value_t = 15)]
     pub max_outage: u64,
     /// Determines the sequence of faults.

@@ -154,18 +154,19 @@ impl<'a> Run<'a> {
             rounds: Vec::new(),
             crashes: Vec::new(),
         };
-        let outages = OutageMonitor::start(context, Duration::from_secs(campaign.max_outage))?;
+        let limit = (campaign.max_outage > 0).then(|| Duration::from_secs(campaign.max_outage));
+        let outages = limit.map(|limit| OutageMonitor::start(context, limit)).transpose()?;
         runner.await_health()?;
         self.workloads.await_progress()?;
         let mut soak = context.retention.map(|it| Soak::new(it, &context.directory)).transpose()?;
 
-        let injected = self.inject_faults(&mut runner, &mut soak, &outages, context);
+        let injected = self.inject_faults(&mut runner, &mut soak, outages.as_ref(), context);
         let failure = injected.inspect_err(|error| eprintln!("{error}")).err();
         let FaultRunner { mut deployment, rounds, crashes, .. } = runner;
         let violations = failure.iter().map(ToString::to_string).chain(crashes).collect();
         let summary = format!("{} faults", rounds.len());
         let mut verdicts = vec![("cluster".to_owned(), Verdict { summary, violations })];
-        verdicts.push(("outages".to_owned(), outages.finish(&rounds)));
+        verdicts.extend(outages.map(|it| ("outages".to_owned(), it.finish(&rounds))));
         verdicts.extend(soak.map(|soak| ("growth".to_owned(), soak.verdict())));
         let times =
             context.recorder.inspect(|it| AcknowledgementTimes::of(it, probe.acknowledged()));
@@ -185,7 +186,7 @@ impl<'a> Run<'a> {
         &mut self,
         runner: &mut FaultRunner,
         soak: &mut Option<Soak>,
-        outages: &OutageMonitor,
+        outages: Option<&OutageMonitor>,
         context: &WorkloadContext,
     ) -> RunResult {
         let (campaign, began) = (self.campaign, Instant::now());
@@ -207,7 +208,7 @@ impl<'a> Run<'a> {
             }
             let faults = self.schedule.next_round(campaign.overlap);
             runner.run_round(&faults, campaign.fault_seconds.choose(&mut self.random))?;
-            outages.await_recovery();
+            outages.into_iter().for_each(OutageMonitor::await_recovery);
             faults.iter().try_for_each(|it| self.workloads.start(Some(it.fault.name), context))?;
             match campaign.in_order {
                 true => self.workloads.await_progress()?,

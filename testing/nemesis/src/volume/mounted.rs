@@ -96,7 +96,8 @@ impl Volume {
         self.format_and_attach()
     }
 
-    /// Moves the files to a new device, without deleted logs. The node must have stopped cleanly.
+    /// Moves the files to a new device, except large ones without live records. The node must have
+    /// stopped cleanly.
     pub fn migrate(&mut self, kind: DeviceKind) -> io::Result<()> {
         self.require_device()?;
         let (data, archive) = (self.directory.clone(), self.directory.with_extension("tar"));
@@ -106,10 +107,16 @@ impl Volume {
                 "",
             )
         };
-        tar(&["--create", "--exclude=*-delete", "."])?;
+        tar(&[
+            "-c",
+            "--exclude=*-delete",
+            "--exclude=write-buffer*",
+            "--exclude=sync-journal",
+            ".",
+        ])?;
         self.spec = self.spec.on_device(kind);
         self.replace()?;
-        tar(&["--extract"])?;
+        tar(&["-x"])?;
         fs::remove_file(&archive)?;
         self.space.sync()
     }

@@ -13,6 +13,8 @@ use crate::volume::{DeviceKind, FileSystem};
 
 pub const VALUE_BYTES: usize = 100_000;
 const FILL_SECONDS: u64 = 600;
+/// Scenarios take these as proof that the write buffer or the sync journal is in use.
+const WITNESSES: [&str; 2] = ["loss-witness-writes", "loss-witness-syncs"];
 
 /// What a scenario needs.
 pub struct ScenarioSetup {
@@ -42,6 +44,8 @@ impl ScenarioSetup {
         let needed = self.file_system.unwrap_or(actual);
         require(actual == needed, &format!("this needs file-system={}", needed.name()))?;
         disk.volume().migrate(self.device)?;
+        let is_stale = WITNESSES.iter().any(|name| disk.data.join(name).exists());
+        require(!is_stale, "a clean stop has left the write buffer or the journal in use")?;
         disk.start()?;
         disk.await_health()?;
         let options = if self.is_synced { "-c flush.messages=1" } else { "" };
