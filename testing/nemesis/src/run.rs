@@ -171,6 +171,7 @@ impl<'a> Run<'a> {
         let times =
             context.recorder.inspect(|it| AcknowledgementTimes::of(it, probe.acknowledged()));
         verdicts.extend(self.workloads.finish(context, &mut deployment));
+        verdicts[0].1.violations.extend(deployment.oom_kills());
         Ok(RunOutcome {
             topology: campaign.topology.to_string(),
             unavailable: deployment.unavailable.clone(),

@@ -5,11 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use clap::{Args, ValueEnum};
+use milena_programs::environment::TestEnvironment;
+use milena_programs::packages;
 use milena_programs::process::BackgroundProcess;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cluster::access::write_properties;
 use crate::cluster::broker::BrokerProgram;
+use crate::cluster::milena;
 use crate::cluster::needs::ClusterNeeds;
 use crate::cluster::process::with_parent_death_signal;
 use crate::cluster::topology::Topology;
@@ -60,12 +63,16 @@ pub fn run(arguments: &UpArguments) -> RunResult<bool> {
     let mut spec = arguments.topology.clone();
     let (topology, needs) = (Topology::parse(&mut spec)?, arguments.needs());
     spec.reject_unknown()?;
-    let broker = BrokerProgram::milena(arguments.binary.as_deref())?;
+    let binary = milena::binary(arguments.binary.as_deref())?;
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let install = || packages::minio(&TestEnvironment::with_binary(&root, &binary)?);
+    let minio = needs.store.then(install).transpose()?;
+    let broker = BrokerProgram::Milena { binary };
     enter_namespaces(&topology, &needs)?;
     let scratch = tempfile::Builder::new().prefix("nemesis-").tempdir()?;
     let directory = std::path::absolute(arguments.directory.as_deref().unwrap_or(scratch.path()))?;
     let plan =
-        DeploymentPlan { topology, needs, broker, previous: None, minio: None, directory, seed: 0 };
+        DeploymentPlan { topology, needs, broker, previous: None, minio, directory, seed: 0 };
     let runtime = tokio::runtime::Runtime::new()?;
     let mut deployment = Deployment::start(&plan, runtime.handle())?;
 

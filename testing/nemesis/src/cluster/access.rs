@@ -237,11 +237,6 @@ impl ClusterAccess {
         format!("{}-{user}.properties", self.file_stem.display()).into()
     }
 
-    /// Returns the nodes' `milena.mirror.config.dir`.
-    pub fn link_directory(&self) -> PathBuf {
-        self.file_stem.with_file_name("")
-    }
-
     /// Returns the data directories of all brokers.
     pub fn data_directories(&self) -> Vec<PathBuf> {
         self.addresses[..self.broker_count].iter().flat_map(ClusterNode::data_directories).collect()

@@ -5,8 +5,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use milena_programs::node::serve_command;
+
+use super::kafka;
 use super::plan::ClusterNode;
-use super::{kafka, milena};
 
 #[derive(Clone, Debug)]
 pub enum BrokerProgram {
@@ -35,25 +37,8 @@ impl BrokerProgram {
 
     pub fn command(&self, node: &ClusterNode) -> Command {
         match self {
-            Self::Milena { binary } => milena::command(binary, node),
+            Self::Milena { binary } => serve_command(binary, "info", Some(&node.properties())),
             Self::Kafka { class_path } => kafka::command(class_path, node),
         }
-    }
-
-    pub fn name(&self) -> &'static str {
-        match self {
-            Self::Milena { .. } => "milena",
-            Self::Kafka { .. } => "kafka",
-        }
-    }
-
-    /// Locates Milena at the given path or in the default locations.
-    pub fn milena(binary: Option<&Path>) -> io::Result<Self> {
-        Ok(Self::Milena { binary: milena::binary(binary)? })
-    }
-
-    /// Locates Apache Kafka's jars in the given directory or in the default locations.
-    pub fn kafka(jars: Option<&Path>) -> io::Result<Self> {
-        Ok(Self::Kafka { class_path: kafka::class_path(jars)? })
     }
 }

@@ -1,33 +1,17 @@
 //! Apache Kafka as a process, from its jars.
 
 use std::io;
-use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::plan::ClusterNode;
 use crate::tool;
 
-/// The default jar directories, relative to the repository root. `cargo xtask interop` installs the
-/// first.
-const JARS: [&str; 2] = ["target/interop/kafka", "target/kafka"];
 /// Any 16 bytes in base64.
 const CLUSTER_ID: &str = "bWlsZW5hLW5lbWVzaXMtMQ";
 /// The heap of a node, as in the other comparisons.
 const HEAP: [&str; 3] = ["-Xms1g", "-Xmx1g", "-XX:+UseG1GC"];
 /// JVM options that make a short-lived tool start quickly.
 const QUICK: [&str; 3] = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx256m"];
-
-/// Returns the class path of the jars in the given directory or in the default locations.
-pub fn class_path(given: Option<&Path>) -> io::Result<String> {
-    let candidates = given.map_or_else(|| JARS.map(PathBuf::from).to_vec(), |one| vec![one.into()]);
-    let found = candidates.iter().find_map(|path| path.canonicalize().ok());
-    let found = found.ok_or_else(|| {
-        io::Error::other(format!(
-            "no jars of Apache Kafka at {candidates:?}: `cargo xtask nemesis` installs them"
-        ))
-    })?;
-    Ok(format!("{}/*", found.display()))
-}
 
 /// Formats a node's directory, which Kafka needs before the first start.
 pub fn format(class_path: &str, node: &ClusterNode) -> io::Result<()> {

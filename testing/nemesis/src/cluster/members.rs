@@ -2,82 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::process::ExitStatusExt;
-use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use rustix::process::Signal;
 
-use super::broker::BrokerProgram;
+use super::launch::LaunchOptions;
 use super::memory::MemoryLimit;
 use super::plan::{ClusterNode, NodeId};
 use super::process::ChildProcess;
-use super::properties::{self, QuorumKind};
-use super::secure::ClusterSecurity;
+use super::properties::QuorumKind;
 use super::{clock, milena};
 use crate::namespace;
 
 /// How long a node may take to exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 const STOP_POLL: Duration = Duration::from_millis(5);
-
-#[derive(Clone, Debug)]
-pub struct LaunchOptions {
-    pub broker: BrokerProgram,
-    /// Its previous release, if nodes are rolled back.
-    pub previous: Option<BrokerProgram>,
-    /// How nodes find the metadata quorum.
-    pub quorum: QuorumKind,
-    /// Additional settings, as `KEY=VALUE`.
-    pub settings: Vec<String>,
-    /// The path of libfaketime, if clocks jump.
-    pub clock_library: Option<PathBuf>,
-    pub security: Option<ClusterSecurity>,
-    pub has_registry: bool,
-    pub has_zookeeper: bool,
-    /// Whether each start gets a mount namespace of its own, as in a container.
-    pub has_new_mounts: bool,
-}
-
-impl LaunchOptions {
-    pub fn has_built_in_ca(&self) -> bool {
-        self.security.as_ref().is_some_and(|security| security.has_built_in_ca)
-    }
-
-    /// With `--secure`, a new node can only join with a token.
-    fn quorum_of(&self, node: &ClusterNode) -> QuorumKind {
-        if self.has_built_in_ca() && node.is_new() { QuorumKind::Join } else { self.quorum }
-    }
-
-    /// Returns the settings of the listeners that only Milena has.
-    fn service_settings(&self, node: &ClusterNode) -> Vec<String> {
-        let url = |port| node.url(port, self.security.is_some());
-        let mut settings = vec![format!("http.listeners={}", url(node.http_port))];
-        if self.security.is_none() && !node.address.is_loopback() {
-            settings.push("http.allow.unauthenticated=true".to_owned());
-        }
-        if self.has_registry && node.is_broker {
-            settings.push(format!("milena.schema.registry.listeners={}", url(node.registry_port)));
-        }
-        if self.has_zookeeper && node.is_broker {
-            let address = format!("{}:{}", node.address, node.zookeeper_port);
-            settings.push(match &self.security {
-                Some(security) => format!(
-                    "milena.zookeeper.listeners=SSL://{address}\n\
-                     listener.name.zookeeper.ssl.client.auth=required\n\
-                     listener.name.zookeeper.ssl.truststore.location={}",
-                    security.external_ca().display()
-                ),
-                None => format!(
-                    "milena.zookeeper.listeners={address}\n\
-                     milena.zookeeper.allow.unauthenticated=true"
-                ),
-            });
-        }
-        settings
-    }
-}
 
 #[derive(Debug)]
 pub struct NodeProcesses {
@@ -137,14 +78,10 @@ impl NodeProcesses {
     }
 
     fn write_settings(&self, node: &ClusterNode) -> io::Result<()> {
-        if let Some(lines) = self.own_settings.get(&node.id) {
-            return fs::write(node.properties(), lines.join("\n"));
-        }
-        let LaunchOptions { broker, security, settings, .. } = &self.options;
-        let services = broker.milena_binary().map(|_| self.options.service_settings(node));
-        let more = [services.unwrap_or_default(), settings.clone()].concat();
-        let quorum = self.options.quorum_of(node);
-        let text = properties::text(node, &self.nodes, quorum, security.as_ref(), &more);
+        let text = match self.own_settings.get(&node.id) {
+            Some(lines) => lines.join("\n"),
+            None => self.options.settings_text(node, &self.nodes),
+        };
         fs::write(node.properties(), text)
     }
 
@@ -322,11 +259,17 @@ impl NodeProcesses {
         Ok(ended)
     }
 
+    /// Returns whether the kernel has ever killed a node at its memory limit.
+    pub fn has_run_out_of_memory(&self, id: NodeId) -> bool {
+        self.memory_limits.get(&id).is_some_and(|limit| limit.oom_kills() > 0)
+    }
+
     /// Says how a node has exited.
     pub fn describe_exit(&self, id: NodeId, status: ExitStatus) -> String {
-        let is_out_of_memory = status.signal() == Some(Signal::KILL.as_raw())
-            && self.memory_limits.get(&id).is_some_and(|limit| limit.oom_kills() > 0);
-        if is_out_of_memory { "OOM kill at its memory limit".into() } else { status.to_string() }
+        match status.signal() == Some(Signal::KILL.as_raw()) && self.has_run_out_of_memory(id) {
+            true => "OOM kill at its memory limit".into(),
+            false => status.to_string(),
+        }
     }
 
     /// Returns whether a node has exited deliberately, because a segment lacks journaled bytes.

@@ -1,4 +1,4 @@
-//! Milena as a process.
+//! Finds the `milena` binary, and gets join tokens from it.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -29,12 +29,6 @@ pub fn binary(given: Option<&Path>) -> io::Result<PathBuf> {
             "no milena at {candidates:?}: build it with `cargo build`, or name it by --binary"
         ))
     })
-}
-
-pub fn command(binary: &Path, node: &ClusterNode) -> Command {
-    let mut command = Command::new(binary);
-    command.args(["serve", "--log-level", "info", "--config"]).arg(node.properties());
-    command
 }
 
 /// Asks the running nodes of a cluster with `--secure` for a join token, until one issues it.

@@ -4,6 +4,7 @@ pub mod access;
 pub mod broker;
 pub mod clock;
 pub mod kafka;
+pub mod launch;
 pub mod members;
 pub mod memory;
 pub mod metrics;

@@ -5,16 +5,16 @@
 //! must live as long as the child is needed.
 
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use clap::Subcommand;
 use milena_programs::process::BackgroundProcess;
-use rustix::process::{Pid, Signal};
+use rustix::process::Signal;
 
 /// The interval at which a new process is polled until it has exec'd.
 const EXEC_POLL: Duration = Duration::from_micros(200);
@@ -28,10 +28,8 @@ pub struct ChildProcess {
 impl ChildProcess {
     /// Starts a program with its output appended to a file.
     pub fn start(program: &Command, log: &Path) -> io::Result<Self> {
-        let out = File::options().create(true).append(true).open(log)?;
         let mut command = with_parent_death_signal(program)?;
-        command.stdin(Stdio::null()).stderr(out.try_clone()?).stdout(out);
-        Ok(Self { child: BackgroundProcess(command.spawn()?) })
+        Ok(Self { child: BackgroundProcess::start_with_log(&mut command, log)? })
     }
 
     pub fn id(&self) -> u32 {
@@ -60,35 +58,26 @@ impl ChildProcess {
 
     /// Suspends the process with SIGSTOP.
     pub fn pause(&mut self) -> io::Result<()> {
-        self.signal(Signal::STOP)
+        self.signal("STOP")
     }
 
     /// Resumes the process with SIGCONT.
     pub fn resume(&mut self) -> io::Result<()> {
-        self.signal(Signal::CONT)
+        self.signal("CONT")
     }
 
     /// Requests a shutdown with SIGTERM, and resumes the process in case it is suspended.
     pub fn terminate(&mut self) -> io::Result<()> {
-        for signal in [Signal::TERM, Signal::CONT] {
-            if let Err(error) = self.signal(signal)
-                && self.ended()?.is_none()
-            {
-                return Err(error);
-            }
-        }
-        Ok(())
+        self.child.terminate()
     }
 
     /// Sends a signal. The process id cannot have been reused, because the child has not been
     /// reaped.
-    fn signal(&mut self, signal: Signal) -> io::Result<()> {
+    fn signal(&mut self, name: &str) -> io::Result<()> {
         if let Some(status) = self.ended()? {
             return Err(io::Error::other(format!("it has ended: {status}")));
         }
-        let id = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
-        let id = id.ok_or_else(|| io::Error::other("no such process"))?;
-        Ok(rustix::process::kill_process(id, signal)?)
+        self.child.signal(name)
     }
 }
 
@@ -119,7 +108,7 @@ impl ExecCommand {
 }
 
 /// Execs a program that is killed when `parent` exits. Returns only on failure.
-pub fn exec_with_parent_death_signal(parent: u32, program: &[OsString]) -> io::Error {
+fn exec_with_parent_death_signal(parent: u32, program: &[OsString]) -> io::Error {
     let Some((name, arguments)) = program.split_first() else {
         return io::Error::other("no program is named");
     };

@@ -1,8 +1,7 @@
 //! The settings of a node, by names that both brokers understand.
 
-use std::fmt::Write;
-
 use clap::ValueEnum;
+use milena_programs::layout::FindBy;
 
 use super::plan::ClusterNode;
 use super::secure::ClusterSecurity;
@@ -60,23 +59,18 @@ pub fn text(
     text.extend(quorum_line(nodes, quorum));
     text.extend(node.rack.iter().map(|rack| format!("broker.rack={rack}\n")));
     text.extend(security.map(|security| security.node_settings(node, has_combined_nodes)));
-    for line in more {
-        // Writing to a string does not fail.
-        let _ = writeln!(text, "{line}");
-    }
+    text.extend(more.iter().map(|line| format!("{line}\n")));
     text
 }
 
 fn quorum_line(nodes: &[ClusterNode], quorum: QuorumKind) -> Option<String> {
-    let voters = nodes.iter().filter(|node| node.is_controller);
-    let address = |node: &ClusterNode| node.controller_address().to_string();
-    let with_id = |node: &ClusterNode| format!("{}@{}", node.id.0, address(node));
-    let (key, value) = match quorum {
-        QuorumKind::Static => ("voters", join(voters.map(with_id))),
-        QuorumKind::Dynamic => ("bootstrap.servers", join(voters.map(address))),
+    let find_by = match quorum {
+        QuorumKind::Static => FindBy::Voters,
+        QuorumKind::Dynamic => FindBy::BootstrapServers,
         QuorumKind::Join => return None,
     };
-    Some(format!("controller.quorum.{key}={value}\n"))
+    let voters = nodes.iter().filter(|node| node.is_controller);
+    Some(find_by.setting(voters.map(|node| (node.id.0, node.controller_address()))) + "\n")
 }
 
 fn listener_lines(

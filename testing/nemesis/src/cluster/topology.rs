@@ -139,3 +139,24 @@ fn take_choice<T: ValueEnum>(spec: &mut Spec, key: &str, default: &str) -> RunRe
         format!("{key}={text} is not one of {}", names.join(", ")).into()
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::properties;
+    use super::*;
+
+    /// A campaign would also pass on a simpler cluster than it claims.
+    #[test]
+    fn production_has_dedicated_controllers_and_brokers_with_racks_and_two_directories() {
+        let topology = Topology::parse(&mut "production".parse().unwrap()).unwrap();
+        let nodes = topology.plan_nodes(NodeId(1), Path::new("/")).unwrap();
+        let shape = |node| {
+            let text = properties::text(node, &nodes, topology.quorum, None, &[]);
+            let value = |key| text.lines().find_map(|line| line.strip_prefix(key)).unwrap_or("-");
+            ["process.roles=", "broker.rack=", "log.dirs="].map(value).join(" ")
+        };
+        let brokers = [1, 2, 3].map(|n| format!("broker rack-{n} /node-{n}/data,/node-{n}/data-2"));
+        let controllers = [4, 5, 6].map(|n| format!("controller - /node-{n}/data"));
+        assert_eq!(Vec::from_iter(nodes.iter().map(shape)), [brokers, controllers].concat());
+    }
+}

@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 use super::access::ClusterAccess;
 use super::plan::{ClusterNode, NodeId};
 
-const PERIOD: Duration = Duration::from_millis(100);
+const PERIOD: Duration = Duration::from_millis(50);
 /// How long to wait for a response.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -61,7 +61,7 @@ impl ClusterWatcher {
     ) -> Self {
         let watch = Self::default();
         watch.update_addresses(nodes);
-        let period = PERIOD * slowdown.isqrt();
+        let period = PERIOD * slowdown;
         for node in nodes.iter().filter(|node| node.is_broker) {
             runtime.spawn(follow(watch.clone(), access.clone(), node.id, topic.into(), period));
         }

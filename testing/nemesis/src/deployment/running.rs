@@ -94,6 +94,15 @@ impl Deployment {
         ClusterWatcher::begin(runtime, &self.access, self.members.nodes(), topic, slowdown)
     }
 
+    /// Describes the OOM kills so far. No fault justifies one.
+    pub fn oom_kills(&self) -> Vec<String> {
+        let clusters = [&self.members].into_iter().chain(&self.mirror);
+        let killed = clusters.flat_map(|it| it.ids(|node| it.has_run_out_of_memory(node.id)));
+        killed
+            .map(|id| format!("the kernel has killed node {} at its memory limit", id.0))
+            .collect()
+    }
+
     /// Runs `milena cluster health` on each cluster. Apache Kafka has no such check, and passes.
     pub fn check_health(&self) -> io::Result<()> {
         check_health(&self.members, &self.access)?;
