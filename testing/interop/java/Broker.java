@@ -1,3 +1,6 @@
+import java.io.FileReader;
+import java.io.IOException;
+import java.io.UncheckedIOException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -32,6 +35,14 @@ record Broker(String address) {
 
     private Properties properties(Map<String, ?> settings) {
         Properties properties = new Properties();
+        String security = System.getenv("NEMESIS_JAVA_CONFIG");
+        if (security != null) {
+            try (FileReader file = new FileReader(security)) {
+                properties.load(file);
+            } catch (IOException unreadable) {
+                throw new UncheckedIOException(unreadable);
+            }
+        }
         properties.put("bootstrap.servers", address);
         settings.forEach((key, value) -> properties.put(key, value.toString()));
         return properties;

@@ -235,9 +235,13 @@ final class Clusters {
         }
         Map<String, LogDirDescription> dirs =
             admin.describeLogDirs(List.of(node)).allDescriptions().get().get(node);
-        LogDirDescription dir = dirs.values().iterator().next();
-        Check.same("one log directory without an error", "1 null",
-            dirs.size() + " " + dir.error());
+        ConfigResource own = new ConfigResource(ConfigResource.Type.BROKER, "" + node);
+        Check.same("each log directory is described",
+            value(own, "log.dirs").split(",").length, dirs.size());
+        Check.that("none has an error",
+            dirs.values().stream().allMatch(it -> it.error() == null), dirs);
+        LogDirDescription dir = dirs.values().stream()
+            .filter(it -> it.replicaInfos().containsKey(partition)).findAny().orElseThrow();
         Check.same("its partition is as long as what was sent", 4000L + 61 + 9,
             dir.replicaInfos().get(partition).size());
         Check.same("nothing lags, nothing moves", "0 false",
@@ -276,7 +280,7 @@ final class Clusters {
 
     private void quorum() throws Exception {
         QuorumInfo quorum = admin.describeMetadataQuorum().quorumInfo().get();
-        Check.same("all brokers are voters", (int) broker.copies(), quorum.voters().size());
+        Check.same("as many voters as brokers", (int) broker.copies(), quorum.voters().size());
         Check.that("one of them leads the quorum", quorum.voters().stream()
             .anyMatch(it -> it.replicaId() == quorum.leaderId()), quorum);
         Check.that("its log has an end and an epoch",

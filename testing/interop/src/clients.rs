@@ -178,7 +178,7 @@ pub fn go(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
     // Apache Kafka has no `/metrics`, and the nodes of a cluster cannot share a port.
     let http = match target.broker {
         TestedBroker::Milena => Some(format!("127.0.0.1:{}", free_port()?)),
-        TestedBroker::Cluster | TestedBroker::Kafka => None,
+        TestedBroker::Cluster | TestedBroker::Topology(_) | TestedBroker::Kafka => None,
     };
     let listener = http.iter().map(|address| format!("http.listeners=http://{address}"));
     let settings: Vec<String> = listener.collect();

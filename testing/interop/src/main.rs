@@ -3,7 +3,8 @@
 //! `cargo xtask interop [NAME…]` runs the suites of `suite::SUITES` against the release build.
 //! Each suite starts a broker on free ports in a new directory, and installs the programs that it
 //! needs under `target/interop`. With `--on kafka` the same suites run against Apache Kafka, which
-//! validates their expectations, and with `--on cluster` against three Milena nodes.
+//! validates their expectations, and with `--on cluster` against three Milena nodes. Some
+//! also run with `--on production` and `--on combined`.
 
 mod acls;
 mod avro;
@@ -41,6 +42,7 @@ mod side_by_side;
 mod suite;
 mod tier_rules;
 mod tools;
+mod topology;
 mod users;
 
 use std::path::Path;

@@ -1,18 +1,21 @@
-//! The server under test: a Milena node, three of them, or Apache Kafka for comparison.
+//! The server under test: a Milena node, three of them, a topology of the nemesis, or
+//! Apache Kafka for comparison.
 
 use milena_programs::check::TaskResult;
 use milena_programs::environment::{ScratchDirectory, TestEnvironment};
 use milena_programs::milena::MilenaNode;
 
 use super::cluster::MilenaCluster;
-use super::java;
 use super::kafka::KafkaNode;
+use super::{java, topology};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TestedBroker {
     Milena,
     /// A cluster of three Milena nodes, with three replicas by default.
     Cluster,
+    /// The topology of this name, which `nemesis up` starts around a suite.
+    Topology(&'static str),
     Kafka,
 }
 
@@ -27,6 +30,7 @@ pub struct TestServer {
 enum ServerProcess {
     Milena(MilenaNode),
     Cluster(MilenaCluster),
+    Topology { addresses: String },
     Kafka(KafkaNode),
 }
 
@@ -54,6 +58,9 @@ impl TestTarget<'_> {
             TestedBroker::Cluster => {
                 ServerProcess::Cluster(MilenaCluster::start(place, &data, settings)?)
             }
+            TestedBroker::Topology(_) => {
+                ServerProcess::Topology { addresses: topology::addresses()? }
+            }
             TestedBroker::Kafka => {
                 let tools = java::tools(place)?;
                 ServerProcess::Kafka(KafkaNode::start(&tools, &data, settings)?)
@@ -67,6 +74,7 @@ impl TestServer {
     pub fn default_replication_factor(&self) -> usize {
         match &self.process {
             ServerProcess::Cluster(cluster) => cluster.node_count(),
+            ServerProcess::Topology { addresses } => addresses.split(',').count(),
             ServerProcess::Milena(_) | ServerProcess::Kafka(_) => 1,
         }
     }
@@ -75,6 +83,7 @@ impl TestServer {
         match &self.process {
             ServerProcess::Milena(milena) => &milena.address,
             ServerProcess::Cluster(cluster) => &cluster.addresses,
+            ServerProcess::Topology { addresses } => addresses,
             ServerProcess::Kafka(kafka) => &kafka.address,
         }
     }

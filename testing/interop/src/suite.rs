@@ -12,11 +12,11 @@ use super::server::{TestTarget, TestedBroker};
 use super::{
     acls, avro, client, clients, configurations, connect, console, coordination, copies,
     delegation_tokens, disks, files, fixtures, franz, handshakes, holes, keystores, logins,
-    migration, mixed, nodes, operator, rdkafka, tier_rules, tools,
+    migration, mixed, nodes, operator, rdkafka, tier_rules, tools, topology,
 };
 
-const USAGE: &str = "usage: cargo xtask interop [--list] [--on milena|cluster|kafka] \
-                     [--at-a-time N] [NAME…]";
+const USAGE: &str = "usage: cargo xtask interop [--list] [--at-a-time N] \
+                     [--on milena|cluster|production|combined|kafka] [NAME…]";
 
 #[derive(Clone, Copy)]
 pub struct InteropSuite {
@@ -297,9 +297,12 @@ fn run(suite: &InteropSuite, place: &TestEnvironment, request: &InteropRequest) 
         CheckReporter::default()
     };
     let target = TestTarget { place, broker: request.tested_broker };
-    let outcome = match suite.run {
-        SuiteRunner::AnyBroker(run) => run(target, &mut checks),
-        SuiteRunner::OwnNodes(run) => run(place, &mut checks),
+    let outcome = match (suite.run, target.broker) {
+        (_, TestedBroker::Topology(name)) if !topology::is_up() => {
+            topology::run_suite(place, name, suite.name, &mut checks)
+        }
+        (SuiteRunner::AnyBroker(run), _) => run(target, &mut checks),
+        (SuiteRunner::OwnNodes(run), _) => run(place, &mut checks),
     };
     let seconds = started_at.elapsed().as_secs_f32();
     println!("{}: {} checks passed in {seconds:.1} s", suite.name, checks.passed());
@@ -325,6 +328,8 @@ impl InteropRequest {
                     request.tested_broker = match arguments.next() {
                         Some("milena") => TestedBroker::Milena,
                         Some("cluster") => TestedBroker::Cluster,
+                        Some("production") => TestedBroker::Topology("production"),
+                        Some("combined") => TestedBroker::Topology("combined"),
                         Some("kafka") => TestedBroker::Kafka,
                         _ => return Err(TaskError::new(USAGE)),
                     };
@@ -355,13 +360,14 @@ impl InteropRequest {
             is_named || self.names.is_empty() && !suite.is_on_request
         };
         // The other suites start their own nodes, to kill them or to read their files.
-        let can_run = |suite: &&InteropSuite| {
-            self.tested_broker == TestedBroker::Milena
-                || matches!(suite.run, SuiteRunner::AnyBroker(_))
+        let can_run = |suite: &&InteropSuite| match self.tested_broker {
+            TestedBroker::Milena => true,
+            TestedBroker::Topology(_) => topology::SUITES.contains(&suite.name),
+            _ => matches!(suite.run, SuiteRunner::AnyBroker(_)),
         };
         let cannot = self.names.iter().filter_map(known).find(|suite| !can_run(suite));
         if let Some(suite) = cannot {
-            let message = format!("{} starts its own nodes: run it without --on", suite.name);
+            let message = format!("{} cannot run there: --list shows what can", suite.name);
             return Err(TaskError::new(message));
         }
         Ok(SUITES.iter().filter(requested).filter(can_run).copied().collect())

@@ -36,7 +36,7 @@ pub fn run(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
         TestedBroker::Kafka => {
             ("kafka", format!("rsm.config.dir={directory}"), &KAFKA_SETTINGS[..])
         }
-        TestedBroker::Milena | TestedBroker::Cluster => {
+        TestedBroker::Milena | TestedBroker::Cluster | TestedBroker::Topology(_) => {
             ("milena", format!("milena.tier.url=file://{directory}"), &[][..])
         }
     };
