@@ -3,19 +3,29 @@
     make_fixtures.py MILENA_132BC03 MILENA_48073FED testing/nodes/fixtures
 
 `testing/nodes/durability/upgrade.rs` opens the archives and expects what is written here.
-`cargo xtask upgrade` leaves the binaries in `target/upgrade`. Needs confluent-kafka and tar.
+The nemesis's upgrade rows leave the binaries in `target/upgrade`. Needs confluent-kafka and tar.
 """
 
+import contextlib
+import functools
 import pathlib
 import subprocess
 import sys
-import tempfile
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient
 
-from nodes import GROUPS, NODE_IDS, TIMEOUT_SECONDS, Cluster
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "harness"))
+from launcher import Cluster, scratch_directory, until
 
-SETTINGS = ["transaction.state.log.num.partitions=10"]
+SETTINGS = {
+    "transaction.state.log.num.partitions": 10,
+    "group.initial.rebalance.delay.ms": 0,
+    "min.insync.replicas": 2,
+}
+TIMEOUT_SECONDS = 120
+# The hashes of about half are negative, so that 0.1.0 keeps them in other partitions.
+GROUPS = [f"app-{number * 7919}-{number}" for number in range(40)]
 # Two groups whose hashes are negative.
 DELETED_GROUP = "my-group"
 COPIER_GROUP = "orders"
@@ -24,10 +34,47 @@ COPIER = "payments"
 ABANDONED = GROUPS
 
 
+def start(cluster: Cluster, node: int) -> None:
+    cluster.serve(node, {**cluster.quorum_settings(node, voters=[1, 2, 3]), **SETTINGS})
+
+
+def wait_until_in_sync(cluster: Cluster) -> None:
+    def is_in_sync(node: int) -> bool:
+        cluster.check_alive()
+        client = AdminClient({"bootstrap.servers": cluster.endpoint(node), "log_level": 0})
+        try:
+            metadata = client.list_topics(timeout=2)
+        except KafkaException:
+            return False
+        partitions = [it for topic in metadata.topics.values() for it in topic.partitions.values()]
+        is_replicated = all(
+            it.leader >= 0 and len(it.isrs) == len(it.replicas) for it in partitions
+        )
+        return is_replicated and len(metadata.brokers) == len(cluster.ids)
+
+    # Any one node may still have the metadata from before a restart.
+    until("all brokers are in sync", lambda: all(map(is_in_sync, cluster.ids)), TIMEOUT_SECONDS)
+
+
+def commit(cluster: Cluster, group: str, *offsets: int) -> None:
+    """Commits these offsets of the input in turn, for a group without members."""
+
+    def attempt(position: TopicPartition) -> bool:
+        with contextlib.suppress(KafkaException):
+            results = consumer.commit(offsets=[position], asynchronous=False)
+            return not any(it.error for it in results or [])
+        return False
+
+    settings = {"bootstrap.servers": cluster.address(), "group.id": group, "log_level": 0}
+    with contextlib.closing(Consumer({**settings, "enable.auto.commit": False})) as consumer:
+        for position in (TopicPartition("input", 0, offset) for offset in offsets):
+            until(f"{group} has committed", functools.partial(attempt, position), TIMEOUT_SECONDS)
+
+
 def open_transaction(cluster: Cluster, name: str, topic: str, offset: int | None) -> Producer:
     """Writes a record, and an offset for the copier's group if there is one."""
     producer = Producer(
-        {"bootstrap.servers": cluster.bootstrap, "transactional.id": name, "log_level": 0}
+        {"bootstrap.servers": cluster.address(), "transactional.id": name, "log_level": 0}
     )
     producer.init_transactions(TIMEOUT_SECONDS)
     producer.begin_transaction()
@@ -40,50 +87,53 @@ def open_transaction(cluster: Cluster, name: str, topic: str, offset: int | None
     return producer
 
 
-def fill(cluster: Cluster, program: str) -> list[Producer]:
+def fill(cluster: Cluster) -> list[Producer]:
     """Returns the producers of the open transactions, the copier's first."""
-    cluster.start_all(program)
+    for node in cluster.ids:
+        start(cluster, node)
+    wait_until_in_sync(cluster)
     for topic in ["input", "output", "abandoned"]:
-        cluster.run(program, f"topic create {topic} -p 1 -r 3 -c retention.ms=-1")
-    cluster.run(program, "topic produce input", "".join(f"{number}\n" for number in range(10)))
+        cluster.run(f"topic create {topic} -p 1 -r 3 -c retention.ms=-1")
+    cluster.run("topic produce input", "".join(f"{number}\n" for number in range(10)))
     for number, group in enumerate(GROUPS):
-        cluster.commit(group, "input", 100 + number)
-    cluster.commit("billing", "input", *range(1, 301))
-    cluster.commit(DELETED_GROUP, "input", 5)
-    cluster.commit(COPIER_GROUP, "input", 1)
+        commit(cluster, group, 100 + number)
+    commit(cluster, "billing", *range(1, 301))
+    commit(cluster, DELETED_GROUP, 5)
+    commit(cluster, COPIER_GROUP, 1)
     producers = [open_transaction(cluster, COPIER, "output", 2)]
     producers += [open_transaction(cluster, name, "abandoned", None) for name in ABANDONED]
-    cluster.run(program, "topic produce abandoned", "behind\n")
+    cluster.run("topic produce abandoned", "behind\n")
     return producers
 
 
 def take_over(cluster: Cluster, program: str, copier: Producer) -> None:
     """What clients do after 0.2.0 has replaced 0.1.0."""
-    cluster.roll(program)
+    cluster.binary = program
+    for node in cluster.ids:
+        cluster.nodes[node].stop()
+        start(cluster, node)
+        wait_until_in_sync(cluster)
     copier.commit_transaction(TIMEOUT_SECONDS)
-    cluster.commit("billing", "input", *range(901, 1001))
-    cluster.commit(DELETED_GROUP, "input", 6)
-    cluster.run(program, f"group delete {DELETED_GROUP}")
+    commit(cluster, "billing", *range(901, 1001))
+    commit(cluster, DELETED_GROUP, 6)
+    cluster.run(f"group delete {DELETED_GROUP}")
     # A coordinator without a replica of the id's old partition assigns a new producer id, and the
     # old transaction stays open for ever.
     for name in ABANDONED:
-        settings = {"bootstrap.servers": cluster.bootstrap, "transactional.id": name}
+        settings = {"bootstrap.servers": cluster.address(), "transactional.id": name}
         Producer({**settings, "log_level": 0}).init_transactions(TIMEOUT_SECONDS)
 
 
 def pack(archive: pathlib.Path, first: str, second: str | None, has_share_groups: bool) -> None:
-    with tempfile.TemporaryDirectory() as directory:
-        cluster = Cluster(pathlib.Path(directory), SETTINGS)
-        try:
-            producers = fill(cluster, first)
+    with scratch_directory() as directory:
+        with Cluster(first, directory, 5) as cluster:
+            producers = fill(cluster)
             if second:
                 take_over(cluster, second, producers[0])
             if has_share_groups:
-                cluster.run(first, "group config jobs --set share.auto.offset.reset=earliest")
-                cluster.run(first, "topic consume input --share jobs -c 4")
-            cluster.wait_until_in_sync()
-        finally:
-            cluster.kill_all()
+                cluster.run("group config jobs --set share.auto.offset.reset=earliest")
+                cluster.run("topic consume input --share jobs -c 4")
+            wait_until_in_sync(cluster)
         # Sockets, and files that name the kernel of this machine, mean nothing on another.
         left_out = [
             "--exclude=*.sock",
@@ -91,7 +141,7 @@ def pack(archive: pathlib.Path, first: str, second: str | None, has_share_groups
             "--exclude=milena-tail-checkpoint",
         ]
         packing = ["--create", "--gzip", "--sparse", "--sort=name", "--owner=0", "--group=0"]
-        nodes = ["-C", directory, *map(str, NODE_IDS)]
+        nodes = ["-C", str(directory), *map(str, cluster.ids)]
         subprocess.check_call(["tar", *packing, *left_out, "-f", str(archive), *nodes])
 
 

@@ -15,11 +15,12 @@ use crate::cluster::topology::Topology;
 use crate::cluster::{metrics, milena};
 use crate::deployment::{self, Deployment, DeploymentPlan};
 use crate::error::RunResult;
-use crate::fault::catalog;
 use crate::fault::contract::Effect;
 use crate::fault::schedule::FaultSchedule;
+use crate::fault::{catalog, release};
 use crate::outage::monitor::OutageMonitor;
 use crate::probe::ControllerProbe;
+use crate::releases;
 use crate::report::outcome::RunOutcome;
 use crate::report::statistics::AcknowledgementTimes;
 use crate::report::verdict::Verdict;
@@ -85,8 +86,8 @@ impl<'a> Run<'a> {
             BrokerName::Milena => BrokerProgram::Milena { binary },
             BrokerName::Kafka => BrokerProgram::Kafka { class_path: packages::kafka(&tools)? },
         };
-        let previous = campaign.previous.as_ref().map(PathBuf::from);
-        let previous = previous.map(|binary| BrokerProgram::Milena { binary });
+        let previous = campaign.previous.as_ref().map(|it| releases::binary(&root, it));
+        let previous = previous.transpose()?.map(|binary| BrokerProgram::Milena { binary });
         let minio = self.needs.store.then(|| packages::minio(&tools)).transpose()?;
         self.workloads.install(&tools)?;
         deployment::enter_namespaces(&self.topology, &self.needs)?;
@@ -158,6 +159,9 @@ impl<'a> Run<'a> {
         let outages = limit.map(|limit| OutageMonitor::start(context, limit)).transpose()?;
         runner.await_health()?;
         self.workloads.await_progress()?;
+        if campaign.previous.is_some() && !campaign.in_order {
+            release::upgrade_all(&mut runner.deployment)?;
+        }
         let mut soak = context.retention.map(|it| Soak::new(it, &context.directory)).transpose()?;
 
         let injected = self.inject_faults(&mut runner, &mut soak, outages.as_ref(), context);

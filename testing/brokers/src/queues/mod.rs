@@ -4,11 +4,10 @@
 //! | Module | Purpose |
 //! | --- | --- |
 //! | `queue` | one topic with its share group, as clients use them |
-//! | `workload`, `ledger` | producers and workers under faults, and the invariants of their history |
+//! | `workload` | producers and workers under faults, with the checker of the nemesis |
 //! | `wakeups` | after the faults: each event that frees a record must end a long poll |
 //! | `run` | runs one seed |
 
-mod ledger;
 mod queue;
 mod run;
 mod wakeups;

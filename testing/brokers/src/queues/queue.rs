@@ -17,7 +17,7 @@ use crate::progress::REST;
 pub(super) const PARTITION: PartitionIndex = PartitionIndex(0);
 const DELIVER_AT: &str = "milena.deliver.at";
 /// The clocks of two hosts differ by up to one tick of the simulation.
-const CLOCK_SKEW_MS: u64 = 10;
+pub(super) const CLOCK_SKEW_MS: u64 = 10;
 
 pub(crate) struct Queue {
     pub(crate) client: Client,
@@ -80,7 +80,7 @@ impl Queue {
     }
 
     /// Returns a consumer without a group for the committed records of a topic.
-    pub(super) fn reader(&self, topic: &str) -> Consumer {
+    fn reader(&self, topic: &str) -> Consumer {
         let options = ConsumerOptions { isolation: Isolation::ReadCommitted, ..Default::default() };
         let mut consumer = Consumer::new(&self.client, options);
         consumer.assign(topic, PARTITION, Start::Offset(Offset::ZERO));

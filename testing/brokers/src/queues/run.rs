@@ -2,7 +2,6 @@
 
 use std::io;
 use std::path::Path;
-use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
@@ -11,9 +10,9 @@ use milena_client::admin::Admin;
 use milena_seeds::Rng;
 use tokio::time::sleep;
 
-use super::queue::{Queue, allow_queues, broker_settings};
+use super::queue::{allow_queues, broker_settings};
 use super::wakeups::{self, EVENTS, LONG_POLL};
-use super::workload::Workload;
+use super::workload;
 use crate::check::InvariantViolation;
 use crate::clients::{check_health, connect, set_features};
 use crate::faults::FaultInjector;
@@ -33,7 +32,6 @@ const CPU_SECONDS: u64 = 60;
 /// The start of every run, in seconds since the Unix epoch.
 const EPOCH: u64 = 4_000_000_000;
 const CLIENTS: &str = "clients";
-const JOBS: &str = "jobs";
 
 #[derive(Clone, Copy, Debug)]
 pub struct PlantedQueueBug {
@@ -137,11 +135,8 @@ async fn run_clients(seed: u64, progress: RunProgress, history: RunHistory) -> t
     await_health(&admin, &[]).await;
     set_features(&admin, None).await?;
     allow_queues(&admin).await?;
-    let queue = Queue { client: admin.client().clone(), name: JOBS.to_owned() };
-    let workload =
-        Workload { queue, progress, history: history.clone(), ledger: Default::default() };
-    Rc::new(workload).run(Rng::new(!seed)).await?;
-    await_health(&admin, &[(JOBS, 1), ("__share_group_state", 2)]).await;
+    let topic = workload::run(admin.client(), &progress, &history, Rng::new(!seed)).await?;
+    await_health(&admin, &[(&topic, 1), ("__share_group_state", 2)]).await;
     let (client, mut missed) = (connect().await, Vec::new());
     // One at a time, because any change of the metadata may wake a fetch.
     for event in EVENTS {

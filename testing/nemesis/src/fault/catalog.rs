@@ -12,6 +12,7 @@ const FAMILIES: &[&[Fault]] = &[
     super::clock::FAULTS,
     super::network::FAULTS,
     super::process::FAULTS, //
+    super::release::FAULTS,
 ];
 
 pub fn all() -> impl Iterator<Item = &'static Fault> {

@@ -8,5 +8,6 @@ pub mod membership;
 pub mod mirror;
 pub mod network;
 pub mod process;
+pub mod release;
 pub mod schedule;
 pub mod store;

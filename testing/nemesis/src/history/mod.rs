@@ -4,6 +4,7 @@ pub mod check;
 pub mod file;
 pub mod growth;
 pub mod model;
+pub mod numbers;
 pub mod operation;
 pub mod outages;
 pub mod queue;

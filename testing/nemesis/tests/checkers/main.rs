@@ -2,6 +2,7 @@
 
 mod growth;
 mod histories;
+mod numbers;
 mod outages;
 mod queues;
 mod schemas;

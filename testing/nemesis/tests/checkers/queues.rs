@@ -1,113 +1,185 @@
-//! The checker must find each anomaly of a queue in the smallest history that shows it.
+//! The checker finds each anomaly of a queue in a small history, and accepts what at-least-once
+//! delivery allows.
 //!
-//! The topic has one record, value 7 at offset 3 of key 0. A delivery is written as the member, its
-//! times (`requested`, `received`, `reported`, `responded`), the delivery count, and the
-//! acknowledgement: `+` for accepted, `<` for released, `-` for rejected, `.` for none, followed by
-//! `?` if it got no response.
+//! A delivery is written as its offset, its times in milliseconds (requested, received, decided,
+//! and confirmed or `?`), its delivery count and its action.
 
-use milena_nemesis::history::check::anomaly::Anomaly;
-use milena_nemesis::history::check::facts::HistoryIndex;
-use milena_nemesis::history::check::queue::QueueVerdict;
-use milena_nemesis::history::operation::{
-    ClientAction, ClientOperation, ClientProcess, HistoryInstant, Offset, OperationOutcome,
-    PartitionKey, PolledRecord, RecordValue, SentRecord,
+use milena_nemesis::history::queue::GroupKind::{self, DeadLetters, Ordered, Plain};
+use milena_nemesis::history::queue::QueueAnomaly::{self, *};
+use milena_nemesis::history::queue::{
+    Action, DELIVERY_LIMIT, Delivery, Job, QueueHistory, QueueRules, StoredJob, check,
 };
-use milena_nemesis::history::queue::{DeadLetter, QueueHistory, RecordDelivery, RecordFate};
 
-const RECORD: PolledRecord = PolledRecord(PartitionKey(0), Offset(3), RecordValue(7));
+const JOB: Job = Job { serial: 0, key: Some(1), due_ms: 0, releases: 0, outcome: Action::Accept };
+const OTHER: Job = Job { serial: 1, ..JOB };
 
-fn delivery(text: &str) -> RecordDelivery {
-    let words: Vec<&str> = text.split_whitespace().collect();
-    let at = |index: usize| HistoryInstant(words[index].parse().unwrap());
-    RecordDelivery {
-        member: ClientProcess(words[0].parse().unwrap()),
-        record: RECORD,
-        count: words[5].parse().unwrap(),
-        requested: at(1),
-        received: at(2),
-        fate: match &words[6][..1] {
-            "+" => RecordFate::Accept,
-            "<" => RecordFate::Release,
-            "-" => RecordFate::Reject,
-            _ => RecordFate::Silence,
-        },
-        reported: at(3),
-        responded: at(4),
-        outcome: if words[6].ends_with('?') {
-            OperationOutcome::Info
-        } else {
-            OperationOutcome::Ok
-        },
+struct Case(QueueHistory, QueueRules);
+
+fn stored(job: Job, ms: u64) -> StoredJob {
+    StoredJob { job, timestamp: ms * 1000, digest: 0 }
+}
+
+fn queue(group: GroupKind, jobs: &[Job], deliveries: &str) -> Case {
+    let parse = |text: &str| {
+        let words: Vec<&str> = text.split(' ').collect();
+        let at = |index: usize| words[index].parse::<u64>().ok().map(|ms| ms * 1000);
+        let offset: usize = words[0].parse().unwrap();
+        Delivery {
+            worker: "worker",
+            position: (0, offset as i64),
+            job: jobs[offset],
+            digest: Some(0),
+            count: words[5].parse().unwrap(),
+            action: Action::parse(words[6]).unwrap(),
+            requested_at: at(1).unwrap(),
+            received_at: at(2).unwrap(),
+            decided_at: at(3).unwrap(),
+            confirmed_at: at(4),
+        }
+    };
+    let log = (0..).zip(jobs).map(|(offset, job)| ((0, offset), stored(*job, 0))).collect();
+    let deliveries = [(group, deliveries.split_terminator(", ").map(parse).collect())].into();
+    Case(QueueHistory { log, deliveries, ..QueueHistory::default() }, QueueRules::default())
+}
+
+fn one(deliveries: &str) -> Case {
+    queue(DeadLetters, &[JOB], deliveries)
+}
+
+fn two(deliveries: &str) -> Case {
+    queue(Ordered, &[JOB, OTHER], deliveries)
+}
+
+fn accepted() -> Case {
+    one("0 1 2 3 4 1 accept")
+}
+
+impl Case {
+    fn with<T>(mut self, change: impl FnOnce(&mut QueueHistory) -> T) -> Self {
+        change(&mut self.0);
+        self
+    }
+
+    fn with_dead_letter(self, copy: Job) -> Self {
+        self.with(|it| it.dead_letters.insert((DeadLetters, (0, 0)), copy))
+    }
+
+    fn with_deposed_leaders(self) -> Self {
+        Self(self.0, QueueRules { has_deposed_leaders: true, ..self.1 })
+    }
+
+    #[track_caller]
+    fn shows(self, expected: &[QueueAnomaly]) {
+        assert_eq!(check(&self.0, &self.1).kinds(), expected);
     }
 }
 
-fn sent() -> Vec<ClientOperation> {
-    let PolledRecord(key, offset, value) = RECORD;
-    vec![ClientOperation {
-        process: ClientProcess(9),
-        invoked: HistoryInstant(0),
-        completed: None,
-        outcome: OperationOutcome::Ok,
-        action: ClientAction::Send(SentRecord { key, value, offset: Some(offset) }),
-    }]
+#[test]
+fn a_job_may_return_until_its_acceptance_is_confirmed() {
+    accepted().shows(&[]);
+    one("0 1 2 3 4 1 release, 0 3 5 6 7 2 accept").shows(&[]);
+    one("0 1 2 3 ? 1 accept").shows(&[]);
+    one("0 1 2 3 ? 1 accept, 0 5 6 7 8 2 accept").shows(&[]);
+    one("0 1 2 2 ? 1 abandon, 0 3 4 5 6 2 accept").shows(&[]);
 }
 
-/// Checks a queue with these deliveries and `letters` dead letters for the record.
-#[track_caller]
-fn shows(deliveries: &[&str], letters: usize, expected: &[Anomaly]) {
-    let queue = QueueHistory {
-        deliveries: deliveries.iter().map(|text| delivery(text)).collect(),
-        letters: vec![DeadLetter(RECORD.0, RECORD.1); letters],
+#[test]
+fn a_job_must_be_accepted_or_become_a_dead_letter() {
+    one("").shows(&[Unfinished]);
+    one("0 1 2 3 4 5 release").shows(&[Unfinished]);
+    one("0 1 2 3 4 1 reject").shows(&[Unfinished]);
+    one("0 1 2 3 4 1 reject").with_dead_letter(JOB).shows(&[]);
+    one("0 1 2 3 4 1 reject").with_dead_letter(OTHER).shows(&[AlteredCopy]);
+    accepted().with_dead_letter(JOB).shows(&[AcceptedWithDeadLetter]);
+}
+
+#[test]
+fn a_finished_job_may_not_return() {
+    for group in [Plain, DeadLetters, Ordered] {
+        let twice = queue(group, &[JOB], "0 1 2 3 4 1 accept, 0 5 6 7 8 2 accept");
+        twice.with_deposed_leaders().shows(&[AcceptedTwice, Repeated]);
+    }
+    one("0 1 2 3 4 1 reject, 0 5 6 7 8 2 release").with_dead_letter(JOB).shows(&[Repeated]);
+    // The response was slow.
+    one("0 1 2 3 4 2 accept, 0 0 6 7 ? 1 accept").shows(&[]);
+}
+
+#[test]
+fn only_a_deposed_leader_may_deliver_a_job_after_its_successor() {
+    let again = |at| two(&format!("0 1 2 3 ? 1 accept, 1 4 5 6 7 1 accept, 0 8 9 9 {at} 2 accept"));
+    again("9").with_deposed_leaders().shows(&[Repeated]);
+    again("?").with_deposed_leaders().shows(&[]);
+    again("?").shows(&[Repeated]);
+}
+
+#[test]
+fn a_job_has_one_holder_until_its_lock_expires() {
+    one("0 1 2 6 7 1 accept, 0 3 4 5 ? 2 release").shows(&[HeldByTwo]);
+    one("0 1 2 6 ? 1 accept, 0 3 4 5 6 2 accept").shows(&[]);
+}
+
+#[test]
+fn a_stored_release_raises_the_delivery_count() {
+    one("0 1 2 3 4 3 release, 0 5 6 7 8 2 accept").shows(&[FallingCount]);
+    one("0 1 2 3 4 1 release, 0 5 6 7 ? 2 release, 0 8 9 9 9 2 accept").shows(&[]);
+}
+
+#[test]
+fn a_successor_may_arrive_before_a_confirmation_but_not_after_a_release() {
+    two("0 1 2 3 5 1 reject, 1 1 4 6 7 1 accept").shows(&[]);
+    two("0 1 2 3 4 1 release, 1 5 6 7 8 1 accept").shows(&[Unfinished, Overtaken]);
+}
+
+#[test]
+fn only_jobs_of_one_key_and_partition_may_not_be_held_at_once() {
+    let at_once = "0 1 2 4 5 1 accept, 1 1 3 4 5 1 accept";
+    let with_keys = |keys: [_; 2]| queue(Ordered, &keys.map(|key| Job { key, ..JOB }), at_once);
+    two(at_once).shows(&[Overtaken]);
+    with_keys([Some(0), Some(0)]).shows(&[Overtaken]);
+    with_keys([Some(1), Some(2)]).shows(&[]);
+    with_keys([None, None]).shows(&[]);
+    queue(Plain, &[JOB, OTHER], at_once).shows(&[]);
+    let apart = two(at_once).with(|it| {
+        it.log = [((0, 0), stored(JOB, 0)), ((1, 1), stored(OTHER, 0))].into();
+        it.deliveries.get_mut(&Ordered).unwrap()[1].position = (1, 1);
+    });
+    apart.shows(&[]);
+}
+
+#[test]
+fn an_exhausted_job_unblocks_its_key_and_may_not_return() {
+    let jobs = [Job { releases: DELIVERY_LIMIT, ..JOB }, OTHER];
+    let exhausted = "0 1 2 3 4 1 release, 1 5 6 7 8 1 accept";
+    queue(Ordered, &jobs, exhausted).shows(&[]);
+    queue(Ordered, &jobs, &format!("{exhausted}, 0 9 9 9 9 2 release")).shows(&[Repeated]);
+}
+
+#[test]
+fn a_job_may_not_be_early() {
+    queue(Plain, &[Job { due_ms: 2, ..JOB }], "0 1 2 3 4 1 accept").shows(&[]);
+    queue(Plain, &[Job { due_ms: 3, ..JOB }], "0 1 2 3 4 1 accept").shows(&[Early]);
+}
+
+#[test]
+fn deliveries_writes_and_reads_must_match_the_log() {
+    accepted().with(|it| it.log.clear()).shows(&[Misread]);
+    accepted().with(|it| it.log.insert((0, 0), stored(OTHER, 0))).shows(&[Misread]);
+    accepted().with(|it| it.log.get_mut(&(0, 0)).unwrap().digest = 1).shows(&[Misread]);
+    accepted().with(|it| it.note_record((0, 0), stored(OTHER, 0))).shows(&[Misread]);
+    accepted().with(|it| it.acknowledged.push(((0, 0), JOB))).shows(&[]);
+    accepted().with(|it| it.acknowledged.push(((0, 0), OTHER))).shows(&[LostWrite]);
+    assert_eq!(two("").0.vanished_in(&one("").0), [OTHER]);
+}
+
+#[test]
+fn each_job_is_copied_unchanged_and_on_time_at_least_once() {
+    let due = Job { due_ms: 2, ..JOB };
+    let copied = |copies: &[StoredJob]| {
+        let Case(mut history, rules) = queue(Plain, &[due], "0 1 2 3 4 1 accept");
+        history.copies.extend((0..).zip(copies).map(|(offset, copy)| ((0, offset), *copy)));
+        Case(history, QueueRules { has_target: true, ..rules })
     };
-    let verdict = QueueVerdict::of(&HistoryIndex::of(&sent()), &queue);
-    let found: Vec<Anomaly> = verdict.findings.iter().map(|(anomaly, _)| anomaly).collect();
-    assert_eq!(found, expected, "{verdict}");
-    assert_eq!(verdict.is_good(), expected.is_empty());
-}
-
-#[test]
-fn what_a_queue_may_do_passes() {
-    shows(&["1 10 11 12 13 1 +"], 0, &[]);
-    shows(&["1 10 11 12 13 1 <", "2 12 14 15 16 2 +"], 0, &[]);
-    shows(&["1 10 11 12 13 1 -"], 1, &[]);
-    // The response to the first acceptance was lost, and perhaps the acceptance too.
-    shows(&["1 10 11 12 13 1 +?"], 0, &[]);
-    shows(&["1 10 11 12 13 1 +?", "2 14 15 16 17 2 +"], 0, &[]);
-    // After a failure, a dead letter may be written again.
-    shows(&["1 10 11 12 13 1 -"], 2, &[]);
-    // The first member died while holding the record.
-    shows(&["1 10 11 11 11 1 .?", "2 12 13 14 15 2 +"], 0, &[]);
-}
-
-#[test]
-fn a_lost_record_is_found() {
-    shows(&[], 0, &[Anomaly::UnfinishedRecord]);
-    shows(&["1 10 11 12 13 1 -"], 0, &[Anomaly::UnfinishedRecord]);
-    shows(&["1 10 11 12 13 5 <"], 0, &[Anomaly::UnfinishedRecord]);
-}
-
-#[test]
-fn a_record_that_is_done_twice_is_found() {
-    let twice = ["1 10 11 12 13 1 +", "2 14 15 16 17 2 +"];
-    shows(&twice, 0, &[Anomaly::AcceptedTwice, Anomaly::DeliveredWhenDone]);
-    shows(&["1 10 11 12 13 1 +"], 1, &[Anomaly::AcceptedWithLetter]);
-    let late = ["1 10 11 12 13 1 -", "2 14 15 16 17 2 <"];
-    shows(&late, 1, &[Anomaly::DeliveredWhenDone]);
-}
-
-#[test]
-fn a_record_with_two_holders_is_found() {
-    shows(&["1 10 11 15 16 1 +", "2 12 13 14 15 2 <?"], 0, &[Anomaly::HeldByTwo]);
-    // The first member's lock had expired, and the broker reported that.
-    shows(&["1 10 11 15 16 1 +?", "2 12 13 14 15 2 +"], 0, &[]);
-}
-
-/// If the count fell, a poison record would be delivered for ever.
-#[test]
-fn a_delivery_count_that_falls_is_found() {
-    let falls = ["1 10 11 12 13 3 <", "2 14 15 16 17 2 +"];
-    shows(&falls, 0, &[Anomaly::FallingDeliveryCount]);
-    // The leader failed before it stored the second delivery.
-    let forgotten = ["1 10 11 12 13 1 <", "2 14 15 16 17 2 <?", "3 18 19 20 21 2 +"];
-    shows(&forgotten, 0, &[]);
+    copied(&[stored(due, 2), stored(due, 5)]).shows(&[]);
+    copied(&[stored(due, 1)]).shows(&[EarlyCopy]);
+    copied(&[stored(Job { key: None, ..due }, 2)]).shows(&[LostCopy, AlteredCopy]);
 }

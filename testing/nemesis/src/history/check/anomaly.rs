@@ -40,18 +40,6 @@ pub enum Anomaly {
     ReadCycle,
     /// A cycle of both kinds. Kafka allows this for the same reason as a [`Anomaly::WriteCycle`].
     MixedCycle,
-    /// A queued record was neither accepted nor sent to the dead-letter queue.
-    UnfinishedRecord,
-    /// A queued record was accepted twice.
-    AcceptedTwice,
-    /// A queued record was both accepted and sent to the dead-letter queue.
-    AcceptedWithLetter,
-    /// A queued record was redelivered after it was accepted or rejected.
-    DeliveredWhenDone,
-    /// Two members of a share group held a record at the same time.
-    HeldByTwo,
-    /// A released record was redelivered without a higher delivery count.
-    FallingDeliveryCount,
 }
 
 impl Anomaly {
@@ -79,12 +67,6 @@ impl Anomaly {
             Self::WriteCycle => "write cycles (G0)",
             Self::ReadCycle => "read cycles (G1c)",
             Self::MixedCycle => "mixed cycles",
-            Self::UnfinishedRecord => "unfinished records of the queue",
-            Self::AcceptedTwice => "records accepted twice",
-            Self::AcceptedWithLetter => "dead letters of accepted records",
-            Self::DeliveredWhenDone => "deliveries of finished records",
-            Self::HeldByTwo => "records held by two members",
-            Self::FallingDeliveryCount => "falling delivery counts",
         }
     }
 }

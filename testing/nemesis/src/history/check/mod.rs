@@ -14,7 +14,6 @@ pub mod graph;
 pub mod lost;
 pub mod offsets;
 pub mod polls;
-pub mod queue;
 pub mod sends;
 pub mod table;
 pub mod verdict;

@@ -1,86 +1,86 @@
-//! Prepares the cluster for a queue: the dead-letter topic and the group's configs.
+//! Prepares a cluster for a queue: the nodes' settings, the topics, the groups and the user.
 
-use std::time::{Duration, Instant};
+use std::collections::BTreeMap;
 
-use milena_client::ClientError;
-use milena_client::admin::{Admin, NewTopic};
-use milena_client::client::{Client, ClientOptions};
-use milena_client::error::Refused;
-use milena_protocol::api::incremental_alter_configs::{
-    IncrementalAlterConfigsConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
-};
-use milena_protocol::error_code::ErrorCode;
+use milena_client::admin::{Admin, ConfigChange};
+use milena_cluster::metadata::image::{OWN_FORMATS_LEVEL, QUEUES_LEVEL};
 
-use super::{GROUP, LETTERS};
-use crate::workload::settings::ClientSettings;
+use super::options::{QueueOptions, WorkerKind};
+use crate::cluster::access::ClusterAccess;
+use crate::cluster::needs::ClusterNeeds;
+use crate::error::RunResult;
+use crate::history::queue::{DELIVERY_LIMIT, GroupKind};
+use crate::retry::retry;
+use crate::workload::contract::WorkloadContext;
+use crate::workload::topics;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
-/// The pause between two attempts.
-const PAUSE: Duration = Duration::from_millis(100);
-/// The resource type of a group in Kafka's protocol.
-const GROUP_RESOURCE: i8 = 32;
-/// The group reads from the earliest offset and skips aborted transactions.
-const SETTINGS: [(&str, &str); 4] = [
-    ("share.auto.offset.reset", "earliest"),
-    ("share.isolation.level", "read_committed"),
-    ("errors.deadletterqueue.topic.name", LETTERS),
-    ("errors.deadletterqueue.copy.record.enable", "true"),
+/// Locks and sessions expire within a fault, and snapshots are frequent.
+const SETTINGS: [&str; 6] = [
+    "group.share.min.record.lock.duration.ms=2000",
+    "group.share.min.heartbeat.interval.ms=500",
+    "group.share.heartbeat.interval.ms=500",
+    "group.share.min.session.timeout.ms=6000",
+    "group.share.session.timeout.ms=6000",
+    "share.coordinator.snapshot.update.records.per.snapshot=50",
 ];
 
-/// Creates the topic and sets the group up.
-///
-/// # Errors
-/// When that takes too long, with the error of the last attempt.
-pub async fn prepare(
-    settings: &ClientSettings,
-    copies: usize,
-    in_sync: usize,
-) -> Result<(), String> {
-    let deadline = Instant::now() + TIMEOUT;
-    while let Err(error) = attempt(settings, copies, in_sync).await {
-        if Instant::now() > deadline {
-            return Err(format!("the queue: {error}"));
+pub(super) fn declare(options: &QueueOptions, needs: &mut ClusterNeeds) {
+    needs.settings.extend(SETTINGS.map(String::from));
+    needs.settings.push(format!("group.share.max.delivery.count.limit={DELIVERY_LIMIT}"));
+    if options.is_tiered {
+        needs.store = true;
+        needs.milena_version = needs.milena_version.max(OWN_FORMATS_LEVEL);
+    }
+    if options.roaming.is_some() {
+        needs.mirror_nodes = needs.mirror_nodes.max(1);
+    }
+    let is_extended = options.plan.has_delivery_times
+        || options.plan.groups.contains(&GroupKind::Ordered)
+        || options.workers.contains(&WorkerKind::Http)
+        || options.roaming.is_some();
+    if is_extended && !options.is_control {
+        needs.milena_version = needs.milena_version.max(QUEUES_LEVEL);
+    }
+}
+
+pub(super) fn create_queue(options: &QueueOptions, context: &WorkloadContext) -> RunResult {
+    let plan = &options.plan;
+    let retention_ms = context.retention.map_or(-1, |it| it.as_millis() as i64);
+    for (name, mut own) in plan.topics() {
+        own.push(("retention.ms", retention_ms.to_string()));
+        if name == plan.topic() && (options.is_tiered || context.is_tiered) {
+            let local_ms = (retention_ms / 30).max(1000);
+            own.push(("remote.storage.enable", "true".into()));
+            own.push(("local.retention.ms", local_ms.to_string()));
+            own.push(("segment.ms", (3 * local_ms).to_string()));
         }
-        tokio::time::sleep(PAUSE).await;
+        let mut configs = BTreeMap::from_iter(context.topic_configs.clone());
+        configs.extend(own.into_iter().map(|(key, value)| (key.to_owned(), value)));
+        let context = WorkloadContext { topic_configs: Vec::from_iter(configs), ..context.clone() };
+        topics::create(&context, &topics::describe(&context, &name, plan.partitions as u32))?;
+    }
+    for &kind in &plan.groups {
+        let mut configs = plan.group_configs(kind);
+        configs.retain(|(key, _)| !(options.is_control && key.starts_with("milena.")));
+        let changes: Vec<_> =
+            configs.into_iter().map(|(key, value)| ConfigChange::Set(key.into(), value)).collect();
+        retry("configure a share group", || {
+            context.runtime.block_on(async {
+                let admin = Admin::new(context.cluster.connect().await?);
+                Ok(admin.alter_group_configs(&plan.group(kind), &changes).await?)
+            })
+        })?;
     }
     Ok(())
 }
 
-async fn attempt(
-    settings: &ClientSettings,
-    copies: usize,
-    in_sync: usize,
-) -> Result<(), ClientError> {
-    let client = Client::connect(ClientOptions::new(&settings.bootstrap)).await?;
-    let letters = NewTopic::new(LETTERS)
-        .partitions(1)
-        .replication_factor(i16::try_from(copies).unwrap_or(1))
-        .config("min.insync.replicas", in_sync.to_string())
-        .config("errors.deadletterqueue.group.enable", "true");
-    for (name, created) in Admin::new(client.clone()).create_topics(&[letters], false).await? {
-        match created {
-            Err(error) if error.code != ErrorCode::TOPIC_ALREADY_EXISTS => {
-                return Err(error.of(format!("topic {name}")));
-            }
-            _ => {}
-        }
-    }
-    let config = |(name, value): (&str, &str)| IncrementalAlterConfigsConfig {
-        name: name.into(),
-        config_operation: 0,
-        value: Some(value.into()),
-    };
-    let request = IncrementalAlterConfigsRequest {
-        resources: vec![IncrementalAlterConfigsResource {
-            resource_type: GROUP_RESOURCE,
-            resource_name: GROUP.into(),
-            configs: SETTINGS.into_iter().map(config).collect(),
-        }],
-        validate_only: false,
-    };
-    for result in client.ask_any(&request).await?.responses {
-        Refused::check(result.error_code, result.error_message.as_deref())
-            .map_err(|error| error.of(format!("group {GROUP}")))?;
-    }
-    Ok(())
+/// Creates a user that can write only jobs, so the broker writes copies and dead letters itself.
+pub(super) fn create_user(
+    options: &QueueOptions,
+    cluster: &ClusterAccess,
+) -> RunResult<ClusterAccess> {
+    let (name, topic) = (&options.plan.name, options.plan.topic());
+    let producer = format!("--producer --topic {topic} --txn {topic}");
+    let consumer = format!("read --topic {name}- --topic dlq.{name}- --group {name}- --prefixed");
+    retry("create the user of a queue", || cluster.user(name, &[&producer, &consumer]))
 }

@@ -1,0 +1,7 @@
+//! Upgrades, rollbacks and changes of feature levels.
+
+mod fast_writes;
+mod faults;
+mod restart;
+
+pub use faults::{FAULTS, upgrade_all};

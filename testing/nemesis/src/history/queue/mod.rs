@@ -1,0 +1,11 @@
+//! The history of a queue and its checker, for real and simulated clusters.
+
+mod check;
+mod job;
+mod observations;
+mod violation;
+
+pub use check::{QueueRules, check};
+pub use job::{Action, DELIVERY_LIMIT, Job};
+pub use observations::{Delivery, GroupKind, Micros, Position, QueueHistory, StoredJob};
+pub use violation::{QueueAnomaly, QueueViolations};

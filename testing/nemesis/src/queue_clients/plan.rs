@@ -1,0 +1,95 @@
+//! The topics and share groups of a queue, with their settings.
+
+use std::time::Duration;
+
+use crate::history::queue::{DELIVERY_LIMIT, GroupKind, QueueRules};
+
+type Configs = Vec<(&'static str, String)>;
+
+#[derive(Clone, Debug)]
+pub struct QueuePlan {
+    /// The prefix of its topics, groups and transactional id.
+    pub name: String,
+    pub partitions: i32,
+    pub groups: Vec<GroupKind>,
+    /// Jobs per second.
+    pub rate: u64,
+    pub has_delivery_times: bool,
+    /// Whether one producer commits and aborts transactions.
+    pub has_transactions: bool,
+    /// The first retry backoff of the group with key order.
+    pub backoff_ms: u64,
+    /// The mean number of polls before a Rust worker closes or dies.
+    pub polls_per_member: u64,
+    pub fetch_wait: Duration,
+    pub produce_timeout: Duration,
+    pub rules: QueueRules,
+}
+
+impl QueuePlan {
+    pub fn topic(&self) -> String {
+        format!("{}-jobs", self.name)
+    }
+
+    pub fn target(&self) -> String {
+        format!("{}-due-jobs", self.name)
+    }
+
+    pub fn dead_letter_topic(&self) -> String {
+        format!("dlq.{}-jobs", self.name)
+    }
+
+    pub fn group(&self, kind: GroupKind) -> String {
+        format!("{}-{}", self.name, kind.name())
+    }
+
+    pub fn kind_of(&self, group: &str) -> Option<GroupKind> {
+        GroupKind::parse(group.strip_prefix(&self.name)?.strip_prefix('-')?)
+    }
+
+    /// Returns the topics, in the order in which they must be created.
+    pub fn topics(&self) -> Vec<(String, Configs)> {
+        let (mut topics, mut configs) = (Vec::new(), Vec::new());
+        if self.groups.iter().any(|kind| kind.has_dead_letters()) {
+            let enable = ("errors.deadletterqueue.group.enable", "true".into());
+            topics.push((self.dead_letter_topic(), vec![enable]));
+        }
+        if self.rules.has_target {
+            topics.push((self.target(), vec![("message.timestamp.type", "LogAppendTime".into())]));
+            configs.push(("milena.schedule.max.ms", "20000".into()));
+            configs.push(("milena.schedule.target", self.target()));
+        }
+        topics.push((self.topic(), configs));
+        topics
+    }
+
+    pub fn group_configs(&self, kind: GroupKind) -> Configs {
+        // Without dead letters, clients cannot tell a job that ran out of attempts from a loss.
+        let (limit, backoff_ms) = match kind {
+            GroupKind::Plain => (DELIVERY_LIMIT, None),
+            GroupKind::DeadLetters => (5, None),
+            GroupKind::Retries => (10, Some((2000, 2000))),
+            GroupKind::Ordered => (DELIVERY_LIMIT, Some((self.backoff_ms, 5 * self.backoff_ms))),
+        };
+        let mut configs = vec![
+            ("share.auto.offset.reset", "earliest".into()),
+            ("share.delivery.count.limit", limit.to_string()),
+            ("share.record.lock.duration.ms", "2000".into()),
+        ];
+        if self.has_transactions {
+            configs.push(("share.isolation.level", "read_committed".into()));
+        }
+        if kind.has_dead_letters() {
+            configs.push(("errors.deadletterqueue.topic.name", self.dead_letter_topic()));
+            configs.push(("errors.deadletterqueue.copy.record.enable", "true".into()));
+        }
+        if kind == GroupKind::Ordered {
+            configs.push(("milena.share.ordering", "key".into()));
+        }
+        if let Some((first, longest)) = backoff_ms {
+            configs.push(("milena.share.retry.backoff.ms", first.to_string()));
+            configs.push(("milena.share.retry.backoff.max.ms", longest.to_string()));
+        }
+        configs
+    }
+}

@@ -1,0 +1,76 @@
+//! Keeps a queue's clients in one cluster, or moves them between two with the manual's commands.
+//!
+//! The queue has its own link, so that the other workloads stay where they are.
+
+use milena_seeds::Rng;
+
+use super::clients::{Queue, RunningClients};
+use crate::cluster::access::ClusterAccess;
+use crate::error::RunResult;
+use crate::retry::retry;
+
+pub(super) const SWITCHES: &str = "switches of regions";
+
+pub(super) struct Regions {
+    queue: Queue,
+    pub clients: RunningClients,
+    home: ClusterAccess,
+    standby: Option<ClusterAccess>,
+    switches: usize,
+    random: Rng,
+}
+
+impl Regions {
+    pub fn start(queue: Queue) -> RunResult<Self> {
+        let (home, mut random) = (queue.context.cluster.clone(), Rng::new(queue.context.seed));
+        let standby = queue.options.roaming.and(queue.context.mirror.clone());
+        if let Some(standby) = &standby {
+            let (name, from) = (&queue.options.plan.name, origin(&home));
+            insist(standby, &format!("mirror create {name}-0 {from} --topics (dlq.)?{name}-.*"))?;
+        }
+        let clients = queue.start(&home, &mut random)?;
+        Ok(Self { queue, clients, home, standby, switches: 0, random })
+    }
+
+    /// Leaves scheduled and blocked jobs behind, which the other cluster must deliver.
+    pub fn switch(&mut self) -> RunResult {
+        let (old, old_link) = (self.home.clone(), self.link());
+        let new = self.standby.clone().ok_or("there is no second cluster")?;
+        self.clients.producers.stop()?;
+        self.clients.consumers.stop()?;
+        insist(&new, &format!("mirror promote {old_link} --yes"))?;
+        (self.home, self.standby) = (new.clone(), Some(old.clone()));
+        self.switches += 1;
+        self.clients = self.queue.start(&new, &mut self.random)?;
+        insist(&old, &format!("mirror reverse {} {} --yes", self.link(), origin(&new)))?;
+        insist(&old, &format!("mirror status {} --wait --timeout 1m", self.link()))?;
+        insist(&new, &format!("mirror delete {old_link} --yes"))?;
+        self.queue.recorder.count(SWITCHES, 1);
+        Ok(())
+    }
+
+    /// Lets the workers empty the queue, stops them, and compares the two clusters.
+    pub fn finish(&mut self) -> RunResult {
+        self.queue.drain(&self.home)?;
+        self.clients.consumers.stop()?;
+        let Some(standby) = &self.standby else { return Ok(()) };
+        let (link, file) = (self.link(), self.home.properties_file().display().to_string());
+        let verify = ["mirror", "verify", &link, "--source-command-config", &file];
+        retry("verify the link of a queue", || Ok(standby.administer(&verify)?)).map(drop)
+    }
+
+    fn link(&self) -> String {
+        format!("{}-{}", self.queue.options.plan.name, self.switches)
+    }
+}
+
+fn origin(source: &ClusterAccess) -> String {
+    let file = source.properties_file();
+    let name = file.file_name().unwrap_or_default().display();
+    format!("--from {} --source-config {name}", source.bootstrap())
+}
+
+fn insist(cluster: &ClusterAccess, line: &str) -> RunResult {
+    let words: Vec<&str> = line.split(' ').collect();
+    retry(&format!("run `milena {line}`"), || Ok(cluster.administer(&words)?)).map(drop)
+}
