@@ -3,7 +3,7 @@
 //! A packet is dropped where it arrives, because the sender's own kernel would report the drop to
 //! TCP. Each filter has its own tables, so filters overlap and end independently.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -102,12 +102,14 @@ impl DropRule {
 impl PacketFilter {
     pub fn install(rules: &[DropRule]) -> io::Result<Self> {
         let table = format!("ip fault{}", NEXT_TABLE.fetch_add(1, Ordering::Relaxed));
-        let mut chains: BTreeMap<&Host, String> = BTreeMap::new();
+        let mut chains: BTreeMap<&Host, (BTreeSet<String>, String)> = BTreeMap::new();
         for DropRule { from, to, condition } in rules {
-            let rule = format!("ip saddr {from} counter {condition} counter drop; ");
-            chains.entry(to).or_default().push_str(&rule);
+            let (senders, drops) = chains.entry(to).or_default();
+            senders.insert(format!("ip saddr {from} counter; "));
+            drops.push_str(&format!("ip saddr {from} {condition} counter drop; "));
         }
-        for (host, rules) in &chains {
+        for (host, (senders, drops)) in &chains {
+            let rules: String = senders.iter().chain([drops]).map(String::as_str).collect();
             let chain = format!("chain input {{ type filter hook input priority 0; {rules} }}");
             host.run("nft", &[&format!("table {table} {{ {chain}; }}")])?;
         }
@@ -120,10 +122,11 @@ impl PacketFilter {
             listing += &host.run("nft", &["list table", &self.table])?;
             host.run("nft", &["delete table", &self.table])?;
         }
-        // Each rule has a counter before its condition, and one after it.
-        let counts = listing.split("counter packets ").skip(1);
-        let counts = counts.filter_map(|rest| rest.split(' ').next()?.parse::<u64>().ok());
-        let seen = counts.clone().step_by(2).sum();
-        Ok(DropCount { seen, dropped: counts.skip(1).step_by(2).sum() })
+        let count = |is_drop: bool| {
+            let rules = listing.lines().filter(|rule| rule.ends_with(" drop") == is_drop);
+            let counters = rules.filter_map(|rule| rule.split_once("counter packets "));
+            counters.filter_map(|(_, rest)| rest.split(' ').next()?.parse::<u64>().ok()).sum()
+        };
+        Ok(DropCount { dropped: count(true), seen: count(false) })
     }
 }

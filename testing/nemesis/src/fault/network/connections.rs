@@ -9,6 +9,7 @@ use milena_client::admin::{Admin, ConfigChange, NewTopic, Resource};
 use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::error_code::ErrorCode;
 use tokio::runtime::{Builder, Runtime};
+use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::access::ClusterAccess;
@@ -19,6 +20,7 @@ use crate::fault::contract::{ActiveFault, Hit};
 const TOPIC: &str = "idle";
 const SETTING: &str = "max.connections";
 const FETCH_WAIT_MS: i32 = 2_000;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const RECONNECT_BACKOFF: Duration = Duration::from_secs(1);
 const FILL_TIMEOUT: Duration = Duration::from_secs(60);
 const FILL_POLL: Duration = Duration::from_millis(50);
@@ -26,6 +28,8 @@ const FILL_POLL: Duration = Duration::from_millis(50);
 /// What the consumers of one broker have seen.
 #[derive(Default)]
 struct ConsumerCounts {
+    /// They connect in turn, because many simultaneous SCRAM exchanges would all time out.
+    turn: Mutex<()>,
     connected: AtomicUsize,
     /// Connections that the broker closed, or did not accept in time.
     rejected: AtomicUsize,
@@ -95,12 +99,13 @@ async fn fill_brokers(access: &ClusterAccess, limit: usize) -> RunResult<Vec<Arc
         }
         brokers.push(counts);
     }
-    let filled = async {
-        while brokers.iter().any(|counts| counts.rejected.load(Ordering::Relaxed) == 0) {
+    let counts = brokers.iter().flat_map(|it| [&it.connected, &it.rejected]);
+    let filled = async move {
+        while counts.clone().any(|count| count.load(Ordering::Relaxed) == 0) {
             sleep(FILL_POLL).await;
         }
     };
-    timeout(FILL_TIMEOUT, filled).await.or(Err("a broker accepts more than max.connections"))?;
+    timeout(FILL_TIMEOUT, filled).await.or(Err("a broker accepts all consumers, or none"))?;
     Ok(brokers)
 }
 
@@ -111,7 +116,10 @@ async fn consume(
     counts: Arc<ConsumerCounts>,
 ) {
     loop {
-        if let Ok(connection) = access.open(&address).await {
+        let turn = counts.turn.lock().await;
+        let opened = timeout(CONNECT_TIMEOUT, access.open(&address)).await;
+        drop(turn);
+        if let Ok(Ok(connection)) = opened {
             counts.connected.fetch_add(1, Ordering::Relaxed);
             while let Ok(response) = connection.ask(&request).await {
                 let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);
