@@ -21,6 +21,6 @@ mod workload;
 
 pub use actions::operate;
 pub use plan::Plan;
-pub use responses::{batches_of, committed_batches, succeeded, visible_records};
+pub use responses::{batches_of, committed_batches, first_difference, succeeded, visible_records};
 pub use session::retry;
 pub use site::{CopyKind, Failure, Site, StoreFault, Transcript};

@@ -49,3 +49,11 @@ pub fn committed_batches(
     }
     Ok(visible)
 }
+
+/// Compares the [`committed_batches`] of two clusters, as far as both reach.
+pub fn first_difference(original: &[(Batch, bool)], copy: &[(Batch, bool)]) -> Option<i64> {
+    let mut pairs = original.iter().zip(copy);
+    let (found, _) =
+        pairs.find(|(one, other)| (one.0.bytes(), one.1) != (other.0.bytes(), other.1))?;
+    Some(found.0.base_offset().0)
+}

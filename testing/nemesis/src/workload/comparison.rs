@@ -12,7 +12,7 @@ use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
 
 use super::progress::Counter;
 use crate::cluster::access::ClusterAccess;
-use crate::operator::{Failure, committed_batches, succeeded};
+use crate::operator::{Failure, committed_batches, first_difference, succeeded};
 use crate::topic_names::TOPIC;
 
 pub struct Comparison {
@@ -33,7 +33,7 @@ pub fn admin_of(access: &ClusterAccess) -> Admin {
 pub async fn list_topics(admin: &Admin, settings: &[(&str, &str)]) -> Result<Vec<String>, Failure> {
     let topics = admin.list_topics().await?;
     let mut names = Vec::from_iter(topics.iter().map(|topic| &*topic.name));
-    names.retain(|name| name.starts_with(TOPIC) && !name.contains("passing"));
+    names.retain(|name| name.starts_with(TOPIC));
     for (key, wanted) in settings.iter().chain(&[("cleanup.policy", "delete")]) {
         let values = admin.topics_setting(&names, key).await?;
         names.retain(|name| values.get(*name).is_some_and(|value| value == wanted));
@@ -115,17 +115,15 @@ impl Comparison {
             response.map_err(|error| format!("{name}: {error}"))
         };
         let original = read(&self.original, "the original").await?;
-        let (copy, mut next) = (read(&self.copy, "the copy").await?, None);
-        let pairs = committed_batches(&original)?.into_iter().zip(committed_batches(&copy)?);
-        for ((batch, is_visible), (other, is_other_visible)) in pairs {
-            if batch.bytes() != other.bytes() || is_visible != is_other_visible {
-                let offset = batch.base_offset();
-                self.differences.push(format!("{topic}-{partition} differs at offset {offset}"));
-                return Ok(i64::MAX);
-            }
-            self.equal_records.add(if is_visible { batch.record_count() as u64 } else { 0 });
-            next = Some(batch.next_offset().0);
+        let copy = read(&self.copy, "the copy").await?;
+        let (original, copy) = (committed_batches(&original)?, committed_batches(&copy)?);
+        if let Some(offset) = first_difference(&original, &copy) {
+            self.differences.push(format!("{topic}-{partition} differs at offset {offset}"));
+            return Ok(i64::MAX);
         }
-        Ok(next.ok_or("a cluster returns no records")?)
+        let shared = &original[..original.len().min(copy.len())];
+        let visible = shared.iter().filter(|(_, is_visible)| *is_visible);
+        self.equal_records.add(visible.map(|(batch, _)| batch.record_count() as u64).sum());
+        Ok(shared.last().ok_or("a cluster returns no records")?.0.next_offset().0)
     }
 }

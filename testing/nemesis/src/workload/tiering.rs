@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_client::admin::{Admin, ConfigChange, OffsetSpec, Resource};
+use milena_client::admin::{Admin, OffsetSpec};
 use milena_client::consumer::Isolation;
 
 use super::comparison::{Comparison, admin_of, list_topics};
@@ -49,10 +49,6 @@ impl Workload for Tiering {
     }
 
     fn start(&mut self, context: &WorkloadContext) -> RunResult {
-        if !context.is_tiered {
-            let admin = admin_of(&context.cluster);
-            insist(context, async || tier_existing_topics(&admin).await)?;
-        }
         let (context, counters) =
             (self.context.insert(context.clone()).clone(), self.counters.clone());
         self.threads.spawn(move |is_over| {
@@ -117,14 +113,6 @@ fn count_events(
     }
 }
 
-async fn tier_existing_topics(admin: &Admin) -> Result<(), Failure> {
-    let changes = TIER_CONFIGS.map(|(key, value)| ConfigChange::Set(key.into(), value.into()));
-    for topic in list_topics(admin, &[]).await? {
-        admin.alter_configs(&Resource::Topic(topic), &changes, false).await?;
-    }
-    Ok(())
-}
-
 /// Fails while the leader of a tiered partition has a record on its disk.
 async fn check_offloaded(admin: &Admin) -> Result<(), Failure> {
     let topics = list_topics(admin, &TIER_CONFIGS).await?;
@@ -144,7 +132,9 @@ async fn check_offloaded(admin: &Admin) -> Result<(), Failure> {
 fn restore(context: &WorkloadContext, store: &ObjectStore) -> RunResult<Verdict> {
     let needs = ClusterNeeds { settings: store.node_settings(), ..ClusterNeeds::default() };
     let mut restored = prepare_on_loopback(context, "restored", 1, needs)?;
-    store.restore(context.cluster.binary()?, &restored.members.nodes()[0].data())?;
+    let (milena, data) = (context.cluster.binary()?, restored.members.nodes()[0].data());
+    // It fails if the cluster saves its metadata at the same time, and can be repeated.
+    insist(context, async || Ok(store.restore(milena, &data)?))?;
     restored.start_missing()?;
     let mut comparison = Comparison::new(&context.cluster, &restored.access());
     insist(context, async || comparison.catch_up(&TIER_CONFIGS).await)?;

@@ -4,6 +4,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use milena_client::admin::{ConfigChange, Resource};
 use milena_seeds::Rng;
 use parking_lot::Mutex;
 use tokio::task::LocalSet;
@@ -17,7 +18,8 @@ use crate::error::RunResult;
 use crate::operator::retry;
 use crate::report::verdict::Verdict;
 use crate::spec::Spec;
-use crate::workload::comparison::Comparison;
+use crate::topic_names::TOPIC;
+use crate::workload::comparison::{Comparison, admin_of};
 use crate::workload::contract::{Workload, WorkloadContext};
 use crate::workload::progress::Counter;
 use crate::workload::threads::{ClientThreads, pause};
@@ -117,10 +119,10 @@ impl Mirroring {
         source: &Region,
         mirror: &ClusterAccess,
     ) -> RunResult {
+        context.runtime.block_on(keep_tombstones(context))?;
         let create = format!(
             "mirror create {STANDING_LINK} --from {} --source-config {} \
-             --topics nemesis.*,_schemas --exclude-topics .*passing.* \
-             --exclude-groups lane.*,roaming.*",
+             --topics {TOPIC}.*,_schemas --exclude-groups lane.*,roaming.*",
             source.user.bootstrap(),
             source.link_file,
         );
@@ -136,6 +138,16 @@ impl Mirroring {
         });
         Ok(())
     }
+}
+
+/// A mirror rightly stops if it lags for longer than its source keeps tombstones.
+async fn keep_tombstones(context: &WorkloadContext) -> RunResult {
+    let admin = admin_of(&context.cluster);
+    let change = [ConfigChange::Set("delete.retention.ms".into(), TIMEOUT.as_millis().to_string())];
+    for topic in admin.list_topics().await?.iter().filter(|it| it.name.starts_with(TOPIC)) {
+        admin.alter_configs(&Resource::Topic(topic.name.to_string()), &change, false).await?;
+    }
+    Ok(())
 }
 
 fn add_users(cluster: &ClusterAccess) -> RunResult<Region> {
