@@ -38,8 +38,11 @@ impl ScenarioSetup {
         let access = deployment.access();
         let fits = access.broker_count() == self.brokers;
         require(fits, &format!("this needs a topology with nodes={}", self.brokers))?;
-        deployment.stop(&[hit.victim])?;
-        let mut disk = VictimDisk::new(deployment, hit.victim, self.directory)?;
+        // Always the same node, so that the others keep their large disks.
+        let victim = deployment.broker_ids()[0];
+        hit.detail = format!("on the disk of node {}", victim.0);
+        deployment.stop(&[victim])?;
+        let mut disk = VictimDisk::new(deployment, victim, self.directory)?;
         let actual = disk.volume().file_system();
         let needed = self.file_system.unwrap_or(actual);
         require(actual == needed, &format!("this needs file-system={}", needed.name()))?;
