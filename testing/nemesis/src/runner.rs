@@ -75,10 +75,16 @@ impl FaultRunner {
         injected: &mut Vec<Injected>,
     ) -> RunResult {
         let (controller, mut claimed) = (self.watch.controller(None), Vec::new());
-        for PlannedFault { fault, options, seed } in faults.iter().cloned() {
+        for PlannedFault { fault, mut options, seed } in faults.iter().cloned() {
             let mut random = Rng::from_state(seed);
             let taken = injected.first().and_then(|first| first.round.node);
-            let Some(victim) = self.choose_victim(fault, taken, &mut random) else { continue };
+            let topic = options.take("leader-of", String::new())?;
+            // During another fault, the cluster may not be able to name the leader.
+            let is_aimed = !topic.is_empty() && injected.is_empty();
+            let leader = if is_aimed { self.leader_of(&topic)? } else { None };
+            let Some(victim) = self.choose_victim(fault, taken, leader, &mut random) else {
+                continue;
+            };
             let mut round = self.begin_round(fault, victim, faults);
             let (watch, claimed, detail) = (&self.watch, &mut claimed, String::new());
             let mut hit = Hit { victim, controller, random, options, detail, watch, claimed };
@@ -98,11 +104,22 @@ impl FaultRunner {
         Ok(())
     }
 
+    /// Resolves `leader-of=TOPIC`, an option of every fault, to the leader of its first partition.
+    fn leader_of(&self, topic: &str) -> RunResult<Option<NodeId>> {
+        let topics =
+            self.deployment.access().administer(&["topic", "describe", topic, "--json"])?;
+        let mut topics: serde_json::Value = serde_json::from_str(&topics)?;
+        let leader: Option<_> =
+            serde_json::from_value(topics[0]["partitions"][0]["leader"].take())?;
+        Ok(leader.map(NodeId))
+    }
+
     /// Prefers leaders and the active controller, because a fault can do more harm there.
     fn choose_victim(
         &self,
         fault: &Fault,
         taken: Option<NodeId>,
+        requested: Option<NodeId>,
         random: &mut Rng,
     ) -> Option<NodeId> {
         let spared = if fault.has(Effect::Restarts) { self.spared.as_slice() } else { &[] };
@@ -115,6 +132,7 @@ impl FaultRunner {
         nodes.retain(|node| Some(*node) != taken && !spared.contains(node));
         let mut preferred = nodes.clone();
         match random.below(4) {
+            _ if requested.is_some() => preferred.retain(|node| Some(*node) == requested),
             0 | 1 => preferred.retain(|node| !self.watch.led_by(*node).is_empty()),
             2 => preferred.retain(|node| self.watch.controller(None) == Some(*node)),
             _ => {}

@@ -8,7 +8,7 @@
 
 use std::fs;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_seeds::Rng;
 
@@ -20,6 +20,7 @@ use crate::deployment::Deployment;
 use crate::error::RunResult;
 use crate::history::schemas::{self, SchemaAction, SchemaOperation, SchemaOutcome};
 use crate::report::verdict::Verdict;
+use crate::retry::retry;
 use crate::services::recorder::ServiceRecorder;
 use crate::services::schema_client::{RegistryNodes, SchemaClient, TOPIC_PREFIX, field_name};
 use crate::spec::Spec;
@@ -29,9 +30,7 @@ const TOPIC: &str = "_schemas";
 const WRITER_TIMEOUTS_MS: [u64; 3] = [250, 1_000, 5_000];
 /// In a soak, later steps delete what they register, so that growing memory is a leak.
 const GROWING_STEPS_OF_A_SOAK: u64 = 100;
-/// How long a step may keep failing while there is no fault.
-const STEP_TIMEOUT: Duration = Duration::from_secs(90);
-const STEP_BACKOFF: Duration = Duration::from_millis(300);
+const AUDIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct SchemaWorkload {
     writer_count: usize,
@@ -132,7 +131,7 @@ impl Workload for SchemaWorkload {
 impl SchemaWorkload {
     fn client(&self, listeners: &Listeners, seed: u64) -> SchemaClient<Listeners> {
         let (nodes, history) = (listeners.clone(), Arc::clone(&self.history));
-        SchemaClient { nodes, timeouts: vec![STEP_TIMEOUT], random: Rng::new(seed), history }
+        SchemaClient { nodes, timeouts: vec![AUDIT_TIMEOUT], random: Rng::new(seed), history }
     }
 
     fn successes(&self, action: SchemaAction) -> u64 {
@@ -142,7 +141,7 @@ impl SchemaWorkload {
     /// Registers a new schema, and leaves it soft-deleted.
     fn register_one(&self, context: &WorkloadContext, listeners: &Listeners) -> RunResult<u64> {
         let mut client = self.client(listeners, context.seed);
-        until("a schema is registered", || {
+        insist("register a schema", || {
             context.runtime.block_on(client.register_and_delete(client.new_entry(), false))
         })
     }
@@ -160,7 +159,7 @@ impl SchemaWorkload {
         deployment.node_ids().into_iter().try_for_each(|id| deployment.kill(id))?;
         deployment.start_missing()?;
         self.register_one(context, &listeners)?;
-        until("the cluster is healthy", || deployment.check_health().ok())?;
+        retry("pass the health check", || Ok(deployment.check_health()?))?;
         self.audit(context, &listeners)
     }
 
@@ -182,14 +181,14 @@ impl SchemaWorkload {
         listeners: &Listeners,
     ) -> RunResult {
         let (mut client, runtime) = (self.client(listeners, context.seed), &context.runtime);
-        let field = until("a schema is deleted", || {
+        let field = insist("delete a schema", || {
             let entry = client.new_entry();
             runtime.block_on(client.register_and_delete(entry, true))?;
             Some(field_name(entry.schema))
         })?;
         let url = format!("{}/config", listeners.urls[0]);
         let mut levels = ["FULL", "BACKWARD"].into_iter().cycle();
-        until("compaction has removed the highest id", || {
+        insist("compact the highest id away", || {
             // The cleaner spares the last record of a pass.
             let body = format!(r#"{{"compatibility":"{}"}}"#, levels.next()?);
             runtime.block_on(context.cluster.http("PUT", &url, &body)).ok()?;
@@ -233,13 +232,6 @@ fn is_stored(cluster: &ClusterAccess, text: &str) -> Option<bool> {
     found
 }
 
-fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> RunResult<T> {
-    let deadline = Instant::now() + STEP_TIMEOUT;
-    while Instant::now() < deadline {
-        if let Some(value) = attempt() {
-            return Ok(value);
-        }
-        std::thread::sleep(STEP_BACKOFF);
-    }
-    Err(format!("timed out waiting until {what}").into())
+fn insist<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> RunResult<T> {
+    retry(what, || Ok(attempt().ok_or("every attempt fails")?))
 }

@@ -7,7 +7,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
 
 use milena_client::security::Security;
 use milena_seeds::Rng;
@@ -20,14 +19,13 @@ use crate::deployment::Deployment;
 use crate::error::RunResult;
 use crate::history::znodes::{self, AccessOutcome, RegisterAccess, ZnodeEvent};
 use crate::report::verdict::Verdict;
+use crate::retry::retry;
 use crate::services::recorder::ServiceRecorder;
 use crate::services::znode_client::{ZnodeClient, ZnodeOptions};
 use crate::spec::Spec;
 
 /// Long faults outlast it, so that a deposed leader could keep a session alive.
 const SESSION_TIMEOUT_MS: i32 = 10_000;
-/// How long a step may keep failing while there is no fault.
-const STEP_TIMEOUT: Duration = Duration::from_secs(90);
 
 struct ZnodeWorkload {
     pause_ms: u64,
@@ -132,14 +130,9 @@ impl ZnodeWorkload {
         step: impl AsyncFn(&mut ZnodeClient) -> Option<()>,
     ) -> RunResult {
         let mut client = ZnodeClient::new(self.options(context)?, Rng::new(context.seed));
-        let deadline = Instant::now() + STEP_TIMEOUT;
-        while context.runtime.block_on(step(&mut client)).is_none() {
-            if Instant::now() > deadline {
-                return Err(format!("a ZooKeeper client cannot {what}").into());
-            }
-            context.runtime.block_on(client.pause());
-        }
-        Ok(())
+        retry(what, || {
+            Ok(context.runtime.block_on(step(&mut client)).ok_or("every attempt fails")?)
+        })
     }
 }
 
