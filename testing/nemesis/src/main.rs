@@ -22,6 +22,8 @@ enum Command {
     Up(UpArguments),
     /// Validate and list the rows, workloads and faults.
     List,
+    /// Install the clients, and build the earlier releases, that the rows of a stage need.
+    Install { stage: String },
     /// Check a history of records that a failed run has left.
     Check { file: PathBuf },
     #[command(flatten)]
@@ -33,6 +35,7 @@ fn main() -> ExitCode {
         Command::Run(campaign) => run(*campaign),
         Command::Up(arguments) => up::run(&arguments),
         Command::List => list(),
+        Command::Install { stage } => install(&stage),
         Command::Check { file } => file::read(&file).map_err(Into::into).map(|history| {
             let verdict = HistoryVerdict::of(&history);
             println!("{verdict}");
@@ -93,6 +96,13 @@ fn run_clusters(campaign: &Campaign) -> RunResult<bool> {
         let runs: Vec<_> = seeds.map(|seed| scope.spawn(move || run_one(seed))).collect();
         runs.into_iter().try_fold(true, |all, run| Ok(all & run.join().or(Err("a panic"))??))
     })
+}
+
+fn install(stage: &str) -> RunResult<bool> {
+    for row in Campaign::rows()?.values().filter(|row| row.stage.as_deref() == Some(stage)) {
+        Run::new(row)?.install()?;
+    }
+    Ok(true)
 }
 
 fn list() -> RunResult<bool> {

@@ -69,15 +69,9 @@ impl<'a> Run<'a> {
         Ok(Self { campaign, topology, needs, workloads, schedule, random })
     }
 
-    /// Executes the run. This process may be replaced by a copy in new namespaces before
-    /// `directory` is called. Every process that the run started has exited when it returns.
-    ///
-    /// # Errors
-    /// When a program is missing, or the cluster or a workload does not start.
-    pub fn execute(
-        mut self,
-        directory: impl FnOnce() -> RunResult<PathBuf>,
-    ) -> RunResult<RunOutcome> {
+    /// Installs the foreign programs and the earlier release that the run needs. The plan has no
+    /// directory yet.
+    pub fn install(&mut self) -> RunResult<(TestEnvironment, DeploymentPlan)> {
         let campaign = self.campaign;
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize()?;
         let binary = milena::binary(campaign.binary.as_deref())?;
@@ -90,11 +84,23 @@ impl<'a> Run<'a> {
         let previous = previous.transpose()?.map(|binary| BrokerProgram::Milena { binary });
         let minio = self.needs.store.then(|| packages::minio(&tools)).transpose()?;
         self.workloads.install(&tools)?;
-        deployment::enter_namespaces(&self.topology, &self.needs)?;
-
         let (topology, needs) = (self.topology.clone(), self.needs.clone());
-        let (directory, seed) = (directory()?, campaign.seed);
-        let plan = DeploymentPlan { topology, needs, broker, previous, minio, directory, seed };
+        let (directory, seed) = (PathBuf::new(), campaign.seed);
+        Ok((tools, DeploymentPlan { topology, needs, broker, previous, minio, directory, seed }))
+    }
+
+    /// Executes the run. This process may be replaced by a copy in new namespaces before
+    /// `directory` is called. Every process that the run started has exited when it returns.
+    ///
+    /// # Errors
+    /// When a program is missing, or the cluster or a workload does not start.
+    pub fn execute(
+        mut self,
+        directory: impl FnOnce() -> RunResult<PathBuf>,
+    ) -> RunResult<RunOutcome> {
+        let (tools, mut plan) = self.install()?;
+        deployment::enter_namespaces(&self.topology, &self.needs)?;
+        plan.directory = directory()?;
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
         let outcome = Deployment::start(&plan, runtime.handle()).and_then(|deployment| {
@@ -151,6 +157,7 @@ impl<'a> Run<'a> {
             deployment,
             recorder: context.recorder.clone(),
             checks_health: !campaign.skip_health,
+            slowdown: campaign.slowdown,
             spared: Vec::new(),
             rounds: Vec::new(),
             crashes: Vec::new(),

@@ -30,6 +30,8 @@ pub struct FaultRunner {
     pub recorder: HistoryRecorder,
     /// Whether recovery also requires `milena cluster health` to succeed.
     pub checks_health: bool,
+    /// The factor by which polls are rarer than usual.
+    pub slowdown: u32,
     /// Nodes that are not restarted, so that their leaks show.
     pub spared: Vec<NodeId>,
     /// The faults so far.
@@ -99,7 +101,7 @@ impl FaultRunner {
         let over = Instant::now() + duration;
         while Instant::now() < over {
             self.observe(injected)?;
-            std::thread::sleep(POLL_PAUSE);
+            std::thread::sleep(POLL_PAUSE * self.slowdown);
         }
         Ok(())
     }
@@ -176,7 +178,7 @@ impl FaultRunner {
         }
         let mut obstacle = String::new();
         while Instant::now() < deadline {
-            std::thread::sleep(POLL_PAUSE);
+            std::thread::sleep(POLL_PAUSE * self.slowdown);
             self.observe(injected)?;
             self.deployment.start_missing()?;
             let now = self.recorder.now();
