@@ -1,1 +1,0 @@
-"""Every feature at once, for hours, under faults. `run` starts it."""
