@@ -90,6 +90,7 @@ impl CommandLine for Machine {
     fn command(&self, line: &str) -> Command {
         let mut command = milena_line(line);
         command.current_dir(self.home.path()).env_clear().env("HOME", self.home.path());
+        command.env("IGNORE_HOST_DISK_USAGE", "1");
         command
     }
 }
