@@ -1,6 +1,7 @@
 //! Runs the command line.
 
 use std::io::Write;
+use std::os::unix::fs::MetadataExt as _;
 use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
@@ -112,6 +113,16 @@ pub fn milena_line(line: &str) -> Command {
 pub fn milena_at(address: &str, line: &str) -> Command {
     let mut command = milena_line(line);
     command.env("MILENA_BOOTSTRAP", address);
+    command
+}
+
+/// Builds `milena` without root's exemption from file permissions.
+pub fn milena_unprivileged() -> Command {
+    if std::fs::metadata("/proc/self").unwrap().uid() != 0 {
+        return Command::new(milena());
+    }
+    let mut command = Command::new("setpriv");
+    command.args(["--inh-caps=-all", "--bounding-set=-dac_override,-dac_read_search", milena()]);
     command
 }
 

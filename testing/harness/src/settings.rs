@@ -13,6 +13,11 @@ pub const PLAIN_USERS: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.conf
     user_alice=\"pw\" user_bob=\"pw\";";
 /// Kafka's default. Once it is set, a broker that stalls briefly stays in sync and keeps leading.
 pub const STABLE_LEADERS: &str = "replica.lag.time.max.ms=30000";
+/// For a test in which no node fails: a starved machine causes neither an election nor a failover.
+pub const NO_FAILOVER: [&str; 3] =
+    [STABLE_LEADERS, "broker.session.timeout.ms=60000", "controller.quorum.fetch.timeout.ms=30000"];
+/// Gives a new topic a leader on each of three nodes, and a replica of every partition.
+pub const SPREAD_TOPICS: [&str; 2] = ["num.partitions=3", "default.replication.factor=3"];
 /// Makes the scrubber find damage within a second.
 pub const FAST_SCRUBBER: [&str; 2] =
     ["milena.log.scrub.bytes.per.second=1000000000", "milena.log.scrub.interval.ms=300"];

@@ -15,8 +15,9 @@ const STUBBORN: &str = "sh -c 'trap \"\" TERM; echo $$ > pid; exec sleep 600' & 
                         trap 'echo TERM >> log' TERM; wait; wait";
 
 pub fn signal(name: &str, pid: impl ToString) {
-    let kill = Command::new("kill").args([format!("-{name}"), pid.to_string()]).status();
-    assert!(kill.unwrap().success());
+    // Not every system has the program `kill`.
+    let script = format!("kill -{name} {}", pid.to_string());
+    assert!(Command::new("sh").args(["-c", &script]).status().unwrap().success());
 }
 
 /// Waits until the command has written its process id.

@@ -6,12 +6,11 @@ use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::process::Command;
 
-use milena_harness::command::{assert_contains, stderr, stdout};
+use milena_harness::command::{assert_contains, milena_unprivileged, stderr, stdout};
 use milena_harness::files::{copy_directory, files_ending};
 use milena_harness::milena;
 use milena_harness::process::broker::{Broker, batch};
 use milena_harness::process::{NodeProcess, Process, add_serve_arguments, serve};
-use milena_harness::untested::report_untested;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
 /// Tries to start a broker. Returns its one line of output.
@@ -105,18 +104,11 @@ fn a_directory_that_cannot_be_written_is_named() {
     assert_contains(&rejected(&file, &[]), &["data directory", file.to_str().unwrap()]);
     let below = file.join("below");
     assert_contains(&rejected(&below, &[]), &["data directory", below.to_str().unwrap()]);
-    // In a user namespace, the process has no privileges for this directory.
-    if !Command::new("unshare").args(["--user", "true"]).status().is_ok_and(|s| s.success()) {
-        report_untested("no user namespace can be made here");
-        return;
-    }
     let closed = directory.path().join("closed");
     std::fs::create_dir(&closed).unwrap();
     let mode = std::os::unix::fs::PermissionsExt::from_mode(0o555);
     std::fs::set_permissions(&closed, mode).unwrap();
-    let mut unprivileged = Command::new("unshare");
-    unprivileged.args(["--user", milena()]);
-    let said = rejection_reason(unprivileged, &closed, &[]);
+    let said = rejection_reason(milena_unprivileged(), &closed, &[]);
     assert_contains(&said, &["data directory", closed.to_str().unwrap(), "ermission"]);
 }
 

@@ -50,7 +50,7 @@ impl Drop for Watched {
     fn drop(&mut self) {
         // It may have exited already.
         if let Some(broker) = self.broker() {
-            let _ = Command::new("kill").args(["-KILL", &broker]).status();
+            let _ = Command::new("sh").args(["-c", "kill -KILL $0", &broker]).status();
         }
     }
 }

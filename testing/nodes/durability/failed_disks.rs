@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use milena_harness::command::{CommandLine, assert_contains};
+use milena_harness::command::{CommandLine, assert_contains, milena_unprivileged};
 use milena_harness::milena;
 use milena_harness::process::broker::{
     TOPIC, alter, batch, create, fetch, fetch_request, large, produce, records_of, until,
@@ -24,12 +24,7 @@ use serde_json::Value;
 /// Builds a command for the binary without root's exemption from file permissions. Its log goes to
 /// a file.
 pub fn unprivileged(log: &Path) -> Command {
-    let mut command = Command::new(milena());
-    if rustix::process::geteuid().is_root() {
-        command = Command::new("setpriv");
-        command.args(["--inh-caps=-all", "--bounding-set=-dac_override,-dac_read_search"]);
-        command.arg(milena());
-    }
+    let mut command = milena_unprivileged();
     command.stderr(File::create(log).unwrap());
     command
 }

@@ -9,6 +9,7 @@ use milena_harness::process::broker::{Broker, batch, compressed, create, fetch_r
 use milena_harness::process::{Connection, Process};
 use milena_harness::rest_client::Rest;
 use milena_harness::settings::HTTP;
+use milena_harness::with_lifetime;
 use milena_harness::{TIMEOUT, milena};
 use milena_protocol::api::metadata::MetadataRequest;
 
@@ -116,22 +117,26 @@ fn unread_responses_do_not_pile_up() {
 /// Covers idle connections, those stuck within a frame, and those whose client reads nothing.
 #[test]
 fn connections_without_progress_are_closed() {
-    let mut broker = Broker::start(&[&format!("connections.max.idle.ms={IDLE_MS}")]);
-    let mut silent = broker.process.connect();
-    let mut half = broker.process.connect();
-    half.send_raw(&[0, 0, 1, 0, 0, 18]);
-    let mut served = broker.process.connect();
-    assert!(served.is_served());
-    for connection in [&mut silent, &mut half, &mut served, &mut broker.connection] {
-        assert_eq!(connection.frame(), None);
-    }
-    assert!(broker.process.connect().is_served());
+    with_lifetime(Duration::from_millis(IDLE_MS), |idle| {
+        let mut broker = Broker::start(&[&format!("connections.max.idle.ms={}", idle.as_millis())]);
+        let mut silent = broker.process.connect();
+        let mut half = broker.process.connect();
+        half.send_raw(&[0, 0, 1, 0, 0, 18]);
+        let mut served = broker.process.connect();
+        assert!(served.is_served());
+        for connection in [&mut silent, &mut half, &mut served, &mut broker.connection] {
+            assert_eq!(connection.frame(), None);
+        }
+        assert!(broker.process.connect().is_served());
+    });
 }
 
 #[test]
 fn connections_in_use_stay() {
-    let broker = Broker::start(&[&format!("connections.max.idle.ms={IDLE_MS}")]);
-    broker.process.connect().work_for(Duration::from_millis(2 * IDLE_MS));
+    with_lifetime(Duration::from_millis(IDLE_MS), |idle| {
+        let broker = Broker::start(&[&format!("connections.max.idle.ms={}", idle.as_millis())]);
+        broker.process.connect().work_for(2 * idle);
+    });
 }
 
 #[test]

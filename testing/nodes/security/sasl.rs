@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use milena_harness::process::broker::Broker;
 use milena_harness::process::{Connection, moment};
 use milena_harness::settings::{PLAIN_USERS, SASL_LISTENERS};
+use milena_harness::with_lifetime;
 use milena_protocol::api::api_versions::ApiVersionsRequest;
 use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::api::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
@@ -104,12 +105,17 @@ fn a_failed_authentication_is_delayed_and_closes_the_connection() {
 /// A session expires unless the client re-authenticates, and it cannot switch to another user.
 #[test]
 fn a_login_that_ends_is_renewed_for_the_same_user() {
-    let broker = broker(&["connections.max.reauth.ms=2500"]);
+    with_lifetime(Duration::from_millis(2500), check_reauthentication);
+}
+
+fn check_reauthentication(lifetime: Duration) {
+    let lifetime_ms = lifetime.as_millis() as i64;
+    let broker = broker(&[&format!("connections.max.reauth.ms={lifetime_ms}")]);
     let mut left = broker.process.connect_by("SASL_PLAINTEXT");
     let mut renewed = broker.process.connect_by("SASL_PLAINTEXT");
     let mut changed = broker.process.connect_by("SASL_PLAINTEXT");
-    for connection in [&mut left, &mut renewed, &mut changed] {
-        assert_eq!(log_in(connection, "\0alice\0pw").session_lifetime_ms, 2500);
+    for connection in [&mut left, &mut changed, &mut renewed] {
+        assert_eq!(log_in(connection, "\0alice\0pw").session_lifetime_ms, lifetime_ms);
         assert!(is_served(connection));
     }
     assert_eq!(choose(&mut renewed, "PLAIN").error_code, ErrorCode::ILLEGAL_SASL_STATE);
@@ -117,14 +123,14 @@ fn a_login_that_ends_is_renewed_for_the_same_user() {
     // response.
     let early = renewed.ask(&message("\0alice\0pw"), 2);
     assert_eq!(early.error_code, ErrorCode::ILLEGAL_SASL_STATE);
-    moment(Duration::from_millis(1200));
+    moment(lifetime / 2);
     assert_eq!(log_in(&mut renewed, "\0alice\0pw").error_code, ErrorCode::NONE);
     let rejected = log_in(&mut changed, "\0bob\0pw");
     assert_eq!(rejected.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED);
     let rejected_at = Instant::now();
     assert_eq!(changed.frame(), None);
     assert!(rejected_at.elapsed() >= Duration::from_millis(400), "no time to read the response");
-    moment(Duration::from_millis(1000));
+    moment((lifetime / 2).saturating_sub(rejected_at.elapsed()));
     assert!(is_served(&mut renewed));
     assert!(!is_served(&mut left));
 }

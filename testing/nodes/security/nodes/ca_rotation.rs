@@ -3,17 +3,23 @@
 use milena_harness::command::{CommandLine, assert_exit};
 use milena_harness::process::broker::{in_parallel, until};
 use milena_harness::process::secure_node::{SecureNode, SteadyProducer};
+use milena_harness::settings::NO_FAILOVER;
 
 pub fn three_voters() -> [SecureNode; 3] {
-    let first = SecureNode::founder(&[]);
-    let (second, third) = (first.invite(&[]), first.invite(&[]));
+    three_voters_with(&[])
+}
+
+fn three_voters_with(settings: &[&str]) -> [SecureNode; 3] {
+    let arguments = Vec::from_iter(settings.iter().flat_map(|setting| ["--set", setting]));
+    let first = SecureNode::founder(&arguments);
+    let (second, third) = (first.invite(&arguments), first.invite(&arguments));
     first.await_healthy(3, 3);
     [first, second, third]
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_record_fails_during_a_rotation_and_old_certificates_end() {
-    let [first, second, _third] = three_voters();
+    let [first, second, _third] = three_voters_with(&NO_FAILOVER);
     std::fs::copy(first.file("admin.properties"), first.file("old-ca.properties")).unwrap();
     let (old_ca, old_keystore) = (first.read("authority.pem"), second.read("node.pem"));
     let open = first.connect_with(&old_keystore).await.unwrap();
@@ -33,7 +39,7 @@ async fn no_record_fails_during_a_rotation_and_old_certificates_end() {
 
 #[test]
 fn followers_reconnect_before_their_old_key_ends() {
-    let nodes = three_voters();
+    let nodes = three_voters_with(&NO_FAILOVER);
     let producer = SteadyProducer::start(&nodes[0], "admin.properties", "orders", 3);
     let failures = || nodes.each_ref().map(|it| it.log().matches("cannot fetch from").count());
     let before = failures();
