@@ -54,45 +54,6 @@ fn topics_live_and_die() {
     assert_eq!(shell.json("topic list").as_array().unwrap().len(), 1);
 }
 
-#[test]
-fn records_go_in_and_come_out() {
-    let shell = with_topic("t -p 1");
-    for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
-        shell.run_with_input(
-            &format!("topic produce t -K : -H from={codec} -z {codec}"),
-            "k:v\nplain\n",
-        );
-    }
-    assert_eq!(
-        shell.run_with_input("topic produce t -Z -K : -v", ":\n"),
-        "partition 0 offset 10\n"
-    );
-    let all = shell.run("topic consume t -e -Z -f %o|%k|%s|%h|%p|%t\\n");
-    let lines: Vec<&str> = all.lines().collect();
-    assert_eq!(lines.len(), 11);
-    assert_eq!(lines[0], "0|k|v|from=none|0|t");
-    assert_eq!(lines[9], "9|NULL|plain|from=zstd|0|t");
-    assert_eq!(lines[10], "10|NULL|NULL||0|t");
-    assert_eq!(shell.run("topic consume t -c 2"), "v\nplain\n");
-    assert_eq!(shell.run("topic consume t -o -1 -e -Z"), "NULL\n");
-    assert_eq!(shell.run("topic consume t -o 8 -e -f %o,"), "8,9,10,");
-    let record: Value = shell.json("topic consume t -c 1");
-    assert_eq!(record["payload"], "v");
-    assert_eq!(record["headers"], serde_json::json!(["from", "none"]));
-    // A time in the far future: no record is that young, and all are older.
-    assert_eq!(shell.run("topic consume t -o s@99999999999999 -e"), "");
-    assert_eq!(shell.run("topic consume t -o e@1 -o beginning"), "");
-    assert!(shell.error("topic trim t -p 1 --all").contains("there is no partition 1"));
-    let first = &shell.json("topic trim t --before-time 1")["partitions"][0]["first_offset"];
-    assert_eq!(first, 0, "no record is that old");
-    shell.run("topic trim t --before 9");
-    assert_eq!(shell.run("topic consume t -e -f %o,"), "9,10,");
-    let late = shell.json("topic trim t --before-time 99999999999999");
-    assert_eq!(late["partitions"][0]["first_offset"], 11);
-    shell.run_with_input("topic produce t", "one more\n");
-    assert_eq!(shell.json("topic trim t --all")["partitions"][0]["first_offset"], 12);
-}
-
 /// One oversized record must not fail the records after it, and the user must learn which were
 /// written.
 #[test]
@@ -143,26 +104,6 @@ fn groups_are_moved_and_forgotten() {
     assert!(shell.run("group list").contains("readers"));
     assert_eq!(shell.run("group delete readers"), "readers deleted\n");
     assert_eq!(shell.json("group list").as_array().unwrap().len(), 0);
-}
-
-/// A queue can be set up before its first member joins, without Apache Kafka's tools.
-#[test]
-fn a_share_group_is_prepared() {
-    let shell = with_topic("t");
-    shell.run_with_input("topic produce t", "a\nb\n");
-    shell.run("group seek workers --share --topic t --to 1");
-    assert_eq!(shell.run("topic consume t --share workers -c 1"), "b\n");
-    let limit = || {
-        let all = shell.json("group config workers");
-        let is_limit = |it: &&Value| it["name"] == "share.delivery.count.limit";
-        let found = all.as_array().unwrap().iter().find(is_limit).unwrap().clone();
-        (found["value"].clone(), found["source"].clone())
-    };
-    shell.run("group config workers --set share.delivery.count.limit=3");
-    assert_eq!(limit(), (json!("3"), json!("group")));
-    shell.run("group config workers --unset share.delivery.count.limit");
-    assert_eq!(limit().0, "5");
-    assert!(shell.error("group config workers --set share.delivery=3").contains("share.delivery"));
 }
 
 /// Ignoring options before `serve` would start a broker without its file, in its own cluster, or in
@@ -599,60 +540,4 @@ fn numbers_that_make_no_sense_are_rejected() {
     // The second record is due long after the end.
     let output = shell.json("bench produce -t narrow --seconds 0.1 --rate 0.001");
     assert_eq!(output["count"], 1);
-}
-
-/// A group consumed from a terminal resumes from its offsets, and skips no record that was not
-/// printed.
-#[test]
-fn a_group_goes_on_where_it_stands() {
-    let shell = with_topic("t -p 1");
-    shell.run_with_input("topic produce t", "1\n2\n3\n4\n");
-    assert_eq!(shell.run("topic consume t --group g -c 2"), "1\n2\n");
-    assert_eq!(shell.run("topic consume t --group g -e"), "3\n4\n");
-    assert_eq!(shell.run("topic consume t --group g -e"), "");
-    let described = shell.json("group describe g");
-    assert_eq!(described["partitions"][0]["committed"], 4);
-    assert_eq!(described["state"], "Empty");
-    assert_eq!(shell.run("topic consume t --group late -o end -e"), "");
-    assert!(shell.error("topic consume t --group g -o 2").contains("milena group seek"));
-    assert!(shell.error("topic consume nowhere --group g").contains("milena topic list"));
-    // The offsets of a group with members cannot be set, and consuming works again afterwards.
-    shell.run("group seek g --topic t --to 1");
-    assert_eq!(shell.run("topic consume t --group g -e"), "2\n3\n4\n");
-}
-
-/// No record of a queue consumed from a terminal is duplicated or skipped.
-#[test]
-fn a_share_group_gives_each_record_once() {
-    let shell = with_topic("t -p 1");
-    shell.run_with_input("topic produce t", "old\n");
-    assert_eq!(shell.run("topic consume t --share g -e"), "", "it begins with new records");
-    shell.run_with_input("topic produce t", "1\n2\n3\n");
-    assert_eq!(shell.run("topic consume t --share g -c 2"), "1\n2\n");
-    assert_eq!(shell.run("topic consume t --share g -e"), "3\n");
-    let described = shell.json("group describe g");
-    assert_eq!(described["kind"], "share");
-    assert_eq!(described["partitions"][0]["lag"], 0);
-    shell.run("group seek g --topic t --to beginning");
-    assert_eq!(shell.run("topic consume t --share g -e"), "old\n1\n2\n3\n");
-    assert!(shell.error("topic consume t --share g --group h").contains("--group"));
-    assert_eq!(shell.run("group delete g"), "g deleted\n");
-}
-
-/// `timeout`, service managers and containers send SIGTERM. The next member must not have to wait
-/// for the stopped one's session to expire.
-#[test]
-fn a_group_is_left_at_each_signal_to_stop() {
-    let shell = with_topic("t -p 1");
-    shell.run_with_input("topic produce t", "1\n");
-    for signal in ["INT", "TERM"] {
-        let group = format!("g{signal}");
-        let mut reader = shell.spawn(&format!("topic consume t --group {group}"));
-        until("a record", || !reader.stdout().is_empty());
-        reader.signal(signal);
-        assert_eq!(reader.exit_code(), Some(0), "{signal}");
-        let described = shell.json(&format!("group describe {group}"));
-        assert_eq!(described["state"], "Empty", "{signal}");
-        assert_eq!(described["partitions"][0]["committed"], 1, "{signal}");
-    }
 }

@@ -3,6 +3,7 @@
 mod basics;
 mod conditional_append;
 mod confirmation;
+mod consuming;
 mod dead_letters;
 mod decode;
 mod denials;

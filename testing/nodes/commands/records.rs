@@ -1,4 +1,4 @@
-//! The input formats of `topic produce`, the filters of `topic consume`, times, and lag in lists.
+//! The input formats of `topic produce`, transactions in `topic consume`, and lag in lists.
 
 use milena_client::producer::NewRecord;
 use milena_harness::client::{block_on, connect, transactional_producer};
@@ -16,16 +16,20 @@ pub fn windows_files(text: &str) -> [Vec<u8>; 3] {
     [text.into_bytes(), little, big]
 }
 
-/// Starts a node whose topic `t` has the values a, b and c, from 1, 2 and 3 January 2100.
 fn three_records() -> Shell {
     let shell = Shell::with_topic("t");
+    write_three_records(&shell);
+    shell
+}
+
+/// Writes the values a, b and c to `t-0`, from 1, 2 and 3 January 2100.
+pub fn write_three_records(shell: &impl CommandLine) {
     let lines = r#"{"key":"ann","payload":"a","ts":4102444800000,"headers":["via","web"]}
         {"key":"anna","payload":"b","ts":4102531200000,"headers":["via","app","new",null]}
         {"key":"ann","payload":"c","ts":4102617600000}"#;
     shell.run("topic alter t --set message.timestamp.after.max.ms=9223372036854775807");
     until("the setting applies", || shell.run("topic describe t").contains("after.max.ms"));
-    shell.run_with_input("topic produce t --input json", lines);
-    shell
+    shell.run_with_input("topic produce t -p 0 --input json", lines);
 }
 
 #[test]
@@ -96,34 +100,6 @@ fn consumed_json_without_its_input_format_gets_a_warning() {
 }
 
 #[test]
-fn consume_filters_by_key_and_header() {
-    let shell = three_records();
-    for (filter, expected) in [
-        ("-k ann", "ac"),
-        ("-k ann -k anna", "abc"),
-        ("-k anna -c 1", "b"),
-        ("-H via", "ab"),
-        ("-H via=web", "a"),
-        ("-H via -H new", "b"),
-        ("-k ann -H via=app", ""),
-    ] {
-        assert_eq!(shell.run(&format!("topic consume t -e -f %s {filter}")), expected, "{filter}");
-    }
-    assert_exit(&shell.output("topic consume t -e -k ann -g readers"), 2, &["cannot be used"]);
-}
-
-#[test]
-fn commands_take_iso_times_and_durations() {
-    let shell = three_records();
-    let between = "-o s@2100-01-02 -o e@2100-01-03T01:00:00+01:00";
-    assert_eq!(shell.run(&format!("topic consume t -f %s {between}")), "b");
-    assert_eq!(shell.run("topic consume t -e -f %s -o s@2h --timeout 1m"), "abc");
-    assert!(shell.run("group seek g --topic t --to 2100-01-03 --json").contains("\"offset\": 2"));
-    shell.run("topic trim t --before-time 2100-01-02T00:00:00Z");
-    assert_eq!(shell.run("topic consume t -e -f %s"), "bc");
-}
-
-#[test]
 fn the_group_list_shows_lag_only_for_permitted_topics() {
     let shell = three_records();
     shell.run("group seek early --topic t --to 1");
@@ -137,17 +113,6 @@ fn the_group_list_shows_lag_only_for_permitted_topics() {
     until("bob sees the group without its lag", || {
         lags(succeeded(shell.output_as("bob", "group list --json"))) == json!([null])
     });
-}
-
-#[test]
-fn consume_filters_by_json_fields() {
-    let shell = Shell::with_topic("t");
-    let lines = "{\"total\":300,\"items\":[{\"sku\":\"A7\"}]}\ntext\n{\"total\":5}\n";
-    shell.run_with_input("topic produce t", lines);
-    let offsets = |filter: &str| shell.run(&format!("topic consume t -e -f %o --where {filter}"));
-    assert_eq!(offsets("$.total>299&&items[0].sku='A7'"), "0");
-    assert_eq!(offsets("total<9 -c 1"), "2");
-    assert_exit(&shell.output("topic consume t -e --where total=>5"), 2, &["at character 6"]);
 }
 
 #[test]

@@ -3,10 +3,9 @@
 
 use std::process::{Command, Output};
 
-use milena_harness::command::{search_path, stderr, stdout};
+use milena_harness::command::{CommandLine, search_path, stderr, stdout};
 use milena_harness::milena;
 use milena_harness::process::Process;
-use milena_harness::process::cluster::free_ports;
 
 use super::markdown::{Page, shell_words};
 
@@ -16,28 +15,25 @@ pub struct Session {
     /// Each address in the manual, with the actual address of that node.
     addresses: Vec<(String, String)>,
     bootstrap: String,
-    /// The address of the ZooKeeper listener, or empty.
-    zookeeper: String,
     directory: tempfile::TempDir,
 }
 
 impl Session {
     fn empty() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let (bootstrap, zookeeper) = Default::default();
-        Self { nodes: Vec::new(), addresses: Vec::new(), bootstrap, zookeeper, directory }
+        Self { nodes: Vec::new(), addresses: Vec::new(), bootstrap: String::new(), directory }
     }
 
-    pub fn single_node(settings: &[&str]) -> Self {
+    /// Starts a node, and others that join it. Commands go to the last one, which in a cluster is
+    /// not the active controller.
+    pub fn with_nodes(count: usize, settings: &[&str]) -> Self {
         let mut session = Self::empty();
         session.bootstrap = session.start_node(&[], settings);
+        for size in 2..=count {
+            session.bootstrap = session.add_node(settings);
+            session.nodes[size - 1].until_success(&format!("cluster health --brokers {size}"));
+        }
         session
-    }
-
-    pub fn with_zookeeper_listener() -> Self {
-        let zookeeper = format!("127.0.0.1:{}", free_ports(1)[0]);
-        let session = Self::single_node(&[&format!("milena.zookeeper.listeners={zookeeper}")]);
-        Self { zookeeper, ..session }
     }
 
     /// Follows "Run three nodes on one machine", including the examples that create its topic.
@@ -63,10 +59,10 @@ impl Session {
         session
     }
 
-    /// Joins another broker to the cluster.
-    pub fn add_node(&mut self) {
+    /// Joins another broker to the cluster, and returns its address.
+    pub fn add_node(&mut self, settings: &[&str]) -> String {
         let options = ["--join".to_owned(), self.nodes[0].address.clone()];
-        self.start_node(&options, &[]);
+        self.start_node(&options, settings)
     }
 
     /// Starts a node and returns its address. The harness appends a directory and port 0, which
@@ -88,12 +84,13 @@ impl Session {
     }
 
     fn run(&self, script: &str) -> Output {
+        let zookeeper = self.nodes.last().and_then(|node| node.listeners.get("ZOOKEEPER"));
         // Some examples loop until the cluster is healthy.
         Command::new("timeout")
             .args(["120", "sh", "-c", &self.translate(script)])
             .env("PATH", search_path())
             .env("MILENA_BOOTSTRAP", &self.bootstrap)
-            .env("MILENA_ZOOKEEPER", &self.zookeeper)
+            .envs(zookeeper.map(|address| ("MILENA_ZOOKEEPER", address)))
             .env("XDG_CONFIG_HOME", self.directory.path())
             .env("DATA", self.directory.path().join("1"))
             .current_dir(self.directory.path())
