@@ -96,7 +96,8 @@ fn listener_lines(
     };
     let list = join(ports.into_iter().map(listener));
     let mut lines = vec![format!("listeners={list}\nadvertised.listeners={list}\n")];
-    if !has_built_in_ca && node.is_broker {
+    // A dedicated controller needs this too, because its balancer connects to the brokers.
+    if !has_built_in_ca {
         let replication = if has_combined_nodes { clients } else { "REPLICATION" };
         lines.push(format!("inter.broker.listener.name={replication}\n"));
     }

@@ -94,7 +94,7 @@ impl ClusterSecurity {
             return String::new();
         }
         let (directory, password) = (self.directory.display(), password_of("node"));
-        let mut among_nodes = if node.is_broker && has_combined_nodes {
+        let mut among_nodes = if has_combined_nodes {
             // These use the clients' listener. SCRAM cannot serve a quorum that shares it, because
             // its users are in the metadata.
             format!(
