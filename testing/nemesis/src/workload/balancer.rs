@@ -13,12 +13,12 @@ use serde_json::Value;
 use super::contract::{Workload, WorkloadContext};
 use super::progress::Counter;
 use super::threads::{ClientThreads, pause};
-use super::topics::retry;
 use crate::cluster::access::ClusterAccess;
 use crate::cluster::needs::ClusterNeeds;
 use crate::deployment::Deployment;
 use crate::error::RunResult;
 use crate::report::verdict::Verdict;
+use crate::retry::retry;
 use crate::spec::Spec;
 
 /// An idle balancer plans every 30 s, and waits while a node is down.
@@ -86,7 +86,8 @@ impl Moves {
     fn unbalance(&self, cluster: &ClusterAccess, broker: usize, is_over: &AtomicBool) -> RunResult {
         let run = |line: String| {
             let words: Vec<&str> = line.split_whitespace().collect();
-            retry(|| Ok(cluster.administer(&words)?)).inspect(|_| self.commands.add(1))
+            retry("run a command", || Ok(cluster.administer(&words)?))
+                .inspect(|_| self.commands.add(1))
         };
         let replicas = |topics: &str| -> RunResult<u64> {
             let topics = run(format!("topic describe {topics} --json"))?;

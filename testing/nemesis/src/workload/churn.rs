@@ -13,6 +13,7 @@ use super::topics;
 use crate::deployment::Deployment;
 use crate::error::RunResult;
 use crate::report::verdict::Verdict;
+use crate::retry::retry;
 use crate::spec::Spec;
 use crate::tool;
 
@@ -41,7 +42,7 @@ impl Workload for Churn {
                     let _ = tool::run(&mut produce, &"record\n".repeat(100));
                 }
                 pause(lifetime, is_over);
-                topics::retry(|| context.runtime.block_on(delete(&context, &name)))?;
+                retry("delete a topic", || context.runtime.block_on(delete(&context, &name)))?;
                 deleted.add(1);
             }
             Ok(())

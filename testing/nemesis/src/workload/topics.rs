@@ -1,15 +1,11 @@
 //! Creates the topics of workloads.
 
-use std::time::{Duration, Instant};
-
 use milena_client::admin::{Admin, NewTopic};
 use milena_protocol::error_code::ErrorCode;
 
 use super::contract::WorkloadContext;
 use crate::error::RunResult;
-
-const TIMEOUT: Duration = Duration::from_secs(240);
-const PAUSE: Duration = Duration::from_millis(200);
+use crate::retry::retry;
 
 /// The local retention is shorter than most faults, so that returning replicas need the bucket.
 pub const TIER_CONFIGS: [(&str, &str); 2] =
@@ -29,25 +25,14 @@ pub fn describe(context: &WorkloadContext, name: &str, partitions: u32) -> NewTo
 
 /// Creates a topic unless it exists, with retries.
 pub fn create(context: &WorkloadContext, topic: &NewTopic) -> RunResult {
-    retry(|| context.runtime.block_on(attempt(context, topic)))
-}
-
-/// Repeats an operation until it succeeds, for longer than any fault lasts.
-pub fn retry<T>(mut operation: impl FnMut() -> RunResult<T>) -> RunResult<T> {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        match operation() {
-            Err(_) if Instant::now() < deadline => std::thread::sleep(PAUSE),
-            result => return result,
-        }
-    }
+    retry("create a topic", || context.runtime.block_on(attempt(context, topic)))
 }
 
 async fn attempt(context: &WorkloadContext, topic: &NewTopic) -> RunResult {
     let admin = Admin::new(context.cluster.connect().await?);
     match admin.create_topics(std::slice::from_ref(topic), false).await?.into_iter().next() {
         Some((name, Err(error))) if error.code != ErrorCode::TOPIC_ALREADY_EXISTS => {
-            Err(format!("cannot create the topic {name}: {error}").into())
+            Err(format!("{name}: {error}").into())
         }
         _ => Ok(()),
     }
