@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use milena_client::client::Client;
 use milena_client::consumer::{ConsumerOptions, Isolation, Reset};
 use milena_client::group::{GroupConsumer, GroupEvent, GroupOptions, GroupProtocol, Subscription};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
@@ -17,7 +18,6 @@ use super::contract::{Workload, WorkloadContext};
 use super::progress::{Counter, Progress};
 use super::threads::{ClientThreads, pause};
 use super::topics;
-use crate::cluster::access::ClusterAccess;
 use crate::deployment::Deployment;
 use crate::error::RunResult;
 use crate::history::numbers::Numbers;
@@ -46,7 +46,7 @@ struct Copiers {
 }
 
 struct Copier {
-    user: ClusterAccess,
+    client: Client,
     name: &'static str,
     input: String,
     output: PartitionIndex,
@@ -81,11 +81,12 @@ impl Workload for Copiers {
             };
             let (runtime, written) = (context.runtime.clone(), Arc::clone(&self.written));
             let client = retry("connect", || Ok(runtime.block_on(user.connect())?))?;
+            let shared = client.clone();
             let note = move |_, number| written.lock().push((index, number));
-            self.writers.spawn(move |is_over| runtime.block_on(writer.run(client, is_over, note)));
+            self.writers.spawn(move |is_over| runtime.block_on(writer.run(shared, is_over, note)));
 
             let (output, commits) = (PartitionIndex(index), self.progress.counter());
-            let mut copier = Copier { user, name, input, output, commits, random: random.fork() };
+            let mut copier = Copier { client, name, input, output, commits, random: random.fork() };
             let (runtime, restarts) = (context.runtime.clone(), self.restarts.clone());
             self.copiers.spawn(move |is_over| {
                 while pause(Duration::from_millis(200), is_over) {
@@ -126,7 +127,7 @@ impl Workload for Copiers {
 impl Copier {
     /// Closes nothing. The next producer and the next static member fence these.
     async fn copy_until_death(&mut self, is_over: &AtomicBool) -> RunResult {
-        let (client, id) = (self.user.connect().await?, Some(self.name.to_owned()));
+        let (client, id) = (self.client.clone(), Some(self.name.to_owned()));
         let options = ProducerOptions { transactional_id: id.clone(), ..Default::default() };
         let producer = Producer::new(client.clone(), options);
         producer.init_transactions().await?;
@@ -148,7 +149,7 @@ impl Copier {
             }
             producer.send_offsets(&member.positions(), &member.metadata()).await?;
             tokio::time::sleep(OPEN_TIME).await;
-            if self.random.one_in(4) {
+            if self.random.one_in(8) {
                 break;
             }
             producer.commit_transaction().await?;

@@ -43,8 +43,8 @@ impl QueueOptions {
             has_delivery_times,
             has_transactions: spec.take("transactions", true)?,
             backoff_ms: 20,
-            polls_per_member: 150,
-            fetch_wait: Duration::from_millis(100),
+            polls_per_member: 100,
+            fetch_wait: Duration::from_millis(200),
             produce_timeout: Duration::from_secs(240),
             rules: QueueRules {
                 has_target: has_delivery_times && !is_control,
