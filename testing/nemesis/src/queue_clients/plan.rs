@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::history::queue::{DELIVERY_LIMIT, GroupKind, QueueRules};
+use crate::history::queue::{DELIVERY_LIMIT, GroupKind, LOCK_MS, QueueRules};
 
 type Configs = Vec<(&'static str, String)>;
 
@@ -74,7 +74,7 @@ impl QueuePlan {
         let mut configs = vec![
             ("share.auto.offset.reset", "earliest".into()),
             ("share.delivery.count.limit", limit.to_string()),
-            ("share.record.lock.duration.ms", "2000".into()),
+            ("share.record.lock.duration.ms", LOCK_MS.to_string()),
         ];
         if self.has_transactions {
             configs.push(("share.isolation.level", "read_committed".into()));

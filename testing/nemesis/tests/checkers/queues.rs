@@ -100,8 +100,12 @@ fn a_finished_job_may_not_return() {
         twice.with_deposed_leaders().shows(&[AcceptedTwice, Repeated]);
     }
     one("0 1 2 3 4 1 reject, 0 5 6 7 8 2 release").with_dead_letter(JOB).shows(&[Repeated]);
-    // The response was slow.
-    one("0 1 2 3 4 2 accept, 0 0 6 7 ? 1 accept").shows(&[]);
+}
+
+#[test]
+fn a_second_acceptance_may_succeed_only_after_its_lock_has_expired() {
+    one("0 2001 2002 2003 2004 2 accept, 0 0 2005 2006 2007 1 accept").shows(&[]);
+    one("0 1 2 3 4 2 accept, 0 0 5 6 7 1 accept").shows(&[AcceptedTwice]);
 }
 
 #[test]

@@ -4,13 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::job::{Action, Job};
+use super::job::{Action, Job, LOCK_MS};
 use super::observations::{Delivery, GroupKind, Micros, Position, QueueHistory};
 use super::violation::{QueueAnomaly, QueueViolations};
 
 const NEVER: Micros = Micros::MAX;
-/// A slower worker can lose its lock, and acquire the record again before it acknowledges.
-const SHORTEST_LOCK: Micros = 1_000_000;
 
 /// What the settings and the faults of a run allow.
 #[derive(Clone, Copy, Debug, Default)]
@@ -119,6 +117,9 @@ impl Checker<'_> {
     fn check_record(&mut self, record: &Attempts, passed_at: Micros) {
         let all = || record.deliveries.iter().copied();
         let confirmed = || all().filter_map(|it| Some((it, it.confirmed_at?)));
+        // An acknowledgement below the start offset is ignored and succeeds. So it has certainly
+        // taken effect only if its lock cannot have expired.
+        let holders = || confirmed().filter(|(it, at)| *at < it.requested_at + LOCK_MS * 1000);
         let may_be_stale = self.rules.has_deposed_leaders;
         let by_leader = || all().filter(|it| it.confirmed_at.is_some() || !may_be_stale);
 
@@ -126,13 +127,12 @@ impl Checker<'_> {
             true => record.has_dead_letter || all().any(|it| it.action == Action::Accept),
             false => record.earliest_finish() != NEVER,
         };
-        let acceptances = confirmed().filter(|(it, _)| it.action == Action::Accept).count();
+        let acceptances = holders().filter(|(it, _)| it.action == Action::Accept).count();
         let finishes = confirmed().filter(|(it, _)| it.action.finishes());
         let finished_at = finishes.fold(passed_at, |first, (_, at)| first.min(at));
-        let is_held_by_two = confirmed().any(|(holder, _)| {
+        let is_held_by_two = holders().any(|(holder, _)| {
             let (from, to) = (holder.received_at, holder.decided_at);
-            to < from + SHORTEST_LOCK
-                && by_leader().any(|it| it.requested_at > from && it.received_at < to)
+            by_leader().any(|it| it.requested_at > from && it.received_at < to)
         });
         // Only a release is stored. A new leader forgets other deliveries.
         let has_falling_count = confirmed().any(|(earlier, at)| {

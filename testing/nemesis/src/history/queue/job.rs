@@ -4,6 +4,8 @@ use milena_seeds::Rng;
 
 /// The largest limit, so that faults do not use up the attempts of an ordinary job.
 pub const DELIVERY_LIMIT: i16 = 25;
+/// The lock duration of every group.
+pub const LOCK_MS: u64 = 2000;
 const KEYS: u64 = 20;
 
 /// What a worker does with a delivery.

@@ -6,6 +6,6 @@ mod observations;
 mod violation;
 
 pub use check::{QueueRules, check};
-pub use job::{Action, DELIVERY_LIMIT, Job};
+pub use job::{Action, DELIVERY_LIMIT, Job, LOCK_MS};
 pub use observations::{Delivery, GroupKind, Micros, Position, QueueHistory, StoredJob};
 pub use violation::{QueueAnomaly, QueueViolations};
