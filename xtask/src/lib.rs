@@ -12,5 +12,3 @@ pub mod long_build;
 pub mod mutants;
 pub mod sim;
 pub mod tidy;
-#[cfg(feature = "long")]
-pub mod upgrade;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 use milena_programs::check::{TaskError, TaskResult};
-use xtask::{code_size, dist, elections, long_build, mutants, sim, tidy, upgrade};
+use xtask::{code_size, dist, elections, long_build, mutants, sim, tidy};
 
 const USAGE: &str = "usage: cargo xtask COMMAND
 
@@ -24,8 +24,6 @@ const USAGE: &str = "usage: cargo xtask COMMAND
              --try-source
   nemesis    real nodes under faults
              list | run [ROW] [--help] | up [--help]
-  upgrade    five brokers under load: upgrade from each release, rollback, feature levels
-             [--binary COMMIT=FILE]… [--python FILE] [--rate N] [COMMIT…]
   mutants    in how many schedules the simulations find each planted bug
              [--seeds N] [--first S] [--suite NAME] [--json]
   sim        all simulations of the machines, as a table, or one seed again
@@ -53,7 +51,6 @@ fn main() -> ExitCode {
         "elections" => exit_code(elections::command(root, rest)),
         "dist" => exit_code(dist::command::command(root, rest)),
         "nemesis" => exit_code(nemesis(root, rest)),
-        "upgrade" => exit_code(upgrade::command(root, rest)),
         _ => exit_code(Err::<(), _>(USAGE)),
     }
 }
