@@ -29,8 +29,8 @@ use crate::spec::Spec;
 /// The group and transactional id of each copier. The hashes of the first three are negative, so
 /// that 0.1.0 keeps them in other partitions.
 const NAMES: [&str; 4] = ["billing", "orders", "my-group", "payments"];
-/// It has a partition for each copier.
-const OUTPUT: &str = "copier-output";
+/// It has a partition for each copier. Mirrors and restores cover the topics with this prefix.
+const OUTPUT: &str = "nemesis-copier-output";
 /// Most of the time, a transaction with pending offsets is open.
 const OPEN_TIME: Duration = Duration::from_millis(700);
 
@@ -67,7 +67,7 @@ impl Workload for Copiers {
         create(OUTPUT, NAMES.len() as u32)?;
         let mut random = Rng::new(context.seed);
         for (index, name) in (0..).zip(NAMES) {
-            let input = format!("copier-{name}");
+            let input = format!("nemesis-copier-{name}");
             create(&input, 1)?;
             let writes = format!("--producer --topic {input} --topic {OUTPUT} --txn {name}");
             let reads = format!("--consumer --topic {input} --group {name}");

@@ -22,7 +22,7 @@ use crate::report::verdict::Verdict;
 use crate::retry::retry;
 use crate::spec::Spec;
 
-const TOPIC: &str = "idle-groups";
+const TOPIC: &str = "nemesis-idle-groups";
 const GROUPS: u64 = 40;
 
 #[derive(Default)]
