@@ -85,8 +85,8 @@ impl ClusterAccess {
         self.with_credentials(Some(Credentials { user: ADMINISTRATOR.into(), password, ca_file }))
     }
 
-    /// Gives all clients of a cluster with `--secure` the CAs that a node trusts now. A running Java
-    /// client does not notice, and works for three rotations.
+    /// Gives all clients of a cluster with `--secure` the CAs that a node trusts now. A running
+    /// Java client does not notice, and works for three rotations.
     pub fn trust_cas_of(&self, node: &ClusterNode) -> io::Result<()> {
         let cas = fs::read_to_string(node.data().join("authority.pem"))?;
         fs::create_dir_all(self.ca_directory())?;
