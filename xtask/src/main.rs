@@ -18,7 +18,7 @@ const USAGE: &str = "usage: cargo xtask COMMAND
   models     all models at their larger scope, as a table
              [--small] [--only TEXT] [--threads N] [--json] [--paths]
   interop    foreign clients and tools against the broker
-             [--list] [--on milena|cluster|kafka] [--at-a-time N] [NAME…]
+             [--list] [--on milena|cluster|production|combined|kafka] [--at-a-time N] [NAME…]
   dist       packages in target/dist: tarball, Debian package, container image, Helm chart
              [--binary FILE | --train] [--try]
              --try-source
