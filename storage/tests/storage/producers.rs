@@ -1,9 +1,11 @@
-//! Tests of producer state after a kill.
+//! Tests of producer state after a kill or an abort.
 
+use crate::support::keyed::{in_transaction, keyed_batch, pair};
 use crate::support::*;
 use milena_protocol::ids::Offset;
+use milena_protocol::record::control::ControlType;
 use milena_storage::disk::InjectedFault;
-use milena_storage::{Log, LogConfig, RealDisk};
+use milena_storage::{AppendError, Log, LogConfig, RealDisk};
 
 const BATCHES: i32 = 12;
 
@@ -122,5 +124,23 @@ fn a_retry_from_before_the_last_two_segments_needs_the_file_of_producers() {
         assert_eq!(send(&mut log, 2), (Offset(2), true), "{lost:?}");
         let retry = log.append_as_leader(&idempotent(7, 0, 0, &[vec![7; 100]]), context(0));
         assert_eq!((retry.is_ok(), log.log_end_offset()), (lost.is_none(), Offset(4)), "{lost:?}");
+    }
+}
+
+/// librdkafka reuses the sequence numbers of unacknowledged records after it has aborted them.
+#[test]
+fn a_batch_of_an_ended_transaction_makes_no_later_one_a_duplicate() {
+    let (_root, _directory, mut log) = new_log(LogConfig::default());
+    let send = |log: &mut Log, sequence| {
+        let batch = keyed_batch(in_transaction(7, sequence), NOW, &[pair("k", Some("v"))]);
+        log.append_as_leader(&batch, context(0))
+    };
+    send(&mut log, 0).unwrap();
+    append_marker(&mut log, 7, ControlType::Abort, NOW, 0);
+    // First without an open transaction, and then with one.
+    for is_retry in [false, true] {
+        let reused = send(&mut log, 0);
+        assert!(matches!(reused, Err(AppendError::OutOfOrderSequence { .. })), "{reused:?}");
+        assert_eq!(send(&mut log, 1).unwrap().duplicate, is_retry);
     }
 }

@@ -251,7 +251,13 @@ impl ProducerStateManager {
                 batch.last_sequence == write.last_sequence()
                     && batch.first_sequence() == write.base_sequence
             });
-            if let Some(batch) = retried {
+            // librdkafka reuses the sequence numbers of records that it has aborted. Taking new
+            // records for a retry of those would let their transaction commit without them.
+            let is_current = |batch: &&ProducerBatch| {
+                !write.is_transactional
+                    || known.transaction_start.is_some_and(|start| start <= batch.last_offset)
+            };
+            if let Some(batch) = retried.filter(is_current) {
                 return Ok(Some(*batch));
             }
         }
