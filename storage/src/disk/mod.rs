@@ -15,6 +15,7 @@ pub(crate) mod paths;
 mod real;
 pub(crate) mod small_file;
 pub mod state_file;
+mod test_host;
 mod unsupported;
 pub(crate) mod verified_writes;
 

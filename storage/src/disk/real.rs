@@ -12,6 +12,7 @@ use rustix::io::Errno;
 
 use super::kernel_version;
 use super::operations::{DirectoryEntry, Disk, DiskInodes, DiskSpace, OpenMode};
+use super::test_host::hide_usage_if_requested;
 use super::unsupported::is_unsupported;
 
 /// Other users have no access, because files contain client records and password hashes. Group
@@ -170,7 +171,7 @@ impl Disk for RealDisk {
     fn space(&self, path: &Path) -> io::Result<Option<DiskSpace>> {
         let space = match rustix::fs::statvfs(path) {
             Err(error) if is_unsupported(&error.into()) => return Ok(None),
-            space => space?,
+            space => hide_usage_if_requested(space?),
         };
         // An unlimited in-memory file system reports no blocks.
         Ok((space.f_blocks > 0).then(|| DiskSpace {
@@ -186,7 +187,7 @@ impl Disk for RealDisk {
     fn inodes(&self, path: &Path) -> io::Result<Option<DiskInodes>> {
         let space = match rustix::fs::statvfs(path) {
             Err(error) if is_unsupported(&error.into()) => return Ok(None),
-            space => space?,
+            space => hide_usage_if_requested(space?),
         };
         Ok((space.f_files > 0).then_some(DiskInodes { total: space.f_files, free: space.f_ffree }))
     }
