@@ -1,9 +1,12 @@
 //! The two clocks of a node: the wall clock, and a monotonic one.
 
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::Timestamp;
+use tokio::runtime::{Handle, Id};
 
 use super::deferred_wakes;
 
@@ -16,11 +19,28 @@ impl WallClock {
     #[inline]
     pub fn now(self) -> Timestamp {
         if let Some(since) = milena_client::simulation::since_epoch() {
-            return Timestamp(millis(since) as i64);
+            return Timestamp(millis(since) as i64 + simulated_offset());
         }
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Timestamp(millis(since) as i64)
     }
+}
+
+thread_local! {
+    /// Each simulated process has its own runtime.
+    static OFFSETS: RefCell<Vec<(Id, Rc<Cell<i64>>)>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Sets how many milliseconds the wall clock of the calling simulated process is ahead. It has no
+/// effect outside of a simulation.
+pub fn simulate_offset(offset: Rc<Cell<i64>>) {
+    OFFSETS.with_borrow_mut(|offsets| offsets.push((Handle::current().id(), offset)));
+}
+
+fn simulated_offset() -> i64 {
+    let process = Handle::try_current().ok().map(|runtime| runtime.id());
+    OFFSETS
+        .with_borrow(|all| all.iter().rfind(|it| Some(it.0) == process).map_or(0, |it| it.1.get()))
 }
 
 /// A monotonic clock, for the timeouts of the state machines in `milena_cluster`.
