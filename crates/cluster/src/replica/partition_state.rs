@@ -9,7 +9,8 @@ use crate::metadata::image::MetadataImage;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaBroker {
     pub epoch: BrokerEpoch,
-    /// Whether it may join an ISR: it is neither fenced nor shutting down (KIP-841).
+    /// Whether it may join the ISR: it is neither fenced nor shutting down (KIP-841), and the
+    /// replica's directory is online.
     pub is_active: bool,
     pub rack: Option<Text>,
 }
@@ -41,7 +42,8 @@ impl PartitionEpochState {
         let peers = partition.replicas.iter().filter_map(|id| {
             let broker = image.broker(*id)?;
             let (epoch, rack) = (broker.epoch, broker.rack.clone());
-            Some((*id, ReplicaBroker { epoch, is_active: broker.is_active(), rack }))
+            let is_online = broker.has_online_directory(partition.directory_of(*id)?);
+            Some((*id, ReplicaBroker { epoch, is_active: broker.is_active() && is_online, rack }))
         });
         Some(Self {
             leader_epoch: partition.leader_epoch,

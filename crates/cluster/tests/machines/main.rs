@@ -7,6 +7,7 @@ mod controller_sim;
 mod degraded_sim;
 mod liveness_sim;
 mod node;
+mod offline_replicas;
 mod quorum_sim;
 mod quorum_traps;
 mod reachability;
