@@ -13,14 +13,14 @@ use super::remote_log::{RemoteLog, epoch_entries};
 use super::state::Tiering;
 
 /// Starts a follower at `leader_start`, the first offset on the leader's disk. If that is negative,
-/// it starts after the newest object that has a producer state.
+/// it starts after the newest object.
 pub(super) async fn start_follower(
     tiering: &Tiering,
     log: &RemoteLog,
     manifest: &Manifest,
     leader_start: Offset,
 ) -> Result<(), TieringError> {
-    let end = match manifest.newest_with_producers() {
+    let end = match manifest.objects.last() {
         _ if (manifest.log_start..manifest.end_offset).contains(&leader_start) => leader_start,
         // Retention has passed that offset meanwhile, and the next fetch brings another.
         _ if (Offset::ZERO..manifest.log_start).contains(&leader_start) => return Ok(()),

@@ -67,6 +67,23 @@ fn a_reversal_cuts_and_keeps_a_tail_that_three_replicas_have_only_in_the_bucket(
 }
 
 #[test]
+fn followers_continue_after_a_reversal_has_cut_an_object_in_two() {
+    let ((old, _bucket), new) = (start_tiered(3), start(1, &[]));
+    old.create("t", 1, 3, &[("remote.storage.enable", "false"), ("min.insync.replicas", "2")]);
+    write(&old, "t", "a=1");
+    let link = Link::create(&new, from(&old));
+    link.until_copied("t", 1);
+    link.fail_over("t");
+    let end = write(&old, "t", "a=lost") + 1;
+    old.run("topic alter t --set remote.storage.enable=true");
+    until_offloaded(&old, end);
+    write(&new, "t", "b=1");
+
+    Link::reverse(&old, &new).until_copied("t", 2);
+    assert_eq!(texts(&log(&old, "t")), ["a=1", "b=1"]);
+}
+
+#[test]
 fn a_reversal_copies_a_compacted_topic_in_the_bucket_again() {
     reverse_with_an_uploaded_tail(1, "compact");
 }
