@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 use std::fs::File;
 use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
@@ -16,11 +17,15 @@ use parking_lot::Mutex;
 use crate::disk_speed::METADATA_DISK;
 use crate::planted::PlantedBug;
 
+/// The extension of a broker's second data directory.
+pub(crate) const SECOND_DISK: &str = "second";
 const DISK_BYTES: u64 = 4 << 30;
 
 #[derive(Debug)]
 pub struct SimulatedDisk {
     disk: FaultDisk,
+    /// The disk of the second data directory.
+    second: Option<FaultDisk>,
     /// Whether it only pretends to sync the metadata log.
     skips_metadata_syncs: bool,
     /// Whether it only pretends to replace the log start offset checkpoint.
@@ -35,11 +40,28 @@ impl SimulatedDisk {
     pub fn new(disk: FaultDisk, bug: Option<PlantedBug>) -> Self {
         Self {
             disk,
+            second: None,
             skips_metadata_syncs: bug == Some(PlantedBug::UnsyncedMetadataCounts),
             forgets_log_start: bug == Some(PlantedBug::DeletedRecordsComeBack),
             hides_reboots: bug == Some(PlantedBug::LossyRestartStaysInIsr),
             metadata: Mutex::default(),
         }
+    }
+
+    pub(crate) fn with_second(self, second: Option<FaultDisk>) -> Self {
+        Self { second, ..self }
+    }
+
+    fn at(&self, path: &Path) -> &FaultDisk {
+        let is_second = |path: &Path| path.extension().is_some_and(|it| it == SECOND_DISK);
+        self.second.as_ref().filter(|_| path.ancestors().any(is_second)).unwrap_or(&self.disk)
+    }
+
+    fn of(&self, file: &File) -> io::Result<&FaultDisk> {
+        if self.second.is_none() {
+            return Ok(&self.disk);
+        }
+        Ok(self.at(&std::fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))?))
     }
 }
 
@@ -51,7 +73,7 @@ fn is_metadata(path: &Path) -> bool {
 
 impl Disk for SimulatedDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File> {
-        let file = self.disk.open(path, mode)?;
+        let file = self.at(path).open(path, mode)?;
         if !self.skips_metadata_syncs {
             return Ok(file);
         }
@@ -66,66 +88,66 @@ impl Disk for SimulatedDisk {
     }
 
     fn open_direct(&self, path: &Path) -> io::Result<File> {
-        self.disk.open_direct(path)
+        self.at(path).open_direct(path)
     }
 
     fn write_at(&self, file: &File, bytes: &[u8], position: u64) -> io::Result<()> {
-        self.disk.write_at(file, bytes, position)
+        self.of(file)?.write_at(file, bytes, position)
     }
 
     fn allocate(&self, file: &File, start: u64, end: u64) -> io::Result<()> {
-        self.disk.allocate(file, start, end)
+        self.of(file)?.allocate(file, start, end)
     }
 
     fn set_len(&self, file: &File, len: u64) -> io::Result<()> {
-        self.disk.set_len(file, len)
+        self.of(file)?.set_len(file, len)
     }
 
     fn sync_data(&self, file: &File) -> io::Result<()> {
         if self.skips_metadata_syncs && self.metadata.lock().contains(&file.metadata()?.ino()) {
             return Ok(());
         }
-        self.disk.sync_data(file)
+        self.of(file)?.sync_data(file)
     }
 
     fn sync_directory(&self, path: &Path) -> io::Result<()> {
         if self.skips_metadata_syncs && is_metadata(path) {
             return Ok(());
         }
-        self.disk.sync_directory(path)
+        self.at(path).sync_directory(path)
     }
 
     fn sync_all(&self, path: &Path) -> io::Result<()> {
-        self.disk.sync_all(path)
+        self.at(path).sync_all(path)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         if self.forgets_log_start && LOG_START_FILES.iter().any(|name| to.ends_with(name)) {
-            return self.disk.remove_file(from);
+            return self.at(from).remove_file(from);
         }
-        self.disk.rename(from, to)
+        self.at(from).rename(from, to)
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.disk.remove_file(path)
+        self.at(path).remove_file(path)
     }
 
     fn create_directory(&self, path: &Path) -> io::Result<()> {
-        self.disk.create_directory(path)
+        self.at(path).create_directory(path)
     }
 
     fn remove_directory(&self, path: &Path) -> io::Result<()> {
-        self.disk.remove_directory(path)
+        self.at(path).remove_directory(path)
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirectoryEntry>> {
-        let mut entries = self.disk.list(path)?;
+        let mut entries = self.at(path).list(path)?;
         entries.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(entries)
     }
 
     fn space(&self, path: &Path) -> io::Result<Option<DiskSpace>> {
-        let is_full = self.disk.space(path)?.is_some_and(|space| space.usable_bytes == 0);
+        let is_full = self.at(path).space(path)?.is_some_and(|space| space.usable_bytes == 0);
         let usable_bytes = if is_full { 0 } else { DISK_BYTES };
         Ok(Some(DiskSpace { total_bytes: DISK_BYTES, usable_bytes, withheld_bytes: 0 }))
     }
@@ -135,7 +157,7 @@ impl Disk for SimulatedDisk {
             let boot_id = "the-only-boot".to_owned();
             return Some(MountIdentity { boot_id, mount_id: Some(1), file_system_id: None });
         }
-        self.disk.mount_identity(path)
+        self.at(path).mount_identity(path)
     }
 
     fn simulated_wait(&self, directory: &Path) -> Duration {
@@ -146,6 +168,8 @@ impl Disk for SimulatedDisk {
     }
 
     fn admit_mapped_write(&self, address: usize, bytes: usize) -> usize {
-        self.disk.admit_mapped_write(address, bytes)
+        // Finding the file of an address is slow, so the write is a step of both disks.
+        let bytes = self.disk.admit_mapped_write(address, bytes);
+        self.second.as_ref().map_or(bytes, |disk| disk.admit_mapped_write(address, bytes))
     }
 }

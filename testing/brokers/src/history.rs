@@ -28,6 +28,16 @@ impl RecordId {
         format!("{}:{}", self.writer, self.number)
     }
 
+    /// Encodes the id for the checker of records, which prints `1:23` as 1000023.
+    pub(crate) fn code(self) -> u64 {
+        self.writer as u64 * 1_000_000 + self.number
+    }
+
+    /// Returns the code of a record value, or one that no writer sends.
+    pub(crate) fn code_of(value: &[u8]) -> u64 {
+        Self::parse(value).map_or(u64::MAX, Self::code)
+    }
+
     /// Parses a record value. Returns `None` if no writer could have produced it.
     pub fn parse(value: &[u8]) -> Option<Self> {
         let (writer, number) = std::str::from_utf8(value).ok()?.split_once(':')?;
@@ -38,14 +48,12 @@ impl RecordId {
 /// Everything that clients observed during a run.
 #[derive(Debug, Default)]
 pub struct ClientObservations {
-    /// All records sent, acknowledged or not.
-    pub sent: BTreeMap<RecordId, PartitionNumber>,
-    /// The acknowledged records, with partition and offset.
-    pub acknowledged: Vec<(RecordId, PartitionNumber, i64)>,
-    /// The records that readers received, in order: reader, partition, offset, value.
-    pub read: Vec<(usize, PartitionNumber, i64, Vec<u8>)>,
+    /// All records sent, with their partition, and their offset if they were acknowledged.
+    pub sent: BTreeMap<RecordId, (PartitionNumber, Option<i64>)>,
+    /// The offsets and codes of the records that each reader received of each partition, in order.
+    pub read: BTreeMap<(usize, PartitionNumber), Vec<(i64, u64)>>,
     /// The records that auditors received, in the same form.
-    pub audited: Vec<(usize, PartitionNumber, i64, Vec<u8>)>,
+    pub audited: BTreeMap<(usize, PartitionNumber), Vec<(i64, u64)>>,
     /// The bounds on the log start offset of each partition of the copies: at least the offset
     /// confirmed to a client, and at most the offset that a client requested.
     pub trimmed: BTreeMap<PartitionNumber, (i64, i64)>,
@@ -70,27 +78,29 @@ impl RunHistory {
 
     /// Notes that a record was sent.
     pub fn sent(&self, written: RecordId, partition: PartitionNumber) {
-        self.0.borrow_mut().sent.insert(written, partition);
+        self.0.borrow_mut().sent.insert(written, (partition, None));
     }
 
     /// Notes that a record was acknowledged.
     pub fn acknowledged(&self, written: RecordId, partition: PartitionNumber, offset: i64) {
         self.note(None, format_args!("acknowledged {} at {partition}/{offset}", written.value()));
-        self.0.borrow_mut().acknowledged.push((written, partition, offset));
+        self.0.borrow_mut().sent.insert(written, (partition, Some(offset)));
     }
 
     /// Notes that a reader received a record.
     pub fn read(&self, reader: usize, partition: PartitionNumber, offset: i64, value: Vec<u8>) {
         let displayed = String::from_utf8_lossy(&value).into_owned();
         self.note(None, format_args!("reader {reader} gets {displayed} at {partition}/{offset}"));
-        self.0.borrow_mut().read.push((reader, partition, offset, value));
+        let record = (offset, RecordId::code_of(&value));
+        self.0.borrow_mut().read.entry((reader, partition)).or_default().push(record);
     }
 
     /// Notes that an auditor received a copy.
     pub fn audited(&self, auditor: usize, partition: PartitionNumber, offset: i64, value: Vec<u8>) {
         let displayed = String::from_utf8_lossy(&value).into_owned();
         self.note(None, format_args!("auditor {auditor} gets {displayed} at {partition}/{offset}"));
-        self.0.borrow_mut().audited.push((auditor, partition, offset, value));
+        let record = (offset, RecordId::code_of(&value));
+        self.0.borrow_mut().audited.entry((auditor, partition)).or_default().push(record);
     }
 
     /// Notes a request to delete the copies before an offset.

@@ -4,6 +4,7 @@
 //!
 //! | Module | Purpose |
 //! | --- | --- |
+//! | [`shape`] | the roles, directories, network and clocks of a seed |
 //! | [`plan`] | the fault schedule of a seed |
 //! | [`host`] | one node with its disk, starts and crashes |
 //! | [`disk_speed`] | slow and hung disks |
@@ -47,4 +48,5 @@ pub mod progress;
 pub mod queues;
 mod registry_workload;
 pub mod run;
+pub mod shape;
 pub mod steps;

@@ -7,7 +7,7 @@
 //! operation. `step CASE [BUG]` prints the transcript of one case, and `step SCENARIO` its cases.
 //!
 //! `simulate-brokers bucket|mirror|regions|queues SEED [BUG]`: runs one seed of that
-//! simulation. `cargo xtask sim` runs many seeds.
+//! simulation. `cargo xtask sim` runs many seeds. `BROKERS_SHAPE` overrides the shape of a seed.
 //!
 //! `mad_turmoil` replaces `getrandom` and `clock_gettime` in this process. The order of hash maps,
 //! tokio's random choices and every `Instant` therefore follow from the seed, in the product and in
@@ -27,6 +27,7 @@ use milena_brokers::mirror;
 use milena_brokers::planted::PlantedBug;
 use milena_brokers::queues;
 use milena_brokers::run::{self, SimulationOutcome};
+use milena_brokers::shape::ClusterShape;
 use milena_brokers::steps::{self, StepBug};
 use milena_nemesis::operator::Plan;
 use rand::SeedableRng;
@@ -104,7 +105,8 @@ fn run_step(mut arguments: impl Iterator<Item = String>, directory: &Path) -> Co
 fn run_seed(seed: u64, bug: Option<String>, directory: &Path) -> CommandResult {
     let find_bug = |name: String| PlantedBug::ALL.into_iter().find(|bug| bug.name() == name);
     let bug = bug.map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
-    Ok(print_outcome(with_seed(seed, || run::simulate(seed, bug, directory))?))
+    let shape = choose_shape(seed)?;
+    Ok(print_outcome(with_seed(seed, || run::simulate(seed, shape, bug, directory))?))
 }
 
 fn run_bucket(mut arguments: impl Iterator<Item = String>, directory: &Path) -> CommandResult {
@@ -119,7 +121,8 @@ fn run_queues(mut arguments: impl Iterator<Item = String>, directory: &Path) -> 
     let seed: u64 = arguments.next().and_then(|seed| seed.parse().ok()).ok_or(USAGE)?;
     let find_bug = |name: String| queues::BUGS.into_iter().find(|bug| bug.name == name);
     let bug = arguments.next().map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
-    Ok(print_outcome(with_seed(seed, || queues::simulate(seed, bug, directory))?))
+    let shape = choose_shape(seed)?;
+    Ok(print_outcome(with_seed(seed, || queues::simulate(seed, shape, bug, directory))?))
 }
 
 fn run_mirror(
@@ -131,7 +134,12 @@ fn run_mirror(
     let find_bug = |name: String| mirror::BUGS.into_iter().find(|bug| bug.name == name);
     let bug = arguments.next().map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
     let plan = mirror::Plan::new(suite, seed, std::env::var("MIRROR_ACTIONS").ok().as_deref())?;
-    Ok(print_outcome(with_seed(seed, || mirror::simulate(plan, bug, directory))?))
+    let shape = choose_shape(seed)?;
+    Ok(print_outcome(with_seed(seed, || mirror::simulate(plan, shape, bug, directory))?))
+}
+
+fn choose_shape(seed: u64) -> Result<ClusterShape, String> {
+    ClusterShape::parse(std::env::var("BROKERS_SHAPE").as_deref().unwrap_or("drawn"), seed)
 }
 
 fn print_outcome(outcome: SimulationOutcome) -> ExitCode {

@@ -11,8 +11,9 @@ use std::time::Duration;
 use milena_seeds::Rng;
 
 use crate::disk_speed::DiskSpeed;
+use crate::shape::ClusterShape;
 
-/// The number of nodes in the cluster.
+/// The number of brokers, and of voters.
 pub const NODES: usize = 3;
 /// How long faults are injected.
 pub const FAULT_PERIOD: Duration = Duration::from_secs(25);
@@ -24,8 +25,23 @@ const DOWN: Duration = Duration::from_millis(10);
 const FIRST_AT: Duration = Duration::from_secs(2);
 /// How long after a fault all nodes are assumed to have the same metadata again.
 const SETTLED_AFTER: Duration = Duration::from_secs(2);
+/// Separates the random numbers of a shape's faults, so that the plain schedules stay as they are.
+const SHAPE_STREAM: u64 = 0x5a << 56;
+/// The limits of a clock's jump in seconds, of which each is as likely.
+const JUMP_SECONDS: [u64; 4] = [10, 600, 6 * 3_600, 3 * 86_400];
 
 pub type NodeIndex = usize;
+pub type DirectoryIndex = usize;
+
+/// The hosts at the other end of a node's links.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Remote {
+    Node(NodeIndex),
+    /// The controller that is active when the fault begins.
+    Controller,
+    Peers,
+    Clients,
+}
 
 /// What a power cut does to the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,20 +94,28 @@ pub enum Fault {
     DropOneWay(NodeIndex, NodeIndex),
     /// Traffic is no longer dropped.
     Repair(NodeIndex, NodeIndex),
+    /// Traffic between a node and these hosts is dropped.
+    Sever(NodeIndex, Remote),
+    /// The open connections between a node and these hosts go silent, while new ones work.
+    Silence(NodeIndex, Remote),
+    /// All links of the node work again, and silent connections deliver what they have held.
+    Reconnect(NodeIndex),
+    /// The node's wall clock jumps by this many milliseconds.
+    Jump(NodeIndex, i64),
     /// Messages between two nodes have this latency, in milliseconds.
     Slow(NodeIndex, NodeIndex, u64),
-    /// The node's disk has this speed from now on.
+    /// The node's disks have this speed from now on.
     Disk(NodeIndex, DiskSpeed),
-    /// The node's disk is full.
-    Fill(NodeIndex),
-    /// The node's disk has free space again.
-    Empty(NodeIndex),
-    /// An operation on the node's disk fails after this many steps.
-    FailStep(NodeIndex, u64),
+    /// The directory's disk is full.
+    Fill(NodeIndex, DirectoryIndex),
+    /// The directory's disk has free space again.
+    Empty(NodeIndex, DirectoryIndex),
+    /// An operation on the directory's disk fails after this many steps.
+    FailStep(NodeIndex, DirectoryIndex, u64),
     /// The first sync after this many steps fails, and leaves its pages clean.
-    FailSync(NodeIndex, u64),
+    FailSync(NodeIndex, DirectoryIndex, u64),
     /// A write is torn after this many steps, and the node loses power.
-    TearStep(NodeIndex, u64),
+    TearStep(NodeIndex, DirectoryIndex, u64),
 }
 
 /// A fault and its time, measured from when the cluster starts serving.
@@ -118,9 +142,11 @@ pub fn has_slow_disks(seed: u64) -> bool {
     matches!(seed % 11, 3 | 8 | 9)
 }
 
-pub fn faults_for_seed(seed: u64) -> Vec<ScheduledFault> {
+pub fn faults_for_seed(seed: u64, shape: ClusterShape) -> Vec<ScheduledFault> {
     let mut planner = FaultPlanner {
         rng: Rng::new(seed),
+        shape,
+        shape_rng: Rng::new(seed ^ SHAPE_STREAM),
         plan: Vec::new(),
         syncs_every_record: syncs_every_record(seed),
     };
@@ -135,12 +161,17 @@ pub fn faults_for_seed(seed: u64) -> Vec<ScheduledFault> {
         let longest_rest = if has_slow_disks(seed) { 10_000 } else { 4_000 };
         at += Duration::from_millis(planner.rng.within(200, longest_rest));
     }
+    if shape.has_own_clocks {
+        planner.add_clock_jumps();
+    }
     planner.plan.sort_by_key(|(at, _)| *at);
     planner.plan
 }
 
 struct FaultPlanner {
     rng: Rng,
+    shape: ClusterShape,
+    shape_rng: Rng,
     plan: Vec<ScheduledFault>,
     syncs_every_record: bool,
 }
@@ -150,8 +181,19 @@ impl FaultPlanner {
         let node = self.rng.below(NODES as u64) as NodeIndex;
         let other = (node + 1 + self.rng.below(NODES as u64 - 1) as NodeIndex) % NODES;
         let until = at + Duration::from_millis(self.rng.within(50, 6_000));
+        let (node, other) = (node + self.choose_role(), other + self.choose_role());
+        if self.shape.has_link_faults && self.shape_rng.one_in(3) {
+            return self.add_link_fault(at, until, node, other);
+        }
+        let has_second = self.shape.has_two_directories && node < NODES;
+        let directory = usize::from(has_second && self.shape_rng.one_in(2));
         let start = self.start(node);
-        match self.rng.below(18) {
+        // A broker keeps running without its second directory, so that one fails more often.
+        let kind = match directory == 1 && self.shape_rng.one_in(3) {
+            true => [11, 12, 16][self.shape_rng.index(3)],
+            false => self.rng.below(18),
+        };
+        match kind {
             0..3 => self.add_fault_and_repair(at, until, Fault::Kill(node), start),
             14 | 15 => self.add_fault_and_repair(at, until, Fault::Stop(node), start),
             3..5 => {
@@ -159,7 +201,7 @@ impl FaultPlanner {
                 self.add_fault_and_repair(at, until, cut, start);
             }
             5 => {
-                let torn = Fault::TearStep(node, self.rng.within(1, 60));
+                let torn = Fault::TearStep(node, directory, self.rng.within(1, 60));
                 self.add_fault_and_repair(at, until, torn, start);
             }
             6 => self.add_fault_and_repair(
@@ -185,16 +227,48 @@ impl FaultPlanner {
                 let slow = Fault::Slow(node, other, self.rng.within(20, 400));
                 self.add_fault_and_repair(at, until, slow, Fault::Slow(node, other, FAST_MILLIS));
             }
-            11 => self.add_fault_and_repair(at, until, Fault::Fill(node), Fault::Empty(node)),
+            11 => {
+                let empty = Fault::Empty(node, directory);
+                self.add_fault_and_repair(at, until, Fault::Fill(node, directory), empty);
+            }
             12 => {
-                let failing = Fault::FailStep(node, self.rng.within(1, 200));
+                let failing = Fault::FailStep(node, directory, self.rng.within(1, 200));
                 self.plan.push((at, failing));
                 self.add_fault_and_repair(until, until + DOWN, Fault::Kill(node), start);
             }
             13 if self.syncs_every_record => self.add_blackout(at, until),
             13 => self.add_cluster_outage(at, until, node),
-            16 => self.add_failed_sync(at, until, node),
+            16 => self.add_failed_sync(at, until, node, directory),
             _ => self.add_fault_and_repair(at, at + DOWN, Fault::Kill(node), start),
+        }
+    }
+
+    /// Returns the index of the first broker, or less often of the first dedicated controller.
+    fn choose_role(&mut self) -> NodeIndex {
+        if self.shape.has_dedicated_controllers && self.shape_rng.one_in(3) { NODES } else { 0 }
+    }
+
+    fn add_link_fault(&mut self, at: Duration, until: Duration, node: NodeIndex, other: NodeIndex) {
+        let remotes = [Remote::Node(other), Remote::Controller, Remote::Peers, Remote::Clients];
+        // A dedicated controller has no clients.
+        let remote = remotes[self.shape_rng.index(remotes.len() - usize::from(node >= NODES))];
+        let fault = if self.shape_rng.one_in(2) { Fault::Sever } else { Fault::Silence };
+        // Most of them outlast a broker's session and a request's timeout.
+        let until = until + Duration::from_millis(self.shape_rng.below(4_000));
+        self.add_fault_and_repair(at, until, fault(node, remote), Fault::Reconnect(node));
+    }
+
+    /// Sets one clock at a time ahead or back, and corrects it again.
+    fn add_clock_jumps(&mut self) {
+        let mut at = FIRST_AT;
+        while at < FAULT_PERIOD {
+            let node = self.choose_role() + self.shape_rng.index(NODES);
+            let limit = JUMP_SECONDS[self.shape_rng.index(JUMP_SECONDS.len())] * 1_000;
+            let millis = self.shape_rng.within(0, 2 * limit) as i64 - limit as i64;
+            let until = at + Duration::from_millis(self.shape_rng.within(200, 6_000));
+            let correction = Fault::Jump(node, -millis);
+            self.add_fault_and_repair(at, until, Fault::Jump(node, millis), correction);
+            at = until + Duration::from_millis(self.shape_rng.below(3_000));
         }
     }
 
@@ -209,7 +283,8 @@ impl FaultPlanner {
             let speeds = [slow, slow, DiskSpeed::Hung, DiskSpeed::Hung, DiskSpeed::SeemsHung];
             let speed = speeds[self.rng.index(speeds.len())];
             let (first, count) = (self.rng.index(NODES), [1, 1, 1, 1, 2, NODES][self.rng.index(6)]);
-            for node in (first..first + count).map(|node| node % NODES) {
+            let role = self.choose_role();
+            for node in (first..first + count).map(|node| role + node % NODES) {
                 let repair = Fault::Disk(node, DiskSpeed::Normal);
                 self.add_fault_and_repair(at, until, Fault::Disk(node, speed), repair);
             }
@@ -246,8 +321,14 @@ impl FaultPlanner {
 
     /// The next process finds the pages of a failed sync in the cache, and the one after it does
     /// not.
-    fn add_failed_sync(&mut self, at: Duration, until: Duration, node: NodeIndex) {
-        self.plan.push((at, Fault::FailSync(node, self.rng.within(1, 200))));
+    fn add_failed_sync(
+        &mut self,
+        at: Duration,
+        until: Duration,
+        node: NodeIndex,
+        directory: DirectoryIndex,
+    ) {
+        self.plan.push((at, Fault::FailSync(node, directory, self.rng.within(1, 200))));
         let later = until + Duration::from_millis(self.rng.within(2_000, 6_000));
         for (at, mount) in [(until, Mount::Same), (later, Mount::Remounted)] {
             self.add_fault_and_repair(at, at + DOWN, Fault::Kill(node), Fault::Start(node, mount));
@@ -256,7 +337,7 @@ impl FaultPlanner {
 
     fn add_blackout(&mut self, at: Duration, until: Duration) {
         self.plan.push((at, Fault::Blackout));
-        for node in 0..NODES {
+        for node in 0..self.shape.node_count(NODES) {
             let back_at = until + Duration::from_millis(self.rng.below(4_000));
             self.plan.push((back_at.min(FAULT_PERIOD), Fault::Start(node, Mount::Same)));
         }
@@ -265,7 +346,7 @@ impl FaultPlanner {
     /// Takes all nodes down almost at once. One of them loses its unsynced writes and restarts
     /// first.
     fn add_cluster_outage(&mut self, at: Duration, until: Duration, node: NodeIndex) {
-        let others = (0..NODES).filter(|other| *other != node);
+        let others = (0..self.shape.node_count(NODES)).filter(|other| *other != node);
         for other in others {
             let moment = Duration::from_millis(self.rng.below(300));
             let later = Duration::from_millis(self.rng.within(1, 4_000));

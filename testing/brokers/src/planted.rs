@@ -54,11 +54,12 @@ impl PlantedBug {
             Self::RetriesWithoutSequences
             | Self::UndecidedIsVisible
             | Self::UndecidedAtFollowers
+            | Self::UncleanElections
             | Self::DeletedRecordsComeBack => 0,
-            Self::UncleanElections | Self::ZnodeVersionIsIgnored => 1,
-            Self::AcknowledgedByLeader => 2,
+            Self::AcknowledgedByLeader | Self::ZnodeVersionIsIgnored => 1,
             Self::NobodyIsEligible => 4,
-            Self::LossyRestartStaysInIsr | Self::UnsyncedMetadataCounts => 7,
+            Self::UnsyncedMetadataCounts => 7,
+            Self::LossyRestartStaysInIsr => 12,
         }
     }
 

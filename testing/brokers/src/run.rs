@@ -21,6 +21,7 @@ use crate::plan::{self, FAULT_PERIOD, Fault, Mount, NODES, PowerCut, ScheduledFa
 use crate::planted::PlantedBug;
 use crate::progress::{RunPhase, RunProgress};
 use crate::registry_workload::wait_for_lookups;
+use crate::shape::ClusterShape;
 
 /// The interval between two network deliveries.
 const TICK: Duration = Duration::from_millis(2);
@@ -42,43 +43,41 @@ pub struct SimulationOutcome {
 /// Runs the simulation for a seed, with the nodes' files in an empty directory.
 pub fn simulate(
     seed: u64,
+    shape: ClusterShape,
     bug: Option<PlantedBug>,
     directory: &Path,
 ) -> std::io::Result<SimulationOutcome> {
     panics::watch();
     milena_client::simulation::seed(seed);
-    let plan = plan::faults_for_seed(seed);
     let history = RunHistory::default();
+    history.note(Some(Duration::ZERO), shape);
     let longest = if plan::has_slow_disks(seed) { LONGEST + DISK_HOLD } else { LONGEST };
     let mut sim = simulation(seed, TICK, longest)
         .epoch(SystemTime::UNIX_EPOCH + Duration::from_secs(EPOCH))
         .max_message_latency(Duration::from_millis(plan::FAST_MILLIS))
         .build();
-    let mut world = ClusterSimulation::new(&mut sim, directory, (seed, plan), bug, &history)?;
+    let mut world = ClusterSimulation::new(&mut sim, directory, (seed, shape), bug, &history)?;
     let ended = world.run(&mut sim)?;
     let elapsed = sim.elapsed();
-    let hosts = world.faults.hosts.iter();
-    let roots: Vec<_> = hosts.map(|host| (host.root().to_owned(), host.disk.clone())).collect();
+    let disks: Vec<_> = world.faults.hosts[..NODES].iter().map(|it| it.disks.clone()).collect();
     drop((sim, world));
     let mut seen = history.into_observations();
     seen.ended_at = elapsed;
-    for (root, _) in &roots {
-        note_segments(directory, root, &mut seen.transcript)?;
-    }
-    let violation = check_run(&seen, ended, &roots).err();
+    note_segments(directory, directory, &mut seen.transcript)?;
+    let violation = check_run(&seen, ended, &disks).err();
     Ok(SimulationOutcome { seen, violation })
 }
 
 fn check_run(
     seen: &ClientObservations,
     ended: Result<(), String>,
-    roots: &[(PathBuf, FaultDisk)],
+    disks: &[Vec<(PathBuf, FaultDisk)>],
 ) -> Result<(), InvariantViolation> {
     if let Some(panic) = panics::first() {
         return Err(InvariantViolation(panic));
     }
-    let logs = roots.iter().enumerate().map(|(node, (root, disk))| {
-        check::logs(root, node, disk)
+    let logs = disks.iter().enumerate().map(|(node, disks)| {
+        check::logs(node, disks)
             .map_err(|error| InvariantViolation(format!("{}: {error}", name(node))))
     });
     let logs = logs.collect::<Result<Vec<_>, _>>()?;
@@ -133,8 +132,7 @@ fn setup(seed: u64, bug: Option<PlantedBug>, progress: &RunProgress) -> ClusterS
 /// Starts each client on its own host and returns the host names.
 fn start_clients(
     sim: &mut Sim<'_>,
-    seed: u64,
-    bug: Option<PlantedBug>,
+    &ClusterSetup { seed, shape, bug, .. }: &ClusterSetup,
     progress: &RunProgress,
     history: &RunHistory,
 ) -> Vec<String> {
@@ -165,6 +163,10 @@ fn start_clients(
     hosts.add("auditor-1".to_owned(), clients::audit_replicas(bug, progress, history));
     let (progress, history) = run();
     hosts.add("administrator".to_owned(), clients::administer(seed, progress, history));
+    if shape.has_two_directories {
+        let (progress, history) = run();
+        hosts.add("mover".to_owned(), clients::move_between_directories(seed, progress, history));
+    }
     if plan::has_services(seed) {
         for writer in 0..ZNODE_WRITERS {
             let (progress, history) = run();
@@ -208,20 +210,21 @@ impl ClusterSimulation {
     fn new(
         sim: &mut Sim<'_>,
         below: &Path,
-        (seed, plan): (u64, Vec<ScheduledFault>),
+        (seed, shape): (u64, ClusterShape),
         bug: Option<PlantedBug>,
         history: &RunHistory,
     ) -> std::io::Result<Self> {
         let progress = RunProgress::default();
-        let setup = setup(seed, bug, &progress);
-        let hosts = (0..NODES).map(|node| SimulatedHost::new(sim, below, node, &setup, history));
+        let setup = ClusterSetup { shape, ..setup(seed, bug, &progress) };
+        let hosts = (0..shape.node_count(NODES))
+            .map(|node| SimulatedHost::new(sim, below, node, &setup, history));
         let hosts = hosts.collect::<Result<_, _>>()?;
-        let clients = start_clients(sim, seed, bug, &progress, history);
+        let clients = start_clients(sim, &setup, &progress, history);
         let history = history.clone();
         let faults = FaultInjector::new(hosts, clients);
         Ok(Self {
             faults,
-            plan,
+            plan: plan::faults_for_seed(seed, shape),
             next_fault: 0,
             progress,
             history,
@@ -241,6 +244,7 @@ impl ClusterSimulation {
             if panics::first().is_some() {
                 return Ok(Ok(()));
             }
+            self.faults.deliver_new_connections(sim);
             self.handle_exits(sim)?;
             self.inject_due_faults(sim)?;
         }
@@ -290,12 +294,16 @@ impl ClusterSimulation {
     /// Replaces a fault that would lose more data than the cluster guarantees to survive.
     fn limit_data_loss(&mut self, fault: Fault) -> Fault {
         let (Fault::CutPower(node, _)
-        | Fault::TearStep(node, _)
-        | Fault::FailStep(node, _)
-        | Fault::FailSync(node, _)) = fault
+        | Fault::TearStep(node, ..)
+        | Fault::FailStep(node, ..)
+        | Fault::FailSync(node, ..)) = fault
         else {
             return fault;
         };
+        // A dedicated controller has no replica, and syncs whatever it acknowledges.
+        if node >= NODES {
+            return fault;
+        }
         let is_made_good = self.lossy_node.is_none_or(|(node, back_at)| {
             back_at.is_some_and(|back_at| self.progress.last_in_sync_at(node) > back_at)
         });

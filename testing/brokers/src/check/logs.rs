@@ -1,7 +1,7 @@
 //! Reads the logs that a node has left.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use milena_protocol::ids::{NodeId, ProducerId};
@@ -12,7 +12,7 @@ use milena_protocol::record::run::Batches;
 use milena_storage::disk::FaultDisk;
 use milena_storage::{DirectoryOptions, LogConfig, LogDirectory, ReadLimit};
 
-use crate::history::PartitionNumber;
+use crate::history::{PartitionNumber, RecordId};
 use crate::layout::{COPIES, TOPIC};
 
 /// The role of a record in a transaction.
@@ -41,6 +41,12 @@ pub struct StoredRecord {
     pub value: Vec<u8>,
 }
 
+impl StoredRecord {
+    pub(super) fn offset_and_code(&self) -> (i64, u64) {
+        (self.offset, RecordId::code_of(&self.value))
+    }
+}
+
 /// The logs of a topic on a node, by partition.
 pub type PartitionLogs = BTreeMap<PartitionNumber, Vec<StoredRecord>>;
 
@@ -58,26 +64,31 @@ pub struct NodeLogs {
 type LogReadError = Box<dyn std::error::Error>;
 
 /// Reads the logs of the client topics from a stopped node.
-pub fn logs(root: &Path, node: usize, disk: &FaultDisk) -> Result<NodeLogs, LogReadError> {
-    let id = NodeId(i32::try_from(node)? + 1);
-    let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(id) };
-    let directory = LogDirectory::open(root, options, Arc::new(disk.clone()))?;
-    let mut logs = NodeLogs::default();
+pub fn logs(node: usize, disks: &[(PathBuf, FaultDisk)]) -> Result<NodeLogs, LogReadError> {
+    let (id, mut logs) = (NodeId(i32::try_from(node)? + 1), NodeLogs::default());
+    for (root, disk) in disks {
+        let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(id) };
+        add_logs(&LogDirectory::open(root, options, Arc::new(disk.clone()))?, &mut logs)?;
+    }
+    Ok(logs)
+}
+
+fn add_logs(directory: &LogDirectory, logs: &mut NodeLogs) -> Result<(), LogReadError> {
     for found in directory.partitions() {
         if found.topic != TOPIC && found.topic != COPIES {
             continue;
         }
         let id = found.topic_id.ok_or("a log without its topic's id")?;
         let log = directory.open_log(&found.topic, id, found.partition, LogConfig::default())?;
-        let records = records(&log)?;
-        if found.topic == TOPIC {
-            logs.orders.insert(found.partition.0, records);
-        } else {
-            logs.copies.insert(found.partition.0, records);
+        let of_topic = if found.topic == TOPIC { &mut logs.orders } else { &mut logs.copies };
+        if of_topic.insert(found.partition.0, records(&log)?).is_some() {
+            return Err(format!("{}-{} is in two directories", found.topic, found.partition).into());
+        }
+        if found.topic == COPIES {
             logs.copies_start.insert(found.partition.0, log.log_start_offset().0);
         }
     }
-    Ok(logs)
+    Ok(())
 }
 
 fn records(log: &milena_storage::Log) -> Result<Vec<StoredRecord>, LogReadError> {

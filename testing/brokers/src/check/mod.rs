@@ -2,18 +2,18 @@
 
 mod copies;
 mod logs;
+mod records;
 mod violation;
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_nemesis::history::operation::OperationOutcome;
 use milena_nemesis::history::{schemas, znodes};
-use milena_protocol::ids::PartitionIndex;
 
 use crate::history::{ClientObservations, PartitionNumber, RecordId};
 use crate::layout::{COPIES, PARTITIONS, READERS, TOPIC};
-use logs::PartitionLogs;
 pub use logs::{NodeLogs, logs};
+use logs::{PartitionLogs, StoredRecord};
 pub(crate) use logs::{RecordKind, kind};
+pub(crate) use records::{Write, check_partition};
 pub use violation::InvariantViolation;
 
 /// Checks the histories of the ZooKeeper clients and of the schema registry.
@@ -37,10 +37,13 @@ pub fn check(seen: &ClientObservations, logs: &[NodeLogs]) -> Result<(), Invaria
     let Some(logs) = logs.first() else { return Ok(()) };
     offsets_are_dense(&logs.orders)?;
     offsets_are_dense(&logs.copies)?;
-    nothing_acknowledged_is_lost(seen, &logs.orders)?;
-    nothing_is_written_twice_or_out_of_order(seen, &logs.orders)?;
-    readers_saw_the_log(seen, &logs.orders)?;
-    copies::every_record_is_copied_once(seen, logs)
+    (0..PARTITIONS).try_for_each(|partition| {
+        let log = logs.orders.get(&partition).into_iter().flatten();
+        let orders: Vec<_> = log.map(StoredRecord::offset_and_code).collect();
+        clients_saw_the_log(seen, partition, &orders)
+            .and_then(|()| copies::every_record_is_copied_once(seen, partition, &orders, logs))
+            .map_err(InvariantViolation)
+    })
 }
 
 /// Checks that no acknowledged record is lost. This must hold even before replicas have converged.
@@ -51,7 +54,8 @@ pub fn acknowledged_records_survive(
     seen: &ClientObservations,
     logs: &[NodeLogs],
 ) -> Result<(), InvariantViolation> {
-    for (written, partition, offset) in &seen.acknowledged {
+    for (written, (partition, offset)) in &seen.sent {
+        let Some(offset) = offset else { continue };
         let has = |logs: &NodeLogs| {
             let kept =
                 logs.orders.get(partition).and_then(|log| log.get(usize::try_from(*offset).ok()?));
@@ -107,87 +111,20 @@ fn offsets_are_dense(logs: &PartitionLogs) -> Result<(), InvariantViolation> {
     Ok(())
 }
 
-fn nothing_acknowledged_is_lost(
+fn clients_saw_the_log(
     seen: &ClientObservations,
-    logs: &PartitionLogs,
-) -> Result<(), InvariantViolation> {
-    let mut places = BTreeSet::new();
-    for (written, partition, offset) in &seen.acknowledged {
-        if !places.insert((partition, offset)) {
-            return Err(InvariantViolation(format!(
-                "two are acknowledged at {partition}/{offset}"
-            )));
-        }
-        let kept = logs.get(partition).and_then(|log| log.get(usize::try_from(*offset).ok()?));
-        if kept.is_none_or(|kept| RecordId::parse(&kept.value) != Some(*written)) {
-            return Err(InvariantViolation(format!(
-                "acknowledged and lost: {} at {partition}/{offset}, where there is {:?}",
-                written.value(),
-                kept.map(|kept| String::from_utf8_lossy(&kept.value))
-            )));
-        }
-    }
-    Ok(())
-}
-
-fn nothing_is_written_twice_or_out_of_order(
-    seen: &ClientObservations,
-    logs: &PartitionLogs,
-) -> Result<(), InvariantViolation> {
-    for (partition, kept) in logs {
-        let mut last: BTreeMap<usize, RecordId> = BTreeMap::new();
-        for kept in kept {
-            let at = format!("{partition}/{}", kept.offset);
-            let written =
-                RecordId::parse(&kept.value).filter(|it| seen.sent.get(it) == Some(partition));
-            let written =
-                written.ok_or_else(|| InvariantViolation(format!("{at} was sent by nobody")))?;
-            if let Some(before) = last.insert(written.writer, written)
-                && before >= written
-            {
-                let how = if before == written { "twice" } else { "out of order" };
-                let (before, written) = (before.value(), written.value());
-                return Err(InvariantViolation(format!(
-                    "{how}: {written} at {at} behind {before}"
-                )));
-            }
-        }
-    }
-    Ok(())
-}
-
-fn readers_saw_the_log(
-    seen: &ClientObservations,
-    logs: &PartitionLogs,
-) -> Result<(), InvariantViolation> {
-    let mut next: BTreeMap<(usize, PartitionNumber), i64> = BTreeMap::new();
-    for (reader, partition, offset, value) in &seen.read {
-        let expected = next.insert((*reader, *partition), offset + 1).unwrap_or(0);
-        if *offset != expected {
-            return Err(InvariantViolation(format!(
-                "reader {reader} was handed {partition}/{offset} instead of {expected}"
-            )));
-        }
-        let kept = logs.get(partition).and_then(|log| log.get(usize::try_from(*offset).ok()?));
-        if kept.is_none_or(|kept| kept.value != *value) {
-            return Err(InvariantViolation(format!(
-                "reader {reader} was handed {} at {partition}/{offset}, where there is {:?}",
-                String::from_utf8_lossy(value),
-                kept.map(|kept| String::from_utf8_lossy(&kept.value))
-            )));
-        }
-    }
-    for (reader, partition) in
-        (0..READERS).flat_map(|reader| (0..PARTITIONS).map(move |partition| (reader, partition)))
-    {
-        let end = logs.get(&partition).map_or(0, Vec::len) as i64;
-        let read = next.get(&(reader, partition)).copied().unwrap_or(0);
-        if read != end {
-            return Err(InvariantViolation(format!(
-                "reader {reader} has not seen all: {read} of {end} of {}",
-                PartitionIndex(partition)
-            )));
-        }
-    }
-    Ok(())
+    partition: PartitionNumber,
+    log: &[(i64, u64)],
+) -> Result<(), String> {
+    let sent = seen.sent.iter().filter(|(_, (to, _))| *to == partition);
+    let writes = sent.map(|(id, &(_, offset))| {
+        let outcome = if offset.is_some() { OperationOutcome::Ok } else { OperationOutcome::Info };
+        Write { writer: id.writer as u32, value: id.code(), offset, outcome }
+    });
+    check_partition(&format!("{TOPIC}-{partition}"), writes, log.iter().copied())?;
+    (0..READERS).try_for_each(|reader| {
+        let read = seen.read.get(&(reader, partition)).into_iter().flatten().copied();
+        let context = format!("reader {reader} of {TOPIC}-{partition}");
+        check_partition(&context, log.iter().copied().map(Write::stored), read)
+    })
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use milena_client::admin::{Admin, Election, Move};
+use milena_client::admin::{Admin, DirectoryMove, Election, Move};
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
 use milena_seeds::Rng;
 
@@ -65,6 +65,27 @@ async fn issue_commands(seed: u64, admin: &Admin, progress: &RunProgress, histor
             }
         }
     }
+}
+
+/// Moves random replicas to their broker's other data directory until the faults end.
+pub async fn move_between_directories(
+    seed: u64,
+    progress: RunProgress,
+    history: RunHistory,
+) -> turmoil::Result {
+    progress.wait_for(RunPhase::Faulty).await;
+    let (admin, mut rng) = (Admin::new(connect().await), Rng::new(seed ^ APART).fork());
+    while progress.phase() == RunPhase::Faulty {
+        sleep(Duration::from_millis(rng.below(MAX_INTERVAL / 2))).await;
+        let (node, to) = (all_nodes()[rng.index(NODES)], rng.index(2));
+        let Ok(directories) = admin.all_log_dirs(node).await else { continue };
+        let Some(replica) = rng.pick(&directories[1 - to].replicas) else { continue };
+        let (topic, partition) = (replica.topic.clone(), replica.partition);
+        history.note(None, format_args!("{topic}-{partition} of {node} moves to directory {to}"));
+        let moved = DirectoryMove { topic, partition, path: directories[to].path.clone() };
+        let _ = admin.move_between_log_dirs(node, &[moved]).await;
+    }
+    Ok(())
 }
 
 fn all_nodes() -> Vec<NodeId> {

@@ -11,7 +11,7 @@ mod records;
 mod watcher;
 mod zookeeper;
 
-pub use administrator::administer;
+pub use administrator::{administer, move_between_directories};
 pub use auditor::{audit_leaders, audit_replicas};
 pub(crate) use bootstrap::{allow_fast_writes, connect, options_for};
 pub use copier::copy;

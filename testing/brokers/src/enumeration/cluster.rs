@@ -133,7 +133,7 @@ impl Cluster {
     /// Makes the entries of a log's directory durable, but not the contents of its files.
     pub(super) fn sync_names(&self, directory: &str) -> io::Result<()> {
         let hosts = self.hosts.borrow();
-        hosts.iter().try_for_each(|host| host.disk.sync_directory(&host.root().join(directory)))
+        hosts.iter().try_for_each(|host| host.disk(0).sync_directory(&host.root().join(directory)))
     }
 
     /// Starts all nodes, and waits until each serves or has exited repeatedly.

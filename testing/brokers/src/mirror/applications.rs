@@ -64,7 +64,7 @@ impl Applications {
     /// Writes one record without a transaction.
     pub(super) async fn write(&self, topic: &str, partition: i32) -> Result<(), ClientError> {
         let id = self.send(&self.producer, topic, partition).await?;
-        self.site.workload.borrow_mut().acknowledged.extend((topic == TOPIC).then_some(id));
+        self.site.workload.borrow_mut().acknowledged.insert(id);
         Ok(())
     }
 
@@ -105,7 +105,9 @@ impl Applications {
         let id = {
             let mut workload = self.site.workload.borrow_mut();
             workload.sent_count += 1;
-            RecordId { writer: self.cluster, number: workload.sent_count }
+            let id = RecordId { writer: self.cluster, number: workload.sent_count };
+            workload.sent.extend((topic == TOPIC).then_some((id, partition)));
+            id
         };
         let record = NewRecord::new(topic).partition(PartitionIndex(partition));
         producer.send(record.value(id.value().into_bytes())).await?.wait().await?;

@@ -11,12 +11,14 @@ use std::path::Path;
 use std::rc::Rc;
 
 use milena_cluster::mirror::ledger::MirrorPhase;
+use milena_nemesis::history::operation::OperationOutcome;
 use milena_protocol::record::run::Batches;
 
 use super::batches::{Outcomes, SeenBatch};
 use super::observer::{Observer, TOPICS};
 use super::offsets::{GROUPS, first_unprocessed};
 use super::site::Site;
+use crate::check::{Write, check_partition};
 use crate::history::RecordId;
 use crate::layout::{COPIES, PARTITIONS, TOPIC};
 
@@ -86,32 +88,30 @@ fn replicas_are_equal(observer: &Observer, topic: &str, partition: i32) -> Resul
 /// Checks the orders and their copies in the primary.
 pub(super) fn check_records(site: &Site) -> Result<(), String> {
     let (observer, workload) = (site.observer.borrow(), site.workload.borrow());
-    let mut found: BTreeSet<RecordId> = BTreeSet::new();
+    // A failover cuts logs, and aborts transactions whose marker it lacks.
+    let histories = observer.histories.values().filter(|_| observer.has_failed_over);
+    let batches = histories.flat_map(|it| it.dropped.iter().chain(it.log.values()));
+    let excused: BTreeSet<RecordId> = batches.flat_map(|it| &it.records).map(|it| it.1).collect();
     for partition in 0..PARTITIONS {
         let [orders, copies] = [TOPIC, COPIES].map(|topic| {
             let history = observer.history(observer.primary, topic, partition);
             let log = history.into_iter().flat_map(|history| history.log.values());
-            Outcomes::of(log).committed.into_values().collect::<Vec<RecordId>>()
+            Vec::from_iter(Outcomes::of(log).committed.into_iter().map(|(at, id)| (at, id.code())))
         });
-        if let Some(order) = orders.iter().find(|order| !found.insert(**order)) {
-            return Err(format!("V7: the order {} is there twice", order.value()));
+        // Applications write concurrently, so each order counts as a writer.
+        let sent = (0..).zip(&workload.sent).filter(|(_, (_, to))| *to == partition);
+        let writes = sent.map(|(writer, (id, _))| {
+            let is_required = workload.acknowledged.contains(id) && !excused.contains(id);
+            let outcome = if is_required { OperationOutcome::Ok } else { OperationOutcome::Info };
+            Write { writer, outcome, ..Write::required(id.code()) }
+        });
+        check_partition(&format!("V7: {TOPIC}-{partition}"), writes, orders.clone())?;
+        if !observer.has_failed_over {
+            let writes = orders.into_iter().map(|(_, value)| Write::required(value));
+            check_partition(&format!("V7: {COPIES}-{partition}"), writes, copies)?;
         }
-        if orders != copies && !observer.has_failed_over {
-            let at = orders.iter().zip(&copies).take_while(|(order, copy)| order == copy).count();
-            let (order, copy) = (orders.get(at), copies.get(at));
-            return Err(format!("V7: partition {partition} has the copy {copy:?} for {order:?}"));
-        }
     }
-    if observer.has_failed_over {
-        // A failover also aborts transactions whose marker it lacks.
-        let all =
-            observer.histories.values().flat_map(|it| it.dropped.iter().chain(it.log.values()));
-        found.extend(all.flat_map(|batch| &batch.records).map(|(_, id)| *id));
-    }
-    match workload.acknowledged.iter().find(|order| !found.contains(order)) {
-        Some(order) => Err(format!("V7: the order {} is acknowledged and lost", order.value())),
-        None => Ok(()),
-    }
+    Ok(())
 }
 
 /// Checks that the nodes' directories keep every batch that a cut has removed.

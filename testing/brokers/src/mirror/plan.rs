@@ -5,6 +5,7 @@ use std::fmt;
 use milena_seeds::Rng;
 
 use super::step::{STEPS, Step};
+use crate::shape::ClusterShape;
 
 const ACTION_COUNT: usize = 14;
 /// The number of nodes in the two clusters, by seed.
@@ -128,6 +129,18 @@ impl Plan {
             _ => return Err(format!("no such suite: {suite}")),
         };
         Ok(Self { seed, sizes: SIZES[(seed % SIZES.len() as u64) as usize], course })
+    }
+
+    /// Returns the parts of a shape that apply. A plan has its own nodes and network faults.
+    pub(super) fn restrict(&self, shape: ClusterShape) -> ClusterShape {
+        // Delivery times are only as exact as the brokers' clocks.
+        let has_queue =
+            matches!(&self.course, Course::Regions(it) if it.contains(&Step::MoveQueue));
+        ClusterShape {
+            has_two_directories: shape.has_two_directories,
+            has_own_clocks: shape.has_own_clocks && !has_queue,
+            ..ClusterShape::default()
+        }
     }
 }
 

@@ -22,6 +22,7 @@ use crate::plan::{Fault, Mount};
 use crate::processes::limit_cpu_time;
 use crate::queues;
 use crate::run::{SimulationOutcome, note_segments};
+use crate::shape::ClusterShape;
 
 /// The interval between two network deliveries.
 const TICK: Duration = Duration::from_millis(10);
@@ -38,6 +39,7 @@ const CLIENTS: &str = "clients";
 /// If the directory cannot be used, or the CPU time of this process cannot be limited.
 pub fn simulate(
     plan: Plan,
+    shape: ClusterShape,
     bug: Option<PlantedMirrorBug>,
     directory: &Path,
 ) -> io::Result<SimulationOutcome> {
@@ -52,9 +54,11 @@ pub fn simulate(
         .build();
     let history = RunHistory::default();
     history.note(Some(Duration::ZERO), &plan);
+    let shape = plan.restrict(shape);
+    history.note(Some(Duration::ZERO), shape);
     let site = Rc::new(Site::new(plan, history.clone()));
     let mut hosts = Vec::new();
-    for setup in [setup(&site, 0), setup(&site, 1)] {
+    for setup in [0, 1].map(|cluster| ClusterSetup { shape, ..setup(&site, cluster) }) {
         for node in 0..setup.nodes {
             hosts.push(SimulatedHost::new(&mut sim, directory, node, &setup, &history)?);
         }

@@ -28,8 +28,10 @@ pub(super) const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(super) struct Workload {
     pub(super) sent_count: u64,
-    /// The orders that were acknowledged, or committed in a transaction.
-    pub(super) acknowledged: Vec<RecordId>,
+    /// The orders that were sent, with their partitions.
+    pub(super) sent: Vec<(RecordId, i32)>,
+    /// The records that were acknowledged, or committed in a transaction.
+    pub(super) acknowledged: BTreeSet<RecordId>,
     /// The number of successes of the plain writer of each topic, and of the transactional one.
     pub(super) successes: BTreeMap<&'static str, u64>,
     /// The orders that the reader has received.

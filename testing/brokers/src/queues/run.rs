@@ -23,6 +23,7 @@ use crate::plan::{FAULT_PERIOD, Fault, NODES, faults_for_seed};
 use crate::processes::limit_cpu_time;
 use crate::progress::{REST, RunPhase, RunProgress};
 use crate::run::{SimulationOutcome, note_segments};
+use crate::shape::ClusterShape;
 
 /// The interval between two network deliveries.
 const TICK: Duration = Duration::from_millis(10);
@@ -55,6 +56,7 @@ pub const BUGS: [PlantedQueueBug; 5] = [
 /// If the directory cannot be used, or the CPU time of this process cannot be limited.
 pub fn simulate(
     seed: u64,
+    shape: ClusterShape,
     bug: Option<PlantedQueueBug>,
     directory: &Path,
 ) -> io::Result<SimulationOutcome> {
@@ -68,11 +70,15 @@ pub fn simulate(
         .build();
     let (history, progress) = (RunHistory::default(), RunProgress::default());
     let setup = ClusterSetup::new(NODES, SMALL_WRITES, broker_settings(NODES));
-    let setup = ClusterSetup { seed, ..setup };
-    let hosts = (0..NODES).map(|it| SimulatedHost::new(&mut sim, directory, it, &setup, &history));
+    // Delivery times are only as exact as the brokers' clocks.
+    let shape = ClusterShape { has_own_clocks: false, ..shape };
+    history.note(Some(Duration::ZERO), shape);
+    let setup = ClusterSetup { seed, shape, ..setup };
+    let hosts = (0..shape.node_count(NODES))
+        .map(|it| SimulatedHost::new(&mut sim, directory, it, &setup, &history));
     let mut faults = FaultInjector::new(hosts.collect::<Result<_, _>>()?, vec![CLIENTS.to_owned()]);
     sim.client(CLIENTS, run_clients(seed, progress.clone(), history.clone()));
-    let (mut plan, mut began_at) = (faults_for_seed(seed), None);
+    let (mut plan, mut began_at) = (faults_for_seed(seed, shape), None);
     let violation = loop {
         match sim.step() {
             _ if panics::first().is_some() => break panics::first(),
@@ -88,6 +94,7 @@ pub fn simulate(
                 host.kill(&mut sim);
             }
         }
+        faults.deliver_new_connections(&sim);
         let now = sim.elapsed();
         let elapsed = now - *began_at.get_or_insert(now);
         for fault in plan.extract_if(.., |it| it.0 <= elapsed).flat_map(|it| without_disk(it.1)) {
@@ -121,11 +128,11 @@ fn check_indexes(hosts: &[SimulatedHost]) -> Result<(), String> {
 fn without_disk(fault: Fault) -> Vec<Fault> {
     match fault {
         Fault::CutPower(node, _)
-        | Fault::TearStep(node, _)
-        | Fault::FailStep(node, _)
-        | Fault::FailSync(node, _) => vec![Fault::Kill(node)],
+        | Fault::TearStep(node, ..)
+        | Fault::FailStep(node, ..)
+        | Fault::FailSync(node, ..) => vec![Fault::Kill(node)],
         Fault::Blackout => (0..NODES).map(Fault::Kill).collect(),
-        Fault::Disk(..) | Fault::Fill(_) | Fault::Empty(_) => Vec::new(),
+        Fault::Disk(..) | Fault::Fill(..) | Fault::Empty(..) => Vec::new(),
         _ => vec![fault],
     }
 }

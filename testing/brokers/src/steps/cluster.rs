@@ -54,13 +54,13 @@ impl Cluster {
         let (setup, counter) = (setup(case), Arc::new(StepCounter::new(case.fault.clone())));
         let (mut hosts, mut volumes) = (Vec::new(), Vec::new());
         for node in 0..setup.nodes {
-            let mut host =
-                SimulatedHost::with_disk(sim, below, node, &setup, history, |disk, root| {
-                    let volume = Arc::new(Volume::new(disk, root));
-                    volumes.push(Arc::clone(&volume));
-                    Arc::new(SteppedDisk::new(node, volume, Arc::clone(&counter)))
-                })?;
-            host.disk.cache_syncs(0);
+            let mut host = SimulatedHost::with_disk(sim, below, node, &setup, history, |disks| {
+                let (root, disk) = &disks[0];
+                let volume = Arc::new(Volume::new(disk, root));
+                volumes.push(Arc::clone(&volume));
+                Arc::new(SteppedDisk::new(node, volume, Arc::clone(&counter)))
+            })?;
+            host.disk(0).cache_syncs(0);
             host.seed_power_cuts(case.seed());
             host.kill(sim);
             hosts.push(host);

@@ -9,6 +9,7 @@ use milena_protocol::ids::Timestamp;
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use tokio::time::{Instant, sleep};
 
+use crate::check::{Write, check_partition};
 use crate::enumeration::{DAY_MS, Partition, RunError, Session, Source, node_id};
 use crate::fetched::{next_offset, visible_records};
 
@@ -138,12 +139,12 @@ pub(super) async fn require_records(
 ) -> Result<(), RunError> {
     eventually("lost", async || {
         let found = read(session, source, partition).await?.keys;
-        match expected.iter().find(|(offset, key)| found.get(offset) != Some(key)) {
-            Some((offset, key)) => {
-                Err(format!("{source:?} of {partition} lacks {key} at {offset}: {found:?}").into())
-            }
-            None => Ok(()),
-        }
+        let code =
+            |(offset, key): (&i64, &String)| (*offset, crc32fast::hash(key.as_bytes()).into());
+        // A retry of these writes may have left a duplicate at another offset.
+        let read = found.iter().filter(|(offset, _)| expected.contains_key(offset)).map(code);
+        let context = format!("{source:?} of {partition} has {found:?}");
+        Ok(check_partition(&context, expected.iter().map(code).map(Write::stored), read)?)
     })
     .await
 }

@@ -7,9 +7,11 @@
 //! its commit was acknowledged or seen.
 
 use std::cell::RefCell;
+use std::fmt::Display;
 use std::time::Duration;
 
 use milena_client::consumer::Isolation::{ReadCommitted, ReadUncommitted};
+use milena_nemesis::history::operation::OperationOutcome;
 use milena_protocol::api::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
@@ -22,10 +24,13 @@ use super::producer::{Failure, TransactionalProducer};
 use super::requests::{Keys, create_topics, eventually, new_topic, read};
 use super::scenario::{Durability, ProducerFate};
 use super::stage::Stage;
+use crate::check::{Write, check_partition};
 use crate::enumeration::{Partition, RunError, Session, Source};
 
 const PARTITIONS: [Partition; 2] =
     [Partition { topic: "a", index: 0 }, Partition { topic: "b", index: 0 }];
+/// Where a transaction writes.
+const PARTS: [&str; 3] = ["a-0", "b-0", "offsets"];
 /// Whether each transaction commits. A lost marker of either kind is followed by one of the other.
 const ENDINGS: [bool; 3] = [true, false, true];
 /// These stay open across a periodic sync, so that their records can outlive their markers.
@@ -36,6 +41,9 @@ const SHORT_TRANSACTION_MS: i32 = 5_000;
 const REJECTIONS: usize = 2;
 /// The pause between two passes of the consumer.
 const READ_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Offsets, each with the number of the transaction that wrote there.
+type Numbers = Vec<(i64, u64)>;
 
 /// What clients know about a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -185,26 +193,26 @@ impl<'a> Transactions<'a> {
         loop {
             for partition in PARTITIONS {
                 if let Ok(found) = read(&session, Source::Leader(ReadCommitted), partition).await {
-                    self.note_visible(partition, &found.keys)?;
+                    self.note_visible(partition, &parse_numbers(&found.keys)?)?;
                 }
             }
             sleep(READ_INTERVAL).await;
         }
     }
 
-    fn note_visible(&self, partition: Partition, keys: &Keys) -> Result<(), RunError> {
-        for (offset, key) in keys {
-            let number: usize = key.parse()?;
-            if self.outcomes.borrow()[number] == Outcome::Uncommitted {
-                return Err(format!("exposed: transaction {number} at {partition}@{offset}").into());
+    /// Only now is it known whether the commit was requested before a consumer saw its effect.
+    fn note_visible(&self, part: impl Display, visible: &Numbers) -> Result<(), RunError> {
+        for &(offset, number) in visible {
+            if self.outcomes.borrow()[number as usize] == Outcome::Uncommitted {
+                return Err(format!("exposed: transaction {number} at {part}@{offset}").into());
             }
-            self.raise(number, Outcome::Committed);
+            self.raise(number as usize, Outcome::Committed);
         }
         Ok(())
     }
 
-    /// Returns the records of both topics, and whether each transaction's group has an offset.
-    async fn wait_until_ended(&self) -> Result<(Vec<Keys>, Vec<bool>), RunError> {
+    /// Returns the transactions that are visible in each of the [`PARTS`].
+    async fn wait_until_ended(&self) -> Result<Vec<Numbers>, RunError> {
         let session = &self.stage.session;
         eventually("open transaction", async || {
             let mut records = Vec::new();
@@ -214,25 +222,23 @@ impl<'a> Transactions<'a> {
                 if stable < end {
                     return Err(format!("{partition} is stable up to {stable} of {end}").into());
                 }
-                records.push(found.keys);
+                records.push(parse_numbers(&found.keys)?);
             }
             let count = self.outcomes.borrow().len();
-            Ok((records, fetch_stable_offsets(session, count).await?))
+            records.push(fetch_stable_offsets(session, count).await?);
+            Ok(records)
         })
         .await
     }
 
     /// Fails if a partition still has a record of a committed transaction, and hides it.
-    async fn check_aborted(&self, partition: Partition, visible: &Keys) -> Result<(), RunError> {
+    async fn check_aborted(&self, partition: Partition, visible: &Numbers) -> Result<(), RunError> {
         let (session, source) = (&self.stage.session, Source::Leader(ReadUncommitted));
         let stored = eventually("unreadable", async || read(session, source, partition).await);
-        for (offset, key) in stored.await?.keys {
-            let outcome = self.outcomes.borrow()[key.parse::<usize>()?];
-            if outcome >= Outcome::Committed && !visible.contains_key(&offset) {
-                return Err(format!("aborted: transaction {key} at {partition}@{offset}").into());
-            }
-        }
-        Ok(())
+        let mut stored = parse_numbers(&stored.await?.keys)?;
+        stored.retain(|(_, number)| self.outcomes.borrow()[*number as usize] >= Outcome::Committed);
+        let writes = stored.into_iter().map(Write::stored);
+        Ok(check_partition(&format!("aborted in {partition}"), writes, visible.clone())?)
     }
 
     async fn check_outcomes(&self) -> Result<(), RunError> {
@@ -240,31 +246,27 @@ impl<'a> Transactions<'a> {
         let health = self.stage.require_health().await;
         // A marker may arrive between the reads of two partitions, but not in a second pass.
         self.wait_until_ended().await?;
-        let (records, offsets) = self.wait_until_ended().await?;
-        for (partition, keys) in PARTITIONS.into_iter().zip(&records) {
-            self.note_visible(partition, keys)?;
+        let parts = self.wait_until_ended().await?;
+        for (part, visible) in PARTS.into_iter().zip(&parts) {
+            self.note_visible(part, visible)?;
         }
-        for (partition, keys) in PARTITIONS.into_iter().zip(&records) {
-            self.check_aborted(partition, keys).await?;
+        for (partition, visible) in PARTITIONS.into_iter().zip(&parts) {
+            self.check_aborted(partition, visible).await?;
         }
-        let is_atomic = self.stage.keeps_acknowledged();
-        for (number, outcome) in self.outcomes.borrow().iter().enumerate() {
-            let count = |keys: &Keys| keys.values().filter(|it| **it == number.to_string()).count();
-            let parts = [count(&records[0]), count(&records[1]), usize::from(offsets[number])];
-            let is_required =
-                *outcome == Outcome::Safe || is_atomic && *outcome == Outcome::Committed;
-            let violation = match parts {
-                [0, 0, 1] if *outcome == Outcome::Uncommitted => "exposed",
-                [0, 0, 0] if is_required => "lost",
-                [0, 0, 0] | [1, 1, 1] => continue,
-                _ if is_atomic || is_required => "partial",
-                _ => continue,
-            };
-            let what = format!("transaction {number} has {parts:?} of a, b and its offset");
-            return Err(format!("{violation}: {what}, and is {outcome:?}").into());
+        let kept = if self.stage.keeps_acknowledged() { Outcome::Committed } else { Outcome::Safe };
+        let writes = (0..).zip(self.outcomes.borrow().clone()).map(|(number, known)| {
+            let outcome = if known >= kept { OperationOutcome::Ok } else { OperationOutcome::Info };
+            Write { outcome, ..Write::required(number) }
+        });
+        for (part, visible) in PARTS.into_iter().zip(parts) {
+            check_partition(&format!("partial or lost in {part}"), writes.clone(), visible)?;
         }
         health
     }
+}
+
+fn parse_numbers(keys: &Keys) -> Result<Numbers, RunError> {
+    keys.iter().map(|(offset, key)| Ok((*offset, key.parse()?))).collect()
 }
 
 fn group(transaction: usize) -> String {
@@ -272,7 +274,7 @@ fn group(transaction: usize) -> String {
 }
 
 /// Fails while a transaction is open in one of the groups.
-async fn fetch_stable_offsets(session: &Session, count: usize) -> Result<Vec<bool>, RunError> {
+async fn fetch_stable_offsets(session: &Session, count: usize) -> Result<Numbers, RunError> {
     let topic = OffsetFetchRequestTopics {
         name: PARTITIONS[0].topic.into(),
         partition_indexes: vec![PartitionIndex(0)],
@@ -281,7 +283,7 @@ async fn fetch_stable_offsets(session: &Session, count: usize) -> Result<Vec<boo
     // The offsets topic has one partition.
     let (_, coordinator) = session.admin.client().coordinator(&group(0)).await?;
     let mut offsets = Vec::new();
-    for group in (0..count).map(group) {
+    for (number, group) in (0..).zip((0..count).map(group)) {
         let groups = vec![OffsetFetchRequestGroup {
             group_id: group.as_str().into(),
             topics: Some(vec![topic.clone()]),
@@ -295,7 +297,9 @@ async fn fetch_stable_offsets(session: &Session, count: usize) -> Result<Vec<boo
             code if code.is_none() => {}
             code => return Err(format!("{group} returns {code}").into()),
         }
-        offsets.push(partition.is_some_and(|it| it.committed_offset.0 >= 0));
+        if partition.is_some_and(|it| it.committed_offset.0 >= 0) {
+            offsets.push((number as i64, number));
+        }
     }
     Ok(offsets)
 }

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use milena_seeds::simulation::{Coverage, campaign};
 
-use crate::command::{run_seed, simulator};
+use crate::command::{SHAPE, run_seed, simulator, transcript};
 
 pub fn simulation(seed: u64) -> Command {
     simulator(&[&seed.to_string()])
@@ -30,10 +30,21 @@ fn nothing_acknowledged_is_lost_whatever_happens() {
     assert!(met.len() == holders.len() || may_miss_one, "crashes used only {met:?}");
 }
 
+#[test]
+fn the_production_shape_survives_faults_of_links_directories_and_clocks() {
+    let transcript = transcript(simulation(114).env(SHAPE, "production"));
+    let directories = [".second/", "moves to directory", "Fill(1, 1)"];
+    // A broker whose clock is behind rejects records as too far in the future.
+    let others = ["broker-6 serves", "Sever", "Silence", "INVALID_TIMESTAMP"];
+    for event in directories.into_iter().chain(others) {
+        assert!(transcript.contains(event), "the run has no {event}");
+    }
+}
+
 /// Returns the events between the first restart and the end of the faults.
 #[cfg(feature = "long")]
 fn events_between_faults(seed: u64) -> String {
-    let transcript = crate::command::transcript(&mut simulation(seed));
+    let transcript = transcript(&mut simulation(seed));
     let after_restart = transcript.split_inclusive('\n').skip_while(|it| !it.contains(" Start("));
     after_restart.take_while(|line| !line.contains("no more faults")).collect()
 }

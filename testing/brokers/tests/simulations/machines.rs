@@ -60,17 +60,10 @@ impl Machines {
             .build();
         let (mut hosts, history) = (Vec::new(), RunHistory::default());
         for cluster in clusters {
-            let mut setup = ClusterSetup {
-                first_host: cluster.start,
-                nodes: cluster.len(),
-                seed: cluster.start as u64,
-                bug: None,
-                writes: WriteOptions { buffer_bytes: 0, ..WriteOptions::default() },
-                settings: vec!["share.coordinator.state.topic.num.partitions=1".to_owned()],
-                registry_progress: None,
-                has_early_failover: false,
-                has_metadata_disk: false,
-            };
+            let writes = WriteOptions { buffer_bytes: 0, ..WriteOptions::default() };
+            let settings = vec!["share.coordinator.state.topic.num.partitions=1".to_owned()];
+            let mut setup = ClusterSetup::new(cluster.len(), writes, settings);
+            (setup.first_host, setup.seed) = (cluster.start, cluster.start as u64);
             adjust(&mut setup);
             let host = |node| SimulatedHost::new(&mut sim, root.path(), node, &setup, &history);
             hosts.extend((0..cluster.len()).map(host).map(Result::unwrap));

@@ -4,12 +4,12 @@ use std::process::Command;
 
 use milena_seeds::on_all_cores;
 
-use crate::command::{simulator, transcript};
+use crate::command::{SHAPE, simulator, transcript};
 use crate::{brokers, bucket, mirror, queues};
 
 /// Returns the transcript. The replay runs with logging, which must not change the run.
 fn replay(mut command: Command) -> String {
-    let first = transcript(&mut command);
+    let first = transcript(command.env(SHAPE, "drawn"));
     let second = transcript(command.env("BROKERS_LOG", "info,turmoil=off"));
     for (line, (first, second)) in (1..).zip(first.lines().zip(second.lines())) {
         assert_eq!(first, second, "{command:?} diverges in line {line}");
