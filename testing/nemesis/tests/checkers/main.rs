@@ -1,7 +1,7 @@
 //! The checkers accept correct histories and find planted anomalies.
 
-mod growth;
 mod copies;
+mod growth;
 mod histories;
 mod numbers;
 mod outages;
