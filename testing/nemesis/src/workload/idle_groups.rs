@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use milena_client::admin::Admin;
+use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_protocol::ids::{Offset, PartitionIndex};
 use tokio::runtime::Handle;
 
@@ -24,6 +25,8 @@ use crate::spec::Spec;
 
 const TOPIC: &str = "nemesis-idle-groups";
 const GROUPS: u64 = 40;
+/// The topic has a record for each offset, because a restore lowers an offset to the log end.
+const RECORDS: u64 = 997;
 
 #[derive(Default)]
 struct IdleGroups {
@@ -38,6 +41,7 @@ pub fn create(_: &mut Spec) -> RunResult<Box<dyn Workload>> {
 impl Workload for IdleGroups {
     fn start(&mut self, context: &WorkloadContext) -> RunResult {
         topics::create(context, &topics::describe(context, TOPIC, 1))?;
+        retry("fill a topic", || context.runtime.block_on(fill(context)))?;
         let acl = format!("--consumer --topic {TOPIC} --group idle- --prefixed");
         let user = context.cluster.user(TOPIC, &[&acl])?;
         let (runtime, laps) = (context.runtime.clone(), self.laps.clone());
@@ -60,6 +64,18 @@ impl Workload for IdleGroups {
     }
 }
 
+async fn fill(context: &WorkloadContext) -> RunResult {
+    let producer = Producer::new(context.cluster.connect().await?, ProducerOptions::default());
+    let mut sent = Vec::new();
+    for number in 0..RECORDS {
+        sent.push(producer.send(NewRecord::new(TOPIC).value(number.to_string())).await?);
+    }
+    for delivery in sent {
+        delivery.wait().await?;
+    }
+    Ok(())
+}
+
 /// Checks every group in each lap, and once more at the end. Group n commits in every nth lap.
 fn run(runtime: &Handle, admin: &Admin, laps: &Counter, is_over: &AtomicBool) -> RunResult {
     let (mut committed, mut continues) = (BTreeMap::new(), true);
@@ -74,7 +90,8 @@ fn run(runtime: &Handle, admin: &Admin, laps: &Counter, is_over: &AtomicBool) ->
                 if found == *offsets { Ok(()) } else { Err(format!("it has {found:?}").into()) }
             })?;
             if laps.value().is_multiple_of(number) {
-                offsets.insert((TOPIC.to_owned(), PartitionIndex(0)), Offset(laps.value() as i64));
+                let offset = Offset((laps.value() % RECORDS) as i64);
+                offsets.insert((TOPIC.to_owned(), PartitionIndex(0)), offset);
                 retry(&format!("commit for {group}"), || {
                     let results = runtime.block_on(admin.set_group_offsets(&group, offsets))?;
                     Ok(results.into_iter().try_for_each(|it| it.1).map_err(|it| it.of(TOPIC))?)
