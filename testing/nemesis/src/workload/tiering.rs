@@ -141,6 +141,9 @@ fn restore(context: &WorkloadContext, store: &ObjectStore) -> RunResult<Verdict>
     let (Comparison { original, copy, .. }, mut offsets) = (&comparison, 0);
     insist(context, async || compare_groups(original, copy).await.map(|count| offsets = count))?;
     let records = comparison.equal_records.value();
+    if records == 0 {
+        return Err("the restored node has no record to compare".into());
+    }
     let summary = format!("; {records} records and {offsets} group offsets restored");
     Ok(Verdict { summary, violations: comparison.differences })
 }
