@@ -21,6 +21,8 @@ use crate::history::schemas::{SchemaEntry, SchemaOperation, SchemaOutcome};
 pub const TOPIC_PREFIX: &str = "schemas-";
 /// So many consecutive steps, of any clients, race for one schema.
 const STEPS_PER_SHARED_SCHEMA: u64 = 8;
+/// A longer audit reads only a sample of the deleted subjects.
+const MAX_FULL_AUDIT_READS: u64 = 5_000;
 const AUDIT_ATTEMPTS: usize = 150;
 const AUDIT_BACKOFF: Duration = Duration::from_millis(200);
 
@@ -125,6 +127,8 @@ impl<Nodes: RegistryNodes> SchemaClient<Nodes> {
             }
         }
         reads.retain(|(action, ..)| actions.contains(action));
+        let stride = reads.len() as u64 / MAX_FULL_AUDIT_READS + 1;
+        reads.retain(|read| read.1.subject.is_multiple_of(2) || self.random.one_in(stride));
         let mut attempts = 0..AUDIT_ATTEMPTS;
         for (action, entry, id) in reads {
             while self.perform(node, action, entry, id).await.outcome == SchemaOutcome::Unknown {

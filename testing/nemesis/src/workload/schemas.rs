@@ -164,15 +164,17 @@ impl SchemaWorkload {
     }
 
     fn audit(&self, context: &WorkloadContext, listeners: &Listeners) -> RunResult {
-        let mut auditors = ClientThreads::default();
-        for (node, url) in listeners.urls.iter().cloned().enumerate() {
+        let start = |node: usize| {
             let (mut client, runtime) = (self.client(listeners, 0), context.runtime.clone());
-            auditors.spawn(move |_| {
-                let audit = runtime.block_on(client.audit(node, &SchemaAction::ALL));
-                Ok(audit.ok_or(format!("the registry at {url} does not respond"))?)
-            });
+            std::thread::spawn(move || runtime.block_on(client.audit(node, &SchemaAction::ALL)))
+        };
+        let auditors: Vec<_> = (0..listeners.urls.len()).map(start).collect();
+        for (auditor, url) in auditors.into_iter().zip(&listeners.urls) {
+            if !matches!(auditor.join(), Ok(Some(()))) {
+                return Err(format!("the registry at {url} does not respond").into());
+            }
         }
-        auditors.stop()
+        Ok(())
     }
 
     fn compact_highest_id_away(
