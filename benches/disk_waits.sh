@@ -11,7 +11,7 @@ milena=$(realpath -m "${MILENA:-$root/target/release/milena}")
 jars=$(realpath -m "${KAFKA_JARS:-$root/target/interop/kafka}")
 # Milena would read it as one of its settings.
 unset KAFKA_JARS
-export PYTHONPATH=$root/benches:$root/testing/disks:$root/testing/interop:$root/testing/harness
+export PYTHONPATH=$root/benches:$root/testing/interop:$root/testing/harness
 export PYTHONDONTWRITEBYTECODE=1
 ulimit -n "$(ulimit -Hn)"
 exec python3 -m disk_waits --milena "$milena" --jars "$jars" "$@"

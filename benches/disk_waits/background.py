@@ -5,7 +5,6 @@ import os
 import shutil
 import time
 
-from disk_rig import check
 from workloads.usage import device_bytes
 
 from launcher import until
@@ -13,6 +12,7 @@ from launcher import until
 from . import messages
 from .client import Stream
 from .clusters import Cluster, Kafka, Milena
+from .disks import check
 from .node_faults import GOAL_MS
 from .trial import Trial, Window
 

@@ -5,10 +5,9 @@ import math
 import time
 from dataclasses import replace
 
-from disk_rig import check
-
 from .client import Sample, Stream
 from .clusters import Cluster
+from .disks import check
 from .node_faults import SETTLE_SECONDS, VERSIONS
 from .report import Measurement
 from .trial import Trial

@@ -16,14 +16,13 @@ from contextlib import ExitStack, closing
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from disk_rig import check, prepare
 from mirror.protocol import Connection, Response
 
 import launcher
 from launcher import KAFKA_JVM, Node, Process, until, write_properties
 
 from . import messages
-from .disks import Disk, Throttle, mount
+from .disks import Disk, Throttle, check, mount, prepare
 
 OFFSETS_PARTITIONS = 4
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))

@@ -10,8 +10,6 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from disk_rig import check, prepare
-
 import faulty_image
 from launcher import Process, until
 
@@ -24,6 +22,19 @@ FILE_SYSTEMS = {
 CGROUPS = Path("/sys/fs/cgroup")
 # It thaws at the end of its input too, so also if this program is killed.
 FREEZE = 'fsfreeze --freeze "$0" && { trap "" PIPE; echo; read -r _; fsfreeze --unfreeze "$0"; }'
+
+
+def check(holds: bool, violation: str) -> None:
+    if not holds:
+        raise RuntimeError(violation)
+
+
+def prepare(*command: object) -> str:
+    """Runs a command that this machine may not support, and returns its output."""
+    words = [str(word) for word in command]
+    done = subprocess.run(words, capture_output=True, text=True, check=False)
+    check(done.returncode == 0, f"{' '.join(words)}: {done.stderr.strip()}")
+    return done.stdout.strip()
 
 
 class Throttle:

@@ -3,11 +3,10 @@
 from collections import defaultdict
 from functools import partial
 
-from disk_rig import check
-
 from launcher import until
 
 from .clusters import Cluster
+from .disks import check
 
 # A broker sets the fields before the checksum.
 CHECKSUM_POSITION = 17

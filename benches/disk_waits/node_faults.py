@@ -7,14 +7,12 @@ import time
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack
 
-from disk_rig import check
-
 from launcher import until
 
 from . import messages
 from .client import Sample, Stream
 from .clusters import Cluster, Milena
-from .disks import Disk
+from .disks import Disk, check
 from .report import Measurement
 from .trial import Trial, Window
 

@@ -10,14 +10,13 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 
-from disk_rig import check
-
 from launcher import until
 
 from . import client, messages, stacks
 from .child import Child
 from .client import Sample, Sender, Stream
 from .clusters import Cluster, RequestTime
+from .disks import check
 from .ledger import Ledger
 from .report import Latency, Measurement, Result
 

@@ -1,5 +1,5 @@
 //! Files that fault while they are mapped, and data directories that cannot be used. Real file
-//! systems on loop devices are tested by `testing/disks/run.py`.
+//! systems on loop devices are tested by the disk faults of `nemesis`.
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
