@@ -198,7 +198,9 @@ def main() -> None:
     parser.add_argument("--sequences", type=int, default=100)
     parser.add_argument("--steps", type=int, default=150)
     arguments = parser.parse_args()
-    oracle = argparse.Namespace(server="apache", nodes=1, class_path=arguments.class_path)
+    oracle = argparse.Namespace(
+        binary=None, server="apache", nodes=1, class_path=arguments.class_path
+    )
     with running(arguments) as milena, running(oracle) as apache:
         ports = [[port_of(server) for server in each.servers] for each in (milena, apache)]
         seeds = range(arguments.seed, arguments.seed + arguments.sequences)
