@@ -18,4 +18,4 @@ pub mod untested;
 pub mod zookeeper_client;
 
 pub use binary::milena;
-pub use poll::{LOAD_PAUSE, TIMEOUT, with_lifetime};
+pub use poll::{LOAD_PAUSE, TIMEOUT};

@@ -1,7 +1,6 @@
 //! Waits for a condition.
 
 use std::fmt::Display;
-use std::panic::{RefUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 /// How long a test waits for anything. It only ends a test that hangs, so it is long enough for a
@@ -49,14 +48,6 @@ pub fn work_until(what: &str, mut work: impl FnMut() -> bool) {
     let began_at = Instant::now();
     while !work() {
         assert!(began_at.elapsed() < TIMEOUT, "never came: {what}");
-    }
-}
-
-/// Runs a test that must both act within a lifetime and outlast it. If the machine is too slow for
-/// the shortest lifetime, the test must pass with a longer one. Other tests are never repeated.
-pub fn with_lifetime(shortest: Duration, test: impl Fn(Duration) + RefUnwindSafe) {
-    if [1, 3].into_iter().all(|factor| catch_unwind(|| test(shortest * factor)).is_err()) {
-        test(shortest * 6);
     }
 }
 

@@ -9,12 +9,11 @@ use milena_harness::process::broker::{Broker, batch, compressed, create, fetch_r
 use milena_harness::process::{Connection, Process};
 use milena_harness::rest_client::Rest;
 use milena_harness::settings::HTTP;
-use milena_harness::with_lifetime;
 use milena_harness::{TIMEOUT, milena};
 use milena_protocol::api::metadata::MetadataRequest;
 
 /// The idle timeout that the tests set, in milliseconds.
-const IDLE_MS: u64 = 1_500;
+const IDLE_MS: u64 = 3000;
 
 /// Connections that announce large frames without sending them must not exhaust memory.
 #[test]
@@ -117,26 +116,24 @@ fn unread_responses_do_not_pile_up() {
 /// Covers idle connections, those stuck within a frame, and those whose client reads nothing.
 #[test]
 fn connections_without_progress_are_closed() {
-    with_lifetime(Duration::from_millis(IDLE_MS), |idle| {
-        let mut broker = Broker::start(&[&format!("connections.max.idle.ms={}", idle.as_millis())]);
-        let mut silent = broker.process.connect();
-        let mut half = broker.process.connect();
-        half.send_raw(&[0, 0, 1, 0, 0, 18]);
-        let mut served = broker.process.connect();
-        assert!(served.is_served());
-        for connection in [&mut silent, &mut half, &mut served, &mut broker.connection] {
-            assert_eq!(connection.frame(), None);
-        }
-        assert!(broker.process.connect().is_served());
-    });
+    let idle = Duration::from_millis(IDLE_MS);
+    let mut broker = Broker::start(&[&format!("connections.max.idle.ms={}", idle.as_millis())]);
+    let mut silent = broker.process.connect();
+    let mut half = broker.process.connect();
+    half.send_raw(&[0, 0, 1, 0, 0, 18]);
+    let mut served = broker.process.connect();
+    assert!(served.is_served());
+    for connection in [&mut silent, &mut half, &mut served, &mut broker.connection] {
+        assert_eq!(connection.frame(), None);
+    }
+    assert!(broker.process.connect().is_served());
 }
 
 #[test]
 fn connections_in_use_stay() {
-    with_lifetime(Duration::from_millis(IDLE_MS), |idle| {
-        let broker = Broker::start(&[&format!("connections.max.idle.ms={}", idle.as_millis())]);
-        broker.process.connect().work_for(2 * idle);
-    });
+    let idle = Duration::from_millis(IDLE_MS);
+    let broker = Broker::start(&[&format!("connections.max.idle.ms={}", idle.as_millis())]);
+    broker.process.connect().work_for(2 * idle);
 }
 
 #[test]

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 use milena_harness::process::broker::Broker;
 use milena_harness::process::{Connection, moment};
 use milena_harness::settings::{PLAIN_USERS, SASL_LISTENERS};
-use milena_harness::with_lifetime;
 use milena_protocol::api::api_versions::ApiVersionsRequest;
 use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::api::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
@@ -105,10 +104,7 @@ fn a_failed_authentication_is_delayed_and_closes_the_connection() {
 /// A session expires unless the client re-authenticates, and it cannot switch to another user.
 #[test]
 fn a_login_that_ends_is_renewed_for_the_same_user() {
-    with_lifetime(Duration::from_millis(2500), check_reauthentication);
-}
-
-fn check_reauthentication(lifetime: Duration) {
+    let lifetime = Duration::from_secs(6);
     let lifetime_ms = lifetime.as_millis() as i64;
     let broker = broker(&[&format!("connections.max.reauth.ms={lifetime_ms}")]);
     let mut left = broker.process.connect_by("SASL_PLAINTEXT");

@@ -6,11 +6,11 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
 
+use milena_harness::TIMEOUT;
 use milena_harness::command::{CommandLine, assert_contains, failed, feed, milena_at, succeeded};
 use milena_harness::process::broker::in_parallel;
 use milena_harness::process::moment;
 use milena_harness::process::secure_node::SecureNode;
-use milena_harness::{TIMEOUT, with_lifetime};
 
 fn produce(node: &SecureNode, properties: &str, topic: &str, text: &str) {
     let mut command = node.command_as(properties, &format!("topic produce {topic}"));
@@ -117,14 +117,13 @@ fn machines_join_with_tokens() {
 /// Otherwise, a node would eventually be cut off from its clients and from the other nodes.
 #[test]
 fn certificates_are_renewed_while_a_node_runs() {
-    with_lifetime(Duration::from_secs(4), |lifetime| {
-        let setting = format!("milena.certificate.lifetime.ms={}", lifetime.as_millis());
-        let node = SecureNode::founder(&["--set", &setting]);
-        let first = std::fs::read(node.file("node.pem")).unwrap();
-        moment(lifetime);
-        assert_ne!(std::fs::read(node.file("node.pem")).unwrap(), first);
-        succeeded(node.output_as("admin.properties", "topic list"));
-    });
+    let lifetime = Duration::from_secs(12);
+    let setting = format!("milena.certificate.lifetime.ms={}", lifetime.as_millis());
+    let node = SecureNode::founder(&["--set", &setting]);
+    let first = std::fs::read(node.file("node.pem")).unwrap();
+    moment(lifetime);
+    assert_ne!(std::fs::read(node.file("node.pem")).unwrap(), first);
+    succeeded(node.output_as("admin.properties", "topic list"));
 }
 
 /// A node without a token must not form its own cluster instead of joining.

@@ -15,7 +15,6 @@ use milena_client::settings::{ClientSettings, PropertiesFile};
 use milena_harness::command::{CommandLine, assert_contains, failed, stderr};
 use milena_harness::process::broker::until;
 use milena_harness::process::secure_node::SecureNode;
-use milena_harness::with_lifetime;
 use milena_reports::command::CaCommand;
 
 /// Sends a request, and disconnects after the first byte of the response.
@@ -84,16 +83,15 @@ const BROKER_ROLE: [&str; 2] = ["--set", "process.roles=broker"];
 
 #[test]
 fn a_broker_renews_its_certificate_without_the_cas_key() {
-    with_lifetime(Duration::from_secs(9), |lifetime| {
-        let setting = format!("milena.certificate.lifetime.ms={}", lifetime.as_millis());
-        let lifetime = ["--set", &setting];
-        let controller = SecureNode::founder(&lifetime);
-        let broker = controller.invite(&[lifetime, BROKER_ROLE, ["--set", "node.id=7"]].concat());
-        let first = broker.read("node.pem");
-        assert_eq!(NodeCertificate::from_pem(&first).unwrap().node_id, Some(7));
-        until("a renewal", || broker.read("node.pem") != first);
-        assert!(!broker.file("authority.key").exists());
-    });
+    let lifetime = Duration::from_secs(18);
+    let setting = format!("milena.certificate.lifetime.ms={}", lifetime.as_millis());
+    let lifetime = ["--set", &setting];
+    let controller = SecureNode::founder(&lifetime);
+    let broker = controller.invite(&[lifetime, BROKER_ROLE, ["--set", "node.id=7"]].concat());
+    let first = broker.read("node.pem");
+    assert_eq!(NodeCertificate::from_pem(&first).unwrap().node_id, Some(7));
+    until("a renewal", || broker.read("node.pem") != first);
+    assert!(!broker.file("authority.key").exists());
 }
 
 #[test]
