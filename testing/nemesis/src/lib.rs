@@ -11,10 +11,12 @@
 //! | `outage`, `probe` | the availability of partitions and of the controller |
 //! | [`history`] | one checker per subject, which the simulations use too |
 //! | [`operator`] | an operator's actions on a cluster with a bucket, real or simulated |
+//! | [`queue_clients`], [`services`] | clients of queues, znodes and schemas, real or simulated |
+//! | `releases` | the binaries of earlier releases |
 //! | `report` | the outcome of a run |
 //! | `namespace`, `tool` | kernel namespaces and system tools |
 //!
-//! All but [`history`] and [`operator`] need the feature `librdkafka`.
+//! The modules that run real nodes need the feature `librdkafka`.
 #![forbid(unsafe_code)]
 
 #[cfg(feature = "librdkafka")]

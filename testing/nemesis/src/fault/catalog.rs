@@ -4,6 +4,7 @@ use super::contract::Fault;
 use crate::error::RunResult;
 
 const FAMILIES: &[&[Fault]] = &[
+    super::process::FAULTS,
     super::mirror::FAULTS,
     super::store::FAULTS,
     super::disk::FAULTS,
@@ -11,7 +12,6 @@ const FAMILIES: &[&[Fault]] = &[
     super::membership::FAULTS,
     super::clock::FAULTS,
     super::network::FAULTS,
-    super::process::FAULTS, //
     super::release::FAULTS,
 ];
 
