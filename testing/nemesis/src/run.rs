@@ -1,4 +1,4 @@
-//! Runs a campaign: starts its cluster and workloads, injects its faults, and collects the verdicts.
+//! Runs a campaign: starts its cluster and workloads, injects its faults, and collects verdicts.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -193,7 +193,7 @@ impl<'a> Run<'a> {
         })
     }
 
-    /// Stops at the first failure: a cluster that did not recover would not from more faults either.
+    /// Stops at the first failure: more faults would only hide its cause.
     fn inject_faults(
         &mut self,
         runner: &mut FaultRunner,
