@@ -28,7 +28,8 @@ impl ClientSettings {
         let longest_backoff = (100 * self.slowdown.isqrt()).to_string();
         config
             .set("reconnect.backoff.ms", (10 * self.slowdown).to_string())
-            .set("reconnect.backoff.max.ms", &longest_backoff)
+            // Each connection costs a TLS handshake and a SCRAM key.
+            .set("reconnect.backoff.max.ms", (100 * self.slowdown).to_string())
             .set("retry.backoff.ms", (10 * self.slowdown).to_string())
             .set("retry.backoff.max.ms", &longest_backoff)
             .set("topic.metadata.refresh.fast.interval.ms", "50")
