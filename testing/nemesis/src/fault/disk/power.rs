@@ -24,7 +24,7 @@ use crate::history::recorder::ENDING_TRANSACTIONS;
 const RECORD_COUNT: usize = 7000;
 const VALUE_BYTES: usize = 600;
 const THROTTLE_BYTES_PER_SECOND: u64 = 400_000;
-const SHARE_STATE: &str = "__share_group_state";
+const GROUP_TOPICS: [&str; 2] = ["__consumer_offsets", "__share_group_state"];
 const TRANSACTION_WAIT: Duration = Duration::from_secs(2);
 const TRANSACTION_POLL: Duration = Duration::from_micros(500);
 /// How far into the end of a transaction a cut may be.
@@ -52,11 +52,11 @@ pub fn cut_all(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFa
 fn cut(victims: &[NodeId], deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
     let in_transaction = hit.options.take("in-transaction", await_ending_transaction())?;
     let is_durable = victims.len() > 1;
-    let has_queues = is_durable && make_queues_durable(deployment)?;
+    let has_groups = is_durable && make_groups_durable(deployment)?;
     let reassigns = hit.options.take("reassign", deployment.broker_ids().len() >= 3)?;
     let prepared = reassigns.then(|| Reassignment::prepare(deployment, hit, is_durable));
     let mut reassignment = prepared.transpose()?;
-    for id in victims.iter().filter(|_| has_queues) {
+    for id in victims.iter().filter(|_| has_groups) {
         // This saves the records from before the setting.
         deployment.volumes(*id).iter().try_for_each(|volume| volume.space().sync())?;
     }
@@ -91,14 +91,14 @@ fn lose_page_caches(paused: &[NodeId], deployment: &mut Deployment) -> io::Resul
     })
 }
 
-/// Applies the manual's setting for share groups, and returns whether there are any.
-fn make_queues_durable(deployment: &Deployment) -> io::Result<bool> {
-    let exists = count_replicas(deployment, SHARE_STATE) > 0;
-    if exists {
-        let alter = ["topic", "alter", SHARE_STATE, "--set", "flush.messages=1"];
-        deployment.access().administer(&alter)?;
+/// Applies the manual's setting for groups, and returns whether there are any.
+fn make_groups_durable(deployment: &Deployment) -> io::Result<bool> {
+    let mut topics = GROUP_TOPICS.to_vec();
+    topics.retain(|topic| count_replicas(deployment, topic) > 0);
+    for topic in &topics {
+        deployment.access().administer(&["topic", "alter", topic, "--set", "flush.messages=1"])?;
     }
-    Ok(exists)
+    Ok(!topics.is_empty())
 }
 
 fn signal(
