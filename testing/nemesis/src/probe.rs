@@ -35,7 +35,10 @@ pub struct ControllerProbe {
 impl ControllerProbe {
     /// Starts changing the config through any of the brokers, for as long as the runtime lives.
     pub fn begin(context: &WorkloadContext) -> RunResult<Self> {
-        topics::create(context, &topics::describe(context, PROBE_TOPIC, 1))?;
+        let mut topic = topics::describe(context, PROBE_TOPIC, 1);
+        // Each change of a tiered topic makes every node write to the bucket.
+        topic.configs.retain(|(key, _)| !topics::is_tier_config(key));
+        topics::create(context, &topic)?;
         let probe = Self::default();
         context.runtime.spawn(change(probe.clone(), context.clone()));
         Ok(probe)

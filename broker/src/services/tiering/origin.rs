@@ -221,6 +221,8 @@ pub(super) struct TokenState {
     pub(super) is_held: AtomicBool,
     /// The revision of the settings at which the token got its id.
     pub(super) revision: AtomicI64,
+    /// The metadata offset at which it did.
+    pub(super) renewed_at: AtomicI64,
     pub(super) was_held: AtomicBool,
     pub(super) has_rival: AtomicBool,
     /// Whether it has taken the token from another directory, to overwrite the bucket.
@@ -235,6 +237,7 @@ impl TokenState {
             holder: Mutex::new((TokenHolder::new(ids), None)),
             is_held: AtomicBool::new(false),
             revision: AtomicI64::default(),
+            renewed_at: AtomicI64::default(),
             was_held: AtomicBool::new(false),
             has_rival: AtomicBool::new(false),
             has_displaced: AtomicBool::new(false),

@@ -55,7 +55,12 @@ impl Tiering {
     /// If no store is configured, this node is a copy, or a request fails.
     pub async fn take_token(&self) -> Result<bool, TierError> {
         let bucket = self.probed_bucket().await?;
-        while self.needs_token() && !self.holds_current_token(bucket) {
+        // Settings can change faster than a slow store renews the token, so later ones must wait.
+        let settings_offset = self.replicas.image().offset().0;
+        let is_renewed = || {
+            self.holds_token() && bucket.token.renewed_at.load(Ordering::Acquire) >= settings_offset
+        };
+        while self.needs_token() && !self.holds_current_token(bucket) && !is_renewed() {
             if self.has_rival() {
                 return Err(bucket.origin.rival_error());
             }
@@ -221,7 +226,7 @@ impl Tiering {
                 holder.note_challenged(id, clock.now());
             }
             TokenStep::Keep | TokenStep::Take => {
-                let revision = settings_revision(&self.replicas.image());
+                let image = self.replicas.image();
                 let is_foreign = token.is_some_and(|it| it.id != 0 && !holder.knows(it));
                 if is_foreign && may_overwrite {
                     bucket.token.has_displaced.store(true, Ordering::Release);
@@ -233,7 +238,8 @@ impl Tiering {
                 stored.replace(store, WriterToken { id, is_challenged: false }).await?;
                 holder.note_held(Some(id));
                 self.note_missing(bucket, false);
-                bucket.token.revision.store(revision.0, Ordering::Release);
+                bucket.token.revision.store(settings_revision(&image).0, Ordering::Release);
+                bucket.token.renewed_at.store(image.offset().0, Ordering::Release);
                 self.note_token(bucket, true);
                 return Ok(TokenStanding::Held);
             }

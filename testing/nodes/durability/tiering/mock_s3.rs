@@ -28,6 +28,8 @@ pub struct Bucket {
     /// Uploads of records get no response.
     pub stalls_uploads: bool,
     pub stalled_count: usize,
+    /// Runs before the response to each write of a node's token.
+    pub on_token_write: Option<Box<dyn FnMut() + Send>>,
     /// The method and target of each request, and the size of its response.
     pub requests: Vec<(String, usize)>,
 }
@@ -98,6 +100,9 @@ fn serve(mut stream: &TcpStream, bucket: &Mutex<Bucket>) -> Option<()> {
             return None;
         }
         let line = format!("{} {}", request.method, request.target);
+        if request.method == "PUT" && request.key.contains("/writers/") {
+            bucket.lock().on_token_write.iter_mut().for_each(|hook| hook());
+        }
         let (status, headers, body) = bucket.lock().respond(request);
         bucket.lock().requests.push((line, body.len()));
         let head =

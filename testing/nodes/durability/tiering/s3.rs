@@ -4,7 +4,7 @@ use std::process::Command;
 
 use milena_harness::command::CommandLine;
 use milena_harness::milena;
-use milena_harness::process::broker::{BROKER, alter, batch, create, large, until};
+use milena_harness::process::broker::{BROKER, TOPIC, alter, batch, create, large, until};
 use milena_protocol::error_code::ErrorCode;
 
 use super::fixture::{OFFLOADED, Tiered, write_to_each};
@@ -37,6 +37,24 @@ fn batches_of_any_size_survive_an_upload_in_steps() {
     batches.iter().for_each(|batch| _ = tiered.write(batch.clone()));
     tiered.until_offloaded();
     assert_eq!(tiered.offsets_from(0), [0, 1, 2, 3, 4]);
+}
+
+#[test]
+fn uploads_begin_although_settings_change_faster_than_the_token_is_renewed() {
+    let store = MockS3::start();
+    let tiered = Tiered::start(1, &store.settings.each_ref().map(String::as_str));
+    let (mut connection, mut retention_ms) = (tiered.cluster.connect(), 1_000_000);
+    assert_eq!(create(&mut connection, "other", 1, &OFFLOADED), ErrorCode::NONE);
+    until("a flush", || tiered.succeeds("tier flush"));
+    store.bucket().on_token_write = Some(Box::new(move || {
+        retention_ms += 1;
+        alter(&mut connection, TOPIC, "other", &[("retention.ms", &retention_ms.to_string())]);
+    }));
+    tiered.run("topic alter other --set retention.ms=1000000");
+    tiered.create(&OFFLOADED);
+    tiered.offload(batch(&[1]));
+    store.bucket().on_token_write = None;
+    assert_eq!(tiered.offsets_from(0), [0]);
 }
 
 #[test]
