@@ -102,7 +102,8 @@ async fn step(
         leader.iter_mut().for_each(TierLeader::give_up_compaction);
         return Ok(MAX_BACKOFF);
     }
-    let Some(epoch) = partition.tier().awaited_epoch().or_else(|| partition.own_epoch()) else {
+    let led_epoch = || partition.tier().awaited_epoch().or_else(|| partition.own_epoch());
+    let Some(epoch) = led_epoch() else {
         *leader = None;
         return match settings {
             Some(settings) => follower.step(tiering, log, settings).await,
@@ -114,7 +115,11 @@ async fn step(
     };
     *follower = TierFollower::default();
     leader.take_if(|leader| leader.epoch != epoch);
-    leader.get_or_insert_with(|| TierLeader::new(epoch)).step(tiering, log, settings).await
+    match leader.get_or_insert_with(|| TierLeader::new(epoch)).step(tiering, log, settings).await {
+        // The next role may have truncated the log while the step compared it with the bucket.
+        Err(TieringError::Contradicted(_)) if led_epoch() != Some(epoch) => Ok(Duration::ZERO),
+        result => result,
+    }
 }
 
 /// Removes a partition that is deleted, or needs no task any more. Returns whether it did.
