@@ -146,6 +146,10 @@ impl Node {
                     membership::replicate_internal_topics(broker.clone()),
                 );
             }
+        } else if broker.controllers.local.quorum().is_leading {
+            // The only voter syncs its first records with its first event, which on a combined node
+            // is the registration.
+            let _ = broker.controllers.local.committed().await;
         }
         start_failure_detection(&broker);
         let candidacy = quorum_member

@@ -95,6 +95,13 @@ fn a_broker_renews_its_certificate_without_the_cas_key() {
 }
 
 #[test]
+fn a_dedicated_controller_founds_a_cluster_without_a_timeout() {
+    let controller = SecureNode::founder(&["--set", "process.roles=controller"]);
+    controller.invite(&BROKER_ROLE).await_healthy(1, 1);
+    assert!(!controller.log().contains("previous certificate"), "{}", controller.log());
+}
+
+#[test]
 fn a_broker_invites_others_without_the_cas_key() {
     let controller = SecureNode::founder(&[]);
     let broker = controller.invite(&BROKER_ROLE);
