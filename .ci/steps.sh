@@ -9,14 +9,16 @@ usage="usage: $0 [--list] [--again] [--minutes N] [STEP...]
 --minutes N  starts no further step after this time
 MILENA_BIN   a binary to test instead of the package"
 
-packaged=$PWD/target/dist/milena
+# A copy, because the package trials rewrite target/dist.
+packaged=$PWD/target/candidate/milena
 MILENA_BIN=$(realpath -m "${MILENA_BIN:-$packaged}")
 export MILENA_BIN packaged
-names=() widths=(1) current_inputs=package
-declare -A phases limits commands input_lists
+names=() current_share=100 current_inputs=package
+declare -A shares limits commands input_lists
 
-# phase N: the next steps start when the earlier ones have ended, and run N at a time.
-phase() { widths+=("$1"); }
+# share PERCENT: how much of the machine each of the next steps needs. Steps start in their order,
+# as soon as the running ones leave that much.
+share() { current_share=$1; }
 
 # inputs WORD...: what the next steps depend on: Git pathspecs, `package` for the binary, or `none`.
 # A step with the input `build` runs whenever any step does, and its failure ends the run.
@@ -24,9 +26,9 @@ inputs() { current_inputs=$*; }
 
 # step NAME LIMIT_SECONDS COMMAND...: declares a step. A function must be exported.
 step() {
-  [[ -z ${phases[$1]-} ]] || { echo "there are two steps $1" >&2 && exit 2; }
+  [[ -z ${shares[$1]-} ]] || { echo "there are two steps $1" >&2 && exit 2; }
   names+=("$1")
-  phases[$1]=$((${#widths[@]} - 1)) limits[$1]=$2 input_lists[$1]=$current_inputs
+  shares[$1]=$current_share limits[$1]=$2 input_lists[$1]=$current_inputs
   commands[$1]=$(printf '%q ' "${@:3}")
 }
 
@@ -38,7 +40,11 @@ campaigns() {
     }' testing/nemesis/campaigns.toml
 }
 
-build_package() { [[ $MILENA_BIN != "$packaged" ]] || env -u MILENA_BIN cargo xtask dist; }
+build_package() {
+  [[ $MILENA_BIN == "$packaged" ]] || return 0
+  env -u MILENA_BIN cargo xtask dist
+  install -D -t "${packaged%/*}" target/dist/milena{,-*-chart.tgz}
+}
 export -f build_package
 
 checksum() { if [[ -f $MILENA_BIN ]]; then sha256sum < "$MILENA_BIN" | cut -c -12; else echo -; fi; }
@@ -102,20 +108,24 @@ run_step() {
   record "$name" "$key" $((SECONDS - began)) "$result${missing:+, without$missing}"
 }
 
+used_share() {
+  local job sum=0
+  for job in $(jobs -pr); do sum=$((sum + job_shares[job])); done
+  echo "$sum"
+}
+
 run_steps() {
-  local name phase=0
+  local name job_shares=()
   for name in "${selected[@]}"; do
-    ((phases[$name] == phase)) || wait
-    phase=${phases[$name]}
-    while (($(jobs -pr | wc -l) >= widths[phase])); do wait -n || true; done
+    is_build "$name" || is_due "$name" || continue
+    while (($(used_share) + shares[$name] > 100)); do wait -n || true; done
     ((SECONDS < minutes * 60)) || break
+    run_step "$name" &
+    job_shares[$!]=${shares[$name]}
     if is_build "$name"; then
-      run_step "$name" &
       wait
       has_passed "$name" || break
       package=$(checksum)
-    elif is_due "$name"; then
-      run_step "$name" &
     fi
   done
   wait
@@ -153,7 +163,7 @@ main() {
       --list) is_list=1 ;;
       --again) repeats=1 ;;
       --minutes) [[ ${2-} =~ ^[1-9][0-9]*$ ]] || { echo "$usage" >&2 && exit 2; }; minutes=$2 && shift ;;
-      *) [[ -n ${phases[${1:--}]-} ]] || { echo "$usage" >&2 && exit 2; }; named+=" $1 " ;;
+      *) [[ -n ${shares[${1:--}]-} ]] || { echo "$usage" >&2 && exit 2; }; named+=" $1 " ;;
     esac
     shift
   done
