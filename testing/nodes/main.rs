@@ -5,6 +5,7 @@
 mod cluster;
 mod commands;
 mod durability;
+mod mock_s3;
 mod protocol;
 mod queue_work;
 mod rest;

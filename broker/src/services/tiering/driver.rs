@@ -102,8 +102,7 @@ async fn step(
         leader.iter_mut().for_each(TierLeader::give_up_compaction);
         return Ok(MAX_BACKOFF);
     }
-    let led_epoch = || partition.tier().awaited_epoch().or_else(|| partition.own_epoch());
-    let Some(epoch) = led_epoch() else {
+    let Some(epoch) = partition.tier().awaited_epoch().or_else(|| partition.own_epoch()) else {
         *leader = None;
         return match settings {
             Some(settings) => follower.step(tiering, log, settings).await,
@@ -115,11 +114,7 @@ async fn step(
     };
     *follower = TierFollower::default();
     leader.take_if(|leader| leader.epoch != epoch);
-    match leader.get_or_insert_with(|| TierLeader::new(epoch)).step(tiering, log, settings).await {
-        // The next role may have truncated the log while the step compared it with the bucket.
-        Err(TieringError::Contradicted(_)) if led_epoch() != Some(epoch) => Ok(Duration::ZERO),
-        result => result,
-    }
+    leader.get_or_insert_with(|| TierLeader::new(epoch)).step(tiering, log, settings).await
 }
 
 /// Removes a partition that is deleted, or needs no task any more. Returns whether it did.

@@ -301,11 +301,16 @@ impl TierLeader {
         }
         self.has_second_writer = false;
         let (_turn, epoch) = (tiering.admit(log, 0).await, self.epoch);
+        // The next role may truncate the log while the store responds, which voids a verdict.
+        let has_lost_leadership = || log.partition.own_epoch() != Some(epoch);
         if self.writer.is_none() {
             // A leader that could not upload anyway must not fence one that can.
             let stored = log.reload(&*tiering.bucket()?.store).await?;
             if stored.sequence > 0 && stored.fence <= self.fence(tiering) {
                 let verdict = judge(tiering, log, &stored, epoch).await;
+                if has_lost_leadership() {
+                    return Ok(());
+                }
                 if matches!(verdict, Err(TieringError::Missing(_))) {
                     reject_outdated(tiering, log, &stored).await?;
                 }
@@ -324,7 +329,11 @@ impl TierLeader {
         let has_skipped_bucket = self.has_skipped_bucket;
         let writer = self.claim(tiering, log).await?;
         let (partition, manifest) = (Arc::clone(&log.partition), Arc::clone(writer.manifest()));
-        match judge(tiering, log, &manifest, epoch).await? {
+        let verdict = judge(tiering, log, &manifest, epoch).await;
+        if has_lost_leadership() {
+            return Ok(());
+        }
+        match verdict? {
             Verdict::Continue => {
                 let offsets = partition.reader().offsets();
                 let auditor = Auditor::new(offsets.local_start_offset < manifest.end_offset);

@@ -1,14 +1,17 @@
 //! Mirrors and former sources whose records are in a bucket.
 
+use std::cell::OnceCell;
+
 use milena_harness::command::{CommandLine, milena_line, stdout_of};
 use milena_harness::files::files_ending;
 use milena_harness::process::broker::{batch, list, produce, until};
 use milena_harness::process::cluster::Cluster;
 use milena_protocol::error_code::ErrorCode;
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 
 use super::fixture::{has, leader, log, quarantined, start, stored, texts, until_equal, write};
 use super::link::{Link, from};
+use crate::mock_s3::MockS3;
 
 const EARLIEST_LOCAL: i64 = -4;
 
@@ -19,14 +22,17 @@ fn url(bucket: &TempDir) -> String {
 /// Starts a cluster whose topics leave the disk as soon as they are uploaded.
 pub fn start_tiered(nodes: usize) -> (Cluster, TempDir) {
     let bucket = tempfile::tempdir().unwrap();
+    (start_with_store(nodes, &[&format!("milena.tier.url={}", url(&bucket))]), bucket)
+}
+
+fn start_with_store(nodes: usize, store: &[&str]) -> Cluster {
     let settings = [
-        &format!("milena.tier.url={}", url(&bucket)),
         "milena.tier.new.topics=true",
         "milena.tier.upload.interval.ms=200",
         "remote.log.manager.task.interval.ms=100",
         "log.local.retention.bytes=0",
     ];
-    (start(nodes, &settings), bucket)
+    start(nodes, &[store, &settings].concat())
 }
 
 pub fn until_offloaded(cluster: &Cluster, end: i64) {
@@ -81,6 +87,31 @@ fn followers_continue_after_a_reversal_has_cut_an_object_in_two() {
 
     Link::reverse(&old, &new).until_copied("t", 2);
     assert_eq!(texts(&log(&old, "t")), ["a=1", "b=1"]);
+}
+
+#[test]
+fn a_reversal_beside_a_slow_store_reports_no_second_writer() {
+    let (store, new, output) = (MockS3::start(), start(1, &[]), NamedTempFile::new().unwrap());
+    let mut old = start_with_store(1, &store.settings.each_ref().map(String::as_str));
+    let mut command = milena_harness::milena();
+    command.env("MILENA_LOG", "warn").stderr(output.reopen().unwrap());
+    old.node(1).stop();
+    old.node(1).launch(command);
+    let logged = || std::fs::read_to_string(output.path()).unwrap();
+    old.create("t", 1, 1, &[]);
+    write(&old, "t", "a=1");
+    let link = Link::create(&new, from(&old));
+    link.until_copied("t", 1);
+    link.fail_over("t");
+    until_offloaded(&old, write(&old, "t", "a=lost") + 1);
+    write(&new, "t", "b=1");
+
+    let stall = OnceCell::new();
+    let reversed = Link::reverse_after(&old, &new, || _ = stall.set(store.bucket()));
+    until("the truncation", || logged().contains("are quarantined"));
+    drop(stall);
+    reversed.until_copied("t", 2);
+    assert!(!logged().contains("second writer"), "{}", logged());
 }
 
 #[test]

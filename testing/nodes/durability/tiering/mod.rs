@@ -4,7 +4,6 @@ mod bad_days;
 mod compaction;
 mod fixture;
 mod flush;
-mod mock_s3;
 mod outdated;
 mod queues;
 mod reads;

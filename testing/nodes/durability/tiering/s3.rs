@@ -8,7 +8,7 @@ use milena_harness::process::broker::{BROKER, TOPIC, alter, batch, create, large
 use milena_protocol::error_code::ErrorCode;
 
 use super::fixture::{OFFLOADED, Tiered, write_to_each};
-use super::mock_s3::MockS3;
+use crate::mock_s3::MockS3;
 
 fn start(store: &MockS3) -> Tiered {
     let tiered = Tiered::start(1, &store.settings.each_ref().map(String::as_str));
