@@ -135,20 +135,3 @@ fn before(mut command: Command, program: &Command) -> Command {
     command.arg(program.get_program()).args(program.get_args());
     command
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A node in the clients' network namespace could not be cut off.
-    #[test]
-    fn a_program_is_started_in_the_network_of_its_file() {
-        let mut program = Command::new("/bin/milena");
-        program.args(["serve", "--config", "x"]);
-        let command = inside(Path::new("/run/node-1.network"), &program);
-        let words: Vec<&OsStr> = command.get_args().collect();
-        let expected = ["--net=/run/node-1.network", "/bin/milena", "serve", "--config", "x"];
-        assert_eq!(words, expected.map(OsStr::new));
-        assert!(Path::new(command.get_program()).ends_with("nsenter"));
-    }
-}

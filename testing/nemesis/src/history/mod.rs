@@ -3,7 +3,6 @@
 pub mod check;
 pub mod file;
 pub mod growth;
-pub mod model;
 pub mod numbers;
 pub mod operation;
 pub mod outages;

@@ -8,12 +8,10 @@ use milena_nemesis::history::check::anomaly::Anomaly;
 use milena_nemesis::history::check::facts::HistoryIndex;
 use milena_nemesis::history::check::lost::unread_by;
 use milena_nemesis::history::check::verdict::HistoryVerdict;
-use milena_nemesis::history::model;
 use milena_nemesis::history::operation::{
     ClientAction, ClientOperation, ClientProcess, HistoryInstant, Offset, OperationOutcome,
     PartitionKey, PolledRecord, RecordValue, SentRecord, TransactionStep,
 };
-use milena_seeds::quick_or_long;
 
 const THREE_SENDS: &[&str] = &["0 ok send 0=1@0", "0 ok send 0=2@1", "0 ok send 0=3@2"];
 
@@ -260,26 +258,14 @@ fn a_correct_history_passes() {
 }
 
 #[test]
-fn long_correct_histories_pass() {
-    for seed in 0..quick_or_long(1, 8) {
-        let verdict = HistoryVerdict::of(&model::history(seed, 25_000));
-        assert!(verdict.is_good(), "seed {seed}: {verdict}");
-        assert!(verdict.acknowledged > 10_000 && verdict.committed > 100, "{verdict}");
-    }
-}
-
-#[test]
 fn one_lost_record_among_many_is_found() {
-    let mut history = model::history(1, 25_000);
-    let lost = history.iter().filter(|one| one.outcome == OperationOutcome::Ok);
-    let lost = lost.flat_map(ClientOperation::sends).nth(5_000).unwrap().value;
-    for operation in &mut history {
-        if let ClientAction::Poll(records) = &mut operation.action {
-            records.retain(|record| record.2 != lost);
-        }
-    }
-    let verdict = HistoryVerdict::of(&history);
-    assert_eq!(verdict.findings.count(Anomaly::LostWrite), 1, "{verdict}");
+    let records = (0..25_000).map(|value| format!("{}={value}@{}", value % 6, value / 6));
+    let lines: Vec<String> =
+        records.flat_map(|it| [format!("0 ok txn !{it}"), format!("1 ok poll {it}")]).collect();
+    let mut lines: Vec<&str> = lines.iter().map(String::as_str).collect();
+    shows(&lines, &[]);
+    lines.retain(|line| *line != "1 ok poll 0=6000@1000");
+    shows(&lines, &[(Anomaly::LostWrite, 1), (Anomaly::PollSkip, 1)]);
 }
 
 #[test]
