@@ -85,8 +85,8 @@ impl<'a> Run<'a> {
         let minio = self.needs.store.then(|| packages::minio(&tools)).transpose()?;
         self.workloads.install(&tools)?;
         let (topology, needs) = (self.topology.clone(), self.needs.clone());
-        let (directory, seed) = (PathBuf::new(), campaign.seed);
-        Ok((tools, DeploymentPlan { topology, needs, broker, previous, minio, directory, seed }))
+        let directory = PathBuf::new();
+        Ok((tools, DeploymentPlan { topology, needs, broker, previous, minio, directory }))
     }
 
     /// Executes the run. This process may be replaced by a copy in new namespaces before

@@ -88,8 +88,8 @@ impl FaultRunner {
                 continue;
             };
             let mut round = self.begin_round(fault, victim, faults);
-            let (watch, claimed, detail) = (&self.watch, &mut claimed, String::new());
-            let mut hit = Hit { victim, controller, random, options, detail, watch, claimed };
+            let (claimed, detail) = (&mut claimed, String::new());
+            let mut hit = Hit { victim, controller, random, options, detail, claimed };
             let active = (fault.inject)(&mut self.deployment, &mut hit)
                 .map_err(|error| format!("{} of node {}: {error}", fault.name, victim.0))?;
             round.detail = hit.detail;

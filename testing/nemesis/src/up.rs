@@ -71,8 +71,7 @@ pub fn run(arguments: &UpArguments) -> RunResult<bool> {
     enter_namespaces(&topology, &needs)?;
     let scratch = tempfile::Builder::new().prefix("nemesis-").tempdir()?;
     let directory = std::path::absolute(arguments.directory.as_deref().unwrap_or(scratch.path()))?;
-    let plan =
-        DeploymentPlan { topology, needs, broker, previous: None, minio, directory, seed: 0 };
+    let plan = DeploymentPlan { topology, needs, broker, previous: None, minio, directory };
     let runtime = tokio::runtime::Runtime::new()?;
     let mut deployment = Deployment::start(&plan, runtime.handle())?;
 

@@ -15,11 +15,10 @@ pub struct DeploymentPlan {
     pub broker: BrokerProgram,
     /// The release on which the first cluster is formed, and to which nodes are rolled back.
     pub previous: Option<BrokerProgram>,
-    /// The MinIO server, if it is not in the default location.
+    /// The MinIO server, if the deployment needs a store.
     pub minio: Option<PathBuf>,
     /// Where the nodes keep their files.
     pub directory: PathBuf,
-    pub seed: u64,
 }
 
 /// Re-executes this process in the namespaces that a deployment needs, unless it is in them or

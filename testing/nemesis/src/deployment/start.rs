@@ -17,7 +17,7 @@ use crate::cluster::launch::LaunchOptions;
 use crate::cluster::members::NodeProcesses;
 use crate::cluster::plan::{ClusterNode, NodeId};
 use crate::cluster::secure::{ClusterSecurity, SecurityKind};
-use crate::cluster::store::{self, ObjectStore};
+use crate::cluster::store::ObjectStore;
 use crate::cluster::topology::Topology;
 use crate::error::RunResult;
 use crate::namespace;
@@ -80,10 +80,8 @@ impl Deployment {
         let mut nodes = setup.plan_nodes()?;
         let network = setup.create_network(&mut nodes)?;
         let host = if network.is_some() { HOST_ADDRESS } else { Ipv4Addr::LOCALHOST };
-        let minio =
-            plan.needs.store.then(|| store::find_minio(plan.minio.as_deref())).transpose()?;
-        let store =
-            minio.map(|it| ObjectStore::prepare(&it, &setup.directory, host)).transpose()?;
+        let minio = plan.minio.as_deref().filter(|_| plan.needs.store);
+        let store = minio.map(|it| ObjectStore::prepare(it, &setup.directory, host)).transpose()?;
 
         let mirror_nodes = nodes.split_off(nodes.len() - plan.needs.mirror_nodes);
         let mut options = setup.launch_options("cluster", &nodes)?;
@@ -223,12 +221,8 @@ impl<'a> DeploymentSetup<'a> {
     }
 
     fn mount_volumes(&mut self, nodes: &[ClusterNode]) -> io::Result<()> {
-        if !namespace::is_entered() {
-            return Err(io::Error::other("volumes need a mount namespace"));
-        }
         for node in nodes {
             for directory in node.data_directories() {
-                fs::create_dir_all(&directory)?;
                 let volume = Volume::mount(&directory, &self.topology.volumes)?;
                 self.volumes.entry(node.id).or_default().push(volume);
             }

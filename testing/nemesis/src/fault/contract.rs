@@ -4,7 +4,6 @@ use milena_seeds::Rng;
 
 use crate::cluster::needs::ClusterNeeds;
 use crate::cluster::plan::NodeId;
-use crate::cluster::watch::ClusterWatcher;
 use crate::deployment::Deployment;
 use crate::error::RunResult;
 use crate::spec::Spec;
@@ -76,7 +75,6 @@ pub struct Hit<'a> {
     pub options: Spec,
     /// What exactly was done, for the log of the run.
     pub detail: String,
-    pub watch: &'a ClusterWatcher,
     /// What the faults of this round have hit, such as logs, so that the second can spare it.
     pub claimed: &'a mut Vec<String>,
 }

@@ -49,9 +49,7 @@ mod tests {
                 TransactionStep::Send(send(None)),
                 TransactionStep::Poll(Vec::new()),
             ]),
-            ClientAction::Assign(vec![PartitionKey(0)]),
-            ClientAction::Subscribe(Vec::new()),
-            ClientAction::Seek(vec![PartitionKey(0)]),
+            ClientAction::Subscribe,
         ];
         let operation = |(at, action)| ClientOperation {
             process: ClientProcess(2),

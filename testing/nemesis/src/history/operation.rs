@@ -74,13 +74,8 @@ pub enum ClientAction {
     Poll(Vec<PolledRecord>),
     /// Do all of this or nothing.
     Transaction(Vec<TransactionStep>),
-    /// Read these keys from now on. A key that was not assigned before may start at any offset.
-    Assign(Vec<PartitionKey>),
     /// Read what the group assigns from now on, which may change at any time.
-    Subscribe(Vec<PartitionKey>),
-    /// Continue at other offsets of these keys. Clients also record this when they rewind after an
-    /// aborted transaction.
-    Seek(Vec<PartitionKey>),
+    Subscribe,
 }
 
 /// An operation, with everything known about it at the end of the run.

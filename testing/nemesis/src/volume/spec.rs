@@ -78,21 +78,19 @@ impl Default for VolumeSpec {
 }
 
 impl VolumeSpec {
-    /// Takes `file-system=`, `disk-mib=`, `sector-bytes=` and `slow-volumes`.
+    /// Takes `file-system=`, `disk-mib=` and `slow-volumes`.
     pub fn parse(spec: &mut Spec) -> RunResult<Self> {
         let default = Self::default();
         let (name, mib) = (spec.take("file-system", String::new())?, spec.take("disk-mib", 0)?);
         let parsed = Self {
             file_system: if name.is_empty() { default.file_system } else { name.parse()? },
             mib: if mib == 0 { default.mib } else { mib },
-            sector_bytes: spec.take("sector-bytes", default.sector_bytes)?,
             is_slow: spec.take("slow-volumes", false)?,
-            is_thin: false,
             is_requested: !name.is_empty() || mib != 0,
+            ..default
         };
-        let needs_device = parsed.is_slow || parsed.sector_bytes != default.sector_bytes;
-        if needs_device && parsed.file_system == FileSystem::Tmpfs {
-            return Err("tmpfs has no device that could be slow or have sectors".into());
+        if parsed.is_slow && parsed.file_system == FileSystem::Tmpfs {
+            return Err("tmpfs has no device that could be slow".into());
         }
         Ok(parsed)
     }

@@ -42,7 +42,6 @@ fn step(text: &str) -> TransactionStep {
 
 fn operation(at: u64, line: &str) -> ClientOperation {
     let words: Vec<&str> = line.split_whitespace().collect();
-    let keys = || words[3..].iter().map(|key| PartitionKey(key.parse().unwrap())).collect();
     ClientOperation {
         process: ClientProcess(words[0].parse().unwrap()),
         invoked: HistoryInstant(at),
@@ -56,9 +55,7 @@ fn operation(at: u64, line: &str) -> ClientOperation {
             "send" => ClientAction::Send(send(words[3])),
             "poll" => ClientAction::Poll(words[3..].iter().map(|word| record(word)).collect()),
             "txn" => ClientAction::Transaction(words[3..].iter().map(|word| step(word)).collect()),
-            "assign" => ClientAction::Assign(keys()),
-            "seek" => ClientAction::Seek(keys()),
-            _ => ClientAction::Subscribe(keys()),
+            _ => ClientAction::Subscribe,
         },
     }
 }
@@ -173,15 +170,9 @@ fn a_step_back_within_a_poll_is_found() {
 }
 
 #[test]
-fn a_client_that_seeks_or_subscribes_again_may_read_from_anywhere() {
-    let sent =
-        ["0 ok send 0=1@0", "0 ok send 0=2@1", "0 ok send 0=3@2", "2 ok poll 0=1@0 0=2@1 0=3@2"];
-    for between in ["2 ok seek 0", "2 ok subscribe 0", "2 ok assign 1"] {
-        let lines = [&sent[..], &[between, "2 ok poll 0=1@0"]].concat();
-        shows(&lines, &[]);
-    }
-    let kept = [&sent[..], &["2 ok assign 0 1", "2 ok poll 0=1@0"]].concat();
-    shows(&kept, &[(Anomaly::NonmonotonicPoll, 1)]);
+fn a_client_that_subscribes_again_may_read_from_anywhere() {
+    let polls = ["2 ok poll 0=1@0 0=2@1 0=3@2", "2 ok subscribe", "2 ok poll 0=1@0"];
+    shows(&[THREE_SENDS, &polls].concat(), &[]);
 }
 
 #[test]
@@ -249,7 +240,7 @@ fn a_correct_history_passes() {
         "1 ok txn !0=5@8 !1=6@0",
         "1 fail txn !0=7@10",
         "1 info txn !0=8@12",
-        "3 ok assign 0 1",
+        "3 ok subscribe",
         "3 ok poll 0=1@0 0=4@7",
         "3 ok poll 1=6@0 0=5@8 0=8@12",
     ];

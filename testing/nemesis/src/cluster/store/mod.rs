@@ -21,8 +21,6 @@ use super::process::ChildProcess;
 use crate::operator::StoreFault;
 use crate::tool;
 
-/// Where `cargo xtask nemesis` installs the server, relative to the repository root.
-const INSTALLED: &str = "target/interop/minio/environment/bin/minio";
 const BUCKET: &str = "nemesis";
 const KEY_ID: &str = "nemesis";
 const SECRET: &str = "nemesis-secret-key";
@@ -32,14 +30,6 @@ const FREQUENT_TASKS: [&str; 3] = [
     "remote.log.manager.task.interval.ms=1000",
     "log.retention.check.interval.ms=1000",
 ];
-
-/// Finds the MinIO server at the given path or in the default location.
-pub fn find_minio(given: Option<&Path>) -> io::Result<PathBuf> {
-    let path = given.unwrap_or(Path::new(INSTALLED));
-    path.canonicalize().map_err(|_| {
-        io::Error::other(format!("no MinIO at {path:?}: `cargo xtask nemesis` installs it"))
-    })
-}
 
 /// The server, which keeps its objects and its port across restarts.
 #[derive(Debug)]

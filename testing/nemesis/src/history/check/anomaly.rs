@@ -21,7 +21,7 @@ pub enum Anomaly {
     PrecommittedRead,
     /// A client skipped values between two polls.
     PollSkip,
-    /// A client went back to an earlier offset without a seek.
+    /// A client went back to an earlier offset without a rebalance.
     NonmonotonicPoll,
     /// A client skipped values within one poll.
     InternalPollSkip,

@@ -20,9 +20,7 @@ pub fn check(facts: &HistoryIndex, findings: &mut AnomalyReport) {
             reached.clear();
         }
         match &operation.action {
-            ClientAction::Assign(keys) => reached.retain(|key, _| keys.contains(key)),
-            ClientAction::Subscribe(_) => reached.clear(),
-            ClientAction::Seek(keys) => reached.retain(|key, _| !keys.contains(key)),
+            ClientAction::Subscribe => reached.clear(),
             ClientAction::Send(_) => {}
             ClientAction::Poll(_) | ClientAction::Transaction(_) => {
                 // An aborted transaction does not move the consumer back.

@@ -47,7 +47,6 @@ pub fn prepare_on_loopback(
         previous: None,
         minio: Some(packages::minio(&context.tools)?),
         directory: context.directory.join(name),
-        seed: context.seed,
     })
 }
 

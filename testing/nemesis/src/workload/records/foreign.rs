@@ -83,7 +83,7 @@ impl ForeignClient {
             }
             // It does not report rebalances, so any poll may follow one.
             let invoked = recorder.invoke();
-            recorder.complete(invoked, OperationOutcome::Ok, ClientAction::Subscribe(Vec::new()));
+            recorder.complete(invoked, OperationOutcome::Ok, ClientAction::Subscribe);
             readers.record(&mut recorder, records);
             Ok(())
         })

@@ -61,7 +61,7 @@ fn read(topic: &RecordTopic, consumer: &BaseConsumer<RebalanceTracker>, leaves: 
         if has_changed.swap(false, Ordering::Relaxed) {
             uncommitted.clear();
             let invoked = recorder.invoke();
-            recorder.complete(invoked, OperationOutcome::Ok, ClientAction::Subscribe(Vec::new()));
+            recorder.complete(invoked, OperationOutcome::Ok, ClientAction::Subscribe);
         } else if committed_at.elapsed() > COMMIT_INTERVAL && !uncommitted.is_empty() {
             if commit(topic, consumer, &uncommitted).is_ok() {
                 group.committed.lock().append(&mut uncommitted);
