@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, io};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -21,6 +21,7 @@ use super::plan::ClusterNode;
 use super::properties;
 use super::secure::{self, ADMINISTRATOR, ClientIdentity, ClusterSecurity};
 use crate::error::RunResult;
+use crate::retry::retry_for;
 use crate::tool;
 
 const MECHANISM: &str = "SCRAM-SHA-512";
@@ -127,21 +128,17 @@ impl ClusterAccess {
         let credentials = Credentials { user: name.into(), password, ..own.clone() };
         let user = self.with_credentials(Some(credentials))?;
         // The ACLs come first in the metadata log, so a broker that knows the user has them too.
-        block_on(user.await_logins()).map(|()| user)
+        user.await_logins().map(|()| user)
     }
 
-    async fn await_logins(&self) -> RunResult {
-        let deadline = Instant::now() + LOGIN_TIMEOUT;
+    fn await_logins(&self) -> RunResult {
         let mut pending = VecDeque::from(self.each_address(|it| it.client_address().to_string()));
-        while pending.len() > self.addresses.len() - self.broker_count {
-            match self.open(&pending[0]).await {
-                Ok(_) => drop(pending.pop_front()),
-                Err(error) if Instant::now() >= deadline => return Err(error.into()),
-                Err(_) => {
-                    pending.rotate_left(1);
-                    tokio::time::sleep(LOGIN_PAUSE).await;
-                }
-            }
+        for _ in 0..self.broker_count {
+            retry_for(LOGIN_TIMEOUT, LOGIN_PAUSE, || {
+                let opened = block_on(async { Ok(self.open(&pending[0]).await.map(drop)?) });
+                opened.inspect_err(|_| pending.rotate_left(1))
+            })?;
+            pending.pop_front();
         }
         Ok(())
     }

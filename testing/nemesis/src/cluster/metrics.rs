@@ -1,11 +1,11 @@
 //! Reads the nodes' metrics, to make sure that a fault hits the code that a run is meant to test.
 
-use std::io;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::access::{ClusterAccess, block_on};
 use super::plan::ClusterNode;
 use crate::error::RunResult;
+use crate::retry::retry_for;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_PAUSE: Duration = Duration::from_millis(200);
@@ -14,20 +14,14 @@ const POLL_PAUSE: Duration = Duration::from_millis(200);
 ///
 /// # Errors
 /// When one has not after a minute.
-pub fn await_positive(access: &ClusterAccess, nodes: &[ClusterNode], name: &str) -> io::Result<()> {
-    let deadline = Instant::now() + TIMEOUT;
+pub fn await_positive(access: &ClusterAccess, nodes: &[ClusterNode], name: &str) -> RunResult {
     for node in nodes.iter().filter(|node| node.is_broker) {
-        loop {
-            let cause = match scrape(access, node) {
-                Ok(page) if is_positive(&page, name) => break,
-                Ok(_) => format!("{name} is not above 0: raise --rate or --size"),
-                Err(error) => format!("cannot read the metrics: {error}"),
-            };
-            if Instant::now() >= deadline {
-                return Err(io::Error::other(format!("node {}: {cause}", node.id.0)));
-            }
-            std::thread::sleep(POLL_PAUSE);
-        }
+        let check = || match scrape(access, node) {
+            Ok(page) if is_positive(&page, name) => Ok(()),
+            Ok(_) => Err(format!("{name} is not above 0: raise --rate or --size")),
+            Err(error) => Err(format!("cannot read the metrics: {error}")),
+        };
+        retry_for(TIMEOUT, POLL_PAUSE, check).map_err(|it| format!("node {}: {it}", node.id.0))?;
     }
     Ok(())
 }

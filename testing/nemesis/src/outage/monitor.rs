@@ -16,6 +16,7 @@ use crate::error::RunResult;
 use crate::history::outages::{FaultPeriod, HEALTH_GRACE, Operation, OutageHistory, OutageReport};
 use crate::report::rounds::FaultRound;
 use crate::report::verdict::Verdict;
+use crate::retry::holds_within;
 use crate::workload::contract::WorkloadContext;
 use crate::workload::threads::{ClientThreads, pause};
 
@@ -96,11 +97,7 @@ impl OutageMonitor {
 
     /// Waits until every probe has succeeded since a time. Returns false after the timeout.
     fn await_successes(&self, since: Duration, timeout: Duration) -> bool {
-        let began = self.log.now();
-        while !self.log.have_all_succeeded(since) && self.log.now() <= began + timeout {
-            std::thread::sleep(PERIOD);
-        }
-        self.log.have_all_succeeded(since)
+        holds_within(timeout, PERIOD, || self.log.have_all_succeeded(since))
     }
 }
 

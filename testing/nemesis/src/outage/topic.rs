@@ -1,10 +1,11 @@
 //! The monitor's topic, which starts with a leader in each data directory of each broker.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_client::admin::{Admin, DirectoryMove};
 
 use crate::error::RunResult;
+use crate::retry::retry_for;
 use crate::workload::contract::WorkloadContext;
 use crate::workload::topics;
 
@@ -30,13 +31,8 @@ pub(super) fn create(context: &WorkloadContext) -> RunResult<i32> {
     topic.configs.retain(|(key, _)| INHERITED.contains(&key.as_str()));
     topic.configs.extend(CONFIGS.map(|(key, value)| (key.into(), value.into())));
     topics::create(context, &topic)?;
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        match context.runtime.block_on(spread_leaders(context)) {
-            Err(_) if Instant::now() < deadline => std::thread::sleep(PAUSE),
-            result => return result.map(|()| topic.partitions),
-        }
-    }
+    retry_for(TIMEOUT, PAUSE, || context.runtime.block_on(spread_leaders(context)))?;
+    Ok(topic.partitions)
 }
 
 /// Moves a leader into each directory that has none, and fails until all have arrived.

@@ -6,15 +6,15 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use rustix::io::Errno;
 use rustix::mount::{MountFlags, UnmountFlags, mount, mount_bind, unmount};
 
 use super::device::{LoopDevice, mount_tmpfs};
 use super::keeper::Keeper;
 use super::space::Space;
 use super::spec::{DeviceKind, FileSystem, VolumeSpec};
+use crate::retry::retry_for;
 use crate::{namespace, tool};
 
 const FREEZE: &str = r#""$0" --freeze "$1" || exit; echo; read _; exec "$0" --unfreeze "$1""#;
@@ -146,15 +146,10 @@ impl Volume {
     }
 
     fn detach(&self) -> io::Result<()> {
-        let deadline = Instant::now() + UNMOUNT_TIMEOUT;
         for path in [&self.directory, &self.space.0] {
             // Another thread may be measuring the files.
-            while let Err(error) = unmount(path, UnmountFlags::empty()) {
-                if error != Errno::BUSY || Instant::now() > deadline {
-                    return Err(io::Error::other(format!("unmount {}: {error}", path.display())));
-                }
-                std::thread::sleep(UNMOUNT_PAUSE);
-            }
+            retry_for(UNMOUNT_TIMEOUT, UNMOUNT_PAUSE, || unmount(path, UnmountFlags::empty()))
+                .map_err(|it| io::Error::other(format!("unmount {}: {it}", path.display())))?;
         }
         Ok(())
     }

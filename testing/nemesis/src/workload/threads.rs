@@ -6,6 +6,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::error::RunResult;
+use crate::retry::holds_within;
 
 const STOP_POLL: Duration = Duration::from_millis(50);
 /// Longer than any timeout of a client.
@@ -29,12 +30,9 @@ impl ClientThreads {
     /// Signals all clients to finish, waits for them, and returns the first error.
     pub fn stop(&mut self) -> RunResult {
         self.is_over.store(true, Ordering::Relaxed);
-        let deadline = Instant::now() + STOP_TIMEOUT;
-        while !self.threads.iter().all(JoinHandle::is_finished) {
-            if Instant::now() > deadline {
-                return Err("a client does not stop".into());
-            }
-            std::thread::sleep(STOP_POLL);
+        let have_ended = || self.threads.iter().all(JoinHandle::is_finished);
+        if !holds_within(STOP_TIMEOUT, STOP_POLL, have_ended) {
+            return Err("a client does not stop".into());
         }
         self.threads.drain(..).try_for_each(|thread| thread.join().or(Err("a client panicked"))?)
     }

@@ -7,7 +7,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -19,6 +19,7 @@ use crate::deployment::Deployment;
 use crate::error::RunResult;
 use crate::fault::contract::{ActiveFault, Hit};
 use crate::history::recorder::ENDING_TRANSACTIONS;
+use crate::retry::holds_within;
 
 /// About 4 MiB, which take several fetches.
 const RECORD_COUNT: usize = 7000;
@@ -114,14 +115,7 @@ fn is_ending_transaction() -> bool {
 }
 
 fn await_ending_transaction() -> bool {
-    let deadline = Instant::now() + TRANSACTION_WAIT;
-    while !is_ending_transaction() {
-        if Instant::now() > deadline {
-            return false;
-        }
-        std::thread::sleep(TRANSACTION_POLL);
-    }
-    true
+    holds_within(TRANSACTION_WAIT, TRANSACTION_POLL, is_ending_transaction)
 }
 
 fn is_copying(deployment: &Deployment) -> bool {

@@ -4,13 +4,14 @@ use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::cluster::plan::{ClusterNode, NodeId};
 use crate::cluster::process::ChildProcess;
 use crate::deployment::Deployment;
 use crate::error::RunResult;
 use crate::fault::contract::Hit;
+use crate::retry::retry_for;
 use crate::tool;
 use crate::volume::Volume;
 use crate::volume::space::Space;
@@ -147,12 +148,10 @@ pub fn until(what: &str, holds: impl FnMut() -> RunResult<bool>) -> RunResult {
 
 /// Polls a condition. An error ends the wait.
 pub fn within(seconds: u64, what: &str, mut holds: impl FnMut() -> RunResult<bool>) -> RunResult {
-    let deadline = Instant::now() + Duration::from_secs(seconds);
-    while !holds()? {
-        require(Instant::now() < deadline, &format!("timed out waiting until {what}"))?;
-        std::thread::sleep(POLL_PAUSE);
-    }
-    Ok(())
+    retry_for(Duration::from_secs(seconds), POLL_PAUSE, || match holds() {
+        Ok(false) => Err(format!("timed out waiting until {what}")),
+        ended => Ok(ended.map(drop)),
+    })?
 }
 
 /// Lists a directory, sorted by name.

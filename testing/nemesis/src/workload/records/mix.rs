@@ -1,7 +1,7 @@
 //! Starts a mix of clients on one topic, and checks their history.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
@@ -17,6 +17,7 @@ use crate::history::check::verdict::HistoryVerdict;
 use crate::history::file;
 use crate::history::operation::{ClientAction, ClientOperation, OperationOutcome};
 use crate::report::verdict::Verdict;
+use crate::retry::holds_within;
 use crate::spec::Spec;
 use crate::topic_names::TOPIC;
 use crate::workload::contract::{Workload, WorkloadContext};
@@ -30,6 +31,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(120);
 const DRAIN_PAUSE: Duration = Duration::from_millis(100);
 
 /// The options, whose defaults depend on the workload's name.
+#[derive(Default)]
 struct Mix {
     topic: String,
     partitions: u32,
@@ -82,18 +84,11 @@ pub fn create(spec: &mut Spec) -> RunResult<Box<dyn Workload>> {
         has_go: spec.take("go", false)?,
         must_confirm_all: spec.take("confirm-all", false)?,
     };
-    Ok(Box::new(Records {
-        mix,
-        foreign: Vec::new(),
-        topic: None,
-        writers: ClientThreads::default(),
-        readers: ClientThreads::default(),
-        groups: Vec::new(),
-        late_reader: Arc::new(Readers::new("the late reader")),
-        progress: Progress::default(),
-    }))
+    let late_reader = Arc::new(Readers::new("the late reader"));
+    Ok(Box::new(Records { mix, late_reader, ..Records::default() }))
 }
 
+#[derive(Default)]
 struct Records {
     mix: Mix,
     foreign: Vec<ForeignClient>,
@@ -140,10 +135,8 @@ impl Workload for Records {
         if !consumer::catch_up(&topic, &self.late_reader)? {
             topic.report("the last read did not reach the end of every partition".to_owned());
         }
-        let (ends, deadline) = (self.late_reader.ends(), Instant::now() + DRAIN_TIMEOUT);
-        while self.groups.iter().any(|group| group.ends() != ends) && Instant::now() < deadline {
-            std::thread::sleep(DRAIN_PAUSE);
-        }
+        let ends = self.late_reader.ends();
+        holds_within(DRAIN_TIMEOUT, DRAIN_PAUSE, || self.groups.iter().all(|it| it.ends() == ends));
         self.readers.stop().unwrap_or_else(|error| topic.report(error.to_string()));
         let history = topic.history.take();
         let mut verdict = self.check(&history);
