@@ -4,9 +4,8 @@
 use milena_client::client::Client;
 use milena_client::consumer::Isolation;
 use milena_client::error::ClientError;
-use milena_protocol::api::fetch::{
-    FetchPartition, FetchPartitionResponse, FetchRequest, FetchTopic,
-};
+use milena_nemesis::operator::fetch_request;
+use milena_protocol::api::fetch::{FetchPartition, FetchPartitionResponse};
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Uuid};
 use tokio::time::sleep;
 
@@ -109,13 +108,7 @@ async fn fetch(
         ..FetchPartition::default()
     };
     let partitions = (0..).zip(next).map(partition).collect();
-    let request = FetchRequest {
-        max_wait_ms: MAX_WAIT_MS,
-        min_bytes: 1,
-        isolation_level: isolation.number(),
-        topics: vec![FetchTopic { topic: COPIES.into(), topic_id, partitions }],
-        ..FetchRequest::default()
-    };
+    let request = fetch_request((COPIES, topic_id), partitions, isolation, MAX_WAIT_MS);
     let response = client.broker(node).await?.ask(&request).await?;
     Ok(response.responses.into_iter().flat_map(|topic| topic.partitions).collect())
 }

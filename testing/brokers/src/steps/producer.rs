@@ -2,6 +2,7 @@
 //! Kafka's, it repeats a request after a retriable error, and gives up its transaction otherwise.
 
 use milena_client::connection::Connection;
+use milena_nemesis::operator::produce_request;
 use milena_protocol::api::Request;
 use milena_protocol::api::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use milena_protocol::api::add_partitions_to_txn::{
@@ -9,13 +10,11 @@ use milena_protocol::api::add_partitions_to_txn::{
 };
 use milena_protocol::api::end_txn::EndTxnRequest;
 use milena_protocol::api::init_producer_id::InitProducerIdRequest;
-use milena_protocol::api::produce::{ProducePartitionData, ProduceRequest, ProduceTopicData};
 use milena_protocol::api::txn_offset_commit::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
-use milena_protocol::codec::Records;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence};
+use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Uuid};
 use milena_protocol::record::builder::BatchOptions;
 
 use super::requests::{VALUE_BYTES, batch, eventually};
@@ -97,17 +96,8 @@ impl<'a> TransactionalProducer<'a> {
             is_transactional: true,
             ..BatchOptions::default()
         };
-        let records = Some(Records(batch(options, key, VALUE_BYTES, 0)));
-        let request = ProduceRequest {
-            transactional_id: Some(TRANSACTIONAL_ID.into()),
-            acks: -1,
-            timeout_ms: 2_000,
-            topic_data: vec![ProduceTopicData {
-                name: partition.topic.into(),
-                partition_data: vec![ProducePartitionData { index, records }],
-                ..Default::default()
-            }],
-        };
+        let (topic, records) = ((partition.topic, Uuid::ZERO), batch(options, key, VALUE_BYTES, 0));
+        let request = produce_request(topic, index, records, Some(TRANSACTIONAL_ID), 2_000);
         send(self.session, Destination::Leader(partition), &request, self.version(11), |it| {
             it.responses[0].partition_responses[0].error_code
         })

@@ -204,14 +204,7 @@ async fn ask(connection: &Connection, topic: &str) -> Result<ClusterView, Client
 }
 
 async fn controller(connection: &Connection) -> Result<Option<NodeId>, ClientError> {
-    let partition = DescribeQuorumPartition { partition_index: PartitionIndex(0) };
-    let request = DescribeQuorumRequest {
-        topics: vec![DescribeQuorumTopic {
-            topic_name: "__cluster_metadata".into(),
-            partitions: vec![partition],
-        }],
-    };
-    let response = connection.ask(&request).await?;
+    let response = connection.ask(&quorum_request()).await?;
     let partition = response.topics.first().and_then(|topic| topic.partitions.first());
     let led = partition.filter(|partition| partition.error_code == ErrorCode::NONE);
     Ok(led.and_then(|partition| known(partition.leader_id.0)))
@@ -221,13 +214,7 @@ async fn partitions(
     connection: &Connection,
     topic: &str,
 ) -> Result<Vec<PartitionView>, ClientError> {
-    let wanted = MetadataRequestTopic { topic_id: Uuid::ZERO, name: Some(topic.into()) };
-    let request = MetadataRequest {
-        topics: Some(vec![wanted]),
-        allow_auto_topic_creation: false,
-        ..Default::default()
-    };
-    let response = connection.ask(&request).await?;
+    let response = connection.ask(&metadata_request(topic)).await?;
     let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     let mut partitions: Vec<PartitionView> = partitions
         .map(|partition| PartitionView {
@@ -243,6 +230,17 @@ async fn partitions(
 
 fn known(id: i32) -> Option<NodeId> {
     (id >= 0).then_some(NodeId(id))
+}
+
+pub fn quorum_request() -> DescribeQuorumRequest {
+    let partitions = vec![DescribeQuorumPartition { partition_index: PartitionIndex(0) }];
+    let topics = vec![DescribeQuorumTopic { topic_name: "__cluster_metadata".into(), partitions }];
+    DescribeQuorumRequest { topics }
+}
+
+pub fn metadata_request(topic: &str) -> MetadataRequest {
+    let topics = vec![MetadataRequestTopic { topic_id: Uuid::ZERO, name: Some(topic.into()) }];
+    MetadataRequest { topics: Some(topics), allow_auto_topic_creation: false, ..Default::default() }
 }
 
 #[cfg(test)]

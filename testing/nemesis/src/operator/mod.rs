@@ -6,7 +6,7 @@
 //! | --- | --- |
 //! | `plan` | the cluster and the actions of a seed |
 //! | `site` | what the operator needs from machines and a store |
-//! | `session`, `responses` | requests, and what they return |
+//! | `session`, `requests`, `responses` | requests, and what they return |
 //! | `model` | what a topic must still contain |
 //! | `workload` | writes records and transactions |
 //! | `actions` | carries out a plan |
@@ -14,6 +14,7 @@
 mod actions;
 mod model;
 mod plan;
+mod requests;
 mod responses;
 mod session;
 mod site;
@@ -21,6 +22,7 @@ mod workload;
 
 pub use actions::operate;
 pub use plan::Plan;
+pub use requests::{fetch_request, produce_request};
 pub use responses::{batches_of, committed_batches, first_difference, succeeded, visible_records};
 pub use session::retry;
 pub use site::{CopyKind, Failure, Site, StoreFault, Transcript};

@@ -8,18 +8,15 @@ use milena_admin::brokers::query_all_brokers;
 use milena_client::admin::{Admin, ConfigChange, OffsetSpec, Resource};
 use milena_client::client::{Client, ClientOptions, Topics};
 use milena_client::consumer::Isolation;
-use milena_protocol::api::fetch::{
-    FetchPartition, FetchPartitionResponse, FetchRequest, FetchTopic,
-};
-use milena_protocol::api::produce::{ProducePartitionData, ProduceRequest, ProduceTopicData};
-use milena_protocol::codec::Records as RecordBytes;
+use milena_protocol::api::fetch::{FetchPartition, FetchPartitionResponse};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{NodeId, Offset, PartitionIndex, ProducerId};
+use milena_protocol::ids::{Offset, PartitionIndex, ProducerId};
 use milena_reports::status;
 use milena_reports::tier::FlushQuery;
 use tokio::time::{Instant, sleep};
 
 use super::model::{Reading, Record};
+use super::requests::{fetch_request, produce_request};
 use super::responses::{batches_of, succeeded, visible_records};
 use super::site::Failure;
 
@@ -90,20 +87,8 @@ impl Session {
     ) -> Result<i64, Failure> {
         let client = self.admin.client();
         let produce = async {
-            let data = ProduceTopicData {
-                name: topic.into(),
-                topic_id: client.topic(topic, false).await?.id,
-                partition_data: vec![ProducePartitionData {
-                    index: PARTITION,
-                    records: Some(RecordBytes(batch)),
-                }],
-            };
-            let request = ProduceRequest {
-                transactional_id: transactional_id.map(Into::into),
-                acks: -1,
-                timeout_ms: 1_000,
-                topic_data: vec![data],
-            };
+            let id = client.topic(topic, false).await?.id;
+            let request = produce_request((topic, id), PARTITION, batch, transactional_id, 1_000);
             let response = client.leader(topic, PARTITION).await?.connection.ask(&request).await?;
             let mut results = response.responses.iter().flat_map(|it| &it.partition_responses);
             let result = results.next().ok_or("Produce returns no partition")?;
@@ -126,14 +111,7 @@ impl Session {
             ..FetchPartition::default()
         };
         let topic_id = client.topic(topic, false).await?.id;
-        let request = FetchRequest {
-            replica_id: NodeId::NONE,
-            isolation_level: isolation.number(),
-            max_wait_ms: 100,
-            min_bytes: 1,
-            topics: vec![FetchTopic { topic: topic.into(), topic_id, partitions: vec![wanted] }],
-            ..FetchRequest::default()
-        };
+        let request = fetch_request((topic, topic_id), vec![wanted], isolation, 100);
         let response = client.leader(topic, PARTITION).await?.connection.ask(&request).await?;
         let found = response.responses.into_iter().flat_map(|it| it.partitions).next();
         Ok(found.ok_or("Fetch returns no partition")?)

@@ -8,13 +8,13 @@ use std::time::Duration;
 use milena_client::ClientError;
 use milena_client::connection::{Connection, ConnectionOptions};
 use milena_client::metadata::Metadata;
-use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Uuid};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::topic::TOPIC;
 use crate::cluster::access::ClusterAccess;
+use crate::cluster::watch::metadata_request;
 
 /// The pause between two requests of a kind.
 pub(super) const PERIOD: Duration = Duration::from_millis(250);
@@ -50,12 +50,7 @@ impl LeaderTable {
     }
 
     pub async fn poll(self: Arc<Self>, address: String) {
-        let topic = MetadataRequestTopic { topic_id: Uuid::ZERO, name: Some(TOPIC.into()) };
-        let request = MetadataRequest {
-            topics: Some(vec![topic]),
-            allow_auto_topic_creation: false,
-            ..Default::default()
-        };
+        let request = metadata_request(TOPIC);
         loop {
             if let Ok(connection) = self.open(&address).await {
                 while let Ok(response) = connection.ask(&request).await {

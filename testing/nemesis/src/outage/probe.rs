@@ -8,9 +8,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use milena_client::connection::Connection;
-use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
-use milena_protocol::api::produce::{ProducePartitionData, ProduceRequest, ProduceTopicData};
-use milena_protocol::codec::Records;
+use milena_client::consumer::Isolation::ReadUncommitted;
+use milena_protocol::api::fetch::FetchPartition;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use tokio::time::sleep;
@@ -20,6 +19,7 @@ use super::log::OutageLog;
 use super::topic::TOPIC;
 use crate::error::RunResult;
 use crate::history::outages::Operation;
+use crate::operator::{fetch_request, produce_request};
 
 /// It needs a packet of full size.
 const VALUE: [u8; 1_500] = [b'x'; 1_500];
@@ -67,15 +67,8 @@ impl Probe {
             let mut batch = BatchBuilder::new(BatchOptions::default());
             let now = Timestamp(UNIX_EPOCH.elapsed()?.as_millis().try_into()?);
             batch.append(now, None, Some(&VALUE), &[]);
-            let records = Some(Records(batch.build()?));
-            let partition_data = vec![ProducePartitionData { index: self.partition, records }];
-            let topic_id = leader.topic_id;
-            let request = ProduceRequest {
-                transactional_id: None,
-                acks: -1,
-                timeout_ms: TIMEOUT.as_millis().try_into()?,
-                topic_data: vec![ProduceTopicData { name: TOPIC.into(), topic_id, partition_data }],
-            };
+            let (topic, timeout_ms) = ((TOPIC, leader.topic_id), TIMEOUT.as_millis().try_into()?);
+            let request = produce_request(topic, self.partition, batch.build()?, None, timeout_ms);
             let response = self.unless_moved(leader, connection.ask(&request)).await??;
             let result = response.responses.first().and_then(|it| it.partition_responses.first());
             let Some(result) = result.filter(|it| it.error_code.is_none()) else { return Ok(()) };
@@ -96,13 +89,8 @@ impl Probe {
                 partition_max_bytes: 1 << 14,
                 ..Default::default()
             }];
-            let topic = FetchTopic { topic: TOPIC.into(), topic_id: leader.topic_id, partitions };
-            let request = FetchRequest {
-                max_wait_ms: FETCH_WAIT_MS,
-                min_bytes: 1,
-                topics: vec![topic],
-                ..Default::default()
-            };
+            let request =
+                fetch_request((TOPIC, leader.topic_id), partitions, ReadUncommitted, FETCH_WAIT_MS);
             let response = self.unless_moved(leader, connection.ask(&request)).await??;
             let result = response.responses.first().and_then(|it| it.partitions.first());
             let Some(result) = result.filter(|it| it.error_code.is_none()) else { return Ok(()) };

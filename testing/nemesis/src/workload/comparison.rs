@@ -5,14 +5,12 @@ use std::collections::BTreeMap;
 use milena_client::admin::{Admin, OffsetSpec};
 use milena_client::client::Client;
 use milena_client::consumer::Isolation::{self, ReadCommitted};
-use milena_protocol::api::fetch::{
-    FetchPartition, FetchPartitionResponse, FetchRequest, FetchTopic,
-};
-use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
+use milena_protocol::api::fetch::{FetchPartition, FetchPartitionResponse};
+use milena_protocol::ids::{Offset, PartitionIndex};
 
 use super::progress::Counter;
 use crate::cluster::access::ClusterAccess;
-use crate::operator::{Failure, committed_batches, first_difference, succeeded};
+use crate::operator::{Failure, committed_batches, fetch_request, first_difference, succeeded};
 use crate::topic_names::TOPIC;
 
 pub struct Comparison {
@@ -59,14 +57,7 @@ pub async fn fetch(
             partition_max_bytes: 1 << 20,
             ..FetchPartition::default()
         };
-        let request = FetchRequest {
-            replica_id: NodeId::NONE,
-            isolation_level: isolation.number(),
-            max_wait_ms: 200,
-            min_bytes: 1,
-            topics: vec![FetchTopic { topic: topic.into(), topic_id, partitions: vec![wanted] }],
-            ..FetchRequest::default()
-        };
+        let request = fetch_request((topic, topic_id), vec![wanted], isolation, 200);
         let topics = leader.connection.ask(&request).await?.responses.into_iter();
         let response = topics.flat_map(|it| it.partitions).next().ok_or("no partition")?;
         succeeded("Fetch", response.error_code).map(|()| response)

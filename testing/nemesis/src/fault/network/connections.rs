@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use milena_client::admin::{Admin, ConfigChange, NewTopic, Resource};
-use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use milena_client::consumer::Isolation::ReadUncommitted;
+use milena_protocol::api::fetch::{FetchPartition, FetchRequest};
 use milena_protocol::error_code::ErrorCode;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Mutex;
@@ -16,6 +17,7 @@ use crate::cluster::access::ClusterAccess;
 use crate::deployment::Deployment;
 use crate::error::RunResult;
 use crate::fault::contract::{ActiveFault, Hit};
+use crate::operator::fetch_request;
 
 const TOPIC: &str = "idle";
 const SETTING: &str = "max.connections";
@@ -86,12 +88,7 @@ async fn fill_brokers(access: &ClusterAccess, limit: usize) -> RunResult<Vec<Arc
             continue;
         };
         let partitions = vec![FetchPartition { partition: held.index, ..Default::default() }];
-        let request = FetchRequest {
-            max_wait_ms: FETCH_WAIT_MS,
-            min_bytes: 1,
-            topics: vec![FetchTopic { topic: TOPIC.into(), topic_id: topic.id, partitions }],
-            ..Default::default()
-        };
+        let request = fetch_request((TOPIC, topic.id), partitions, ReadUncommitted, FETCH_WAIT_MS);
         let counts = Arc::<ConsumerCounts>::default();
         for _ in 0..=limit {
             let address = broker.address.clone();

@@ -3,13 +3,10 @@
 use std::time::UNIX_EPOCH;
 
 use milena_client::connection::Connection;
-use milena_protocol::api::describe_quorum::{
-    DescribeQuorumPartition, DescribeQuorumRequest, DescribeQuorumTopic,
-};
 use milena_protocol::api::metadata::MetadataRequest;
-use milena_protocol::ids::PartitionIndex;
 
 use crate::cluster::plan::NodeId;
+use crate::cluster::watch::quorum_request;
 use crate::deployment::Deployment;
 use crate::error::RunResult;
 use crate::retry::retry;
@@ -58,9 +55,7 @@ async fn check_replicas(connection: &Connection, brokers: usize) -> RunResult {
 }
 
 async fn check_voter(connection: &Connection, node: NodeId, stopped_ms: i64) -> RunResult {
-    let partitions = vec![DescribeQuorumPartition { partition_index: PartitionIndex(0) }];
-    let topics = vec![DescribeQuorumTopic { topic_name: "__cluster_metadata".into(), partitions }];
-    let response = connection.ask(&DescribeQuorumRequest { topics }).await?;
+    let response = connection.ask(&quorum_request()).await?;
     let quorums = response.topics.iter().flat_map(|topic| &topic.partitions);
     let mut voters = quorums.flat_map(|quorum| &quorum.current_voters);
     match voters.find(|voter| voter.replica_id.0 == node.0) {
