@@ -283,10 +283,7 @@ impl NodeProcesses {
     /// Returns the last lines of a node's output.
     pub fn log_tail(&self, id: NodeId) -> String {
         const LINES: usize = 15;
-        let Some(node) = self.nodes.iter().find(|node| node.id == id) else {
-            return String::new();
-        };
-        let text = fs::read(node.log()).unwrap_or_default();
+        let text = self.node(id).and_then(|node| fs::read(node.log())).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
         let lines: Vec<&str> = text.lines().collect();
         lines[lines.len().saturating_sub(LINES)..].join("\n")

@@ -101,25 +101,21 @@ pub enum ExecCommand {
 }
 
 impl ExecCommand {
+    /// Returns only on failure.
     pub fn exec(&self) -> io::Error {
         let Self::Under { parent, program } = self;
-        exec_with_parent_death_signal(*parent, program)
+        let Some((name, arguments)) = program.split_first() else {
+            return io::Error::other("no program is named");
+        };
+        if let Err(error) = rustix::process::set_parent_process_death_signal(Some(Signal::KILL)) {
+            return error.into();
+        }
+        // The parent may have exited before the death signal was set.
+        let is_there = rustix::process::getppid()
+            .is_some_and(|id| u32::try_from(id.as_raw_nonzero().get()) == Ok(*parent));
+        if !is_there {
+            return io::Error::other("the parent is gone");
+        }
+        Command::new(name).args(arguments).exec()
     }
-}
-
-/// Execs a program that is killed when `parent` exits. Returns only on failure.
-fn exec_with_parent_death_signal(parent: u32, program: &[OsString]) -> io::Error {
-    let Some((name, arguments)) = program.split_first() else {
-        return io::Error::other("no program is named");
-    };
-    if let Err(error) = rustix::process::set_parent_process_death_signal(Some(Signal::KILL)) {
-        return error.into();
-    }
-    // The parent may have exited before the death signal was set.
-    let is_there = rustix::process::getppid()
-        .is_some_and(|id| u32::try_from(id.as_raw_nonzero().get()) == Ok(parent));
-    if !is_there {
-        return io::Error::other("the parent is gone");
-    }
-    Command::new(name).args(arguments).exec()
 }

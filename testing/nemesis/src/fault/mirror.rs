@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::contract::Effect::Restarts;
 use super::contract::{ActiveFault, Fault, Hit, Inject, Victims};
 use super::network::drop_packets;
+use super::process;
 use crate::cluster::members::NodeProcesses;
 use crate::cluster::plan::NodeId;
 use crate::deployment::Deployment;
@@ -40,9 +41,8 @@ fn choose_victim(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<NodeId
 }
 
 fn kill(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
-    let victim = choose_victim(deployment, hit)?;
-    deployment.kill(victim)?;
-    Ok(ActiveFault::default())
+    hit.victim = choose_victim(deployment, hit)?;
+    process::kill(deployment, hit)
 }
 
 fn kill_all(deployment: &mut Deployment, _: &mut Hit) -> RunResult<ActiveFault> {
@@ -51,17 +51,13 @@ fn kill_all(deployment: &mut Deployment, _: &mut Hit) -> RunResult<ActiveFault> 
 }
 
 fn stop(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
-    let victim = choose_victim(deployment, hit)?;
-    deployment.stop(&[victim])?;
-    Ok(ActiveFault::default())
+    hit.victim = choose_victim(deployment, hit)?;
+    process::stop(deployment, hit)
 }
 
 fn pause(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
-    let victim = choose_victim(deployment, hit)?;
-    mirror(deployment)?.process(victim).map_or(Ok(()), |process| process.pause())?;
-    Ok(ActiveFault::default().on_heal(move |deployment| {
-        Ok(mirror(deployment)?.process(victim).map_or(Ok(()), |process| process.resume())?)
-    }))
+    hit.victim = choose_victim(deployment, hit)?;
+    process::pause(deployment, hit)
 }
 
 fn cut(deployment: &mut Deployment, _: &mut Hit) -> RunResult<ActiveFault> {

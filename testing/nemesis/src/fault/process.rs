@@ -24,7 +24,7 @@ pub const FAULTS: &[Fault] = &[
         .with(&[Restarts, StopsService]),
 ];
 
-fn kill(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
+pub(super) fn kill(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
     deployment.kill(hit.victim)?;
     Ok(ActiveFault::default())
 }
@@ -37,16 +37,19 @@ fn kill_during_start(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<Ac
     kill(deployment, hit)
 }
 
-fn stop(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
+pub(super) fn stop(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
     deployment.stop(&[hit.victim])?;
     Ok(ActiveFault::default())
 }
 
-fn pause(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
+pub(super) fn pause(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
     let victim = hit.victim;
-    deployment.members.process(victim).map_or(Ok(()), |process| process.pause())?;
+    deployment.cluster_of(victim).process(victim).map_or(Ok(()), |process| process.pause())?;
     Ok(ActiveFault::default().on_heal(move |deployment| {
-        Ok(deployment.members.process(victim).map_or(Ok(()), |process| process.resume())?)
+        Ok(deployment
+            .cluster_of(victim)
+            .process(victim)
+            .map_or(Ok(()), |process| process.resume())?)
     }))
 }
 

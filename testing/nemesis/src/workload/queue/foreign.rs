@@ -21,7 +21,6 @@ use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
 use milena_programs::process::BackgroundProcess;
 use milena_seeds::Rng;
-use rustix::process::{Pid, Signal, kill_process};
 
 use super::options::WorkerKind;
 use crate::cluster::access::{ClusterAccess, write_properties};
@@ -122,9 +121,9 @@ impl ForeignWorker {
                 break;
             } else if random.one_in(20) {
                 self.recorder.count("freezes of workers", 1);
-                kill_process(Pid::from_child(&child.0), Signal::STOP)?;
+                child.signal("STOP")?;
                 pause(FREEZES[random.index(FREEZES.len())], is_over);
-                kill_process(Pid::from_child(&child.0), Signal::CONT)?;
+                child.signal("CONT")?;
             }
         }
         Ok(child.kill()?)
