@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use milena_nemesis::history::partition::{Write, check_partition};
 use milena_protocol::ids::ProducerId;
 
 use super::logs::{NodeLogs, RecordKind, StoredRecord};
-use super::records::{Write, check_partition};
 use super::violation::InvariantViolation;
 use crate::history::{ClientObservations, PartitionNumber};
 use crate::layout::{AUDITORS, COPIES};

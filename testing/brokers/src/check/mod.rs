@@ -2,7 +2,6 @@
 
 mod copies;
 mod logs;
-mod records;
 mod violation;
 
 use milena_nemesis::history::operation::OperationOutcome;
@@ -13,7 +12,7 @@ use crate::layout::{COPIES, PARTITIONS, READERS, TOPIC};
 pub use logs::{NodeLogs, logs};
 use logs::{PartitionLogs, StoredRecord};
 pub(crate) use logs::{RecordKind, kind};
-pub(crate) use records::{Write, check_partition};
+use milena_nemesis::history::partition::{Write, check_partition};
 pub use violation::InvariantViolation;
 
 /// Checks the histories of the ZooKeeper clients and of the schema registry.

@@ -12,13 +12,13 @@ use std::rc::Rc;
 
 use milena_cluster::mirror::ledger::MirrorPhase;
 use milena_nemesis::history::operation::OperationOutcome;
+use milena_nemesis::history::partition::{Write, check_partition};
 use milena_protocol::record::run::Batches;
 
 use super::batches::{Outcomes, SeenBatch};
 use super::observer::{Observer, TOPICS};
 use super::offsets::{GROUPS, first_unprocessed};
 use super::site::Site;
-use crate::check::{Write, check_partition};
 use crate::history::RecordId;
 use crate::layout::{COPIES, PARTITIONS, TOPIC};
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_client::admin::NewTopic;
+use milena_nemesis::history::partition::{Write, check_partition};
 use milena_protocol::ids::Timestamp;
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use tokio::time::{Instant, sleep};
 
-use crate::check::{Write, check_partition};
 use crate::enumeration::{DAY_MS, Partition, RunError, Session, Source, node_id};
 use crate::fetched::{next_offset, visible_records};
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use milena_client::consumer::Isolation::{ReadCommitted, ReadUncommitted};
 use milena_nemesis::history::operation::OperationOutcome;
+use milena_nemesis::history::partition::{Write, check_partition};
 use milena_protocol::api::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
@@ -24,7 +25,6 @@ use super::producer::{Failure, TransactionalProducer};
 use super::requests::{Keys, create_topics, eventually, new_topic, read};
 use super::scenario::{Durability, ProducerFate};
 use super::stage::Stage;
-use crate::check::{Write, check_partition};
 use crate::enumeration::{Partition, RunError, Session, Source};
 
 const PARTITIONS: [Partition; 2] =

@@ -6,6 +6,7 @@ pub mod growth;
 pub mod numbers;
 pub mod operation;
 pub mod outages;
+pub mod partition;
 pub mod queue;
 pub mod recorder;
 pub mod schemas;

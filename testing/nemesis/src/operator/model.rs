@@ -1,4 +1,4 @@
-//! What an operator's actions allow a topic to lose. [`HistoryVerdict`] checks the other records.
+//! What an operator's actions allow a topic to lose. [`check_partition`] checks the other records.
 //!
 //! - An offset is used again only after a restore has ended the log below it.
 //! - Retention, compaction, a trim and switching tiering off may remove committed records.
@@ -7,11 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::history::check::verdict::HistoryVerdict;
-use crate::history::operation::{
-    ClientAction, ClientOperation, ClientProcess, HistoryInstant, Offset, OperationOutcome,
-    PartitionKey, PolledRecord, RecordValue, SentRecord,
-};
+use crate::history::operation::OperationOutcome;
+use crate::history::partition::{Write, check_partition};
 
 /// `local.retention.ms`, while it is short.
 pub(super) const SHORT_RETENTION_MS: i64 = 400;
@@ -189,9 +186,9 @@ impl TopicModel {
     /// Restates the known records as a history with one read. One that may be gone is in doubt.
     pub(super) fn check(&mut self, reading: &Reading, now: i64) -> Result<(), String> {
         reading.records.iter().for_each(|(offset, record)| self.resolve_doubt(*offset, record));
-        let (key, mut values, mut actions) = (PartitionKey(0), BTreeMap::new(), Vec::new());
+        let (mut values, mut writes) = (BTreeMap::new(), Vec::new());
         let mut value_of = |offset: i64, record: &Record| {
-            let next = RecordValue(values.len() as u64);
+            let next = values.len() as u64;
             // Two tombstones can be equal.
             *values
                 .entry((record.clone(), record.value.is_none().then_some(offset)))
@@ -206,22 +203,11 @@ impl TopicModel {
                 Outcome::Committed(_) | Outcome::InDoubt => OperationOutcome::Info,
                 Outcome::Aborted | Outcome::Open(_) => OperationOutcome::Fail,
             };
-            let (value, offset) = (value_of(offset, record), Some(Offset(offset)));
-            actions.push((outcome, ClientAction::Send(SentRecord { key, value, offset })));
+            let (writer, value) = (writes.len() as u32, value_of(offset, record));
+            writes.push(Write { writer, value, offset: Some(offset), outcome });
         }
-        let read = reading.records.iter();
-        let read = read.map(|(&at, record)| PolledRecord(key, Offset(at), value_of(at, record)));
-        actions.push((OperationOutcome::Ok, ClientAction::Poll(read.collect())));
-        let history = (0..).zip(actions).map(|(index, (outcome, action))| {
-            let (process, invoked) = (ClientProcess(index), HistoryInstant(index.into()));
-            ClientOperation { process, invoked, completed: None, outcome, action }
-        });
-        let verdict = HistoryVerdict::of(&Vec::from_iter(history));
-        if verdict.is_good() {
-            Ok(())
-        } else {
-            Err(verdict.findings.to_string().replace('\n', " "))
-        }
+        let read = reading.records.iter().map(|(&at, record)| (at, value_of(at, record)));
+        check_partition("a read", writes, read)
     }
 
     /// A record of unknown outcome must stay once it has been read.

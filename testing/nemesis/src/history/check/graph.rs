@@ -1,11 +1,13 @@
 //! A graph of operations, and the search for cycles in it.
 
-/// A directed graph with its edges sorted by their source.
+use std::collections::{BTreeMap, VecDeque};
+use std::iter::successors;
+
+/// A directed graph.
 #[derive(Debug)]
 pub struct OperationGraph {
-    /// For each node the start of its edges in `targets`, with the length of `targets` at the end.
-    starts: Vec<u32>,
-    targets: Vec<u32>,
+    /// The targets of each node's edges.
+    targets: Vec<Vec<u32>>,
 }
 
 impl OperationGraph {
@@ -14,28 +16,20 @@ impl OperationGraph {
         edges.retain(|(from, to)| from != to);
         edges.sort_unstable();
         edges.dedup();
-        let mut starts = vec![0; nodes + 1];
-        for (from, _) in &edges {
-            if let Some(count) = starts.get_mut(*from as usize + 1) {
-                *count += 1;
-            }
+        let mut targets = vec![Vec::new(); nodes];
+        for (from, to) in edges {
+            targets[from as usize].push(to);
         }
-        let mut sum = 0;
-        for start in &mut starts {
-            sum += *start;
-            *start = sum;
-        }
-        Self { starts, targets: edges.into_iter().map(|(_, to)| to).collect() }
+        Self { targets }
     }
 
     fn targets(&self, node: u32) -> &[u32] {
-        let start = |node: usize| self.starts.get(node).copied().unwrap_or(0) as usize;
-        self.targets.get(start(node as usize)..start(node as usize + 1)).unwrap_or_default()
+        &self.targets[node as usize]
     }
 
     /// Returns the strongly connected components with more than one node (Tarjan 1972).
     pub fn components(&self) -> Vec<Vec<u32>> {
-        let nodes = self.starts.len() - 1;
+        let nodes = self.targets.len();
         let mut search = ComponentSearch {
             graph: self,
             numbers: vec![UNSEEN; nodes],
@@ -55,12 +49,12 @@ impl OperationGraph {
     /// Returns a shortest cycle through the first node of a component.
     pub fn cycle(&self, component: &[u32]) -> Vec<u32> {
         let Some(&first) = component.first() else { return Vec::new() };
-        let mut came_from = std::collections::BTreeMap::new();
-        let mut queue = std::collections::VecDeque::from([first]);
+        let mut came_from = BTreeMap::new();
+        let mut queue = VecDeque::from([first]);
         while let Some(node) = queue.pop_front() {
             for &target in self.targets(node) {
                 if target == first {
-                    return way_back(first, node, &came_from);
+                    return way_back(node, &came_from);
                 }
                 if component.binary_search(&target).is_ok() && !came_from.contains_key(&target) {
                     came_from.insert(target, node);
@@ -72,16 +66,8 @@ impl OperationGraph {
     }
 }
 
-fn way_back(first: u32, last: u32, came_from: &std::collections::BTreeMap<u32, u32>) -> Vec<u32> {
-    let mut way = vec![last];
-    let mut node = last;
-    while node != first {
-        match came_from.get(&node) {
-            Some(before) => node = *before,
-            None => break,
-        }
-        way.push(node);
-    }
+fn way_back(last: u32, came_from: &BTreeMap<u32, u32>) -> Vec<u32> {
+    let mut way = Vec::from_iter(successors(Some(last), |node| came_from.get(node).copied()));
     way.reverse();
     way
 }

@@ -1,34 +1,34 @@
-//! Passes what was written, and what one consumer has read, to the nemesis's checker of records.
+//! Passes what was written, and what one consumer has read, to the checker of records.
 
-use milena_nemesis::history::check::verdict::HistoryVerdict;
-use milena_nemesis::history::operation::{
+use super::check::verdict::HistoryVerdict;
+use super::operation::{
     ClientAction, ClientOperation, ClientProcess, HistoryInstant, Offset, OperationOutcome,
     PartitionKey, PolledRecord, RecordValue, SentRecord,
 };
 
 /// A record that was sent to a partition. Those of one writer must keep their order.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Write {
-    pub(crate) writer: u32,
-    pub(crate) value: u64,
-    pub(crate) offset: Option<i64>,
-    pub(crate) outcome: OperationOutcome,
+pub struct Write {
+    pub writer: u32,
+    pub value: u64,
+    pub offset: Option<i64>,
+    pub outcome: OperationOutcome,
 }
 
 impl Write {
     /// A record that must be read, at any offset.
-    pub(crate) fn required(value: u64) -> Self {
+    pub fn required(value: u64) -> Self {
         Self { writer: 0, value, offset: None, outcome: OperationOutcome::Ok }
     }
 
     /// A record that must be read at its offset.
-    pub(crate) fn stored((offset, value): (i64, u64)) -> Self {
+    pub fn stored((offset, value): (i64, u64)) -> Self {
         Self { offset: Some(offset), ..Self::required(value) }
     }
 }
 
 /// Checks the offsets and values of one pass over a partition. A violation begins with `context`.
-pub(crate) fn check_partition(
+pub fn check_partition(
     context: &str,
     writes: impl IntoIterator<Item = Write>,
     read: impl IntoIterator<Item = (i64, u64)>,
