@@ -1,13 +1,11 @@
 //! Checks exactly-once copying: the committed records in the logs, and the records that auditors
 //! received, must match the source topic in content and order.
 
-use std::collections::BTreeMap;
-
 use milena_nemesis::history::partition::{Write, check_partition};
-use milena_protocol::ids::ProducerId;
 
-use super::logs::{NodeLogs, RecordKind, StoredRecord};
+use super::logs::NodeLogs;
 use super::violation::InvariantViolation;
+use crate::fetched::{Record, committed};
 use crate::history::{ClientObservations, PartitionNumber};
 use crate::layout::{AUDITORS, COPIES};
 
@@ -19,37 +17,18 @@ pub(super) fn every_record_is_copied_once(
     logs: &NodeLogs,
 ) -> Result<(), String> {
     let writes = orders.iter().map(|(_, value)| Write::required(*value));
-    let committed = committed(partition, logs.copies.get(&partition).map_or(&[], |log| log))?;
+    let (copies, undecided) = committed(logs.copies.get(&partition).into_iter().flatten());
+    if let Some(first) = undecided {
+        return Err(format!("a transaction is open in {partition} from {first}"));
+    }
+    let copies = copies.into_iter().map(Record::offset_and_code);
     // The oldest copies may have been deleted.
-    let deleted = orders.len().saturating_sub(committed.len());
-    check_partition(&format!("{COPIES}-{partition}"), writes.clone().skip(deleted), committed)?;
+    let deleted = orders.len().saturating_sub(copies.len());
+    check_partition(&format!("{COPIES}-{partition}"), writes.clone().skip(deleted), copies)?;
     (0..AUDITORS).try_for_each(|auditor| {
         let read = seen.audited.get(&(auditor, partition)).into_iter().flatten().copied();
         check_partition(&format!("auditor {auditor} of {COPIES}-{partition}"), writes.clone(), read)
     })
-}
-
-/// Returns the offsets and codes of the non-transactional and the committed records.
-fn committed(partition: PartitionNumber, log: &[StoredRecord]) -> Result<Vec<(i64, u64)>, String> {
-    let mut open: BTreeMap<ProducerId, Vec<(i64, u64)>> = BTreeMap::new();
-    let mut committed = Vec::new();
-    for record in log {
-        let found = record.offset_and_code();
-        match record.kind {
-            RecordKind::Plain => committed.push(found),
-            RecordKind::InTransaction(producer) => open.entry(producer).or_default().push(found),
-            RecordKind::Marker { producer, is_commit } => {
-                let ended = open.remove(&producer).unwrap_or_default();
-                committed.extend(ended.into_iter().filter(|_| is_commit));
-            }
-        }
-    }
-    if let Some((producer, records)) = open.first_key_value() {
-        let first = records.first().map(|(offset, _)| offset);
-        return Err(format!("a transaction of {producer:?} is open in {partition} from {first:?}"));
-    }
-    committed.sort_by_key(|(offset, _)| *offset);
-    Ok(committed)
 }
 
 /// Checks that deleted records stay deleted and that no others are missing.

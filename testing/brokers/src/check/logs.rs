@@ -4,51 +4,17 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use milena_protocol::ids::{NodeId, ProducerId};
-use milena_protocol::record::Batch;
-use milena_protocol::record::control::ControlType;
-use milena_protocol::record::record::Records;
+use milena_protocol::ids::NodeId;
 use milena_protocol::record::run::Batches;
 use milena_storage::disk::FaultDisk;
 use milena_storage::{DirectoryOptions, LogConfig, LogDirectory, ReadLimit};
 
-use crate::history::{PartitionNumber, RecordId};
+use crate::fetched::{Record, decode};
+use crate::history::PartitionNumber;
 use crate::layout::{COPIES, TOPIC};
 
-/// The role of a record in a transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RecordKind {
-    /// A non-transactional record.
-    Plain,
-    /// A transactional record from this producer.
-    InTransaction(ProducerId),
-    /// A marker that ends a transaction.
-    Marker {
-        /// The producer that owns the transaction.
-        producer: ProducerId,
-        /// True for a commit, false for an abort.
-        is_commit: bool,
-    },
-}
-
-/// A record read from a node's log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StoredRecord {
-    pub offset: i64,
-    /// The leader epoch in which the record was written.
-    pub leader_epoch: i32,
-    pub kind: RecordKind,
-    pub value: Vec<u8>,
-}
-
-impl StoredRecord {
-    pub(super) fn offset_and_code(&self) -> (i64, u64) {
-        (self.offset, RecordId::code_of(&self.value))
-    }
-}
-
 /// The logs of a topic on a node, by partition.
-pub type PartitionLogs = BTreeMap<PartitionNumber, Vec<StoredRecord>>;
+pub type PartitionLogs = BTreeMap<PartitionNumber, Vec<Record>>;
 
 /// A node's replicas of the topics that clients produce to.
 #[derive(Debug, Default)]
@@ -91,7 +57,7 @@ fn add_logs(directory: &LogDirectory, logs: &mut NodeLogs) -> Result<(), LogRead
     Ok(())
 }
 
-fn records(log: &milena_storage::Log) -> Result<Vec<StoredRecord>, LogReadError> {
+fn records(log: &milena_storage::Log) -> Result<Vec<Record>, LogReadError> {
     let reader = log.reader();
     let (start, upper) = (log.log_start_offset(), log.log_end_offset());
     let mut at = start;
@@ -99,39 +65,13 @@ fn records(log: &milena_storage::Log) -> Result<Vec<StoredRecord>, LogReadError>
     while at < upper {
         let limit = ReadLimit::new(upper, 1 << 20);
         let slice = reader.read_blocking(at, limit)?;
-        let before = at;
-        for batch in Batches::new(&slice.records) {
-            batch.verify_crc()?;
-            for record in Records::new(batch.records_bytes(), batch.record_count()) {
-                let record = record?;
-                let offset = batch.base_offset().0 + i64::from(record.offset_delta);
-                // The log start offset may be in the middle of a batch.
-                if offset >= start.0 {
-                    kept.push(StoredRecord {
-                        offset,
-                        leader_epoch: batch.leader_epoch().0,
-                        kind: kind(&batch, record.key),
-                        value: record.value.unwrap_or_default().to_vec(),
-                    });
-                }
-            }
-            at = batch.next_offset();
-        }
-        if at == before {
-            return Err(format!("nothing can be read from {at} on").into());
-        }
+        let last = Batches::new(&slice.records).last().map(|batch| batch.next_offset());
+        at = last
+            .filter(|next| *next != at)
+            .ok_or_else(|| format!("nothing can be read from {at} on"))?;
+        // The log start offset may be in the middle of a batch.
+        let records = decode(Batches::new(&slice.records))?;
+        kept.extend(records.into_iter().filter(|record| record.offset >= start.0));
     }
     Ok(kept)
-}
-
-pub(crate) fn kind(batch: &Batch<'_>, key: Option<&[u8]>) -> RecordKind {
-    let (attributes, producer) = (batch.attributes(), batch.producer_id());
-    if attributes.is_control() {
-        let is_commit = key.and_then(ControlType::from_key) == Some(ControlType::Commit);
-        RecordKind::Marker { producer, is_commit }
-    } else if attributes.is_transactional() {
-        RecordKind::InTransaction(producer)
-    } else {
-        RecordKind::Plain
-    }
 }

@@ -7,11 +7,11 @@ mod violation;
 use milena_nemesis::history::operation::OperationOutcome;
 use milena_nemesis::history::{schemas, znodes};
 
+use crate::fetched::Record;
 use crate::history::{ClientObservations, PartitionNumber, RecordId};
 use crate::layout::{COPIES, PARTITIONS, READERS, TOPIC};
+use logs::PartitionLogs;
 pub use logs::{NodeLogs, logs};
-use logs::{PartitionLogs, StoredRecord};
-pub(crate) use logs::{RecordKind, kind};
 use milena_nemesis::history::partition::{Write, check_partition};
 pub use violation::InvariantViolation;
 
@@ -38,7 +38,7 @@ pub fn check(seen: &ClientObservations, logs: &[NodeLogs]) -> Result<(), Invaria
     offsets_are_dense(&logs.copies)?;
     (0..PARTITIONS).try_for_each(|partition| {
         let log = logs.orders.get(&partition).into_iter().flatten();
-        let orders: Vec<_> = log.map(StoredRecord::offset_and_code).collect();
+        let orders: Vec<_> = log.map(Record::offset_and_code).collect();
         clients_saw_the_log(seen, partition, &orders)
             .and_then(|()| copies::every_record_is_copied_once(seen, partition, &orders, logs))
             .map_err(InvariantViolation)

@@ -9,8 +9,7 @@ use milena_protocol::error_code::ErrorCode;
 
 use super::records::SentBatch;
 use super::requests::{Partition, Source};
-use crate::check::RecordKind;
-use crate::fetched::{Record, records_of};
+use crate::fetched::{Record, committed, records_of, visible_records};
 
 /// The result of one attempt at a step of the verification.
 pub(super) enum Verdict {
@@ -64,22 +63,11 @@ impl Expectation {
         if isolation == Isolation::ReadUncommitted {
             return self.records.keys().copied().chain(appended).collect();
         }
-        let (mut visible, mut open) = (BTreeSet::from_iter(appended), BTreeMap::<_, Vec<_>>::new());
-        for Record { offset, kind, .. } in self.records.values() {
-            match *kind {
-                RecordKind::Plain => _ = visible.insert(*offset),
-                RecordKind::InTransaction(producer) => {
-                    open.entry(producer).or_default().push(*offset)
-                }
-                RecordKind::Marker { producer, is_commit } => {
-                    visible
-                        .extend(open.remove(&producer).filter(|_| is_commit).unwrap_or_default());
-                }
-            }
-        }
+        let (records, undecided) = committed(self.records.values());
+        let mut visible = BTreeSet::from_iter(records.iter().map(|it| it.offset).chain(appended));
         let is_open = !self.is_decided && !is_after_loss;
-        if let Some(first) = open.values().flatten().min().filter(|_| is_open) {
-            visible.retain(|offset| offset < first);
+        if let Some(first) = undecided.filter(|_| is_open) {
+            visible.retain(|offset| *offset < first);
         }
         visible
     }
@@ -159,19 +147,9 @@ impl Reading {
         response: &FetchPartitionResponse,
     ) -> Result<(), String> {
         let from = self.next;
-        let mut aborts = response.aborted_transactions.clone().unwrap_or_default();
-        let mut aborting = BTreeSet::new();
+        let visible = visible_records(response)?;
         for record in records_of(response)? {
-            let begun = aborts.extract_if(.., |abort| abort.first_offset.0 <= record.offset);
-            aborting.extend(begun.map(|abort| abort.producer_id));
-            let is_hidden = match record.kind {
-                RecordKind::Plain => false,
-                RecordKind::InTransaction(producer) => aborting.contains(&producer),
-                RecordKind::Marker { producer, is_commit } => {
-                    aborting.retain(|other| is_commit || *other != producer);
-                    true
-                }
-            };
+            let is_hidden = !visible.contains(&record);
             let Record { offset, .. } = record;
             if offset < from {
                 continue;

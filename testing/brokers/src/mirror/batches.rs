@@ -10,7 +10,7 @@ use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
 use milena_storage::{LogReader, ReadLimit};
 
-use crate::check::{RecordKind, kind};
+use crate::fetched::{RecordKind, kind};
 use crate::history::RecordId;
 
 #[derive(Debug, PartialEq, Eq)]
