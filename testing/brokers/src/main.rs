@@ -28,7 +28,7 @@ use milena_brokers::planted::PlantedBug;
 use milena_brokers::queues;
 use milena_brokers::run::{self, SimulationOutcome};
 use milena_brokers::shape::ClusterShape;
-use milena_brokers::steps::{self, StepBug};
+use milena_brokers::steps;
 use milena_nemesis::operator::Plan;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -61,10 +61,10 @@ fn main() -> CommandResult {
         "enumerate" => enumerate(arguments, directory.path()),
         "steps" => run_steps(arguments),
         "step" => run_step(arguments, directory.path()),
-        "bucket" => run_bucket(arguments, directory.path()),
-        "queues" => run_queues(arguments, directory.path()),
-        suite @ ("mirror" | "regions") => run_mirror(suite, arguments, directory.path()),
-        seed => run_seed(seed.parse().map_err(|_| USAGE)?, arguments.next(), directory.path()),
+        suite @ ("bucket" | "queues" | "mirror" | "regions") => {
+            run_seed(suite, &arguments.next().ok_or(USAGE)?, arguments.next(), directory.path())
+        }
+        seed => run_seed("brokers", seed, arguments.next(), directory.path()),
     }
 }
 
@@ -83,63 +83,55 @@ fn parse_selection(
     Ok(Selection { pattern, one_in })
 }
 
-fn parse_step_bug(name: Option<String>) -> Result<Option<StepBug>, &'static str> {
-    let find_bug = |name: String| steps::BUGS.iter().copied().find(|bug| bug.name == name);
-    name.map(|name| find_bug(name).ok_or("no such bug")).transpose()
+fn find_bug<B: Copy>(
+    bugs: &[B],
+    name_of: fn(B) -> &'static str,
+    name: Option<String>,
+) -> Result<Option<B>, &'static str> {
+    let find = |name: String| bugs.iter().copied().find(|bug| name_of(*bug) == name);
+    name.map(|name| find(name).ok_or("no such bug")).transpose()
 }
 
 fn run_steps(mut arguments: impl Iterator<Item = String>) -> CommandResult {
     let selection = parse_selection(&mut arguments)?;
     let seconds = std::env::var("STEPS_SECONDS").ok().map(|seconds| seconds.parse()).transpose();
     let budget = seconds.map_err(|_| "STEPS_SECONDS must be a number")?.map(Duration::from_secs);
-    let has_passed = steps::run_cases(&selection, parse_step_bug(arguments.next())?, budget)?;
+    let bug = find_bug(steps::BUGS, |bug| bug.name, arguments.next())?;
+    let has_passed = steps::run_cases(&selection, bug, budget)?;
     Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn run_step(mut arguments: impl Iterator<Item = String>, directory: &Path) -> CommandResult {
     let case = steps::Case::parse(&arguments.next().ok_or(USAGE)?).ok_or("no such case")?;
-    let bug = parse_step_bug(arguments.next())?;
+    let bug = find_bug(steps::BUGS, |bug| bug.name, arguments.next())?;
     Ok(print_outcome(with_seed(0, || steps::simulate(&case, bug, directory))?))
 }
 
-fn run_seed(seed: u64, bug: Option<String>, directory: &Path) -> CommandResult {
-    let find_bug = |name: String| PlantedBug::ALL.into_iter().find(|bug| bug.name() == name);
-    let bug = bug.map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
-    let shape = choose_shape(seed)?;
-    Ok(print_outcome(with_seed(seed, || run::simulate(seed, shape, bug, directory))?))
-}
-
-fn run_bucket(mut arguments: impl Iterator<Item = String>, directory: &Path) -> CommandResult {
-    let seed: u64 = arguments.next().and_then(|seed| seed.parse().ok()).ok_or(USAGE)?;
-    let find_bug = |name: String| BucketBug::ALL.into_iter().find(|bug| bug.name() == name);
-    let bug = arguments.next().map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
-    let plan = Plan::new(seed, std::env::var("BUCKET_ACTIONS").ok().as_deref())?;
-    Ok(print_outcome(with_seed(seed, || bucket::simulate(plan, bug, directory))?))
-}
-
-fn run_queues(mut arguments: impl Iterator<Item = String>, directory: &Path) -> CommandResult {
-    let seed: u64 = arguments.next().and_then(|seed| seed.parse().ok()).ok_or(USAGE)?;
-    let find_bug = |name: String| queues::BUGS.into_iter().find(|bug| bug.name == name);
-    let bug = arguments.next().map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
-    let shape = choose_shape(seed)?;
-    Ok(print_outcome(with_seed(seed, || queues::simulate(seed, shape, bug, directory))?))
-}
-
-fn run_mirror(
-    suite: &str,
-    mut arguments: impl Iterator<Item = String>,
-    directory: &Path,
-) -> CommandResult {
-    let seed: u64 = arguments.next().and_then(|seed| seed.parse().ok()).ok_or(USAGE)?;
-    let find_bug = |name: String| mirror::BUGS.into_iter().find(|bug| bug.name == name);
-    let bug = arguments.next().map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
-    let plan = mirror::Plan::new(suite, seed, std::env::var("MIRROR_ACTIONS").ok().as_deref())?;
-    let shape = choose_shape(seed)?;
-    Ok(print_outcome(with_seed(seed, || mirror::simulate(plan, shape, bug, directory))?))
-}
-
-fn choose_shape(seed: u64) -> Result<ClusterShape, String> {
-    ClusterShape::parse(std::env::var("BROKERS_SHAPE").as_deref().unwrap_or("drawn"), seed)
+fn run_seed(suite: &str, seed: &str, bug: Option<String>, directory: &Path) -> CommandResult {
+    let seed: u64 = seed.parse().map_err(|_| USAGE)?;
+    let variable = |name: &str| std::env::var(name).ok();
+    let shape = ClusterShape::parse(variable("BROKERS_SHAPE").as_deref().unwrap_or("drawn"), seed)?;
+    let outcome = match suite {
+        "brokers" => {
+            let bug = find_bug(&PlantedBug::ALL, PlantedBug::name, bug)?;
+            with_seed(seed, || run::simulate(seed, shape, bug, directory))
+        }
+        "bucket" => {
+            let bug = find_bug(&BucketBug::ALL, BucketBug::name, bug)?;
+            let plan = Plan::new(seed, variable("BUCKET_ACTIONS").as_deref())?;
+            with_seed(seed, || bucket::simulate(plan, bug, directory))
+        }
+        "queues" => {
+            let bug = find_bug(&queues::BUGS, |bug| bug.name, bug)?;
+            with_seed(seed, || queues::simulate(seed, shape, bug, directory))
+        }
+        _ => {
+            let bug = find_bug(&mirror::BUGS, |bug| bug.name, bug)?;
+            let plan = mirror::Plan::new(suite, seed, variable("MIRROR_ACTIONS").as_deref())?;
+            with_seed(seed, || mirror::simulate(plan, shape, bug, directory))
+        }
+    };
+    Ok(print_outcome(outcome?))
 }
 
 fn print_outcome(outcome: SimulationOutcome) -> ExitCode {

@@ -193,54 +193,31 @@ impl FaultPlanner {
             true => [11, 12, 16][self.shape_rng.index(3)],
             false => self.rng.below(18),
         };
-        match kind {
-            0..3 => self.add_fault_and_repair(at, until, Fault::Kill(node), start),
-            14 | 15 => self.add_fault_and_repair(at, until, Fault::Stop(node), start),
-            3..5 => {
-                let cut = Fault::CutPower(node, self.power_cut(at));
-                self.add_fault_and_repair(at, until, cut, start);
-            }
-            5 => {
-                let torn = Fault::TearStep(node, directory, self.rng.within(1, 60));
-                self.add_fault_and_repair(at, until, torn, start);
-            }
-            6 => self.add_fault_and_repair(
-                at,
-                until,
-                Fault::Hold(node, other),
-                Fault::Release(node, other),
-            ),
-            7 => self.add_fault_and_repair(at, until, Fault::Isolate(node), Fault::Rejoin(node)),
-            8 => self.add_fault_and_repair(
-                at,
-                until,
-                Fault::Drop(node, other),
-                Fault::Repair(node, other),
-            ),
-            9 => self.add_fault_and_repair(
-                at,
-                until,
-                Fault::DropOneWay(node, other),
-                Fault::Repair(node, other),
-            ),
+        let (fault, repair) = match kind {
+            0..3 => (Fault::Kill(node), start),
+            14 | 15 => (Fault::Stop(node), start),
+            3..5 => (Fault::CutPower(node, self.power_cut(at)), start),
+            5 => (Fault::TearStep(node, directory, self.rng.within(1, 60)), start),
+            6 => (Fault::Hold(node, other), Fault::Release(node, other)),
+            7 => (Fault::Isolate(node), Fault::Rejoin(node)),
+            8 => (Fault::Drop(node, other), Fault::Repair(node, other)),
+            9 => (Fault::DropOneWay(node, other), Fault::Repair(node, other)),
             10 => {
                 let slow = Fault::Slow(node, other, self.rng.within(20, 400));
-                self.add_fault_and_repair(at, until, slow, Fault::Slow(node, other, FAST_MILLIS));
+                (slow, Fault::Slow(node, other, FAST_MILLIS))
             }
-            11 => {
-                let empty = Fault::Empty(node, directory);
-                self.add_fault_and_repair(at, until, Fault::Fill(node, directory), empty);
-            }
+            11 => (Fault::Fill(node, directory), Fault::Empty(node, directory)),
             12 => {
                 let failing = Fault::FailStep(node, directory, self.rng.within(1, 200));
                 self.plan.push((at, failing));
-                self.add_fault_and_repair(until, until + DOWN, Fault::Kill(node), start);
+                return self.add_fault_and_repair(until, until + DOWN, Fault::Kill(node), start);
             }
-            13 if self.syncs_every_record => self.add_blackout(at, until),
-            13 => self.add_cluster_outage(at, until, node),
-            16 => self.add_failed_sync(at, until, node, directory),
-            _ => self.add_fault_and_repair(at, at + DOWN, Fault::Kill(node), start),
-        }
+            13 if self.syncs_every_record => return self.add_blackout(at, until),
+            13 => return self.add_cluster_outage(at, until, node),
+            16 => return self.add_failed_sync(at, until, node, directory),
+            _ => return self.add_fault_and_repair(at, at + DOWN, Fault::Kill(node), start),
+        };
+        self.add_fault_and_repair(at, until, fault, repair);
     }
 
     /// Returns the index of the first broker, or less often of the first dedicated controller.

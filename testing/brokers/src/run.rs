@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use milena_client::group::GroupProtocol;
 use milena_storage::disk::FaultDisk;
-use turmoil::Sim;
+use turmoil::{Builder, Sim};
 
 use crate::check::{self, InvariantViolation};
 use crate::clients;
@@ -19,12 +19,15 @@ use crate::layout::{COPIERS, READERS, WRITERS, ZNODE_WRITERS};
 use crate::panics;
 use crate::plan::{self, FAULT_PERIOD, Fault, Mount, NODES, PowerCut, ScheduledFault};
 use crate::planted::PlantedBug;
+use crate::processes::limit_cpu_time;
 use crate::progress::{RunPhase, RunProgress};
 use crate::registry_workload::wait_for_lookups;
 use crate::shape::ClusterShape;
 
 /// The interval between two network deliveries.
 const TICK: Duration = Duration::from_millis(2);
+/// The same in the simulations of [`prepare_seed`].
+pub(crate) const COARSE_TICK: Duration = Duration::from_millis(10);
 /// The virtual time limit of a run, by which the cluster must have recovered.
 const LONGEST: Duration = Duration::from_secs(180);
 /// How much longer a node may stay out of the ISRs after its disk has recovered.
@@ -38,6 +41,17 @@ pub struct SimulationOutcome {
     pub seen: ClientObservations,
     /// The violated invariant, if any.
     pub violation: Option<InvariantViolation>,
+}
+
+/// Prepares this process for a seed of `bucket`, `mirror` or `queues`.
+pub(crate) fn prepare_seed(seed: u64, cpu_seconds: u64) -> std::io::Result<Builder> {
+    limit_cpu_time(cpu_seconds)?;
+    panics::watch();
+    milena_client::simulation::seed(seed);
+    let mut builder = simulation(seed, COARSE_TICK, Duration::from_secs(600));
+    // The real times of files are long before this start, so they do not influence retention.
+    builder.epoch(SystemTime::UNIX_EPOCH + Duration::from_secs(4_000_000_000));
+    Ok(builder)
 }
 
 /// Runs the simulation for a seed, with the nodes' files in an empty directory.
@@ -137,45 +151,42 @@ fn start_clients(
     history: &RunHistory,
 ) -> Vec<String> {
     let mut hosts = ClientHosts { sim, names: Vec::new() };
-    let run = || (progress.clone(), history.clone());
-    let (progress, history) = run();
-    hosts.add("watcher".to_owned(), clients::watch(seed, bug, progress, history));
+    let (progress, history) = (|| progress.clone(), || history.clone());
+    hosts.add("watcher".to_owned(), clients::watch(seed, bug, progress(), history()));
     for writer in 0..WRITERS {
-        let (progress, history) = run();
-        hosts.add(format!("writer-{writer}"), clients::write(writer, bug, progress, history));
+        hosts.add(format!("writer-{writer}"), clients::write(writer, bug, progress(), history()));
     }
     for node in 0..NODES {
-        hosts.add(format!("asker-{node}"), clients::monitor_isr(seed, node, run().0));
+        hosts.add(format!("asker-{node}"), clients::monitor_isr(seed, node, progress()));
     }
     for reader in 0..READERS {
-        let (progress, history) = run();
-        hosts.add(format!("reader-{reader}"), clients::read(reader, progress, history));
+        hosts.add(format!("reader-{reader}"), clients::read(reader, progress(), history()));
     }
     let protocol =
         if seed.is_multiple_of(2) { GroupProtocol::Consumer } else { GroupProtocol::Classic };
     for copier in 0..COPIERS {
-        let (progress, history) = run();
-        hosts.add(format!("copier-{copier}"), clients::copy(copier, protocol, progress, history));
+        hosts.add(
+            format!("copier-{copier}"),
+            clients::copy(copier, protocol, progress(), history()),
+        );
     }
-    let (progress, history) = run();
-    hosts.add("auditor-0".to_owned(), clients::audit_leaders(bug, progress, history));
-    let (progress, history) = run();
-    hosts.add("auditor-1".to_owned(), clients::audit_replicas(bug, progress, history));
-    let (progress, history) = run();
-    hosts.add("administrator".to_owned(), clients::administer(seed, progress, history));
+    hosts.add("auditor-0".to_owned(), clients::audit_leaders(bug, progress(), history()));
+    hosts.add("auditor-1".to_owned(), clients::audit_replicas(bug, progress(), history()));
+    hosts.add("administrator".to_owned(), clients::administer(seed, progress(), history()));
     if shape.has_two_directories {
-        let (progress, history) = run();
-        hosts.add("mover".to_owned(), clients::move_between_directories(seed, progress, history));
+        hosts.add(
+            "mover".to_owned(),
+            clients::move_between_directories(seed, progress(), history()),
+        );
     }
     if plan::has_services(seed) {
         for writer in 0..ZNODE_WRITERS {
-            let (progress, history) = run();
-            let client = clients::write_znode(writer, seed, bug, progress, history);
+            let client = clients::write_znode(writer, seed, bug, progress(), history());
             hosts.add(format!("znode-writer-{writer}"), client);
         }
     }
     if plan::has_registry(seed) {
-        hosts.add("schema-watcher".to_owned(), wait_for_lookups(run().0));
+        hosts.add("schema-watcher".to_owned(), wait_for_lookups(progress()));
     }
     hosts.names
 }

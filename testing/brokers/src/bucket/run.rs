@@ -3,7 +3,6 @@
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
-use std::time::{Duration, SystemTime};
 
 use milena_nemesis::operator::{Plan, Transcript, operate};
 use milena_seeds::Rng;
@@ -13,18 +12,10 @@ use super::site::SimulatedSite;
 use super::store::Bucket;
 use crate::check::InvariantViolation;
 use crate::history::RunHistory;
-use crate::host::simulation;
 use crate::panics;
-use crate::processes::limit_cpu_time;
-use crate::run::SimulationOutcome;
+use crate::run::{SimulationOutcome, prepare_seed};
 
-/// The interval between two network deliveries.
-const TICK: Duration = Duration::from_millis(10);
-const LONGEST: Duration = Duration::from_secs(600);
 const CPU_SECONDS: u64 = 20;
-/// The start of every run, in seconds since the Unix epoch. The real times of files are long
-/// before it, so that they do not influence retention.
-const EPOCH: u64 = 4_000_000_000;
 
 /// Runs a plan, with the nodes' files in an empty directory.
 ///
@@ -35,15 +26,10 @@ pub fn simulate(
     bug: Option<BucketBug>,
     directory: &Path,
 ) -> io::Result<SimulationOutcome> {
-    limit_cpu_time(CPU_SECONDS)?;
-    panics::watch();
-    milena_client::simulation::seed(plan.seed);
     if let Some(switch) = bug.and_then(BucketBug::switch) {
         switch.plant();
     }
-    let mut sim = simulation(plan.seed, TICK, LONGEST)
-        .epoch(SystemTime::UNIX_EPOCH + Duration::from_secs(EPOCH))
-        .build();
+    let mut sim = prepare_seed(plan.seed, CPU_SECONDS)?.build();
     let history = RunHistory::default();
     let bucket = Bucket::new(Rng::new(plan.seed << 32), bug != Some(BucketBug::PutsLackChecksums));
     let site =

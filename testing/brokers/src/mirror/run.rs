@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use turmoil::Sim;
 
@@ -16,20 +16,14 @@ use super::site::Site;
 use crate::check::InvariantViolation;
 use crate::faults::FaultInjector;
 use crate::history::RunHistory;
-use crate::host::{ClusterSetup, SMALL_WRITES, SimulatedHost, simulation};
+use crate::host::{ClusterSetup, SMALL_WRITES, SimulatedHost};
 use crate::panics;
 use crate::plan::{Fault, Mount};
-use crate::processes::limit_cpu_time;
 use crate::queues;
-use crate::run::{SimulationOutcome, note_segments};
+use crate::run::{COARSE_TICK, SimulationOutcome, note_segments, prepare_seed};
 use crate::shape::ClusterShape;
 
-/// The interval between two network deliveries.
-const TICK: Duration = Duration::from_millis(10);
-const LONGEST: Duration = Duration::from_secs(600);
 const CPU_SECONDS: u64 = 120;
-/// The start of every run, in seconds since the Unix epoch.
-const EPOCH: u64 = 4_000_000_000;
 /// The host of the operator and of all applications.
 const CLIENTS: &str = "clients";
 
@@ -43,14 +37,10 @@ pub fn simulate(
     bug: Option<PlantedMirrorBug>,
     directory: &Path,
 ) -> io::Result<SimulationOutcome> {
-    limit_cpu_time(CPU_SECONDS)?;
-    panics::watch();
-    milena_client::simulation::seed(plan.seed);
     bug.inspect(|bug| bug.switch.plant());
-    let mut sim = simulation(plan.seed, TICK, LONGEST)
-        .epoch(SystemTime::UNIX_EPOCH + Duration::from_secs(EPOCH))
-        .min_message_latency(TICK)
-        .max_message_latency(TICK * 2)
+    let mut sim = prepare_seed(plan.seed, CPU_SECONDS)?
+        .min_message_latency(COARSE_TICK)
+        .max_message_latency(COARSE_TICK * 2)
         .build();
     let history = RunHistory::default();
     history.note(Some(Duration::ZERO), &plan);

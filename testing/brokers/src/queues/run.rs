@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use milena_broker::server::QueueBug;
 use milena_client::admin::Admin;
@@ -17,21 +17,15 @@ use crate::check::InvariantViolation;
 use crate::clients::{check_health, connect, set_features};
 use crate::faults::FaultInjector;
 use crate::history::RunHistory;
-use crate::host::{ClusterSetup, SMALL_WRITES, SimulatedHost, simulation};
+use crate::host::{ClusterSetup, SMALL_WRITES, SimulatedHost};
 use crate::panics;
 use crate::plan::{FAULT_PERIOD, Fault, NODES, faults_for_seed};
-use crate::processes::limit_cpu_time;
 use crate::progress::{REST, RunPhase, RunProgress};
-use crate::run::{SimulationOutcome, note_segments};
+use crate::run::{COARSE_TICK, SimulationOutcome, note_segments, prepare_seed};
 use crate::shape::ClusterShape;
 
-/// The interval between two network deliveries.
-const TICK: Duration = Duration::from_millis(10);
-const LONGEST: Duration = Duration::from_secs(600);
 /// It ends a run in which a fetch spins.
 const CPU_SECONDS: u64 = 60;
-/// The start of every run, in seconds since the Unix epoch.
-const EPOCH: u64 = 4_000_000_000;
 const CLIENTS: &str = "clients";
 
 #[derive(Clone, Copy, Debug)]
@@ -60,14 +54,8 @@ pub fn simulate(
     bug: Option<PlantedQueueBug>,
     directory: &Path,
 ) -> io::Result<SimulationOutcome> {
-    limit_cpu_time(CPU_SECONDS)?;
-    panics::watch();
-    milena_client::simulation::seed(seed);
     bug.inspect(|bug| bug.switch.plant());
-    let mut sim = simulation(seed, TICK, LONGEST)
-        .epoch(SystemTime::UNIX_EPOCH + Duration::from_secs(EPOCH))
-        .max_message_latency(TICK)
-        .build();
+    let mut sim = prepare_seed(seed, CPU_SECONDS)?.max_message_latency(COARSE_TICK).build();
     let (history, progress) = (RunHistory::default(), RunProgress::default());
     let setup = ClusterSetup::new(NODES, SMALL_WRITES, broker_settings(NODES));
     // Delivery times are only as exact as the brokers' clocks.

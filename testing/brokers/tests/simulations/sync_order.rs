@@ -309,6 +309,16 @@ fn a_caught_up_queue_receives_the_offsets_that_an_unclean_election_reuses() {
     deliver_across_an_unclean_election(Acknowledgement::Accept);
 }
 
+/// Connects to the third node, once only the node with this id is fenced.
+async fn connect_without(node: i32) -> Admin {
+    until("the node is fenced", async || {
+        let client = Client::connect(ClientOptions::new(&servers(2..3))).await.ok()?;
+        let others = [1, 2, 3].into_iter().filter(|it| *it != node);
+        client.metadata().brokers.keys().map(|it| it.0).eq(others).then(|| Admin::new(client))
+    })
+    .await
+}
+
 /// `first` is the outcome of the first record, which decides whether the start offset advances.
 fn deliver_across_an_unclean_election(first: Acknowledgement) {
     Machines::simulate(&[Range { start: 0, end: 3 }], async move |machines| {
@@ -332,20 +342,6 @@ fn deliver_across_an_unclean_election(first: Acknowledgement) {
             consumer.flush().await.unwrap();
             consumer.close().await.unwrap();
             record.record.offset.0
-        };
-        let connect_without = async |node| {
-            until("the node is fenced", async || {
-                let client = Client::connect(ClientOptions::new(&servers(2..3))).await.ok()?;
-                let others = [1, 2, 3].into_iter().filter(|it| *it != node);
-                client
-                    .metadata()
-                    .brokers
-                    .keys()
-                    .map(|it| it.0)
-                    .eq(others)
-                    .then(|| Admin::new(client))
-            })
-            .await
         };
         deliver(&admin, first).await;
         deliver(&admin, Acknowledgement::Accept).await;
@@ -379,19 +375,11 @@ async fn fail_both_replicas(machines: &Machines, topic: NewTopic) -> Admin {
     machines.await_periodic_sync(1).await;
     produce(&admin, TOPIC).await;
     machines.cut_power(1..2).await;
-    let admin = until("the second is fenced", async || {
-        let client = Client::connect(ClientOptions::new(&servers(2..3))).await.ok()?;
-        (client.metadata().brokers.len() == 2).then(|| Admin::new(client))
-    })
-    .await;
+    let admin = connect_without(2).await;
     sync_every_record(&admin, TOPIC).await;
     machines.with_each(0..1, SimulatedHost::kill).await;
     machines.start(1..2).await;
-    until("only the first is fenced", async || {
-        let client = Client::connect(ClientOptions::new(&servers(2..3))).await.ok()?;
-        client.metadata().brokers.keys().eq(&[NodeId(2), NodeId(3)]).then(|| Admin::new(client))
-    })
-    .await
+    connect_without(1).await
 }
 
 #[test]
