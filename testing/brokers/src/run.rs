@@ -165,19 +165,15 @@ fn start_clients(
     let protocol =
         if seed.is_multiple_of(2) { GroupProtocol::Consumer } else { GroupProtocol::Classic };
     for copier in 0..COPIERS {
-        hosts.add(
-            format!("copier-{copier}"),
-            clients::copy(copier, protocol, progress(), history()),
-        );
+        let client = clients::copy(copier, protocol, progress(), history());
+        hosts.add(format!("copier-{copier}"), client);
     }
     hosts.add("auditor-0".to_owned(), clients::audit_leaders(bug, progress(), history()));
     hosts.add("auditor-1".to_owned(), clients::audit_replicas(bug, progress(), history()));
     hosts.add("administrator".to_owned(), clients::administer(seed, progress(), history()));
     if shape.has_two_directories {
-        hosts.add(
-            "mover".to_owned(),
-            clients::move_between_directories(seed, progress(), history()),
-        );
+        let client = clients::move_between_directories(seed, progress(), history());
+        hosts.add("mover".to_owned(), client);
     }
     if plan::has_services(seed) {
         for writer in 0..ZNODE_WRITERS {
@@ -207,7 +203,6 @@ impl ClientHosts<'_, '_> {
 struct ClusterSimulation {
     faults: FaultInjector,
     plan: Vec<ScheduledFault>,
-    next_fault: usize,
     progress: RunProgress,
     history: RunHistory,
     /// When the cluster started serving.
@@ -236,7 +231,6 @@ impl ClusterSimulation {
         Ok(Self {
             faults,
             plan: plan::faults_for_seed(seed, shape),
-            next_fault: 0,
             progress,
             history,
             began_at: None,
@@ -288,10 +282,7 @@ impl ClusterSimulation {
         }
         let now = sim.elapsed();
         let began_at = *self.began_at.get_or_insert(now);
-        while let Some((at, fault)) = self.plan.get(self.next_fault).copied()
-            && began_at + at <= now
-        {
-            self.next_fault += 1;
+        for (_, fault) in Vec::from_iter(self.plan.extract_if(.., |it| began_at + it.0 <= now)) {
             let fault = self.limit_data_loss(fault);
             self.history.note(Some(now), format_args!("{fault:?}"));
             self.inflict(sim, fault)?;

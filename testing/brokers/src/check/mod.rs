@@ -5,6 +5,7 @@ mod logs;
 mod violation;
 
 use milena_nemesis::history::operation::OperationOutcome;
+use milena_nemesis::history::partition::{Write, check_partition};
 use milena_nemesis::history::{schemas, znodes};
 
 use crate::fetched::Record;
@@ -12,7 +13,6 @@ use crate::history::{ClientObservations, PartitionNumber, RecordId};
 use crate::layout::{COPIES, PARTITIONS, READERS, TOPIC};
 use logs::PartitionLogs;
 pub use logs::{NodeLogs, logs};
-use milena_nemesis::history::partition::{Write, check_partition};
 pub use violation::InvariantViolation;
 
 /// Checks the histories of the ZooKeeper clients and of the schema registry.

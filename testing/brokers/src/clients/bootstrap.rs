@@ -26,6 +26,10 @@ pub(crate) fn options_for(hosts: Range<usize>) -> ClientOptions {
 }
 
 pub(crate) async fn connect() -> Client {
+    connect_with(options).await
+}
+
+pub(crate) async fn connect_with(options: impl Fn() -> ClientOptions) -> Client {
     loop {
         match Client::connect(options()).await {
             Ok(client) => return client,

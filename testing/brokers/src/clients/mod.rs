@@ -13,7 +13,7 @@ mod zookeeper;
 
 pub use administrator::{administer, move_between_directories};
 pub use auditor::{audit_leaders, audit_replicas};
-pub(crate) use bootstrap::{allow_fast_writes, connect, options_for};
+pub(crate) use bootstrap::{allow_fast_writes, connect, connect_with, options_for};
 pub use copier::copy;
 pub(crate) use copier::{Copier, GROUP as COPIER_GROUP};
 pub use records::{read, write};

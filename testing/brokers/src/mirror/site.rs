@@ -7,15 +7,13 @@ use std::ops::Range;
 use std::time::Duration;
 
 use milena_client::client::{Client, ClientOptions};
-use tokio::time::sleep;
 
 use super::observer::Observer;
 use super::plan::Plan;
-use crate::clients::options_for;
+use crate::clients::{connect_with, options_for};
 use crate::history::{RecordId, RunHistory};
 use crate::host::ServingProcess;
 use crate::plan::Fault;
-use crate::progress::REST;
 
 /// The group of the consumer that commits its offsets without transactions.
 pub(super) const READER_GROUP: &str = "readers";
@@ -132,12 +130,7 @@ impl Site {
     }
 
     pub(super) async fn connect(&self, cluster: usize) -> Client {
-        loop {
-            match Client::connect(self.client_options(cluster)).await {
-                Ok(client) => return client,
-                Err(_) => sleep(REST).await,
-            }
-        }
+        connect_with(|| self.client_options(cluster)).await
     }
 }
 
