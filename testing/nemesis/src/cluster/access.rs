@@ -9,10 +9,12 @@ use std::{fs, io};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use milena_auth::tls::{CertificateStore, ClientTls, client_config};
 use milena_client::ClientError;
+use milena_client::admin::{Admin, NewTopic};
 use milena_client::client::{Client, ClientOptions};
 use milena_client::connection::{Connection, ConnectionOptions, Transport};
 use milena_client::http_client::{HttpClient, HttpRequest, HttpUrl, header};
 use milena_client::security::Security;
+use milena_protocol::error_code::ErrorCode;
 use tokio::runtime::Builder;
 
 use super::broker::BrokerProgram;
@@ -165,6 +167,17 @@ impl ClusterAccess {
 
     pub async fn connect(&self) -> Result<Client, ClientError> {
         Client::connect_over(self.client_options(), self.transport()).await
+    }
+
+    /// Creates a topic unless it exists.
+    pub async fn create_topic(&self, topic: &NewTopic) -> RunResult {
+        let admin = Admin::new(self.connect().await?);
+        match admin.create_topics(std::slice::from_ref(topic), false).await?.pop() {
+            Some((name, Err(error))) if error.code != ErrorCode::TOPIC_ALREADY_EXISTS => {
+                Err(format!("{name}: {error}").into())
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Connects to one broker.

@@ -46,10 +46,8 @@ pub(super) fn pause(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<Act
     let victim = hit.victim;
     deployment.cluster_of(victim).process(victim).map_or(Ok(()), |process| process.pause())?;
     Ok(ActiveFault::default().on_heal(move |deployment| {
-        Ok(deployment
-            .cluster_of(victim)
-            .process(victim)
-            .map_or(Ok(()), |process| process.resume())?)
+        let process = deployment.cluster_of(victim).process(victim);
+        Ok(process.map_or(Ok(()), |process| process.resume())?)
     }))
 }
 

@@ -1,7 +1,6 @@
 //! Creates the topics of workloads.
 
-use milena_client::admin::{Admin, NewTopic};
-use milena_protocol::error_code::ErrorCode;
+use milena_client::admin::NewTopic;
 
 use super::contract::WorkloadContext;
 use crate::error::RunResult;
@@ -25,15 +24,5 @@ pub fn describe(context: &WorkloadContext, name: &str, partitions: u32) -> NewTo
 
 /// Creates a topic unless it exists, with retries.
 pub fn create(context: &WorkloadContext, topic: &NewTopic) -> RunResult {
-    retry("create a topic", || context.runtime.block_on(attempt(context, topic)))
-}
-
-async fn attempt(context: &WorkloadContext, topic: &NewTopic) -> RunResult {
-    let admin = Admin::new(context.cluster.connect().await?);
-    match admin.create_topics(std::slice::from_ref(topic), false).await?.into_iter().next() {
-        Some((name, Err(error))) if error.code != ErrorCode::TOPIC_ALREADY_EXISTS => {
-            Err(format!("{name}: {error}").into())
-        }
-        _ => Ok(()),
-    }
+    retry("create a topic", || context.runtime.block_on(context.cluster.create_topic(topic)))
 }

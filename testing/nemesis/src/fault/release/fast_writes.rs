@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use milena_client::admin::{Admin, NewTopic};
+use milena_client::admin::NewTopic;
 use parking_lot::Mutex;
 
 use super::restart::block_on;
@@ -98,13 +98,8 @@ fn create_topics(deployment: &Deployment) -> RunResult<[Numbers; 2]> {
     // No other replica can hide what a release misses in the journal of another.
     let durable = durable.replication_factor(1).config("flush.messages", "1");
     let topics = [bulk.replication_factor(access.replication_factor()), durable];
-    block_on(async {
-        let admin = Admin::new(access.connect().await?);
-        for (name, created) in admin.create_topics(&topics, false).await? {
-            created.map_err(|error| error.of(name))?;
-        }
-        Ok(Default::default())
-    })
+    topics.iter().try_for_each(|topic| block_on(access.create_topic(topic)))?;
+    Ok(Default::default())
 }
 
 fn has(node: &ClusterNode, name: &str) -> bool {

@@ -32,10 +32,6 @@ impl AnomalyReport {
         }
     }
 
-    pub fn count(&self, anomaly: Anomaly) -> u64 {
-        self.0.get(&anomaly).map_or(0, |found| found.count)
-    }
-
     pub fn iter(&self) -> impl Iterator<Item = (Anomaly, &AnomalyOccurrences)> {
         self.0.iter().map(|(anomaly, found)| (*anomaly, found))
     }
