@@ -5,6 +5,8 @@
 #   members   the rate of 32 members against one, with key order; needs Go
 #   cost      CPU time per record with and without key order, beside Apache Kafka
 #   schedule  the memory and lateness of scheduled records
+#   lateness  how late retries and delayed records arrive, also after kill -9 of the leader
+#   waiting   the memory of records in a backoff, and a restart with them
 #   idle      the CPU time of blocked and waiting groups
 #   http      receiving and acknowledging, beside NATS JetStream; needs Go and nats-server
 # Variables:
@@ -21,7 +23,7 @@ unset KAFKA_JARS
 [[ -d $jars ]] || mvn --quiet --batch-mode dependency:copy-dependencies \
     --file "$root/testing/interop/kafka/pom.xml" "-DoutputDirectory=$jars"
 javac -J-XX:TieredStopAtLevel=1 -proc:none -cp "$jars/*" -d "$classes" \
-    "$root/benches/queues/QueueLoad.java"
+    "$root"/benches/queues/*.java
 export CLASS_PATH_4_4="$classes:$jars/*" PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1
 export PYTHONPATH=$root/benches:$root/testing/interop:$root/testing/harness PATH=$PATH:/usr/sbin
 exec python3 -m queues "$milena" "$@"

@@ -27,8 +27,7 @@ record QueueLoad(Map<String, String> options) {
     private static final Duration TIMEOUT = Duration.ofSeconds(10);
     private static final Duration JOINING = Duration.ofMinutes(2);
     private static final Duration SETTLING = Duration.ofSeconds(3);
-    private static final Map<String, Object> EXPLICIT =
-        Map.of("share.acknowledgement.mode", "explicit");
+    static final Map<String, Object> EXPLICIT = Map.of("share.acknowledgement.mode", "explicit");
 
     public static void main(String[] arguments) throws InterruptedException {
         Thread.setDefaultUncaughtExceptionHandler((thread, error) -> exitOn(error));
@@ -46,6 +45,11 @@ record QueueLoad(Map<String, String> options) {
                 case "work" -> load.work();
                 case "await" -> load.await();
                 case "idle" -> load.idle();
+                case "retry" -> WaitingLoad.run(load, WaitingLoad::retry);
+                case "delay" -> WaitingLoad.run(load, WaitingLoad::delay);
+                case "failover" -> WaitingLoad.run(load, WaitingLoad::failover);
+                case "defer" -> WaitingLoad.run(load, WaitingLoad::defer);
+                case "resume" -> WaitingLoad.run(load, WaitingLoad::resume);
                 default -> throw new IllegalArgumentException("unknown command: " + load);
             }
         }
@@ -65,10 +69,7 @@ record QueueLoad(Map<String, String> options) {
         long due = number("due");
         long rate = number("rate");
         String topic = options.get("topic");
-        Map<String, Object> settings = Map.of(
-            "bootstrap.servers", options.get("address"), "compression.type", options.get("codec"));
-        var bytes = new ByteArraySerializer();
-        try (var producer = new KafkaProducer<>(settings, bytes, bytes)) {
+        try (var producer = producer(Map.of("compression.type", options.get("codec")))) {
             for (int rank : ranks) {
                 byte[] key = keys == 0 ? null : ("key-" + rank % keys).getBytes();
                 var record = new ProducerRecord<>(topic, key, VALUE);
@@ -230,7 +231,13 @@ record QueueLoad(Map<String, String> options) {
         return count;
     }
 
-    private KafkaShareConsumer<byte[], byte[]> consumer(Map<String, Object> changes) {
+    KafkaProducer<byte[], byte[]> producer(Map<String, Object> changes) {
+        Map<String, Object> settings = new HashMap<>(changes);
+        settings.put("bootstrap.servers", options.get("address"));
+        return new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
+    }
+
+    KafkaShareConsumer<byte[], byte[]> consumer(Map<String, Object> changes) {
         Map<String, Object> settings = new HashMap<>(changes);
         settings.put("bootstrap.servers", options.get("address"));
         settings.put("group.id", options.get("group"));
@@ -240,11 +247,11 @@ record QueueLoad(Map<String, String> options) {
         return consumer;
     }
 
-    private long number(String name) {
+    long number(String name) {
         return Long.parseLong(options.getOrDefault(name, "0"));
     }
 
-    private static void commit(KafkaShareConsumer<?, ?> consumer) {
+    static void commit(KafkaShareConsumer<?, ?> consumer) {
         consumer.commitSync().values().forEach(error -> error.ifPresent(QueueLoad::exitOn));
     }
 
@@ -258,7 +265,7 @@ record QueueLoad(Map<String, String> options) {
         }
     }
 
-    private static void print(double... numbers) {
+    static void print(double... numbers) {
         Arrays.stream(numbers).forEach(number -> System.out.print(number + " "));
         System.out.println();
     }
@@ -270,7 +277,7 @@ record QueueLoad(Map<String, String> options) {
         }
     }
 
-    private static void sleep(long ms) {
+    static void sleep(long ms) {
         try {
             Thread.sleep(ms);
         } catch (InterruptedException error) {

@@ -5,12 +5,15 @@ import argparse
 from .groups import measure_cost, measure_idle, measure_members, measure_restarts, measure_schedule
 from .over_http import measure_http
 from .rig import JavaLoad
+from .waiting import measure_lateness, measure_waiting
 
 PARTS = {
     "restarts": measure_restarts,
     "cost": measure_cost,
     "members": measure_members,
     "schedule": measure_schedule,
+    "lateness": measure_lateness,
+    "waiting": measure_waiting,
     "idle": measure_idle,
     "http": measure_http,
 }
@@ -25,7 +28,7 @@ def main() -> None:
     add("parts", nargs="*", metavar="PART", default=list(PARTS), help="what to measure")
     add("--previous", help="restarts and cost: an earlier binary to compare with")
     add("--seconds", type=int, default=8, help="the duration of each window")
-    add("--records", type=int, default=1_000_000, help="cost and http: the backlog")
+    add("--records", type=int, default=1_000_000, help="cost, waiting and http: the backlog")
     add("--rounds", type=int, default=5, help="cost: the rounds, of which the median counts")
     add("--warm-up", type=int, default=45, help="cost: the seconds that warm Kafka up; 0 omits it")
     add("--codec", default="none", help="the producer's compression")

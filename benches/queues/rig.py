@@ -1,4 +1,4 @@
-"""Single brokers, and the clients that load them."""
+"""Brokers, and the clients that load them."""
 
 import itertools
 import subprocess
@@ -22,8 +22,8 @@ GROUP_NAMES = (f"group-{index}" for index in itertools.count())
 
 
 @contextmanager
-def milena(binary: str) -> Iterator[Milena]:
-    with scratch_directory("queues-") as it, Milena(binary, it / "milena", 1, False) as cluster:
+def milena(binary: str, size: int = 1) -> Iterator[Milena]:
+    with scratch_directory("queues-") as it, Milena(binary, it / "milena", size, False) as cluster:
         yield cluster.start(SETTINGS, has_http=True)
 
 
