@@ -109,8 +109,7 @@ step tools 3600 install_tools
 # In the order of RESULTS.md.
 inputs package
 step comparison 1500 env TABLES=comparison "${compare[@]}"
-step workloads 1500 env TABLES=workloads SYSTEMS=milena,kafka ROWS=A-time,C-reads,D,G \
-  "${compare[@]}"
+step workloads 1500 env TABLES=workloads SYSTEMS=milena,kafka "${compare[@]}"
 # The budgets are those of a plain release build.
 step counts 1200 benches/counts.sh --no-check
 step serial-work 300 benches/serial_work.sh

@@ -4,7 +4,7 @@
 #   benches/compare.sh [OUTPUT_DIRECTORY]
 # It writes each table as .md, .svg and .json, by default to target/bench.
 #   TABLES               comparison (one node), cluster and cluster-tls (three nodes), and
-#                        workloads (rows A to G, without a chart); default: all
+#                        workloads (rows A, C, D and G, without a chart); default: all
 #   WITHOUT_KAFKA        if set, only Milena is measured
 #   LOADS, TIME_LIMIT    as --only and --time-limit, for comparison (default: 13m)
 #   CLUSTER_LOADS        LOAD:RECORDS_PER_SECOND for each table of a cluster, with commas
@@ -13,14 +13,14 @@
 #   ROUNDS, RUN_SECONDS, WARM_UP, SETUP_LIMIT    as --rounds, --seconds, --warm-up and so on
 #   FLOOR_SECONDS        how long floor.c measures each workload (default: 1.5)
 # The table workloads has ROUNDS, and these:
-#   ROWS                 A to G, or parts such as B-lz4 and C-reads, with commas
+#   ROWS                 A, C, D and G, with commas (default: all)
 #   SYSTEMS              milena, kafka and floor, with commas (default: all)
-#   JVM_WARM_UP          seconds before row A; half as many before the other rows (default: 100)
+#   JVM_WARM_UP          seconds before row A (default: 100)
 #   RATE                 records per second in row A, which both must keep (default: 2000)
 #   WINDOW_SECONDS       how long row A is measured (default: 30)
 #   AGE_SECONDS          how long row C waits before its first read (default: 35)
 # See brokers.sh for more variables.
-# It needs Java, Maven, OpenSSL, Python 3.11, a C compiler, librdkafka-dev, Valgrind and lz4.
+# It needs Java, Maven, OpenSSL, Python 3.11, a C compiler and librdkafka-dev.
 set -euo pipefail
 if [[ $# -gt 1 || ${1:-} == -* ]]; then
     sed -n '2,/^set /s/^# \?//p' "$0"
@@ -126,29 +126,25 @@ measure_rows() (
 )
 
 compare_workloads() {
-    local rows replicated single system systems source
+    local rows=${ROWS:-A,C,D,G} system systems
     IFS=, read -ra systems <<<"${SYSTEMS:-$(printf %s, "${brokers[@]}")floor}"
     for system in "${systems[@]}"; do
         [[ $system =~ ^(milena|kafka|floor)$ ]] ||
             { echo "there is no system $system; use milena, kafka or floor" >&2; exit 2; }
     done
-    rows=$(workloads list --rows "${ROWS:-A,B,C,D,E,F,G}")
-    replicated=$(sed -n '/^A/p' <<<"$rows" | paste -sd,)
-    single=$(sed '/^A/d' <<<"$rows" | paste -sd,)
-    [[ " ${systems[*]} " != *" floor "* ]] || for source in floor workloads/replicated_floor; do
-        cc -O2 -march=native -pthread -o "$data/${source#*/}" "$root/benches/$source.c" || true
-    done
+    [[ $rows =~ ^[ACDG](,[ACDG])*$ ]] || { echo "the rows are A, C, D and G, not $rows" >&2; exit 2; }
+    [[ " ${systems[*]} " != *" floor "* ]] || cc -O2 -march=native -pthread \
+        -o "$data/replicated_floor" "$root/benches/workloads/replicated_floor.c" || true
     fetch_jars
-    [[ $rows != *[AB]* && " ${systems[*]} " != *" kafka "* ]] ||
+    [[ $rows != *A* && " ${systems[*]} " != *" kafka "* ]] ||
         compgen -G "$jars/kafka-tools-*.jar" >/dev/null ||
         { echo "$jars lacks Kafka's jars; Maven fills only a new KAFKA_JARS directory" >&2; exit 2; }
-    write_java_producer
     rm -f "$out/workloads.json"
     # One cluster at a time, because even an idle one with 3,000 replicas would disturb the other.
-    [[ -z $replicated ]] || for system in "${systems[@]}"; do
-        nodes=3 tls='' measure_rows "$replicated" "$system" || status=1
+    [[ $rows != *A* ]] || for system in "${systems[@]}"; do
+        nodes=3 tls='' measure_rows A "$system" || status=1
     done
-    [[ -z $single ]] || nodes=1 tls='' measure_rows "$single" "${systems[@]}" || status=1
+    [[ $rows == A ]] || nodes=1 tls='' measure_rows "${rows//A/}" "${systems[@]}" || status=1
     workloads print | tee "$out/workloads.md"
 }
 

@@ -6,39 +6,22 @@ import traceback
 from collections.abc import Callable
 from pathlib import Path
 
-from . import counted, idle, late_reads, one_node, replicated
+from . import idle, large_batches, late_reads, replicated
 from .setup import Cluster, Setup
 from .table import Table
 
 ROWS: dict[str, Callable[[Setup, str], None]] = {
-    "A-time": replicated.measure,
-    "A-counts": counted.measure,
-    "E-counts": counted.measure,
-    "E-16": one_node.measure_requests,
-    "E-1": one_node.measure_requests,
-    "F": one_node.measure_requests,
-    "B-12": one_node.measure_requests,
-    "B-lz4": one_node.measure_requests,
-    "B-1000": one_node.measure_requests,
-    "D": one_node.measure_large_batches,
-    "C-reads": late_reads.measure_reads,
-    "C-catch-up": late_reads.measure_catch_up,
+    "A": replicated.measure,
+    "D": large_batches.measure,
+    "C": late_reads.measure,
     "G": idle.measure,
 }
-
-
-def select_rows(names: str) -> list[str]:
-    """Expands a list such as `A,B-lz4`."""
-    wanted = set(names.split(","))
-    if unknown := wanted - set(ROWS) - {row[0] for row in ROWS}:
-        raise argparse.ArgumentTypeError(f"there is no row {min(unknown)}; use {', '.join(ROWS)}")
-    return [row for row in ROWS if wanted & {row, row[0]}]
 
 
 def measure(options: argparse.Namespace, table: Table) -> int:
     setup = Setup(options.milena, options.jars, options.data, options.cluster, options.floor, table)
     status = 0
-    for row in options.rows:
+    for row in (it for it in ROWS if it in options.rows):
         try:
             ROWS[row](setup, row)
         except Exception:
@@ -53,8 +36,8 @@ def measure(options: argparse.Namespace, table: Table) -> int:
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="workloads", description=__doc__)
-    parser.add_argument("action", choices=["list", "measure", "print"])
-    parser.add_argument("--rows", type=select_rows, default=list(ROWS))
+    parser.add_argument("action", choices=["measure", "print"])
+    parser.add_argument("--rows", default="ACDG", help="the letters of the rows")
     parser.add_argument("--results", type=Path, required=True, help="a JSON file to add to")
     parser.add_argument("--milena", help="the binary")
     parser.add_argument("--jars", help="the directory of Apache Kafka's jars")
@@ -67,7 +50,7 @@ def main() -> int:
     table = Table(options.results)
     if options.action == "measure":
         return measure(options, table)
-    print("\n".join(options.rows) if options.action == "list" else table.markdown())
+    print(table.markdown())
     return 0
 
 

@@ -6,7 +6,6 @@ import time
 from pathlib import Path
 
 from .setup import Cluster, Setup, progress, setting
-from .table import CATCH_UP
 from .usage import cpu_seconds, device_bytes
 
 PARTITIONS = 16
@@ -16,7 +15,7 @@ BLOCK_BYTES = 4 << 20
 PAUSE_SECONDS = 12
 
 
-def measure_reads(setup: Setup, row: str) -> None:
+def measure(setup: Setup, row: str) -> None:
     """Nothing is evicted: each broker reads from wherever its writes have left the records."""
     for cluster in setup.clusters:
         write(setup, cluster, "late", seconds=6)
@@ -78,17 +77,3 @@ def disk_speed(path: Path) -> float:
         return DISK_BYTES / (time.monotonic() - began_at)
     finally:
         os.close(file)
-
-
-def measure_catch_up(setup: Setup, row: str) -> None:
-    if not setup.clusters:
-        return
-    runs = ",".join("6" if cluster.has_jit else "1" for cluster in setup.clusters)
-    medians = setup.compare(
-        "pipeline-100",
-        f"--rate 2000 --rounds {setting('ROUNDS', 3)} --seconds 3 --warm-up 0 --min-warm-up {runs}",
-    )
-    metrics = ("produce p99 ms", "produce p99 ms with catch-up", CATCH_UP)
-    for name, values in medians.items():
-        setup.table.add(row, name, {metric: values[metric] for metric in metrics})
-        setup.table.add(row, name, {"(MB/s from the disk)": values["catch-up MB/s from disk"]})

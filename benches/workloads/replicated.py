@@ -125,8 +125,7 @@ def measure(setup: Setup, row: str) -> None:
 def measure_cluster(setup: Setup, cluster: Cluster, rate: int) -> dict[str, float]:
     span, warm_up = setting("WINDOW_SECONDS", 30), 8
     if cluster.has_jit:
-        warm_up = setting("JVM_WARM_UP", 100) if cluster.is_cold else 15
-    cluster.is_cold = False
+        warm_up = setting("JVM_WARM_UP", 100)
     setup.create_topic(cluster, TOPIC, PARTITIONS)
     records_before, bytes_before = log_totals(setup, cluster)
     os.sync()

@@ -20,8 +20,6 @@ class Cluster:
     name: str
     address: str
     pids: list[int]
-    is_cold: bool = True
-    """True until it has served a row."""
 
     @staticmethod
     def parse(text: str) -> "Cluster":
@@ -60,11 +58,11 @@ class Setup:
             program.kill()
             program.wait()
 
-    def run(self, *command: object, check: bool = True) -> str:
+    def run(self, *command: object) -> str:
         """Returns the output of a program."""
         program = self.start(*command)
         output, _ = program.communicate(timeout=COMMAND_TIMEOUT_SECONDS)
-        if check and program.returncode != 0:
+        if program.returncode != 0:
             raise subprocess.CalledProcessError(program.returncode, program.args)
         return output
 
@@ -100,19 +98,6 @@ class Setup:
 
     def delete_topic(self, cluster: Cluster, topic: str) -> None:
         self.call(cluster, f"topic delete {topic} --yes")
-
-    def compare(self, load: str, options: str, *paths: object) -> dict[str, dict[str, float]]:
-        """Runs `milena bench compare`, and returns each cluster's medians by metric."""
-        output = self.run(
-            *(self.milena, "bench", "compare", *(cluster.address for cluster in self.clusters)),
-            *("--names", ",".join(cluster.name for cluster in self.clusters)),
-            *("--only", load, "--json", "--progress", *options.split(), *paths),
-            check=False,
-        )
-        return {
-            cluster.name: {metric: it["median"] for metric, it in runs["summary"].items()}
-            for cluster, runs in zip(self.clusters, json.loads(output)[0]["brokers"], strict=True)
-        }
 
 
 def setting(name: str, default: int) -> int:

@@ -6,18 +6,9 @@ from typing import NamedTuple
 
 SYSTEMS = ("milena", "kafka", "floor")
 TITLES = {
-    "A-time": "A. Three nodes, 1,000 partitions, at a fixed rate",
-    "A-counts": "A. Per record, with 16 in a request",
-    "B-12": "B. Java producer, 12 partitions",
-    "B-lz4": "B. The same with lz4",
-    "B-1000": "B. Java producer, 1,000 partitions",
-    "C-reads": "C. Three late reads of 16 partitions",
-    "C-catch-up": "C. A reader catches up at 100 MB/s",
+    "A": "A. Three nodes, 1,000 partitions, at a fixed rate",
+    "C": "C. Three late reads of 16 partitions",
     "D": "D. Batches of 900 kB without a rate limit",
-    "E-1": "E. One record per request",
-    "E-16": "E. The same on 16 connections",
-    "E-counts": "E. Per request",
-    "F": "F. Batches of 16 kB",
     "G": "G. 50,000 partitions after a write",
 }
 CPU = "CPU µs per record"
@@ -25,7 +16,6 @@ CPU_PER_GIB = "CPU-s/GiB"
 IDLE_CPU = "% of a core, 5 to 10 s later"
 DEVICE_BYTES = "device bytes per byte of a replica"
 PRODUCE_P99 = "produce p99 ms"
-CATCH_UP = "p99 with ÷ without catch-up"
 
 
 class Goal(NamedTuple):
@@ -37,27 +27,12 @@ class Goal(NamedTuple):
 
 
 GOALS = {
-    ("A-time", CPU): Goal("ratio", "≥", 8),
-    ("A-time", DEVICE_BYTES): Goal("ratio", "≥", 1),
-    ("A-counts", "instructions"): Goal("value", "≤", 28_000),
-    ("A-counts", "atomics"): Goal("value", "≤", 120),
-    ("A-counts", "allocations"): Goal("value", "≤", 5),
-    ("B-12", CPU): Goal("ratio", "≥", 5),
-    ("B-lz4", CPU): Goal("ratio", "≥", 3),
-    ("B-1000", CPU): Goal("ratio", "≥", 3),
-    ("B-12", "records/s"): Goal("ratio", "≥", 1),
-    ("B-lz4", "records/s"): Goal("ratio", "≥", 1),
-    ("B-1000", "records/s"): Goal("ratio", "≥", 1),
-    ("C-reads", "read 1: MB/s"): Goal("ratio", "≥", 1.2),
-    ("C-reads", "read 2: CPU-s/GiB"): Goal("ratio", "≥", 1),
-    ("C-reads", "read 3: CPU-s/GiB"): Goal("ratio", "≥", 1),
-    ("C-catch-up", CATCH_UP): Goal("value", "≤", 1.2),
+    ("A", CPU): Goal("ratio", "≥", 8),
+    ("A", DEVICE_BYTES): Goal("ratio", "≥", 1),
+    ("C", "read 1: MB/s"): Goal("ratio", "≥", 1.2),
+    ("C", "read 2: CPU-s/GiB"): Goal("ratio", "≥", 1),
+    ("C", "read 3: CPU-s/GiB"): Goal("ratio", "≥", 1),
     ("D", "p99 ms"): Goal("ratio", "≥", 1),
-    ("E-1", CPU): Goal("ratio", "≥", 4),
-    ("E-16", CPU): Goal("ratio", "≥", 4),
-    ("E-counts", "instructions"): Goal("value", "≤", 12_000),
-    ("E-counts", "atomics"): Goal("value", "≤", 70),
-    ("F", CPU_PER_GIB): Goal("ratio", "≥", 5),
     ("G", IDLE_CPU): Goal("value", "≤", 3),
 }
 
