@@ -119,7 +119,7 @@ step cluster-tls 600 env TABLES=cluster-tls CLUSTER_LOADS=pipeline-100:5000 RUN_
   MIN_WARM_UP=3 WITHOUT_KAFKA=1 "${compare[@]}"
 step cluster-10000 900 env TABLES=cluster CLUSTER_LOADS=pipeline-10000:5000 RUN_SECONDS=4 \
   WITHOUT_KAFKA=1 "${compare[@]}"
-step first-writes 600 "$python" benches/many_partitions.py "$MILENA"
+step first-writes 600 python3 benches/first_writes.py "$MILENA"
 step startup 1200 bench_startup
 step dev 600 benches/dev.sh
 step growth 600 bench_growth

@@ -1,5 +1,6 @@
 """The rows in which the cluster's own work must not delay producers."""
 
+import json
 import math
 import os
 import shutil
@@ -70,9 +71,11 @@ def change_many_partitions(trial: Trial) -> None:
 
     def measure(case: str, requests: list[messages.Request], replicas: int) -> bool:
         timeout = cluster.options.kafka_timeout if isinstance(cluster, Kafka) else 90
+        epoch = quorum_epoch(cluster)
         with trial.load(streams), trial.window() as window:
             for request in requests:
                 cluster.change_topic(request)
+            response = time.monotonic() - window.began_at
             deadline = window.began_at + timeout
             while (
                 left := abs(count_large_logs(cluster) - replicas)
@@ -81,6 +84,8 @@ def change_many_partitions(trial: Trial) -> None:
             seconds = time.monotonic() - window.began_at
             # Late effects count too, such as the next sync.
             time.sleep(2)
+        elections = quorum_epoch(cluster) - epoch
+        trial.note(f"The {case} had its response after {response:.2f} s; {elections} elections.")
         trial.note(f"{seconds:.1f} s into the {case}, {left:,} replicas were left to do.")
         trial.record_longest("Produce", [window], GOAL_MS, f", {'unfinished ' * bool(left)}{case}")
         check(not left or isinstance(cluster, Kafka), f"the {case} has not finished")
@@ -91,6 +96,11 @@ def change_many_partitions(trial: Trial) -> None:
             write_once(cluster, topic, size)
         cluster.sync_disks()
         measure("deletion", [messages.delete_request(topic) for topic in topics], 0)
+
+
+def quorum_epoch(cluster: Cluster) -> int:
+    states = cluster.directory.glob("*/data/__cluster_metadata-0/quorum-state")
+    return max(int(json.loads(state.read_text())["leaderEpoch"]) for state in states)
 
 
 def count_large_logs(cluster: Cluster) -> int:
