@@ -19,7 +19,7 @@ from pathlib import Path
 
 from workloads.setup import progress
 
-from . import background, cluster_faults, node_faults, report
+from . import background, cluster_faults, node_faults, report, saturation
 from .clusters import Cluster, Kafka, Layout, Milena, Options
 from .disks import FILE_SYSTEMS
 from .report import Result
@@ -47,6 +47,9 @@ ROWS = {
         background.scrub, Layout(1, settings=background.SCRUB_SETTINGS), has_kafka=False
     ),
     "uploads": Row(background.upload, Layout(1, has_store=True)),
+    "stalls": Row(
+        saturation.saturate_disk, Layout(1, settings=saturation.SETTINGS), has_kafka=False
+    ),
 }
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 BROKERS: dict[str, type[Cluster]] = {"milena": Milena, "kafka": Kafka}
