@@ -13,21 +13,14 @@
 
 #define _GNU_SOURCE
 #include <arpa/inet.h>
-#include <fcntl.h>
 #include <pthread.h>
 #include <semaphore.h>
 #include <signal.h>
 #include <stdbool.h>
 #include <stdint.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 #include <sys/epoll.h>
-#include <sys/mman.h>
 #include <sys/sendfile.h>
 #include <sys/wait.h>
-#include <time.h>
-#include <unistd.h>
 
 #include "floor.h"
 
@@ -232,8 +225,7 @@ int main(int count, char **arguments) {
     check(chdir(arguments[1]), arguments[1]);
     ring_file = create_file(0, RING_BYTES);
     log_file = create_file(O_DIRECT, LOG_BYTES);
-    ring = mmap(NULL, RING_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED, ring_file, 0);
-    check(ring == MAP_FAILED ? -1 : 0, "mmap");
+    ring = map_file(ring_file, RING_BYTES);
     // Without read-ahead, pages are cached singly, and a sync writes only those that changed.
     check(madvise(ring, RING_BYTES, MADV_RANDOM), "madvise");
     sem_init(&full_chunks, 0, 0);

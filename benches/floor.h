@@ -1,14 +1,11 @@
 // What floor.c and workloads/replicated_floor.c share.
 
 #include <arpa/inet.h>
-#include <fcntl.h>
 #include <netinet/tcp.h>
 #include <stdatomic.h>
 #include <stdint.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <time.h>
-#include <unistd.h>
+
+#include "system.h"
 
 #if defined(__x86_64__)
 #include <nmmintrin.h>
@@ -19,29 +16,6 @@
 #endif
 
 static atomic_uint_fast64_t checksums; // Keeps the compiler from omitting them.
-
-static long check(long result, const char *what) {
-    if (result < 0) {
-        perror(what);
-        exit(1);
-    }
-    return result;
-}
-
-static double seconds(clockid_t clock) {
-    struct timespec time;
-    clock_gettime(clock, &time);
-    return (double)time.tv_sec + (double)time.tv_nsec / 1e9;
-}
-
-// Creates a file that vanishes with the process.
-static int create_file(int flags, off_t bytes) {
-    char name[] = "floor-XXXXXX";
-    int file = (int)check(mkostemp(name, flags), "cannot create a file");
-    check(unlink(name), "unlink");
-    check(fallocate(file, 0, 0, bytes), "fallocate");
-    return file;
-}
 
 // Three independent streams keep the CPU's CRC unit busy. Combining them would cost a constant.
 static void checksum(const uint64_t *words, size_t bytes) {

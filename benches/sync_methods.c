@@ -15,14 +15,10 @@
 //            second, and the segments are synced when that is full.
 
 #define _GNU_SOURCE
-#include <fcntl.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
-#include <unistd.h>
+
+#include "system.h"
 
 enum { SECONDS = 30, RECORD_BYTES = 530, HEAD_BYTES = 48, RING_BYTES = 64 << 20, PAGE = 4096 };
 // With more logs, the kernel's default limit of maps leaves only `pwrite`.
@@ -42,14 +38,6 @@ static struct log {
 
 static char record[RECORD_BYTES], response[RECORD_BYTES], *ring, *scratch;
 static int next_entry[RING_BYTES / (HEAD_BYTES + RECORD_BYTES) + 2];
-
-static long check(long result, const char *call) {
-    if (result < 0) {
-        perror(call);
-        exit(1);
-    }
-    return result;
-}
 
 static double cpu_seconds(void) {
     long user, nice, system, irq, softirq;
@@ -81,12 +69,6 @@ static char *name_of(int index) {
 
 static int open_log(int index, int flags) {
     return check(open(name_of(index), O_RDWR | flags, 0600), "open");
-}
-
-static char *map_file(int file, size_t bytes) {
-    char *map = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
-    check(map == MAP_FAILED ? -1 : 0, "mmap");
-    return map;
 }
 
 static void write_log(int index, const char *bytes, size_t len, size_t position) {

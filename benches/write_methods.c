@@ -8,13 +8,7 @@
 // directory must be on ext4 or XFS. Kernel threads that write pages back are not counted.
 
 #define _GNU_SOURCE
-#include <fcntl.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/mman.h>
-#include <time.h>
-#include <unistd.h>
+#include "system.h"
 
 enum { TOTAL_BYTES = 512 << 20, SYNC_BYTES = 128 << 20, MAX_LOGS = 1000, PAGE_BYTES = 4096 };
 
@@ -45,33 +39,6 @@ static struct log {
     char *map; // The log's file, or its chunk.
 } logs[MAX_LOGS];
 
-static long check(long result, const char *call) {
-    if (result < 0) {
-        perror(call);
-        exit(1);
-    }
-    return result;
-}
-
-static double cpu_seconds(void) {
-    struct timespec now;
-    clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &now);
-    return now.tv_sec + now.tv_nsec / 1e9;
-}
-
-// The file has no name, so it disappears when it is closed.
-static int create_file(size_t bytes, int flags) {
-    int file = check(open(".", O_TMPFILE | O_RDWR | flags, 0600), "open");
-    check(fallocate(file, 0, 0, bytes), "fallocate");
-    return file;
-}
-
-static char *map_file(int file, size_t bytes) {
-    char *map = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
-    check(map == MAP_FAILED ? -1 : 0, "mmap");
-    return map;
-}
-
 static void append_buffered(const struct load *load, struct log *log, size_t position) {
     for (size_t copied = 0; copied < load->batch_bytes;) {
         size_t filled = (position + copied) % load->chunk_bytes;
@@ -98,18 +65,18 @@ static void sync_log(enum method method, struct log *log, size_t end) {
 // Returns CPU seconds per GiB.
 static double measure(enum method method, const struct load *load) {
     size_t log_bytes = TOTAL_BYTES / load->logs, buffer_bytes = load->chunk_bytes * load->logs;
-    int buffer_file = create_file(buffer_bytes, 0);
+    int buffer_file = create_file(0, buffer_bytes);
     char *buffer = map_file(buffer_file, buffer_bytes);
     madvise(buffer, buffer_bytes, MADV_HUGEPAGE);
     memset(buffer, 1, buffer_bytes);
     for (int index = 0; index < load->logs; index++) {
         struct log *log = &logs[index];
-        log->file = create_file(log_bytes, method == BUFFER ? O_DIRECT : 0);
+        log->file = create_file(method == BUFFER ? O_DIRECT : 0, log_bytes);
         log->map = method == MAP_AND_DROP ? map_file(log->file, log_bytes)
                                           : buffer + index * load->chunk_bytes;
     }
 
-    double started = cpu_seconds();
+    double started = seconds(CLOCK_PROCESS_CPUTIME_ID);
     size_t position = 0, synced = 0;
     while (position + load->batch_bytes <= log_bytes) {
         for (struct log *log = logs; log < logs + load->logs; log++) {
@@ -130,7 +97,7 @@ static double measure(enum method method, const struct load *load) {
             synced = position;
         }
     }
-    double seconds = cpu_seconds() - started;
+    double spent = seconds(CLOCK_PROCESS_CPUTIME_ID) - started;
 
     for (struct log *log = logs; log < logs + load->logs; log++) {
         if (method == MAP_AND_DROP) munmap(log->map, log_bytes);
@@ -138,7 +105,7 @@ static double measure(enum method method, const struct load *load) {
     }
     munmap(buffer, buffer_bytes);
     close(buffer_file);
-    return seconds * (1 << 30) / (position * load->logs);
+    return spent * (1 << 30) / (position * load->logs);
 }
 
 int main(int count, char **arguments) {

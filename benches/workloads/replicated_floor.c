@@ -14,9 +14,7 @@
 #define _GNU_SOURCE
 #include <signal.h>
 #include <stdbool.h>
-#include <string.h>
 #include <sys/epoll.h>
-#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
 
@@ -140,8 +138,7 @@ static void run_node(int node) {
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     for (int partition = 0; partition < PARTITIONS; partition++) {
         int file = create_file(0, FILE_BYTES);
-        file_ends[partition] = mmap(NULL, FILE_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
-        check(file_ends[partition] == MAP_FAILED ? -1 : 0, "mmap");
+        file_ends[partition] = map_file(file, FILE_BYTES);
         close(file);
         // Read-ahead would allocate the pages of the whole run before it is measured.
         check(madvise(file_ends[partition], FILE_BYTES, MADV_RANDOM), "madvise");
