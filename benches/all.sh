@@ -35,7 +35,7 @@ install_tools() {
     --channel conda-forge minio-server=2025.01.20
   # The build of the long tests, which .ci/search leaves behind.
   cargo build --workspace --profile simulation --features long,librdkafka --test golden \
-    --bin={freeze,group,growth,nemesis,unusual}
+    --bin={group,growth,nemesis,unusual}
   sync
 }
 
@@ -77,12 +77,6 @@ bench_groups() {
   done
 }
 
-# bench_freezes DIRECTORY
-bench_freezes() {
-  rm -rf "$1"
-  "$BENCH_PROGRAMS/freeze" "$MILENA" --freezes 40 --directory "$1"
-}
-
 # bench_disk_waits DIRECTORY
 bench_disk_waits() {
   rm -rf "$1"
@@ -101,7 +95,7 @@ bench_coordination() {
 bench_numenta() {
   "$BENCH_PROGRAMS/unusual" "${NAB:?}/data" "$NAB/labels/combined_windows.json" --probation 0.15
 }
-export -f install_tools bench_{startup,growth,groups,freezes,disk_waits,coordination,numenta}
+export -f install_tools bench_{startup,growth,groups,disk_waits,coordination,numenta}
 
 inputs build
 step tools 3600 install_tools
@@ -125,7 +119,7 @@ step dev 600 benches/dev.sh
 step growth 600 bench_growth
 step groups 600 bench_groups
 step kills 900 "$BENCH_PROGRAMS/nemesis" run failover-times
-step freezes 600 bench_freezes "$logs/freezes"
+step freezes 600 python3 benches/freezes.py "$MILENA" --freezes 40
 step disk-waits 1800 bench_disk_waits "$logs/disk-waits"
 step balancer 600 "$python" benches/balancer.py "$MILENA"
 step transactions 600 benches/transactions.sh milena baseline
