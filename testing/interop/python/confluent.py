@@ -15,6 +15,7 @@ from typing import TypeVar
 from confluent_kafka import (
     OFFSET_BEGINNING,
     OFFSET_END,
+    OFFSET_INVALID,
     Consumer,
     IsolationLevel,
     KafkaError,
@@ -66,16 +67,23 @@ def consumer(**settings: object) -> Consumer:
     )
 
 
+def receive(readers: list[Consumer], count: int) -> list[Message]:
+    """Polls the readers until they have this many records together, or the time is up."""
+    found: list[Message] = []
+    deadline = time.monotonic() + 30
+    while len(found) < count and time.monotonic() < deadline:
+        for reader in readers:
+            message = reader.poll(0.05)
+            if message is not None and message.error() is None:
+                found.append(message)
+    return found
+
+
 def read(partition: TopicPartition, count: int, **settings: object) -> list[Message]:
     """Records from a place on."""
     reader = consumer(**settings)
     reader.assign([partition])
-    found: list[Message] = []
-    deadline = time.monotonic() + 30
-    while len(found) < count and time.monotonic() < deadline:
-        message = reader.poll(1)
-        if message is not None and message.error() is None:
-            found.append(message)
+    found = receive([reader], count)
     reader.close()
     return found
 
@@ -251,6 +259,19 @@ def delete_group(admin: AdminClient, group: str) -> object:
     return done(admin.delete_consumer_groups([group]))
 
 
+def write_shared(value: bytes) -> None:
+    producer = Producer({"bootstrap.servers": SERVER})
+    for partition in range(4):
+        producer.produce("rd-shared", value, partition=partition)
+    producer.flush(30)
+
+
+def check_shared(name: str, members: list[Consumer], value: bytes) -> None:
+    """The members' next records must be this value, once from each partition."""
+    found = {message.partition(): message.value() for message in receive(members, 4)}
+    check.same(name, dict.fromkeys(range(4), value), found)
+
+
 def groups(admin: AdminClient) -> None:
     done(admin.create_topics([NewTopic("rd-shared", 4, check.COPIES)]))
     check.comes(
@@ -258,7 +279,7 @@ def groups(admin: AdminClient) -> None:
         4,
         lambda: len(admin.list_topics(timeout=10).topics["rd-shared"].partitions),
     )
-    for protocol in ["classic", "consumer"]:
+    for protocol, end in [("classic", 0), ("consumer", 2)]:
         group = f"rd-{protocol}"
         settings = {
             "group.id": group,
@@ -267,17 +288,23 @@ def groups(admin: AdminClient) -> None:
             "auto.offset.reset": "earliest",
         }
         first, second = consumer(**settings), consumer(**settings)
+        # Without committed offsets, librdkafka may look up the start again after a rebalance, and
+        # then reads records twice.
+        ends = [TopicPartition("rd-shared", partition, end) for partition in range(4)]
+        first.commit(offsets=ends, asynchronous=False)
         first.subscribe(["rd-shared"])
         settled([first], [4])
         second.subscribe(["rd-shared"])
         settled([first, second], [2, 2])
-        print(f"ok: two members of a {protocol} group share", flush=True)
+        write_shared(b"committed")
+        check_shared(f"two members of a {protocol} group share", [first, second], b"committed")
+        first.commit(asynchronous=False)
+        second.commit(asynchronous=False)
+        check.same(f"a {protocol} group commits", end + 1, first.committed(ends, 10)[0].offset)
         second.close()
-        settled([first], [4])
-        print(f"ok: one of a {protocol} group takes over", flush=True)
-        place = TopicPartition("rd-shared", 1, 5)
-        first.commit(offsets=[place], asynchronous=False)
-        check.same(f"a {protocol} group commits", 5, first.committed([place], 10)[0].offset)
+        check.same(f"a {protocol} group repeats no committed record", [], settled([first], [4]))
+        write_shared(b"uncommitted")
+        check_shared(f"one of a {protocol} group takes over", [first], b"uncommitted")
         description = admin.describe_consumer_groups([group])[group].result(10)
         check.same(
             f"a {protocol} group is described",
@@ -289,6 +316,10 @@ def groups(admin: AdminClient) -> None:
             ),
         )
         first.close()
+        third = consumer(**settings)
+        third.subscribe(["rd-shared"])
+        check_shared(f"a {protocol} group resumes at its offsets", [third], b"uncommitted")
+        third.close()
         check.comes(f"a {protocol} group is deleted", None, partial(delete_group, admin, group))
 
 
@@ -300,21 +331,20 @@ def transactions() -> None:
     reader.subscribe(["rd-none"])
     settled([reader], [1])
     place = TopicPartition("rd-none", 0, 100)
-    for outcome in [producer.abort_transaction, producer.commit_transaction]:
+    outcomes = [(producer.abort_transaction, OFFSET_INVALID), (producer.commit_transaction, 100)]
+    for outcome, expected in outcomes:
         producer.begin_transaction()
         for number in range(10):
             producer.produce("rd-copied", f"{outcome.__name__} {number}", partition=0)
         producer.send_offsets_to_transaction([place], reader.consumer_group_metadata(), 30)
+        # An abort would discard unsent records.
+        producer.flush(30)
         outcome(30)
-    check.same(
-        "offsets are committed with a transaction", 100, reader.committed([place], 30)[0].offset
-    )
-    found = read(TopicPartition("rd-copied", 0, OFFSET_BEGINNING), 10, **settings)
-    check.same(
-        "what is committed is read",
-        [f"commit_transaction {number}".encode() for number in range(10)],
-        [message.value() for message in found],
-    )
+        offset = reader.committed([place], 30)[0].offset
+        check.same(f"the group's offset after {outcome.__name__}", expected, offset)
+    start = TopicPartition("rd-copied", 0, OFFSET_BEGINNING)
+    found = read(start, 20, **{"isolation.level": "read_uncommitted"})
+    check.same("read_uncommitted includes aborted records", 20, len(found))
     younger = Producer({"bootstrap.servers": SERVER, "transactional.id": "rd"})
     producer.begin_transaction()
     producer.produce("rd-copied", "late", partition=0)
@@ -324,6 +354,14 @@ def transactions() -> None:
         "an older producer is fenced",
         is_code(KafkaError._FENCED),
         lambda: producer.commit_transaction(30),
+    )
+    younger.begin_transaction()
+    younger.produce("rd-copied", "next", partition=0)
+    younger.commit_transaction(30)
+    check.same(
+        "what is committed is read",
+        [*(f"commit_transaction {number}".encode() for number in range(10)), b"next"],
+        [message.value() for message in read(start, 11, **settings)],
     )
     reader.close()
 

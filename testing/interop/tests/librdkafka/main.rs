@@ -3,4 +3,3 @@
 mod client_config;
 mod cluster;
 mod rejected_batches;
-mod single_node;
