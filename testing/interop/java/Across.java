@@ -1,4 +1,3 @@
-import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -20,7 +19,6 @@ import org.apache.kafka.common.TopicPartition;
 final class Across {
     private static final TopicPartition COORDINATOR = new TopicPartition("__transaction_state", 0);
     /** What a reader of committed records finds shall not change any more after so long. */
-    private static final Duration QUIET = Duration.ofSeconds(1);
 
     private final Broker broker;
     private final Admin admin;
@@ -103,19 +101,7 @@ final class Across {
     }
 
     private List<String> seen(int index) {
-        List<String> values = new ArrayList<>();
-        Map<String, String> committed = Map.of("isolation.level", "read_committed");
-        try (KafkaConsumer<String, String> consumer = broker.consumer(committed)) {
-            TopicPartition partition = partition(index);
-            consumer.assign(List.of(partition));
-            consumer.seekToBeginning(List.of(partition));
-            long end = consumer.endOffsets(List.of(partition)).get(partition);
-            long deadline = System.nanoTime() + 10 * QUIET.toNanos();
-            while (consumer.position(partition) < end && System.nanoTime() < deadline) {
-                consumer.poll(QUIET).records(partition).forEach(one -> values.add(one.value()));
-            }
-        }
-        return values;
+        return broker.readValues(partition(index), "read_committed");
     }
 
     /** Commits, aborts, and offsets that are committed with records. */

@@ -22,6 +22,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
 /** Clients of the broker under test, with a few settings each; commas separate several brokers. */
 record Broker(String address) {
     private static final Duration READING = Duration.ofSeconds(30);
+    private static final Duration READING_ALL = Duration.ofSeconds(120);
 
     /** Where each broker is. */
     List<String> addresses() {
@@ -113,6 +114,26 @@ record Broker(String address) {
         try (KafkaConsumer<byte[], byte[]> consumer = bytesConsumer()) {
             return first(consumer, partition, count);
         }
+    }
+
+    /** All records that a reader with this isolation level may read now. */
+    List<ConsumerRecord<String, String>> readAll(List<TopicPartition> all, String isolation) {
+        try (var consumer = consumer(Map.of("isolation.level", isolation))) {
+            consumer.assign(all);
+            consumer.seekToBeginning(all);
+            Map<TopicPartition, Long> ends = consumer.endOffsets(all);
+            List<ConsumerRecord<String, String>> found = new ArrayList<>();
+            long deadline = System.nanoTime() + READING_ALL.toNanos();
+            while (System.nanoTime() < deadline
+                    && all.stream().anyMatch(it -> consumer.position(it) < ends.get(it))) {
+                consumer.poll(Duration.ofMillis(100)).forEach(found::add);
+            }
+            return found;
+        }
+    }
+
+    List<String> readValues(TopicPartition partition, String isolation) {
+        return values(readAll(List.of(partition), isolation));
     }
 
     private static <T> List<ConsumerRecord<T, T>> first(

@@ -69,10 +69,11 @@ final class Copies {
             for (int value = number; value < count; value += PARTITIONS) {
                 expected.add(transformed("" + value));
             }
-            List<String> found = found(new TopicPartition(target, number), "read_committed");
+            TopicPartition copy = new TopicPartition(target, number);
+            List<String> found = broker.readValues(copy, "read_committed");
             Check.same(protocol + ": partition " + number + " is the source's, once, in order",
                 "nothing", fault(expected, found));
-            seen += found(new TopicPartition(target, number), "read_uncommitted").size();
+            seen += broker.readValues(copy, "read_uncommitted").size();
         }
         Check.that(protocol + ": what the dead ones had written was aborted", seen > count, seen);
         System.out.println(protocol + ": " + count + " records; " + (seen - count)
@@ -160,21 +161,6 @@ final class Copies {
             producer.close(Duration.ZERO);
             member.close();
         }
-    }
-
-    private List<String> found(TopicPartition partition, String isolation) {
-        List<String> found = new ArrayList<>();
-        try (KafkaConsumer<String, String> consumer =
-                broker.consumer(Map.of("isolation.level", isolation))) {
-            consumer.assign(List.of(partition));
-            consumer.seekToBeginning(List.of(partition));
-            long end = consumer.endOffsets(List.of(partition)).get(partition);
-            long deadline = System.nanoTime() + 60_000_000_000L;
-            while (consumer.position(partition) < end && System.nanoTime() < deadline) {
-                consumer.poll(POLL).forEach(it -> found.add(it.value()));
-            }
-        }
-        return found;
     }
 
     /** The first difference of a copy. */

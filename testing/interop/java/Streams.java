@@ -9,19 +9,16 @@ import java.util.Properties;
 import java.util.TreeMap;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
-import java.util.function.Consumer;
 import java.util.stream.LongStream;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.OffsetSpec;
 import org.apache.kafka.clients.admin.TopicDescription;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
-import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
-import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.LongDeserializer;
 import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.common.serialization.StringDeserializer;
@@ -265,29 +262,7 @@ final class Streams {
 
     /** How many counts were written, committed or not. */
     private int written() {
-        return toTheEnd(results, "read_uncommitted", record -> { });
-    }
-
-    /** Hands over every record that a topic has now; answers how many those are. */
-    private int toTheEnd(String topic, String isolation,
-            Consumer<ConsumerRecord<String, byte[]>> each) {
-        int count = 0;
-        try (KafkaConsumer<String, byte[]> consumer = new KafkaConsumer<>(
-                Map.of("bootstrap.servers", broker.address(), "isolation.level", isolation),
-                new StringDeserializer(), new ByteArrayDeserializer())) {
-            List<TopicPartition> all = partitions(topic);
-            consumer.assign(all);
-            consumer.seekToBeginning(all);
-            Map<TopicPartition, Long> ends = consumer.endOffsets(all);
-            long deadline = System.nanoTime() + LIMIT_NS;
-            while (System.nanoTime() < deadline && all.stream()
-                    .anyMatch(it -> consumer.position(it) < ends.get(it))) {
-                ConsumerRecords<String, byte[]> records = consumer.poll(Duration.ofMillis(100));
-                count += records.count();
-                records.forEach(each);
-            }
-        }
-        return count;
+        return broker.readAll(partitions(results), "read_uncommitted").size();
     }
 
     private static List<TopicPartition> partitions(String topic) {
@@ -322,10 +297,11 @@ final class Streams {
     /** How many records the changelog has, without those that were aborted. */
     private int changes() {
         HashSet<String> words = new HashSet<>();
-        int count = toTheEnd(changelog(), "read_committed", record -> words.add(record.key()));
+        var records = broker.readAll(partitions(changelog()), "read_committed");
+        records.forEach(record -> words.add(record.key()));
         if (words.size() != VOCABULARY) {
             Check.same("every word is in the changelog", VOCABULARY, words.size());
         }
-        return count;
+        return records.size();
     }
 }

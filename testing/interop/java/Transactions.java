@@ -76,28 +76,12 @@ final class Transactions {
         producer.flush();
     }
 
-    /** What a reader finds up to where it may read now. */
-    private List<String> seen(TopicPartition partition, String isolation) {
-        try (KafkaConsumer<String, String> consumer =
-                broker.consumer(Map.of("isolation.level", isolation))) {
-            consumer.assign(List.of(partition));
-            consumer.seekToBeginning(List.of(partition));
-            long end = consumer.endOffsets(List.of(partition)).get(partition);
-            List<String> found = new java.util.ArrayList<>();
-            long deadline = System.nanoTime() + 30_000_000_000L;
-            while (consumer.position(partition) < end && System.nanoTime() < deadline) {
-                consumer.poll(Duration.ofMillis(100)).forEach(it -> found.add(it.value()));
-            }
-            return found;
-        }
-    }
-
     private List<String> committed(TopicPartition partition) {
-        return seen(partition, "read_committed");
+        return broker.readValues(partition, "read_committed");
     }
 
     private List<String> all(TopicPartition partition) {
-        return seen(partition, "read_uncommitted");
+        return broker.readValues(partition, "read_uncommitted");
     }
 
     private long end(TopicPartition partition, String isolation) {
