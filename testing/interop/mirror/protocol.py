@@ -13,6 +13,8 @@ PRODUCE, FETCH, LIST_OFFSETS, OFFSET_COMMIT, OFFSET_FETCH, FIND_COORDINATOR = 0,
 SASL_HANDSHAKE, INIT_PRODUCER_ID, SASL_AUTHENTICATE = 17, 22, 36
 LATEST, EARLIEST = -1, -2
 CONTROL = 0x20
+# The start of a produce request without a transactional id.
+ACKS_ALL = struct.pack(">hhi", -1, -1, 30_000)
 
 
 def string(text: str) -> bytes:
@@ -69,10 +71,15 @@ class Connection:
 
     def produce(self, topic: str, partitions: Iterable[int], batch: bytes) -> dict[int, int]:
         """Appends a batch with acks=all, and returns its offset in each partition that took it."""
-        head = struct.pack(">hhi", -1, -1, 30_000)
-        response = self.call(PRODUCE, 3, head + one_topic(topic, partitions, sized(batch)))
+        response = self.call(PRODUCE, 3, ACKS_ALL + one_topic(topic, partitions, sized(batch)))
         results = (response.take("ihqq") for _ in range(response.partition_count()))
         return {partition: offset for partition, error, offset, _ in results if not error}
+
+    def produce_error(self, topic: str, batch: bytes) -> int:
+        """Appends a batch to partition 0 with acks=all, and returns the error code."""
+        response = self.call(PRODUCE, 7, ACKS_ALL + one_topic(topic, [0], sized(batch)))
+        response.partition_count()
+        return int(response.take("ih")[1])
 
     def offsets(self, topic: str, partitions: Iterable[int], which: int = LATEST) -> dict[int, int]:
         """Returns the first or the end offsets of those partitions that this broker leads."""

@@ -15,27 +15,20 @@ class Response(NamedTuple):
     status: int
     body: Json
 
-    @property
-    def is_retriable(self) -> bool:
-        return self.status in (408, 429) or self.status >= 500
-
 
 class Api:
     """One connection, for one thread. It reconnects when necessary."""
 
     def __init__(self, url: str) -> None:
         self.url = url
-        self.connection = http.client.HTTPConnection(urlsplit(url).netloc)
+        self.connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=30)
 
-    def request(self, method: str, path: str, body: Json = None, seconds: float = 30) -> Response:
+    def request(self, method: str, path: str, body: Json = None) -> Response:
         """Raises `ConnectionRefusedError` if nothing was sent, or another `OSError`."""
         connection = self.connection
         # An idle connection is readable only if the server has closed it.
         if connection.sock and select.select([connection.sock], [], [], 0)[0]:
             connection.close()
-        connection.timeout = seconds
-        if connection.sock:
-            connection.sock.settimeout(seconds)
         try:
             payload = None if body is None else json.dumps(body).encode()
             connection.request(method, path, payload, HEADERS)

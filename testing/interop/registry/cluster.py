@@ -8,11 +8,12 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+from mirror.protocol import Connection
+
 import launcher
 from launcher import Node, Process, scratch_directory, until
 
 from .api import Api
-from .wire import Connection
 
 TOPIC = "_schemas"
 LISTENERS = "milena.schema.registry.listeners"
@@ -35,11 +36,11 @@ def karapace_python() -> str:
     )
 
 
-def end_offset(node: Node, seconds: float = 0.2) -> int | None:
+def end_offset(node: Node) -> int | None:
     """Returns the high watermark of `_schemas`, if this node responds as its leader."""
     try:
-        with contextlib.closing(Connection(node.ports["PLAINTEXT"], seconds)) as connection:
-            return connection.end_offset(TOPIC)
+        with contextlib.closing(Connection(node.ports["PLAINTEXT"])) as connection:
+            return connection.offsets(TOPIC, [0]).get(0)
     except OSError:
         return None
 

@@ -50,7 +50,7 @@ def measure_restart(cluster: Cluster, count: int, has_listener: bool) -> list[fl
         until("the node has started", is_ready, pause=0.002)
         return (time.monotonic() - started_at) * 1000
 
-    conditions = [lambda: end_offset(node, 30), *[serves_id(url, count)] * has_listener]
+    conditions = [lambda: end_offset(node), *[serves_id(url, count)] * has_listener]
     with ThreadPoolExecutor() as pool:
         return [*pool.map(milliseconds_until, conditions), *memory_mib(node)]
 

@@ -12,13 +12,13 @@ import time
 from collections.abc import Iterator
 
 from kafka.record.default_records import DefaultRecordBatchBuilder
+from mirror.protocol import Connection
 
 from launcher import until
 
 from .api import Api, avro_schema
 from .cluster import Cluster, running
 from .table import print_header, print_row, summary
-from .wire import Connection
 
 MODES = {
     "none": "",
@@ -58,7 +58,7 @@ def require_validation(connection: Connection, topics: dict[str, str], valid: by
     """Fails unless each mode rejects what it should, which shows that it is switched on."""
     unregistered, truncated = b"\0\x7f" + valid[2:], valid[:-1]
     for mode, value in [("id", unregistered), ("full", truncated)]:
-        error = connection.produce(topics[mode], record_batch([value], "none"))
+        error = connection.produce_error(topics[mode], record_batch([value], "none"))
         assert error == INVALID_RECORD, f"validation `{mode}` returned {error} for a bad record"
 
 
@@ -76,14 +76,14 @@ def measure(
     connection = Connection(node.ports["PLAINTEXT"])
     until(
         "the topics accept valid records",
-        lambda: not any(connection.produce(topic, batch) for topic in topics.values()),
+        lambda: not any(connection.produce_error(topic, batch) for topic in topics.values()),
     )
     require_validation(connection, topics, contents[0])
 
     def run_turn(topic: str) -> float:
         before = node.cpu_seconds()
         for _ in range(requests):
-            error = connection.produce(topic, batch)
+            error = connection.produce_error(topic, batch)
             assert not error, f"error {error} from {topic}"
         # The kernel accounts for a thread's time when the thread goes to sleep.
         time.sleep(0.001)
