@@ -18,7 +18,7 @@ pub fn run(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
     let tools = java::tools(target.place)?;
     let server = target.start_with("acls", &GUARDED)?;
     let scratch = target.place.scratch("acls-files")?;
-    let mut session = KafkaToolSession::new(tools, &server, scratch.path(), checks);
+    let mut session = KafkaToolSession::new(tools, server.address(), scratch.path(), checks);
     session.add_acls()?;
     session.list_acls()?;
     session.remove_acls()

@@ -8,7 +8,6 @@ use milena_programs::packages;
 use milena_programs::ports::free_port;
 use milena_programs::program::ExternalProgram;
 
-use super::cluster::MilenaCluster;
 use super::java;
 use super::server::{TestTarget, TestedBroker};
 
@@ -138,12 +137,11 @@ pub fn python(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult 
 /// Suite `coordinator-kill9`: transactions of confluent-kafka after kill -9 of a group coordinator.
 pub fn coordinator_kill9(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     let python = packages::python(place)?;
-    let scratch = place.scratch("coordinator-kill9")?;
-    let cluster = MilenaCluster::start(place, scratch.path(), &[])?;
-    let process_ids: Vec<String> = cluster.process_ids().map(|id| id.to_string()).collect();
+    let cluster = TestTarget { place, broker: TestedBroker::Cluster }.start("coordinator-kill9")?;
+    let process_ids = Vec::from_iter(cluster.nodes.iter().map(|it| it.process_id().to_string()));
     ExternalProgram::new(&python, LIMIT)
         .arg(place.sources("python").join("coordinator_kill.py"))
-        .arg(&cluster.addresses)
+        .arg(cluster.address())
         .arg(process_ids.join(","))
         .display_name("coordinator_kill.py")
         .run_checks(checks)

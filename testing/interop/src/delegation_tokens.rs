@@ -36,10 +36,10 @@ pub fn run(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     let scratch = place.scratch("tokens-files")?;
     let add = "SCRAM-SHA-256=[password=secret]";
     let user = ["--entity-type", "users", "--entity-name", "alice", "--alter", "--add-config", add];
-    let admin = KafkaToolSession::new(tools.clone(), &server, scratch.path(), checks);
+    let admin = KafkaToolSession::new(tools.clone(), server.address(), scratch.path(), checks);
     admin.run(CONFIGS, &user)?;
     let address = format!("127.0.0.1:{port}");
-    let mut session = KafkaToolSession::with_addresses(tools, &address, 1, scratch.path(), checks);
+    let mut session = KafkaToolSession::new(tools, &address, scratch.path(), checks);
     session.delegation_tokens(&go)
 }
 

@@ -23,7 +23,7 @@ pub fn run(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
         single => single,
     };
     let server = TestTarget { broker, ..target }.start_with("disks", &[&directories])?;
-    let session = KafkaToolSession::new(tools, &server, scratch.path(), checks);
+    let session = KafkaToolSession::new(tools, server.address(), scratch.path(), checks);
 
     session.run(TOPICS, &["--create", "--topic", "moved", "--partitions", "1"])?;
     let load = ["--topic", "moved", "--num-records", "20000", "--record-size", "500"];

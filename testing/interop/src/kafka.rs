@@ -1,6 +1,6 @@
 //! Runs Apache Kafka: its tools, and single nodes.
 
-use std::fs::{self, File};
+use std::fs;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -100,7 +100,7 @@ impl KafkaNode {
             text.push('\n');
         }
         Self::format(tools, data, &text, &[])?;
-        let mut kafka = Self::spawn(tools, data, port)?;
+        let mut kafka = Self::spawn(tools, data, format!("127.0.0.1:{port}"))?;
         kafka.wait_until_ready()?;
         Ok(kafka)
     }
@@ -131,14 +131,12 @@ impl KafkaNode {
 
     /// Starts a node on a formatted directory without waiting for it. It logs to a file next to the
     /// directory.
-    pub fn spawn(tools: &KafkaTools, data: &Path, port: u16) -> TaskResult<Self> {
-        let log = File::options().create(true).append(true).open(data.with_extension("log"));
-        let log = log.map_err(TaskError::context("cannot write Kafka's log"))?;
-        let errors = log.try_clone().map_err(TaskError::context("cannot write Kafka's log"))?;
+    pub fn spawn(tools: &KafkaTools, data: &Path, address: String) -> TaskResult<Self> {
         let mut command = tools.service("kafka.Kafka");
-        command.arg(data.with_extension("properties")).stdout(log).stderr(errors);
-        let process = BackgroundProcess::start(&mut command)?;
-        Ok(Self { process, address: format!("127.0.0.1:{port}"), data: data.to_owned() })
+        command.arg(data.with_extension("properties"));
+        let process = BackgroundProcess::start_with_log(&mut command, &data.with_extension("log"))
+            .map_err(TaskError::context("cannot run Apache Kafka"))?;
+        Ok(Self { process, address, data: data.to_owned() })
     }
 
     /// Waits until the node listens, which it does once it is ready.

@@ -13,7 +13,6 @@ mod classes;
 mod client;
 mod client_metrics;
 mod clients;
-mod cluster;
 mod configurations;
 mod connect;
 mod console;

@@ -41,7 +41,7 @@ pub fn run(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     let port = free_port()?;
     format(&tools, &data, port)?;
 
-    let mut kafka = KafkaNode::spawn(&tools, &data, port)?;
+    let mut kafka = KafkaNode::spawn(&tools, &data, format!("127.0.0.1:{port}"))?;
     kafka.wait_until_ready()?;
     create(&tools, &kafka.address, TOPIC)?;
     produce_and_consume(&tools, &kafka.address, "kafka")?;
@@ -58,7 +58,7 @@ pub fn run(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     checks.expect_equal("Milena appends records", 2 * COUNT, longer.lines().count())?;
     milena.stop()?;
 
-    let mut kafka = KafkaNode::spawn(&tools, &data, port)?;
+    let mut kafka = KafkaNode::spawn(&tools, &data, format!("127.0.0.1:{port}"))?;
     kafka.wait_until_ready()?;
     let name = "back with Kafka, all records are there";
     checks.expect_equal(name, digest(&longer), digest(&read(&kafka.address, TOPIC)?))?;

@@ -41,8 +41,7 @@ pub fn run(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     let dying = nodes.split_off(STAYING.len());
     let addresses: Vec<&str> = nodes.iter().map(|node| node.address.as_str()).collect();
     let addresses = addresses.join(",");
-    let mut session =
-        KafkaToolSession::with_addresses(tools, &addresses, nodes.len(), scratch.path(), checks);
+    let mut session = KafkaToolSession::new(tools, &addresses, scratch.path(), checks);
     session.voters(&nodes)?;
     let [first, second] = DYING.map(|id| id.to_string());
     let address = dying.first().map(|node| node.address.clone()).unwrap_or_default();

@@ -35,7 +35,7 @@ pub fn run(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
         .program("Open", LIMIT)
         .args([server.address(), "left", "hanging"])
         .run_checks(checks)?;
-    let mut session = KafkaToolSession::new(tools, &server, scratch.path(), checks);
+    let mut session = KafkaToolSession::new(tools, server.address(), scratch.path(), checks);
     session.open_transactions()?;
     session.hanging_transactions()?;
     session.records()?;

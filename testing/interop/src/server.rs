@@ -1,11 +1,13 @@
 //! The server under test: a Milena node, three of them, a topology of the nemesis, or
 //! Apache Kafka for comparison.
 
+use std::path::Path;
+
 use milena_programs::check::TaskResult;
 use milena_programs::environment::{ScratchDirectory, TestEnvironment};
+use milena_programs::layout::{FindBy, NodeLayout};
 use milena_programs::milena::MilenaNode;
 
-use super::cluster::MilenaCluster;
 use super::kafka::KafkaNode;
 use super::{java, topology};
 
@@ -22,16 +24,11 @@ pub enum TestedBroker {
 /// A server with a new directory. Both are removed when it is dropped.
 #[derive(Debug)]
 pub struct TestServer {
-    process: ServerProcess,
+    addresses: String,
+    /// The Milena nodes that this program has started, in the order of their ids.
+    pub nodes: Vec<MilenaNode>,
+    _kafka: Option<KafkaNode>,
     _scratch: ScratchDirectory,
-}
-
-#[derive(Debug)]
-enum ServerProcess {
-    Milena(MilenaNode),
-    Cluster(MilenaCluster),
-    Topology { addresses: String },
-    Kafka(KafkaNode),
 }
 
 /// The broker that a suite runs against, and where.
@@ -51,40 +48,42 @@ impl TestTarget<'_> {
         let Self { place, broker } = self;
         let scratch = place.scratch(suite)?;
         let data = scratch.path().join("data");
-        let process = match broker {
-            TestedBroker::Milena => {
-                ServerProcess::Milena(MilenaNode::start(place, &data, 0, settings)?)
-            }
-            TestedBroker::Cluster => {
-                ServerProcess::Cluster(MilenaCluster::start(place, &data, settings)?)
-            }
-            TestedBroker::Topology(_) => {
-                ServerProcess::Topology { addresses: topology::addresses()? }
-            }
+        let (mut nodes, mut kafka, mut addresses) = (Vec::new(), None, Vec::new());
+        match broker {
+            TestedBroker::Milena => nodes.push(MilenaNode::start(place, &data, 0, settings)?),
+            TestedBroker::Cluster => nodes = start_cluster(place, &data, settings)?,
+            TestedBroker::Topology(_) => addresses.push(topology::addresses()?),
             TestedBroker::Kafka => {
-                let tools = java::tools(place)?;
-                ServerProcess::Kafka(KafkaNode::start(&tools, &data, settings)?)
+                kafka = Some(KafkaNode::start(&java::tools(place)?, &data, settings)?);
             }
-        };
-        Ok(TestServer { process, _scratch: scratch })
+        }
+        addresses.extend(nodes.iter().map(|node| node.address.clone()));
+        addresses.extend(kafka.iter().map(|node| node.address.clone()));
+        Ok(TestServer { addresses: addresses.join(","), nodes, _kafka: kafka, _scratch: scratch })
     }
 }
 
 impl TestServer {
     pub fn default_replication_factor(&self) -> usize {
-        match &self.process {
-            ServerProcess::Cluster(cluster) => cluster.node_count(),
-            ServerProcess::Topology { addresses } => addresses.split(',').count(),
-            ServerProcess::Milena(_) | ServerProcess::Kafka(_) => 1,
-        }
+        self.addresses.split(',').count()
     }
 
     pub fn address(&self) -> &str {
-        match &self.process {
-            ServerProcess::Milena(milena) => &milena.address,
-            ServerProcess::Cluster(cluster) => &cluster.addresses,
-            ServerProcess::Topology { addresses } => addresses,
-            ServerProcess::Kafka(kafka) => &kafka.address,
-        }
+        &self.addresses
     }
+}
+
+fn start_cluster(
+    place: &TestEnvironment,
+    data: &Path,
+    settings: &[&str],
+) -> TaskResult<Vec<MilenaNode>> {
+    let layouts = NodeLayout::on_loopback(1..=3, 1..=3)?;
+    let voters = FindBy::Voters.setting_for(&layouts);
+    let nodes = layouts.iter().map(|node| {
+        let rack = format!("broker.rack=RACK{}", node.id);
+        let own = [&voters, &rack, "default.replication.factor=3", "min.insync.replicas=2"];
+        (&place.binary, node.settings(&[&own[..], settings].concat()))
+    });
+    MilenaNode::start_all(data, nodes)
 }

@@ -12,7 +12,7 @@ use super::classes::{
 };
 use super::java;
 use super::kafka::KafkaTools;
-use super::server::{TestServer, TestTarget};
+use super::server::TestTarget;
 
 /// How long replicas may take to move.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -21,7 +21,7 @@ pub fn run(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
     let tools = java::tools(target.place)?;
     let server = target.start("tools")?;
     let scratch = target.place.scratch("tools-files")?;
-    let mut session = KafkaToolSession::new(tools, &server, scratch.path(), checks);
+    let mut session = KafkaToolSession::new(tools, server.address(), scratch.path(), checks);
     session.topics()?;
     session.configs()?;
     session.users()?;
@@ -50,25 +50,15 @@ pub(super) struct KafkaToolSession<'s> {
 }
 
 impl<'s> KafkaToolSession<'s> {
+    /// Creates a session with the addresses of all brokers.
     pub(super) fn new(
         tools: KafkaTools,
-        server: &TestServer,
-        files: &'s Path,
-        checks: &'s mut CheckReporter,
-    ) -> Self {
-        let replicas = server.default_replication_factor();
-        Self::with_addresses(tools, server.address(), replicas, files, checks)
-    }
-
-    /// Creates a session for this number of brokers at these addresses.
-    pub(super) fn with_addresses(
-        tools: KafkaTools,
         addresses: &str,
-        copies: usize,
         files: &'s Path,
         checks: &'s mut CheckReporter,
     ) -> Self {
-        Self { tools, address: addresses.to_owned(), replication_factor: copies, files, checks }
+        let replication_factor = addresses.split(',').count();
+        Self { tools, address: addresses.to_owned(), replication_factor, files, checks }
     }
 
     /// Runs a tool that must succeed, and returns its stdout and stderr.

@@ -89,18 +89,16 @@ impl Site<'_> {
         checks: &mut CheckReporter,
     ) -> TaskResult<MilenaNode> {
         let signal = |name: &str| {
-            ExternalProgram::new("kill", LIMIT)
-                .args([name, &old.process_id().to_string()])
-                .run_for_stdout()
+            old.process.signal(name).map_err(TaskError::context("cannot signal the node"))
         };
-        signal("-STOP")?;
+        signal("STOP")?;
         let restore = self.on_bucket("restore").args(["--fence-old-cluster", "--log-dir"]);
         restore.arg(self.directory.join("new")).run_for_stdout()?;
         let new = self.start("new", SECRET)?;
         self.produce(&new, end..end + STEP)?;
         checks
             .expect_eventually("the new cluster uploads", end + STEP, LIMIT, || self.uploaded())?;
-        signal("-CONT")?;
+        signal("CONT")?;
         self.produce(old, 0..3 * STEP)?;
         self.expect_problem(old, "the paused leader is fenced", "orders-0", checks)?;
         checks.expect_equal("it has committed nothing", end + STEP, self.uploaded()?)?;
@@ -199,7 +197,7 @@ impl Site<'_> {
 
     fn produce(&self, node: &MilenaNode, numbers: Range<usize>) -> TaskResult {
         let output = self.on(node, "topic produce orders").output_with_input(&records(numbers))?;
-        if output.is_success { Ok(()) } else { Err(TaskError::new(output.stderr)) }
+        output.succeeded("milena topic produce").map(drop)
     }
 
     fn consume(&self, node: &MilenaNode) -> TaskResult<String> {

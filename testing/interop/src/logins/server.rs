@@ -15,6 +15,7 @@ use serde::Serialize;
 use super::table::{BY_PASSWORD, FORBIDDEN, LOGINS, Login, PASSWORD, TOPIC, USER};
 use crate::classes::{CONSUMER, PRODUCER, TOPICS};
 use crate::kafka::KafkaTools;
+use crate::tools::write_file;
 
 /// How long a command may take.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -34,9 +35,8 @@ impl<'s> SecureServer<'s> {
         let text = include_str!("../../secure.properties")
             .replace("LISTENERS", &listeners.join(","))
             .replace("FILES", &files.display().to_string());
-        let settings = files.join("server.properties");
-        write(&settings, &text)?;
-        let node = MilenaNode::start_with_file(place, &files.join("data"), &settings)?;
+        let settings = write_file(files, "server.properties", &text)?;
+        let node = MilenaNode::start_with_file(place, &files.join("data"), Path::new(&settings))?;
         Ok(Self { files, ports, _node: node })
     }
 
@@ -44,7 +44,7 @@ impl<'s> SecureServer<'s> {
     pub(super) fn prepare(&self, place: &TestEnvironment) -> TaskResult {
         let admin =
             Login { mechanism: "PLAIN", user: "admin", password: "admin-secret", ..BY_PASSWORD };
-        write(&self.files.join("admin.properties"), &self.properties(&admin))?;
+        write_file(self.files, "admin.properties", &self.properties(&admin))?;
         let all_groups = format!("acl add {USER} --consumer --topic {TOPIC} --group *");
         for line in [
             &format!("topic create {TOPIC} {FORBIDDEN}"),
@@ -52,14 +52,12 @@ impl<'s> SecureServer<'s> {
             &format!("acl add {USER} --producer --topic {TOPIC}"),
             &all_groups,
         ] {
-            let output = ExternalProgram::new(&place.binary, LIMIT)
+            ExternalProgram::new(&place.binary, LIMIT)
                 .args(line.split(' '))
                 .args(["--command-config", "admin.properties"])
                 .current_dir(self.files)
-                .output_with_input(PASSWORD)?;
-            if !output.is_success {
-                return Err(TaskError::new(format!("milena {line}:\n{}", output.summary())));
-            }
+                .output_with_input(PASSWORD)?
+                .succeeded(&format!("milena {line}"))?;
         }
         Ok(())
     }
@@ -75,13 +73,13 @@ impl<'s> SecureServer<'s> {
         for login in &LOGINS {
             let properties = self.properties(login);
             let Login { topic, seconds, .. } = login;
-            let path = self.files.join(format!("{}.properties", login.name));
-            write(&path, &format!("{properties}topic={topic}\nseconds={seconds}\n"))?;
+            let text = format!("{properties}topic={topic}\nseconds={seconds}\n");
+            write_file(self.files, &format!("{}.properties", login.name), &text)?;
             all += &properties;
             lines += &self.json(login)?;
             lines.push('\n');
         }
-        write(&self.files.join("logins"), &lines)?;
+        write_file(self.files, "logins", &lines)?;
         Ok(all)
     }
 
@@ -199,8 +197,4 @@ impl<'s> SecureServer<'s> {
             .output_with_input(input)?;
         Ok(output.stdout + &output.stderr)
     }
-}
-
-fn write(path: &Path, text: &str) -> TaskResult {
-    fs::write(path, text).map_err(TaskError::context(format!("cannot write {}", path.display())))
 }

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use milena_programs::check::{CheckReporter, TaskError, TaskResult, poll_until};
 use milena_programs::environment::{ScratchDirectory, TestEnvironment};
-use milena_programs::layout::FindBy;
-use milena_programs::ports::free_ports;
+use milena_programs::layout::{FindBy, NodeLayout};
 use milena_programs::program::ExternalProgram;
 use serde_json::Value;
 
-use super::node::{BrokerKind, MixedNode, NodePorts};
+use super::node::{BrokerKind, MixedNode};
 use crate::kafka::KafkaTools;
 use crate::tools::write_file;
 
@@ -42,17 +41,10 @@ impl<'c> MixedCluster<'c> {
     ) -> TaskResult<Self> {
         let scratch = place.scratch("mixed")?;
         let kinds = [alone, alone.other(), alone.other()];
-        let ports = free_ports(2 * kinds.len())?;
-        let ports =
-            ports.chunks_exact(2).map(|pair| NodePorts { client: pair[0], quorum: pair[1] });
-        let nodes: Vec<MixedNode> = IDS
-            .into_iter()
-            .zip(kinds)
-            .zip(ports)
-            .map(|((id, kind), ports)| MixedNode::new(id, kind, ports, scratch.path()))
-            .collect();
-        let voters =
-            FindBy::Voters.setting(nodes.iter().map(|it| (it.id, it.controller_address())));
+        let layouts = NodeLayout::on_loopback(1..=IDS.len(), 1..=IDS.len())?;
+        let voters = FindBy::Voters.setting_for(&layouts);
+        let nodes = layouts.into_iter().zip(kinds);
+        let nodes = nodes.map(|(it, kind)| MixedNode::new(it, kind, scratch.path())).collect();
         Ok(Self { tools, checks, place, nodes, voters, scratch })
     }
 

@@ -54,20 +54,13 @@ impl Display for BrokerKind {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
-pub struct NodePorts {
-    /// For clients and brokers.
-    pub client: u16,
-    pub quorum: u16,
-}
-
 /// A node, running or not; killed when it is dropped.
 #[derive(Debug)]
 pub struct MixedNode {
     pub id: i32,
     pub kind: BrokerKind,
     pub data: PathBuf,
-    ports: NodePorts,
+    layout: NodeLayout,
     process: Option<NodeProcess>,
 }
 
@@ -79,18 +72,19 @@ enum NodeProcess {
 
 impl MixedNode {
     /// Prepares a node without starting it.
-    pub fn new(id: i32, kind: BrokerKind, ports: NodePorts, directory: &Path) -> Self {
-        Self { id, kind, data: directory.join(format!("node-{id}")), ports, process: None }
+    pub fn new(layout: NodeLayout, kind: BrokerKind, directory: &Path) -> Self {
+        let id = layout.id;
+        Self { id, kind, data: directory.join(format!("node-{id}")), layout, process: None }
     }
 
     /// Returns the address for clients.
     pub fn address(&self) -> String {
-        format!("127.0.0.1:{}", self.ports.client)
+        self.layout.broker.clone().unwrap_or_default()
     }
 
     /// Returns the address for the quorum.
     pub fn controller_address(&self) -> String {
-        format!("127.0.0.1:{}", self.ports.quorum)
+        self.layout.controller.clone().unwrap_or_default()
     }
 
     pub fn is_running(&self) -> bool {
@@ -104,8 +98,7 @@ impl MixedNode {
         tools: &KafkaTools,
         voters: &str,
     ) -> TaskResult {
-        let (broker, controller) = (Some(self.address()), Some(self.controller_address()));
-        let mut settings = NodeLayout { id: self.id, broker, controller }.settings(&SETTINGS);
+        let mut settings = self.layout.settings(&SETTINGS);
         settings.push(voters.to_owned());
         self.process = Some(match self.kind {
             BrokerKind::Kafka => {
@@ -114,7 +107,7 @@ impl MixedNode {
                 text += "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n";
                 text += &format!("log.dirs={}\n", self.data.display());
                 KafkaNode::format(tools, &self.data, &text, &FEATURES)?;
-                NodeProcess::Kafka(KafkaNode::spawn(tools, &self.data, self.ports.client)?)
+                NodeProcess::Kafka(KafkaNode::spawn(tools, &self.data, self.address())?)
             }
             BrokerKind::Milena => {
                 settings.push(format!("cluster.id={CLUSTER_ID}"));
