@@ -164,6 +164,7 @@ fn bad_requests_are_rejected() {
 
     request.group_id = "".into();
     assert_eq!(connection.ask(&request, 1).results, []);
+    connection.allow_slow_responses();
     let partitions = vec![Default::default(); 100_000];
     let topics = vec![WriteShareGroupStateTopic { topic_id, partitions }];
     let request = WriteShareGroupStateRequest { group_id: GROUP.into(), topics };

@@ -205,6 +205,11 @@ impl Connection {
         Some(Self { stream, correlation_id: 0 })
     }
 
+    /// Waits long enough for responses that take seconds of CPU time on a saturated machine.
+    pub fn allow_slow_responses(&self) {
+        self.stream.set_read_timeout(Some(10 * TIMEOUT)).expect("a timeout");
+    }
+
     /// Sends raw bytes.
     pub fn send_raw(&mut self, bytes: &[u8]) {
         self.stream.write_all(bytes).expect("the connection is open");

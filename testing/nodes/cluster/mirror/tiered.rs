@@ -1,6 +1,7 @@
 //! Mirrors and former sources whose records are in a bucket.
 
 use std::cell::OnceCell;
+use std::process::Command;
 
 use milena_harness::command::{CommandLine, milena_line, stdout_of};
 use milena_harness::files::files_ending;
@@ -93,11 +94,10 @@ fn followers_continue_after_a_reversal_has_cut_an_object_in_two() {
 fn a_reversal_beside_a_slow_store_reports_no_second_writer() {
     let (store, new, output) = (MockS3::start(), start(1, &[]), NamedTempFile::new().unwrap());
     let mut old = start_with_store(1, &store.settings.each_ref().map(String::as_str));
-    let mut command = milena_harness::milena();
-    command.env("MILENA_LOG", "warn").stderr(output.reopen().unwrap());
+    let mut command = Command::new(milena_harness::milena());
+    command.stderr(output.reopen().unwrap());
     old.node(1).stop();
     old.node(1).launch(command);
-    let logged = || std::fs::read_to_string(output.path()).unwrap();
     old.create("t", 1, 1, &[]);
     write(&old, "t", "a=1");
     let link = Link::create(&new, from(&old));
@@ -108,10 +108,12 @@ fn a_reversal_beside_a_slow_store_reports_no_second_writer() {
 
     let stall = OnceCell::new();
     let reversed = Link::reverse_after(&old, &new, || _ = stall.set(store.bucket()));
-    until("the truncation", || logged().contains("are quarantined"));
+    let first = old.nodes[0].directory().join("t-0/00000000000000000000.log");
+    until("the log starts again", || first.exists());
     drop(stall);
     reversed.until_copied("t", 2);
-    assert!(!logged().contains("second writer"), "{}", logged());
+    let errors = std::fs::read_to_string(output.path()).unwrap();
+    assert!(!errors.contains("second writer"), "{errors}");
 }
 
 #[test]

@@ -48,6 +48,7 @@ impl CappedNode {
         let mut rest = Rest::launch(command, &[&few[..], settings].concat());
         rest.find_cluster();
         let connection = rest.process.connect();
+        connection.allow_slow_responses();
         let mut node = Self { rest, connection };
         node.create("t", 1);
         node
