@@ -14,6 +14,8 @@ use milena_replication::replicas::error_codes::AppendFault;
 use milena_replication::replicas::partition::Partition;
 use milena_runtime::request::ClientSoftware;
 
+use super::transaction_verification::producer_in_transaction;
+
 #[cold]
 pub(super) fn is_offset_conflict(fault: &AppendFault) -> bool {
     let message = fault.message.as_deref().unwrap_or_default();
@@ -42,4 +44,34 @@ pub(super) fn adapt_to_client(
     } else {
         fault
     }
+}
+
+/// Whether the log could accept a batch although its predecessor was rejected.
+///
+/// An unknown producer may begin with any sequence. And after an abort, librdkafka reuses the
+/// sequence numbers of unacknowledged records, so its second batch can be the one that fits. It
+/// would take that acknowledgement for one of both.
+#[cold]
+pub(super) fn may_overtake(partition: &Partition, batch: &Batch<'_>) -> bool {
+    !partition.knows_producer(batch.producer_id()) || begins_transaction(partition, batch)
+}
+
+/// Lets librdkafka abort and bump its epoch if a transaction begins with the wrong sequence.
+/// OUT_OF_ORDER_SEQUENCE_NUMBER would be fatal.
+#[cold]
+pub(super) fn adapt_sequence_error(
+    client: &ClientSoftware,
+    partition: &Partition,
+    batch: &Batch<'_>,
+    fault: AppendFault,
+) -> AppendFault {
+    if client.is_librdkafka() && begins_transaction(partition, batch) {
+        AppendFault { code: ErrorCode::UNKNOWN_PRODUCER_ID, ..fault }
+    } else {
+        fault
+    }
+}
+
+fn begins_transaction(partition: &Partition, batch: &Batch<'_>) -> bool {
+    producer_in_transaction(batch).is_some_and(|producer| !partition.has_open_transaction(producer))
 }

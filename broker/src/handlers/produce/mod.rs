@@ -22,7 +22,7 @@ use std::time::Duration;
 use batches::{
     FIRST_BY_ID, PartitionBatch, PartitionSlot, ProducedBatches, SMALL_BATCH_BYTES, TopicBatches,
 };
-use client_recovery::{adapt_to_client, is_offset_conflict};
+use client_recovery::{adapt_sequence_error, adapt_to_client, is_offset_conflict, may_overtake};
 use milena_cluster::replica::rejected_batches::{BatchSequences, NamedPartition};
 use milena_protocol::api::produce::{
     ProduceBatchError, ProduceCurrentLeader, ProduceNodeEndpoint, ProducePartitionResponse,
@@ -568,6 +568,8 @@ impl<'a> ProduceAppender<'a> {
         }
         if verdict == Some(SchemaVerdict::Rejected) || is_offset_conflict(&fault) {
             fault = adapt_to_client(self.context.peer.software(), partition, &records, fault);
+        } else if fault.code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER {
+            fault = adapt_sequence_error(self.context.peer.software(), partition, &records, fault);
         }
         self.reject(partition, fault, reply);
         true
@@ -582,10 +584,8 @@ impl<'a> ProduceAppender<'a> {
         records: Batch<'_>,
         batch: &BatchInRequest,
     ) -> Result<AppendReceipt, AppendFault> {
-        // The log would accept it as the producer's first batch, and permanently reject its
-        // predecessor.
         if let Some(code) = batch.error_before
-            && !partition.knows_producer(records.producer_id())
+            && may_overtake(partition, &records)
         {
             return Err(AppendFault::explained(code, FOLLOWS_REJECTED));
         }

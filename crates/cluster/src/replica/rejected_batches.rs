@@ -80,12 +80,17 @@ impl RejectedBatches {
         self.errors.insert(batch.key(partition, batch.end), code);
     }
 
-    /// Takes the error with which the previous batch was rejected. It is returned only once.
+    /// Takes the error with which the previous batch was rejected. It is returned only once. If
+    /// this batch is a retry, its own earlier error is forgotten.
     pub fn take_error_before(
         &mut self,
         partition: NamedPartition<'_>,
         batch: BatchSequences,
     ) -> Option<ErrorCode> {
+        if self.errors.is_empty() {
+            return None;
+        }
+        self.errors.remove(&batch.key(partition, batch.end));
         self.errors.remove(&batch.key(partition, batch.first))
     }
 }
@@ -114,6 +119,16 @@ mod tests {
         assert_eq!(rejected.take_error_before(PARTITION, batch(0, 20)), None);
         assert_eq!(rejected.take_error_before(PARTITION, batch(0, 10)), Some(code));
         assert_eq!(rejected.take_error_before(PARTITION, batch(0, 10)), None);
+    }
+
+    /// Otherwise every later transaction's first batch would be rejected once.
+    #[test]
+    fn a_retry_ends_its_rejection() {
+        let mut rejected = RejectedBatches::default();
+        rejected.note(PARTITION, batch(0, 0), ErrorCode::NOT_ENOUGH_REPLICAS);
+        for first in [0, 10] {
+            assert_eq!(rejected.take_error_before(PARTITION, batch(0, first)), None);
+        }
     }
 
     /// A valid batch must not be abandoned for the fault of its predecessor.
