@@ -42,6 +42,8 @@ jobs:
           # The upgrade tests build earlier releases.
           fetch-depth: 0
       - uses: ./.github/actions/tools
+      # A container sees only the loop devices that existed at its start, and each volume needs one.
+      - run: for n in {0..127}; do [[ -e /dev/loop$n ]] || mknod -m 660 "/dev/loop$n" b 7 "$n"; done
       - uses: actions/cache/restore@v4
         with:
           key: ${{ matrix.script }}-${{ github.run_id }}
