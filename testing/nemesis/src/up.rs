@@ -81,7 +81,7 @@ pub fn run(arguments: &UpArguments) -> RunResult<bool> {
     let mut command = arguments.client_command(plan.broker.milena_binary()?, scratch.path())?;
     let has_succeeded = runtime.block_on(run_until_signal(command.envs(variables)))?;
 
-    deployment.unavailable.iter().for_each(|part| eprintln!("ran without {part}"));
+    deployment.unavailable.iter().for_each(|part| eprintln!("UNAVAILABLE: {part}"));
     let mut has_lost_nodes = false;
     for members in [&mut deployment.members].into_iter().chain(&mut deployment.mirror) {
         for (id, status) in members.take_exited()? {

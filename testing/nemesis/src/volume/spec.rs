@@ -122,14 +122,14 @@ impl VolumeSpec {
         if self.file_system != FileSystem::Tmpfs
             && let Err(why) = require("/dev/loop-control", &format!("mkfs.{name}"))
         {
-            unavailable.push(format!("{name} on loop devices, replaced by tmpfs ({why})"));
-            unavailable.extend(self.is_slow.then(|| "slow volumes (no loop devices)".to_owned()));
+            unavailable.push(format!("{name} on loop devices, replaced by tmpfs: {why}"));
+            unavailable.extend(self.is_slow.then(|| "slow volumes: no loop devices".to_owned()));
             *self = Self { file_system: FileSystem::Tmpfs, mib: self.mib, ..Self::default() };
         }
         if self.is_slow
             && let Err(why) = require("/dev/fuse", "python3")
         {
-            unavailable.push(format!("slow volumes ({why})"));
+            unavailable.push(format!("slow volumes: {why}"));
             (self.is_slow, self.is_requested) = (false, true);
         }
         unavailable
