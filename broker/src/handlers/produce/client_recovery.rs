@@ -1,5 +1,5 @@
-//! Keeps the producers of particular clients usable after an offset conflict, or after a batch has
-//! failed schema validation.
+//! Keeps the producers of particular clients usable and correct after a rejected batch. After an
+//! offset conflict, or a failed schema validation:
 //!
 //! - librdkafka and kafka-python 3 neither reuse the sequence numbers of a rejected batch nor bump
 //!   their epoch when they abort its transaction, so their next transaction starts with a gap.
