@@ -33,9 +33,10 @@ step() {
 }
 
 # campaigns STAGE: prints the rows of the nemesis for a stage, except those that are known to fail.
+# campaigns STAGE 1: prints only those.
 campaigns() {
-  awk -v RS= -v stage="\nstage = \"$1\"" '
-    index($0, stage) && !/\nknown-failure/ && match($0, /\[[a-z0-9-]+\]\n/) {
+  awk -v RS= -v stage="\nstage = \"$1\"" -v fails="${2:-0}" '
+    index($0, stage) && ($0 ~ /\nknown-failure/) == fails && match($0, /\[[a-z0-9-]+\]\n/) {
       print substr($0, RSTART + 1, RLENGTH - 3)
     }' testing/nemesis/campaigns.toml
 }
@@ -77,15 +78,15 @@ record() {
   echo "$row"
 }
 
-# Ends a process group, which has ten seconds to clean up.
-end_group() {
-  kill -TERM -- "-$1" || return 0
+# Ends the processes of a session, which have ten seconds to clean up.
+end_session() {
+  pkill -TERM --session "$1" || return 0
   for _ in {1..10}; do
     sleep 1
-    kill -CONT -- "-$1" || return 0
+    pkill -CONT --session "$1" || return 0
   done
-  kill -KILL -- "-$1" || true
-} 2> /dev/null
+  pkill -KILL --session "$1" || true
+}
 
 # on_signal CODE: runs it once, and exits.
 # shellcheck disable=SC2064 # The argument is gone when the signal comes.
@@ -95,13 +96,13 @@ run_step() {
   local name=$1 began=$SECONDS result=passed key missing
   key=$(fingerprint "$name")
   echo "== $name (after $began s)"
-  on_signal "end_group \$!; record $name '$key' \$((SECONDS - began)) interrupted"
-  # `timeout` starts a process group. A background job would ignore the two signals.
-  env --default-signal=INT,QUIT timeout --kill-after 10 "${limits[$name]}" \
+  on_signal "end_session \$!; record $name '$key' \$((SECONDS - began)) interrupted"
+  # A session, because tools start process groups of their own. A background job would ignore the two signals.
+  env --default-signal=INT,QUIT setsid timeout --kill-after 10 "${limits[$name]}" \
     bash -euo pipefail -c "${commands[$name]}" &> "$logs/$name.log" &
   wait $! || result=failed
   [[ $result == passed ]] || ((SECONDS - began < limits[$name])) || result="failed: timeout"
-  end_group $!
+  end_session $!
   trap - INT TERM HUP
   [[ $result == passed ]] || { tail -n 30 "$logs/$name.log" && echo "Repeat: ${commands[$name]}"; }
   missing=$(sed -n 's/^UNAVAILABLE: \([^:]*\).*/ \1/p' "$logs/$name.log" | sort -u | paste -sd ,)
@@ -146,6 +147,7 @@ report() {
   echo
   awk -v package="$package" '$1 == package { sum += $2; runs++ }
     END { printf "Package %s: %d s in %d runs.\n", package, sum, runs }' "$logs/durations"
+  campaigns "${logs##*/}" 1 2> /dev/null | xargs -r echo "Known to fail, and left out:" || true
   echo "${#failed[@]} steps failed, and ${#pending[@]} have not run. The logs are in $logs."
   ((${#failed[@]} == 0 && (${#pending[@]} == 0 || SECONDS >= minutes * 60)))
 }
