@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use crate::cluster::broker::BrokerProgram;
 use crate::cluster::needs::ClusterNeeds;
 use crate::cluster::topology::Topology;
-use crate::namespace;
+use crate::{namespace, tool};
 
 #[derive(Clone, Debug)]
 pub struct DeploymentPlan {
@@ -25,6 +25,10 @@ pub struct DeploymentPlan {
 /// this machine allows none. Nothing can be downloaded afterwards.
 pub fn enter_namespaces(topology: &Topology, needs: &ClusterNeeds) -> io::Result<()> {
     if namespace::is_entered() {
+        // libfaketime leaves the files of killed processes there.
+        if needs.own_clocks && !std::env::temp_dir().starts_with("/dev/shm") {
+            tool::run(tool::find("mount").args(["-t", "tmpfs", "shm", "/dev/shm"]), "")?;
+        }
         return namespace::share_mounts();
     }
     let has_network = !topology.is_on_loopback && namespace::check_network().is_ok();

@@ -121,6 +121,12 @@ impl Volume {
         self.space.sync()
     }
 
+    /// Fails if this machine cannot create such a device.
+    pub fn check_device(&self, kind: DeviceKind) -> io::Result<()> {
+        LoopDevice::create(&self.directory.with_file_name("probe"), &self.spec.on_device(kind))?;
+        Ok(())
+    }
+
     fn require_device(&self) -> io::Result<&LoopDevice> {
         self.device.as_ref().ok_or_else(|| io::Error::other("this needs root and loop devices"))
     }

@@ -46,6 +46,13 @@ impl ScenarioSetup {
         let actual = disk.volume().file_system();
         let needed = self.file_system.unwrap_or(actual);
         require(actual == needed, &format!("this needs file-system={}", needed.name()))?;
+        if matches!(self.device, DeviceKind::LargeSectors)
+            && let Err(error) = disk.volume().check_device(self.device)
+        {
+            eprintln!("UNAVAILABLE: large sectors: {error}");
+            disk.start()?;
+            return Ok(ActiveFault::default());
+        }
         disk.volume().migrate(self.device)?;
         let is_stale = WITNESSES.iter().any(|name| disk.data.join(name).exists());
         require(!is_stale, "a clean stop has left the write buffer or the journal in use")?;
