@@ -152,8 +152,11 @@ fn a_condition_does_not_lift_the_fencing_of_a_transactional_producer() {
 
 #[test]
 fn the_transaction_after_a_conflict_may_skip_exactly_the_rejected_sequences() {
-    let (conflict, gap) = (ErrorCode::INVALID_RECORD, ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
-    for (name, version) in [("librdkafka", "2.16.0"), ("kafka-python", "3.0.0")] {
+    let conflict = ErrorCode::INVALID_RECORD;
+    for (name, version, gap) in [
+        ("librdkafka", "2.16.0", ErrorCode::UNKNOWN_PRODUCER_ID),
+        ("kafka-python", "3.0.0", ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER),
+    ] {
         let mut broker = broker_with_topic("required", &[UNVERIFIED]);
         connect_as(&mut broker, name, version);
         assert_eq!(write_in_transaction(&mut broker, 0, 99), conflict);
