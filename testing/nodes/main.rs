@@ -6,6 +6,7 @@ mod cluster;
 mod commands;
 mod durability;
 mod mock_s3;
+mod mock_server;
 mod protocol;
 mod queue_work;
 mod rest;

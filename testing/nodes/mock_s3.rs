@@ -1,7 +1,7 @@
 //! Just enough of the S3 API, on loopback, with the faults that a directory cannot have.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::Write as _;
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 
@@ -9,6 +9,8 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use parking_lot::{Mutex, MutexGuard};
 use ring::{digest, hmac};
+
+use crate::mock_server::Request;
 
 const CHECKSUM: &str = "x-amz-checksum-crc64nvme";
 
@@ -38,16 +40,6 @@ pub struct MockS3 {
     /// The settings of a node that uses it.
     pub settings: [String; 3],
     bucket: Arc<Mutex<Bucket>>,
-}
-
-struct Request {
-    method: String,
-    /// The path and the query, as they were sent.
-    target: String,
-    key: String,
-    query: String,
-    headers: BTreeMap<String, String>,
-    body: Vec<u8>,
 }
 
 /// The status, the header lines and the body.
@@ -89,21 +81,21 @@ fn has_records(key: &str) -> bool {
 }
 
 fn serve(mut stream: &TcpStream, bucket: &Mutex<Bucket>) -> Option<()> {
-    let mut reader = BufReader::new(stream);
     loop {
-        let request = read_request(&mut reader)?;
-        if request.method == "PUT" && has_records(&request.key) && bucket.lock().stalls_uploads {
+        let request = Request::read(stream).ok()?;
+        let (method, key) = (request.method(), key_of(&request));
+        if method == "PUT" && has_records(key) && bucket.lock().stalls_uploads {
             bucket.lock().stalled_count += 1;
             // It returns when the node closes the connection.
-            read_request(&mut reader);
+            let _ = Request::read(stream);
             bucket.lock().stalled_count -= 1;
             return None;
         }
-        let line = format!("{} {}", request.method, request.target);
-        if request.method == "PUT" && request.key.contains("/writers/") {
+        let line = format!("{method} {}", request.target());
+        if method == "PUT" && key.contains("/writers/") {
             bucket.lock().on_token_write.iter_mut().for_each(|hook| hook());
         }
-        let (status, headers, body) = bucket.lock().respond(request);
+        let (status, headers, body) = bucket.lock().respond(&request);
         bucket.lock().requests.push((line, body.len()));
         let head =
             format!("HTTP/1.1 {status} -\r\nContent-Length: {}\r\n{headers}\r\n", body.len());
@@ -111,55 +103,36 @@ fn serve(mut stream: &TcpStream, bucket: &Mutex<Bucket>) -> Option<()> {
     }
 }
 
-fn read_request(reader: &mut BufReader<&TcpStream>) -> Option<Request> {
-    let mut lines = reader.by_ref().lines().map_while(Result::ok).take_while(|it| !it.is_empty());
-    let first = lines.next()?;
-    let headers: BTreeMap<String, String> = lines
-        .filter_map(|line| line.split_once(": ").map(|(name, it)| (name.to_lowercase(), it.into())))
-        .collect();
-    let (method, target) = first.strip_suffix(" HTTP/1.1")?.split_once(" /b")?;
-    let (path, query) = target.split_once('?').unwrap_or((target, ""));
-    let mut body = vec![0; headers.get("content-length").map_or(0, |it| it.parse().unwrap())];
-    reader.read_exact(&mut body).ok()?;
-    let (key, query) = (path.trim_start_matches('/').to_owned(), query.replace("%2F", "/"));
-    Some(Request {
-        method: method.to_owned(),
-        target: format!("/b{target}"),
-        key,
-        query,
-        headers,
-        body,
-    })
+fn key_of(request: &Request) -> &str {
+    let path = request.target().split('?').next().unwrap();
+    path.strip_prefix("/b").expect("the bucket `b`").trim_start_matches('/')
 }
 
-impl Request {
-    /// Checks its AWS Signature Version 4; `None` if that is malformed.
-    fn is_signed_with(&self, secret: &str) -> Option<bool> {
-        let field =
-            |name: &str| self.headers["authorization"].split_once(name)?.1.split(',').next();
-        let (scope, names) = (field("Credential=")?.split_once('/')?.1, field("SignedHeaders=")?);
-        let (path, query) = self.target.split_once('?').unwrap_or((&self.target, ""));
-        let pair = |it: &str| if it.contains('=') { it.to_owned() } else { format!("{it}=") };
-        let mut query: Vec<_> = query.split('&').filter(|it| !it.is_empty()).map(pair).collect();
-        query.sort();
-        let headers = names.split(';').map(|name| format!("{name}:{}\n", self.headers[name]));
-        let canonical = [
-            self.method.as_str(),
-            path,
-            &query.join("&"),
-            &headers.collect::<String>(),
-            names,
-            &self.headers["x-amz-content-sha256"],
-        ]
-        .join("\n");
-        let hash = hex(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref());
-        let text = format!("AWS4-HMAC-SHA256\n{}\n{scope}\n{hash}", self.headers["x-amz-date"]);
-        let sign = |key: Vec<u8>, part: &str| {
-            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes()).as_ref().to_vec()
-        };
-        let key = scope.split('/').fold(format!("AWS4{secret}").into_bytes(), sign);
-        Some(hex(&sign(key, &text)) == field("Signature=")?)
-    }
+/// Checks the AWS Signature Version 4; `None` if that is malformed.
+fn is_signed_with(request: &Request, secret: &str) -> Option<bool> {
+    let field = |name: &str| request.header("authorization").split_once(name)?.1.split(',').next();
+    let (scope, names) = (field("Credential=")?.split_once('/')?.1, field("SignedHeaders=")?);
+    let (path, query) = request.target().split_once('?').unwrap_or((request.target(), ""));
+    let pair = |it: &str| if it.contains('=') { it.to_owned() } else { format!("{it}=") };
+    let mut query: Vec<_> = query.split('&').filter(|it| !it.is_empty()).map(pair).collect();
+    query.sort();
+    let headers = names.split(';').map(|name| format!("{name}:{}\n", request.header(name)));
+    let canonical = [
+        request.method(),
+        path,
+        &query.join("&"),
+        &headers.collect::<String>(),
+        names,
+        request.header("x-amz-content-sha256"),
+    ]
+    .join("\n");
+    let hash = hex(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref());
+    let text = format!("AWS4-HMAC-SHA256\n{}\n{scope}\n{hash}", request.header("x-amz-date"));
+    let sign = |key: Vec<u8>, part: &str| {
+        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes()).as_ref().to_vec()
+    };
+    let key = scope.split('/').fold(format!("AWS4{secret}").into_bytes(), sign);
+    Some(hex(&sign(key, &text)) == field("Signature=")?)
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -167,51 +140,55 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 impl Bucket {
-    fn respond(&mut self, request: Request) -> Response {
-        if !request.headers["authorization"].contains(&format!("={}/", self.key_id)) {
+    fn respond(&mut self, request: &Request) -> Response {
+        if !request.header("authorization").contains(&format!("={}/", self.key_id)) {
             return error(403, "InvalidAccessKeyId");
         }
-        if request.is_signed_with(&self.secret) != Some(true) {
+        if is_signed_with(request, &self.secret) != Some(true) {
             return error(403, "SignatureDoesNotMatch");
         }
-        match request.method.as_str() {
-            "GET" if request.key.is_empty() => self.list(&request),
-            "GET" => self.get(&request),
+        match request.method() {
+            "GET" if key_of(request).is_empty() => self.list(request),
+            "GET" => self.get(request),
             "PUT" => self.put(request),
             _ if self.rejects_deletes => error(403, "AccessDenied"),
-            _ => self.delete(&request),
+            _ => self.delete(request),
         }
     }
 
     fn get(&self, request: &Request) -> Response {
-        let Some(content) = self.objects.get(&request.key) else { return error(404, "NoSuchKey") };
-        if self.is_archived && has_records(&request.key) {
+        let Some(content) = self.objects.get(key_of(request)) else {
+            return error(404, "NoSuchKey");
+        };
+        if self.is_archived && has_records(key_of(request)) {
             return error(403, "InvalidObjectState");
         }
         let headers =
             format!("ETag: {}\r\nLast-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n", tag(content));
-        let Some(range) = request.headers.get("range") else {
+        let Some(range) = request.header("range").strip_prefix("bytes=") else {
             return (200, headers, content.clone());
         };
-        let (first, last) = range.trim_start_matches("bytes=").split_once('-').unwrap();
+        let (first, last) = range.split_once('-').unwrap();
         let (first, last): (usize, usize) = (first.parse().unwrap(), last.parse().unwrap());
         let (last, size) = (last.min(content.len() - 1), content.len());
         let headers = format!("{headers}Content-Range: bytes {first}-{last}/{size}\r\n");
         (206, headers, content[first..=last].to_vec())
     }
 
-    fn put(&mut self, Request { key, headers, mut body, .. }: Request) -> Response {
+    fn put(&mut self, request: &Request) -> Response {
+        let (key, mut body) = (key_of(request).to_owned(), request.body.clone());
+        let header = |name: &str| Some(request.header(name)).filter(|it| !it.is_empty());
         if has_records(&key) && std::mem::take(&mut self.corrupts_next_upload) {
             body[70] ^= 1;
         }
-        let confirmation = match headers.get(CHECKSUM).filter(|_| !self.ignores_checksums) {
-            Some(sent) if *sent != checksum(&body) => return error(400, "BadDigest"),
+        let confirmation = match header(CHECKSUM).filter(|_| !self.ignores_checksums) {
+            Some(sent) if sent != checksum(&body) => return error(400, "BadDigest"),
             Some(sent) => format!("{CHECKSUM}: {sent}\r\n"),
             None => String::new(),
         };
         let current = self.objects.get(&key).map(|content| tag(content));
-        if headers.contains_key("if-none-match") && current.is_some()
-            || headers.get("if-match").is_some_and(|expected| Some(expected) != current.as_ref())
+        if header("if-none-match").is_some() && current.is_some()
+            || header("if-match").is_some_and(|expected| Some(expected) != current.as_deref())
         {
             return error(412, "PreconditionFailed");
         }
@@ -231,7 +208,8 @@ impl Bucket {
     }
 
     fn list(&self, request: &Request) -> Response {
-        let prefix = request.query.split('&').find_map(|it| it.strip_prefix("prefix=")).unwrap();
+        let query = request.target().split_once('?').unwrap().1.replace("%2F", "/");
+        let prefix = query.split('&').find_map(|it| it.strip_prefix("prefix=")).unwrap();
         let entries = self.objects.iter().filter_map(|(key, content)| {
             Some(match key.strip_prefix(prefix)?.split_once('/') {
                 Some((folder, _)) => {

@@ -1,13 +1,11 @@
 //! Client metrics (KIP-714), tested against a real broker process over a raw socket: how the broker
 //! requests, stores, exposes and forwards them.
 
-use std::io::{Read, Write};
-use std::net::TcpListener;
-use std::time::Duration;
-
 use milena_harness::command::{CommandLine, assert_contains};
 use milena_harness::process::Connection;
-use milena_harness::process::broker::{Broker, CLIENT_METRICS, alter_request, software, until};
+use milena_harness::process::broker::{
+    Broker, CLIENT_METRICS, alter_request, software, until, until_some,
+};
 use milena_harness::process::cluster::{Cluster, Node};
 use milena_harness::rest_client::Rest;
 use milena_protocol::api::get_telemetry_subscriptions::{
@@ -18,6 +16,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
 use milena_protocol::record::compression::{Compression, compress};
 use serde_json::Value;
+
+use crate::mock_server::{accepting_collector, endpoint_setting};
 
 /// The push interval of these subscriptions, which is the minimum.
 const INTERVAL: (&str, &str) = ("interval.ms", "100");
@@ -145,36 +145,20 @@ fn any_broker_takes_the_metrics_of_a_client() {
 /// The collector also learns which client the metrics are from.
 #[test]
 fn a_collector_gets_what_clients_send() {
-    let collector = TcpListener::bind("127.0.0.1:0").unwrap();
-    let endpoint = format!("milena.otlp.endpoint=http://{}", collector.local_addr().unwrap());
-    let broker = Broker::start(&[&endpoint]);
+    let collector = accepting_collector();
+    let broker = Broker::start(&[&endpoint_setting(&collector)]);
     let mut connection = broker.process.connect();
     let requested = subscription(&mut connection, Uuid::ZERO);
     let id = (requested.client_instance_id, requested.subscription_id);
     assert_eq!(push(&mut connection, id, Compression::None, gauge(LATENCY, 1.0)), ErrorCode::NONE);
-    let message = loop {
-        // The broker sends its own metrics, too, as JSON.
-        let (mut stream, _) = collector.accept().unwrap();
-        let mut message = Vec::new();
-        let mut part = [0; 4096];
-        let end = requested.client_instance_id.to_string();
-        // The timeout finds the end of a request, so it begins with the first byte.
-        let _ = stream.peek(&mut part);
-        stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
-        while let Ok(count @ 1..) = stream.read(&mut part) {
-            message.extend_from_slice(&part[..count]);
-            if String::from_utf8_lossy(&message).contains(&end) {
-                break;
-            }
-        }
-        let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
-        let message = String::from_utf8_lossy(&message).into_owned();
-        if message.contains(&end) {
-            break message;
-        }
-    };
-    assert!(message.starts_with("POST /v1/metrics "), "{message}");
-    assert_contains(&message, &["x-protobuf"]);
+    // The broker sends its own metrics, too, as JSON.
+    let client = requested.client_instance_id.to_string();
+    let request = until_some("the client's metrics", || {
+        let mut requests = collector.requests().into_iter();
+        requests.find(|it| String::from_utf8_lossy(&it.body).contains(&client))
+    });
+    assert!(request.head.starts_with("POST /v1/metrics "), "{}", request.head);
+    assert_contains(&request.head, &["x-protobuf"]);
 }
 
 #[test]

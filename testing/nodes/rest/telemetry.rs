@@ -1,51 +1,30 @@
 //! What an OpenTelemetry collector receives from a broker.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpListener;
-
-use milena_harness::process::broker::{Broker, produce_request};
+use milena_harness::process::broker::{Broker, produce_request, until_some};
 use milena_harness::process::cluster::topic;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::record::{BatchBuilder, BatchOptions};
 use serde_json::Value;
 
-/// A collector that accepts everything.
-struct Collector(TcpListener);
+use crate::mock_server::{MockServer, accepting_collector, endpoint_setting};
 
-impl Collector {
-    fn message_to(&self, path: &str) -> Value {
-        loop {
-            let (stream, _) = self.0.accept().unwrap();
-            let mut reader = BufReader::new(&stream);
-            let (mut head, mut length) = (String::new(), 0);
-            while !head.ends_with("\r\n\r\n") {
-                let start = head.len();
-                reader.read_line(&mut head).unwrap();
-                if let Some(found) = head[start..].strip_prefix("Content-Length: ") {
-                    length = found.trim().parse().unwrap();
-                }
-            }
-            let mut body = vec![0; length];
-            reader.read_exact(&mut body).unwrap();
-            let response = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}";
-            (&stream).write_all(response).unwrap();
-            if head.starts_with(&format!("POST {path} ")) {
-                return serde_json::from_slice(&body).unwrap();
-            }
-        }
-    }
+fn messages_to(collector: &MockServer, path: &str) -> Vec<Value> {
+    let mut requests = collector.requests();
+    requests.retain(|it| it.method() == "POST" && it.target() == path);
+    requests.iter().map(|it| serde_json::from_slice(&it.body).unwrap()).collect()
+}
 
-    /// Receives spans until there is one with this name, and returns all of them.
-    fn spans_until(&self, name: &str) -> Vec<Value> {
+/// Waits for a span with this name, and returns all spans.
+fn spans_until(collector: &MockServer, name: &str) -> Vec<Value> {
+    until_some(name, || {
         let mut spans: Vec<Value> = Vec::new();
-        while !spans.iter().any(|span| span["name"] == name) {
-            let message = self.message_to("/v1/traces");
+        for message in messages_to(collector, "/v1/traces") {
             let new = &message["resourceSpans"][0]["scopeSpans"][0]["spans"];
             spans.extend(new.as_array().unwrap().iter().cloned());
         }
-        spans
-    }
+        spans.iter().any(|span| span["name"] == name).then_some(spans)
+    })
 }
 
 /// Returns the names of a span's stages.
@@ -58,12 +37,12 @@ fn stages<'a>(spans: &'a [Value], name: &str) -> Vec<&'a str> {
 /// The stages show where a slow request spent its time.
 #[test]
 fn the_spans_of_requests_have_their_stages() {
-    let collector = Collector(TcpListener::bind("127.0.0.1:0").unwrap());
-    let endpoint = format!("milena.otlp.endpoint=http://{}", collector.0.local_addr().unwrap());
-    let mut broker = Broker::start(&[&endpoint, "milena.traces.sample.ratio=1"]);
+    let collector = accepting_collector();
+    let mut broker =
+        Broker::start(&[&endpoint_setting(&collector), "milena.traces.sample.ratio=1"]);
     assert_eq!(broker.create("orders", &[]), ErrorCode::NONE);
     broker.fetch("orders", 0);
-    let spans = collector.spans_until("Fetch");
+    let spans = spans_until(&collector, "Fetch");
     let decided = ["decide", "commit and take effect", "send the answer"];
     assert_eq!(stages(&spans, "CreateTopics"), decided);
     let fetched = stages(&spans, "Fetch");
@@ -76,10 +55,10 @@ fn the_spans_of_requests_have_their_stages() {
 /// The broker appears in its clients' traces and in dashboards fed by OTLP.
 #[test]
 fn a_collector_gets_metrics_and_the_spans_of_a_producers_trace() {
-    let collector = Collector(TcpListener::bind("127.0.0.1:0").unwrap());
-    let endpoint = format!("milena.otlp.endpoint=http://{}", collector.0.local_addr().unwrap());
-    let mut broker = Broker::start(&[&endpoint]);
-    let metrics = collector.message_to("/v1/metrics").to_string();
+    let collector = accepting_collector();
+    let mut broker = Broker::start(&[&endpoint_setting(&collector)]);
+    let metrics =
+        until_some("metrics", || messages_to(&collector, "/v1/metrics").pop()).to_string();
     assert!(metrics.contains("kafka_server_replicamanager_leadercount"), "{metrics}");
     assert!(!metrics.contains("null"), "a collector refuses the whole message: {metrics}");
 
@@ -96,7 +75,7 @@ fn a_collector_gets_metrics_and_the_spans_of_a_producers_trace() {
     assert_eq!(response.partition_responses[0].error_code, ErrorCode::NONE);
     let records = broker.fetch("orders", 0).records;
     assert!(records.is_some_and(|records| !records.0.is_empty()));
-    let spans = collector.spans_until("deliver orders");
+    let spans = spans_until(&collector, "deliver orders");
     for name in ["publish orders", "deliver orders"] {
         let found = spans.iter().find(|found| found["name"] == name).unwrap();
         assert_eq!((&found["traceId"], &found["parentSpanId"]), (&trace.into(), &span.into()));

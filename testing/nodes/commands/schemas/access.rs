@@ -1,11 +1,6 @@
 //! How commands find the registry, and with which credentials.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
-use std::process::Command;
-
-use milena_harness::command::{CommandLine, assert_exit, joining, stderr, stdout, succeeded};
-use milena_harness::milena;
+use milena_harness::command::{CommandLine, assert_exit, milena_line, stderr, stdout, succeeded};
 use milena_harness::process::Process;
 use milena_harness::process::broker::until;
 use milena_harness::process::secure_node::SecureNode;
@@ -13,6 +8,7 @@ use milena_harness::process::shell::Shell;
 use milena_harness::registry_client::REGISTRY;
 
 use super::fixture::{ORDER, start};
+use crate::mock_server::{MockServer, response};
 
 #[test]
 fn a_consumer_decodes_with_the_permissions_for_its_topic_alone() {
@@ -47,33 +43,24 @@ fn a_secure_cluster_needs_no_further_credentials() {
 #[test]
 fn another_broker_than_the_bootstrap_one_may_have_the_listener() {
     let directory = tempfile::tempdir().unwrap();
-    let first = Process::launch(Command::new(milena()), &directory.path().join("1"), &[]);
+    let first = Process::start(&directory.path().join("1"), &[]);
     first.assert_fails("schema list", &["milena.schema.registry.listeners", "--schema-registry"]);
-    let _second =
-        Process::launch(joining(&first.address), &directory.path().join("2"), &[REGISTRY]);
+    let _second = Process::join(&first.address, &directory.path().join("2"), &[REGISTRY]);
     until("the second broker is found", || first.succeeds("schema list"));
     first.run_with_input("schema register t-value", ORDER);
 }
 
 /// Runs `schema list` against a server that denies it. Returns the request's head and the error.
 fn denied_request(properties: impl Fn(&str) -> String) -> (String, String) {
-    let server = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", server.local_addr().unwrap());
+    let body = r#"{"error_code": 401, "message": "wrong password hush"}"#;
+    let server = MockServer::start(None, move |_, _| response(401, &[], body));
+    let url = server.url("");
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, properties(&url)).unwrap();
-    let serving = std::thread::spawn(move || {
-        let (mut stream, _) = server.accept().unwrap();
-        let lines = BufReader::new(&stream).lines().map(Result::unwrap);
-        let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-        let body = r#"{"error_code": 401, "message": "wrong password hush"}"#;
-        write!(stream, "HTTP/1.1 401 No\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
-        head.join("\n").to_ascii_lowercase()
-    });
-    let mut command = Command::new(milena());
-    command.args(["schema", "list", "--schema-registry", &url, "--command-config"]);
+    let mut command = milena_line(&format!("schema list --schema-registry {url} --command-config"));
     let error = stderr(&command.arg(file.path()).output().unwrap());
     assert!(error.contains("status 401"), "{error}");
-    (serving.join().unwrap(), error)
+    (server.requests()[0].head.to_ascii_lowercase(), error)
 }
 
 #[test]

@@ -10,7 +10,7 @@ use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
 use milena_protocol::error_code::ErrorCode;
 use serde_json::json;
 
-use super::mock_server::Certificates;
+use crate::mock_server::Certificates;
 use crate::security::revocation::issuers::{self, tomorrow};
 
 /// A key set with one new key, and a token that this key has signed.

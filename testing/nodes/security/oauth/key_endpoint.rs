@@ -8,7 +8,7 @@ use milena_harness::process::broker::until;
 use parking_lot::Mutex;
 
 use super::identity_provider::{OAuthBroker, SigningKey, is_served, jaas_config};
-use super::mock_server::{
+use crate::mock_server::{
     Certificates, MockServer, REMOTE_HOST, Request, gzip_response, milena, redirect, response,
 };
 

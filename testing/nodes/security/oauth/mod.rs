@@ -2,7 +2,6 @@
 
 mod identity_provider;
 mod key_endpoint;
-mod mock_server;
 mod otlp_export;
 mod otlp_logs;
 mod schema_registry;

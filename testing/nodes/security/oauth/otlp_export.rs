@@ -14,7 +14,7 @@ use milena_harness::process::{Process, add_serve_arguments};
 use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::otlp::read_points;
 
-use super::mock_server::{Certificates, MockServer, milena, response};
+use crate::mock_server::{Certificates, MockServer, endpoint_setting, milena, response};
 
 /// A broker whose log is kept, with warnings.
 struct LoggingBroker {
@@ -33,10 +33,6 @@ impl LoggingBroker {
     fn await_log(&self, text: &str) -> String {
         until_some(text, || Some(self.node.stderr()).filter(|log| log.contains(text)))
     }
-}
-
-fn endpoint_setting(collector: &MockServer) -> String {
-    format!("milena.otlp.endpoint={}", collector.url(""))
 }
 
 fn contains(bytes: &[u8], text: &str) -> bool {

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use milena_auth::sasl::plain;
 use milena_harness::background::Background;
-use milena_harness::process::broker::{alter, create, until, until_some};
+use milena_harness::process::broker::{BROKER_LOGGER, alter, create, until, until_some};
 use milena_harness::process::{Connection, Process, add_serve_arguments};
 use milena_harness::rest_client::metric;
 use milena_harness::settings::{HTTP, PLAIN_USERS, SASL_LISTENERS};
@@ -17,21 +17,11 @@ use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
 use milena_protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
-use super::mock_server::{MockServer, milena, response};
+use crate::mock_server::{MockServer, accepting_collector, endpoint_setting, milena, response};
 
 const AUDIT: &str = "milena.otlp.logs=audit";
 const NODE: &str = "milena.otlp.logs=node";
 const BOTH: &str = "milena.otlp.logs=node,audit";
-/// The resource type of log levels.
-const BROKER_LOGGER: i8 = 8;
-
-fn accepting_collector() -> MockServer {
-    MockServer::start(None, |_, _| response(200, &[], "{}"))
-}
-
-fn endpoint_setting(collector: &MockServer) -> String {
-    format!("milena.otlp.endpoint={}", collector.url(""))
-}
 
 /// Starts a node at a log level.
 fn start_logging(

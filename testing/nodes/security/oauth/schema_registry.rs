@@ -11,7 +11,7 @@ use milena_harness::rest_client::Rest;
 use milena_harness::settings::AUTHORIZER;
 use serde_json::json;
 
-use super::mock_server::{Certificates, MockServer, Request, milena, redirect, response};
+use crate::mock_server::{Certificates, MockServer, Request, milena, redirect, response};
 
 const RECORDS: &str = "/console/topics/orders/records";
 const DECODED: &str = "{&quot;item&quot;:&quot;tea&quot;}";

@@ -7,7 +7,7 @@ use milena_harness::command::stderr;
 use serde_json::json;
 
 use super::identity_provider::{OAuthBroker, SigningKey, jaas_config};
-use super::mock_server::{Certificates, MockServer, Request, milena, redirect, response};
+use crate::mock_server::{Certificates, MockServer, Request, milena, redirect, response};
 
 /// `app:hidden` in base64.
 const CREDENTIALS: &str = "YXBwOmhpZGRlbg==";

@@ -71,11 +71,15 @@ impl Certificates {
 
 #[derive(Clone, Debug)]
 pub struct Request {
-    head: String,
+    pub head: String,
     pub body: Vec<u8>,
 }
 
 impl Request {
+    pub fn method(&self) -> &str {
+        self.head.split(' ').next().unwrap()
+    }
+
     /// The path, or the host and port of a `CONNECT`.
     pub fn target(&self) -> &str {
         self.head.split(' ').nth(1).unwrap()
@@ -87,7 +91,7 @@ impl Request {
         headers.find(|(other, _)| other.eq_ignore_ascii_case(name)).map_or("", |(_, value)| value)
     }
 
-    fn read(stream: impl Read) -> io::Result<Self> {
+    pub fn read(stream: impl Read) -> io::Result<Self> {
         let mut reader = BufReader::new(stream);
         let mut request = Self { head: String::new(), body: Vec::new() };
         while !request.head.ends_with("\r\n\r\n") {
@@ -192,6 +196,15 @@ impl MockServer {
         until("the server gets its requests", || self.requests.lock().len() >= count);
         self.requests()
     }
+}
+
+/// Starts an OpenTelemetry collector that accepts everything.
+pub fn accepting_collector() -> MockServer {
+    MockServer::start(None, |_, _| response(200, &[], "{}"))
+}
+
+pub fn endpoint_setting(collector: &MockServer) -> String {
+    format!("milena.otlp.endpoint={}", collector.url(""))
 }
 
 fn serve(
