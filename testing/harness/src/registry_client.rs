@@ -1,13 +1,11 @@
 //! Requests to a node's schema registry.
 
-use std::io::Write;
 use std::net::TcpStream;
 
 use serde_json::{Value, json};
 
-use crate::poll::TIMEOUT;
 use crate::process::Process;
-use crate::rest_client::Reply;
+use crate::rest_client::{Reply, send_to};
 
 /// The setting for a listener on a free port.
 pub const REGISTRY: &str = "milena.schema.registry.listeners=http://127.0.0.1:0";
@@ -16,14 +14,7 @@ const USUAL_HEADERS: &str =
 
 /// Sends `METHOD PATH` with these header lines only, without reading the response.
 pub fn send_raw(node: &Process, headers: &str, line: &str, body: &[u8]) -> TcpStream {
-    let mut stream = TcpStream::connect(&node.listeners["SCHEMAS"]).expect("the node listens");
-    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
-    let length = body.len();
-    let head = format!(
-        "{line} HTTP/1.1\r\nConnection: close\r\n{headers}Content-Length: {length}\r\n\r\n"
-    );
-    stream.write_all(&[head.as_bytes(), body].concat()).expect("it is read");
-    stream
+    send_to(&node.listeners["SCHEMAS"], line, headers, body)
 }
 
 /// Sends `METHOD PATH` with further header lines. Returns the JSON of the response or the error.

@@ -11,7 +11,7 @@ use milena_zookeeper::wire::{
 };
 
 use crate::poll::{TIMEOUT, until};
-use crate::process::Process;
+use crate::process::{Process, read_frame};
 
 /// The setting for a listener on a free port.
 pub const LISTENER: &str = "milena.zookeeper.listeners=127.0.0.1:0";
@@ -88,7 +88,7 @@ impl ZooKeeperConnection {
         };
         request.encode(&mut out);
         stream.write_all(&out).ok()?;
-        let frame = read_frame(&mut stream)?;
+        let frame = read_frame(&mut stream).ok()?;
         let session = ConnectResponse::decode(&frame).unwrap();
         Some(Self { stream, session, last_zxid, events: Vec::new(), frame })
     }
@@ -104,7 +104,7 @@ impl ZooKeeperConnection {
     /// yields `ConnectionLoss`.
     pub fn receive(&mut self, opcode: Opcode) -> Result<Response<'_>, ErrorCode> {
         loop {
-            self.frame = read_frame(&mut self.stream).ok_or(ErrorCode::ConnectionLoss)?;
+            self.frame = read_frame(&mut self.stream).map_err(|_| ErrorCode::ConnectionLoss)?;
             let (header, body) = ResponseHeader::decode(&self.frame).unwrap();
             if header.xid != EVENT_XID {
                 break;
@@ -143,12 +143,4 @@ impl ZooKeeperConnection {
             other => panic!("a response without a stat: {other:?}"),
         }
     }
-}
-
-fn read_frame(stream: &mut dyn Read) -> Option<Vec<u8>> {
-    let mut length = [0; 4];
-    stream.read_exact(&mut length).ok()?;
-    let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-    stream.read_exact(&mut frame).ok()?;
-    Some(frame)
 }

@@ -2,12 +2,12 @@
 
 use std::process::Command;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use milena_harness::milena;
 use milena_harness::process::broker::until;
 use milena_harness::rest_client::{Reply, Rest};
 use milena_harness::settings::AUTHORIZER;
+
+use super::login::basic_auth;
 
 const SETTINGS: [&str; 4] = [
     AUTHORIZER,
@@ -25,7 +25,7 @@ const QUOTA: &str = "user=bob&limit=producer_byte_rate&value=1000000";
 
 fn start_as(user: &str) -> Rest {
     let mut rest = Rest::launch(Command::new(milena()), &SETTINGS);
-    rest.login = format!("Authorization: Basic {}\r\n", BASE64.encode(format!("{user}:secret")));
+    rest.login = basic_auth(user, "secret");
     rest
 }
 

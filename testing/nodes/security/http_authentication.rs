@@ -18,6 +18,8 @@ use milena_harness::rest_client::{Reply, Rest, call_as};
 use milena_harness::settings::{AUTHORIZER, HTTP, SASL_LISTENERS};
 use serde_json::json;
 
+use super::login::basic_auth;
+
 const SUPER_USERS: &str = "super.users=User:ANONYMOUS;User:admin";
 const REQUIRED: &str = "http.authentication=required";
 const USERS: &str = "listener.name.http.plain.sasl.jaas.config=\
@@ -77,14 +79,8 @@ fn launch(settings: &[&str]) -> Rest {
     Rest::launch(Command::new(milena()), settings)
 }
 
-/// Builds the header that authenticates a user.
-fn login(user: &str, password: &str) -> String {
-    let credentials = BASE64.encode(format!("{user}:{password}"));
-    format!("Authorization: Basic {credentials}\r\n")
-}
-
 fn log_in(rest: &mut Rest, user: &str, password: &str) {
-    rest.login = login(user, password);
+    rest.login = basic_auth(user, password);
 }
 
 fn get(rest: &Rest, path: &str) -> Reply {
@@ -312,7 +308,7 @@ fn history_omits_what_the_protocol_would_deny() {
 #[test]
 fn permissions_hold_for_what_other_nodes_do() {
     let cluster = Cluster::start(3, &[HTTP, AUTHORIZER, SUPER_USERS, USERS]);
-    let (admin, alice) = (login("admin", "canary1"), login("alice", "canary2"));
+    let (admin, alice) = (basic_auth("admin", "canary1"), basic_auth("alice", "canary2"));
     let first = cluster.up().next().unwrap();
     let clusters = call_as(&admin, first, "GET", "/v3/clusters", "").json();
     let id = clusters["data"][0]["cluster_id"].as_str().unwrap();

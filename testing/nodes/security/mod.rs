@@ -8,6 +8,7 @@ mod cluster_encryption;
 mod console_access;
 mod delegation_tokens;
 mod http_authentication;
+mod login;
 mod node_connections;
 mod nodes;
 mod oauth;

@@ -6,10 +6,11 @@ use milena_harness::process::broker::Broker;
 use milena_harness::process::{Connection, moment};
 use milena_harness::settings::{PLAIN_USERS, SASL_LISTENERS};
 use milena_protocol::api::api_versions::ApiVersionsRequest;
-use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::api::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use milena_protocol::api::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use milena_protocol::error_code::ErrorCode;
+
+use super::login::is_served;
 
 /// Starts a broker with users alice and bob, whose password is `pw`.
 fn broker(settings: &[&str]) -> Broker {
@@ -28,11 +29,6 @@ fn message(text: &'static str) -> SaslAuthenticateRequest {
 fn log_in(connection: &mut Connection, login: &'static str) -> SaslAuthenticateResponse {
     assert_eq!(choose(connection, "PLAIN").error_code, ErrorCode::NONE);
     connection.ask(&message(login), 2)
-}
-
-fn is_served(connection: &mut Connection) -> bool {
-    connection.send(&MetadataRequest::default(), 12);
-    connection.frame().is_some()
 }
 
 /// Kafka's clients can authenticate, and are served afterwards.

@@ -1,13 +1,13 @@
 //! Authentication, ACLs and the audit log of the built-in schema registry.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use milena_harness::command::{CommandLine, stdout};
 use milena_harness::process::broker::until;
 use milena_harness::registry_client::{REGISTRY, call, call_as, schema};
-use milena_harness::rest_client::Rest;
+use milena_harness::rest_client::{Reply, Rest, send_http};
 use milena_harness::settings::AUTHORIZER;
 use serde_json::{Value, json};
+
+use super::login::basic_auth;
 
 const SUPER_USERS: &str = "super.users=User:ANONYMOUS;User:admin";
 const USERS: &str = "listener.name.http.plain.sasl.jaas.config=\
@@ -21,10 +21,8 @@ fn the_acls_of_a_topic_apply_to_its_subjects_and_are_audited() {
     let node = &rest.process;
     node.run("acl add writer --producer --topic orders");
     node.run("acl add reader --consumer --topic orders --group readers");
-    let send = |user: &str, line: &str, body: Value| {
-        let login = format!("Authorization: Basic {}\r\n", BASE64.encode(format!("{user}:pw")));
-        call_as(&login, node, line, &body)
-    };
+    let send =
+        |user: &str, line: &str, body: Value| call_as(&basic_auth(user, "pw"), node, line, &body);
     for path in ["/subjects", "/readyz"] {
         assert!(call(node, &format!("GET {path}"))["error_code"].is_u64(), "{path}");
     }
@@ -53,16 +51,15 @@ fn the_acls_of_a_topic_apply_to_its_subjects_and_are_audited() {
 
 #[test]
 fn an_empty_user_and_password_are_no_credentials() {
-    let subjects = |rest: &Rest, login: &str| {
-        let header = format!("Authorization: Basic {}\r\n", BASE64.encode(login));
-        call_as(&header, &rest.process, "GET /subjects", &Value::Null)
+    let subjects = |rest: &Rest, password: &str| {
+        call_as(&basic_auth("", password), &rest.process, "GET /subjects", &Value::Null)
     };
     let open = Rest::start_with(&[REGISTRY]);
-    assert_eq!(subjects(&open, ":"), json!([]));
-    assert_eq!(subjects(&open, ":pw")["error_code"], 401);
+    assert_eq!(subjects(&open, ""), json!([]));
+    assert_eq!(subjects(&open, "pw")["error_code"], 401);
     let settings = [REGISTRY, AUTHORIZER, SUPER_USERS, USERS];
     let secured = Rest::launch(std::process::Command::new(milena_harness::milena()), &settings);
-    assert_eq!(subjects(&secured, ":")["error_code"], 401);
+    assert_eq!(subjects(&secured, "")["error_code"], 401);
 }
 
 #[test]
@@ -99,11 +96,6 @@ fn the_schemas_of_another_registry_need_the_permission_to_read_its_topic() {
 }
 
 fn page_for_reader(rest: &Rest, path: &str) -> String {
-    let request = format!(
-        "GET /console/{path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\
-         Authorization: Basic {}\r\n\r\n",
-        rest.address,
-        BASE64.encode("reader:pw")
-    );
-    rest.raw(request.as_bytes()).body
+    let (login, path) = (basic_auth("reader", "pw"), format!("/console/{path}"));
+    Reply::read(send_http(&rest.process, &login, ("GET", &path), "")).body
 }

@@ -5,8 +5,6 @@ use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use milena_auth::sasl::scram::{ScramClient, ScramMechanism};
 use milena_harness::command::{CommandLine, assert_contains, failed};
 use milena_harness::milena;
@@ -16,8 +14,9 @@ use milena_harness::process::{Process, serve};
 use milena_harness::rest_client::{http_get, send_http};
 use milena_harness::settings::{HTTP, SASL_LISTENERS};
 use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
-use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
 use serde_json::{Value, json};
+
+use super::login::{basic_auth, connect_sasl};
 
 #[test]
 fn users_are_added_changed_and_removed() {
@@ -195,10 +194,8 @@ fn a_token_logs_in_until_it_expires() {
 #[test]
 fn an_idle_connection_closes_when_its_user_is_removed() {
     let fixture = LoginFixture::start();
-    let mut connection = fixture.broker.connect_by("SASL_PLAINTEXT");
     let mechanism = ScramMechanism::Sha512;
-    let handshake = SaslHandshakeRequest { mechanism: mechanism.name().into() };
-    assert!(connection.ask(&handshake, 1).error_code.is_none());
+    let mut connection = connect_sasl(&fixture.broker, mechanism.name());
     let mut say = |message: Vec<u8>| {
         connection.ask(&SaslAuthenticateRequest { auth_bytes: message.into() }, 2)
     };
@@ -215,8 +212,7 @@ fn a_stream_over_http_ends_when_its_user_is_removed() {
     let fixture = LoginFixture::start();
     let broker = &fixture.broker;
     broker.run("topic create orders");
-    let password = BASE64.encode(format!("alice:{}", LoginFixture::PASSWORD));
-    let login = format!("Authorization: Basic {password}\r\n");
+    let login = basic_auth("alice", LoginFixture::PASSWORD);
     let cluster = describe(&mut broker.connect()).cluster_id;
     let path = format!("/v3/clusters/{cluster}/topics/orders/partitions/0/records:stream");
     let mut records = send_http(broker, &login, ("GET", &path), "");

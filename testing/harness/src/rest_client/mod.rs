@@ -120,15 +120,20 @@ pub fn send_http(
     (method, path): (&str, &str),
     body: &str,
 ) -> TcpStream {
-    let address = process.http.clone().expect("a node that serves HTTP");
-    let mut stream = TcpStream::connect(&address).expect("the node listens");
+    let address = process.http.as_ref().expect("a node that serves HTTP");
+    let headers = format!("Host: {address}\r\n{headers}Content-Type: application/json\r\n");
+    send_to(address, &format!("{method} {path}"), &headers, body.as_bytes())
+}
+
+/// Sends `METHOD PATH` with these header lines only, without reading the response.
+pub fn send_to(address: &str, line: &str, headers: &str, body: &[u8]) -> TcpStream {
+    let mut stream = TcpStream::connect(address).expect("the node listens");
     stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    let length = body.len();
     let head = format!(
-        "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{headers}\
-         Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
-        body.len()
+        "{line} HTTP/1.1\r\nConnection: close\r\n{headers}Content-Length: {length}\r\n\r\n"
     );
-    stream.write_all(&[head.as_bytes(), body.as_bytes()].concat()).expect("it is read");
+    stream.write_all(&[head.as_bytes(), body].concat()).expect("it is read");
     stream
 }
 

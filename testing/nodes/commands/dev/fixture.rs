@@ -1,16 +1,13 @@
 //! A running `milena dev`, with a `TMPDIR` of its own.
 
 use std::fs;
-use std::io::Write as _;
-use std::net::TcpStream;
 use std::process::Command;
 
-use milena_harness::TIMEOUT;
 use milena_harness::background::Background;
 use milena_harness::command::{CommandLine, milena_at, milena_line};
 use milena_harness::process::Connection;
 use milena_harness::process::broker::until_some;
-use milena_harness::rest_client::Reply;
+use milena_harness::rest_client::{Reply, send_to};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -86,10 +83,6 @@ impl CommandLine for Dev {
 
 /// Sends a request to the server of a URL.
 pub fn http(url: &str, request: &str, headers: &str, body: &str) -> Reply {
-    let mut stream = TcpStream::connect(url.split('/').nth(2).unwrap()).unwrap();
-    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-    let length = body.len();
-    let head = format!("{request} HTTP/1.1\r\n{headers}\r\nContent-Length: {length}");
-    stream.write_all(format!("{head}\r\nConnection: close\r\n\r\n{body}").as_bytes()).unwrap();
-    Reply::read(stream)
+    let address = url.split('/').nth(2).unwrap();
+    Reply::read(send_to(address, request, &format!("{headers}\r\n"), body.as_bytes()))
 }

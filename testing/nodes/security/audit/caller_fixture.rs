@@ -1,22 +1,20 @@
 //! Nodes with ACLs and an audit topic. Anonymous clients are super users; `alice` and `bob`
 //! authenticate with [`PASSWORD`], over HTTP and SASL.
 
-use std::io::Write as _;
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use milena_auth::sasl::plain;
 use milena_harness::command::{CommandLine, joining};
+use milena_harness::milena;
 use milena_harness::process::broker::{until, until_some};
 use milena_harness::process::{Connection, Process};
-use milena_harness::rest_client::Reply;
+use milena_harness::rest_client::{Reply, send_to};
 use milena_harness::settings::{ANONYMOUS_ADMIN, AUTHORIZER, HTTP, SASL_LISTENERS};
-use milena_harness::{TIMEOUT, milena};
 use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
-use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
 use serde_json::{Value, json};
+
+use crate::security::login::{basic_auth, connect_sasl};
 
 pub const PASSWORD: &str = "canary-password";
 /// The user name that sends no credentials.
@@ -77,23 +75,13 @@ impl AuditedNode {
     /// Sends a request without reading the response. Console paths get a form, others JSON.
     pub fn send(&self, login: (&str, &str), method: &str, path: &str, body: &str) -> TcpStream {
         let address = self.process.http.as_ref().unwrap();
-        let mut stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        let authorization = match login {
-            (ADMIN, _) => String::new(),
-            (user, password) => {
-                format!("Authorization: Basic {}\r\n", BASE64.encode(format!("{user}:{password}")))
-            }
-        };
+        let login = if login.0 == ADMIN { String::new() } else { basic_auth(login.0, login.1) };
         let media = if path.starts_with("/console") { "x-www-form-urlencoded" } else { "json" };
-        let request = format!(
-            "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{authorization}\
-             Sec-Fetch-Site: same-origin\r\nContent-Type: application/{media}\r\n\
-             Content-Length: {}\r\n\r\n{body}",
-            body.len()
+        let headers = format!(
+            "Host: {address}\r\n{login}Sec-Fetch-Site: same-origin\r\n\
+             Content-Type: application/{media}\r\n"
         );
-        stream.write_all(request.as_bytes()).unwrap();
-        stream
+        send_to(address, &format!("{method} {path}"), &headers, body.as_bytes())
     }
 
     pub fn call(&self, user: &str, method: &str, path: &str, body: &str) -> Reply {
@@ -153,9 +141,7 @@ impl AuditedNode {
 
     /// Sends the first message of a SASL mechanism, without reading the response.
     pub fn begin_sasl(&self, mechanism: &str, message: Vec<u8>) -> Connection {
-        let mut connection = self.process.connect_by("SASL_PLAINTEXT");
-        let handshake = SaslHandshakeRequest { mechanism: mechanism.into() };
-        assert!(connection.ask(&handshake, 1).error_code.is_none());
+        let mut connection = connect_sasl(&self.process, mechanism);
         connection.send(&SaslAuthenticateRequest { auth_bytes: message.into() }, 2);
         connection
     }

@@ -4,13 +4,12 @@ use std::process::Command;
 
 use milena_harness::process::{Connection, Process};
 use milena_harness::settings::SASL_LISTENERS;
-use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
-use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
 use milena_protocol::error_code::ErrorCode;
 use serde_json::json;
 
 use crate::mock_server::Certificates;
+use crate::security::login::{connect_sasl, is_served};
 use crate::security::revocation::issuers::{self, tomorrow};
 
 /// A key set with one new key, and a token that this key has signed.
@@ -62,9 +61,7 @@ impl OAuthBroker {
 
     /// An authenticated connection; `None` if the token is rejected.
     pub fn authenticate(&self, token: &str) -> Option<Connection> {
-        let mut connection = self.process.connect_by("SASL_PLAINTEXT");
-        let handshake = SaslHandshakeRequest { mechanism: "OAUTHBEARER".into() };
-        assert_eq!(connection.ask(&handshake, 1).error_code, ErrorCode::NONE);
+        let mut connection = connect_sasl(&self.process, "OAUTHBEARER");
         let auth_bytes = Vec::from(format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}")).into();
         let response = connection.ask(&SaslAuthenticateRequest { auth_bytes }, 2);
         (response.error_code == ErrorCode::NONE && response.auth_bytes.is_empty())
@@ -74,9 +71,4 @@ impl OAuthBroker {
     pub fn accepts(&self, token: &str) -> bool {
         self.authenticate(token).is_some_and(|mut connection| is_served(&mut connection))
     }
-}
-
-pub fn is_served(connection: &mut Connection) -> bool {
-    connection.send(&MetadataRequest::default(), 12);
-    connection.frame().is_some()
 }

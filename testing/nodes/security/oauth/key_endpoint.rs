@@ -7,10 +7,11 @@ use milena_auth::tls::ClientAuth;
 use milena_harness::process::broker::until;
 use parking_lot::Mutex;
 
-use super::identity_provider::{OAuthBroker, SigningKey, is_served, jaas_config};
+use super::identity_provider::{OAuthBroker, SigningKey, jaas_config};
 use crate::mock_server::{
     Certificates, MockServer, REMOTE_HOST, Request, gzip_response, milena, redirect, response,
 };
+use crate::security::login::is_served;
 
 const FAST_REFRESH: &str = "sasl.oauthbearer.jwks.endpoint.refresh.ms=100";
 

@@ -13,11 +13,11 @@ use milena_harness::rest_client::metric;
 use milena_harness::settings::{HTTP, PLAIN_USERS, SASL_LISTENERS};
 use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
-use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
 use milena_protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
 use crate::mock_server::{MockServer, accepting_collector, endpoint_setting, milena, response};
+use crate::security::login::connect_sasl;
 
 const AUDIT: &str = "milena.otlp.logs=audit";
 const NODE: &str = "milena.otlp.logs=node";
@@ -167,9 +167,7 @@ fn audit_events_are_exported_at_any_level_with_their_trace_and_without_secrets()
     });
     assert_eq!((&event["traceId"], &event["spanId"]), (&span["traceId"], &span["spanId"]));
 
-    let mut connection = broker.connect_by("SASL_PLAINTEXT");
-    let handshake = SaslHandshakeRequest { mechanism: "PLAIN".into() };
-    assert_eq!(connection.ask(&handshake, 1).error_code, ErrorCode::NONE);
+    let mut connection = connect_sasl(&broker, "PLAIN");
     let auth_bytes = plain::login("mallory", "hunter2").into();
     connection.send(&SaslAuthenticateRequest { auth_bytes }, 2);
     let failure = await_record(&collector, "milena.audit.authentication_failed");

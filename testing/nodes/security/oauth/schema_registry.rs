@@ -12,6 +12,7 @@ use milena_harness::settings::AUTHORIZER;
 use serde_json::json;
 
 use crate::mock_server::{Certificates, MockServer, Request, milena, redirect, response};
+use crate::security::login::basic_auth;
 
 const RECORDS: &str = "/console/topics/orders/records";
 const DECODED: &str = "{&quot;item&quot;:&quot;tea&quot;}";
@@ -109,7 +110,6 @@ fn a_registry_that_hangs_is_given_up_for_the_next() {
 #[test]
 fn the_registry_is_used_only_for_users_who_may_read_schemas() {
     let registry = MockServer::start(None, respond);
-    let login = |user| format!("Authorization: Basic {}\r\n", BASE64.encode(format!("{user}:pw")));
     let settings = [
         &url_setting(&registry),
         PASSWORD,
@@ -121,10 +121,10 @@ fn the_registry_is_used_only_for_users_who_may_read_schemas() {
          user_admin=\"pw\" user_alice=\"pw\";",
     ];
     let mut rest = Rest::launch(milena(), &settings);
-    rest.login = login("admin");
+    rest.login = basic_auth("admin", "pw");
     rest.find_cluster();
     let mut rest = with_record(rest);
-    rest.login = login("alice");
+    rest.login = basic_auth("alice", "pw");
     for (topic, expected) in [("orders", "\\u{6}tea"), ("_schemas", DECODED)] {
         assert!(registry.requests().is_empty());
         rest.process.run(&format!("acl add --topic {topic} User:alice READ"));

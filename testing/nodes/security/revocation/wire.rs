@@ -3,8 +3,6 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use milena_auth::sasl::oauthbearer;
 use milena_auth::sasl::scram::{ScramClient, ScramMechanism};
 use milena_harness::TIMEOUT;
@@ -18,6 +16,8 @@ use milena_protocol::message::Message;
 use openssl::pkey::PKey;
 use openssl::ssl::{Ssl, SslContext, SslMethod};
 use openssl::x509::X509;
+
+use crate::security::login::basic_auth;
 
 /// What a client authenticates with.
 #[derive(Clone)]
@@ -128,10 +128,7 @@ impl Http {
     pub fn open(node: &Process, login: &Login) -> Option<Self> {
         let address = node.http.as_ref().unwrap();
         let authorization = match login {
-            Login::Password { user, password } => {
-                let credentials = BASE64.encode(format!("{user}:{password}"));
-                format!("Authorization: Basic {credentials}\r\n")
-            }
+            Login::Password { user, password } => basic_auth(user, password),
             Login::BearerToken(token) => format!("Authorization: Bearer {token}\r\n"),
             Login::DelegationToken { .. } | Login::Certificate(_) => String::new(),
         };
