@@ -12,6 +12,7 @@ use milena_auth::rustls::{ServerConfig, ServerConnection, StreamOwned};
 use milena_auth::tls::{
     CertificateStore, ClientAuth, Identity, ServerTls, TlsVersions, server_config,
 };
+use milena_harness::command::stdout_of;
 use milena_harness::process::broker::until;
 use parking_lot::Mutex;
 
@@ -46,9 +47,7 @@ impl Certificates {
              -out leaf.pem"
                 .to_owned(),
         ] {
-            let mut openssl = Command::new("openssl");
-            let output = openssl.args(arguments.split(' ')).current_dir(&directory).output();
-            assert!(output.as_ref().unwrap().status.success(), "{output:?}");
+            stdout_of(Command::new("openssl").args(arguments.split(' ')).current_dir(&directory));
         }
         Self(directory)
     }

@@ -43,7 +43,7 @@ impl Site {
     }
 
     /// Starts a new cluster at the feature level of tiered storage.
-    fn start_cluster(&self, name: &str, more: &[&str]) -> Process {
+    pub fn start_cluster(&self, name: &str, more: &[&str]) -> Process {
         let node = self.start(name, more);
         node.run("cluster features upgrade milena.version=3");
         node

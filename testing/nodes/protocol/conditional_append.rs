@@ -7,13 +7,11 @@ use milena_client::producer::{
 };
 use milena_harness::client::{connect, transactional_producer};
 use milena_harness::process::broker::{
-    Broker, TOPIC, batch, idempotent as unconditional, now_ms, produce_in_transaction, software,
-    transactional_options, until, write_abort_marker,
+    Broker, TOPIC, batch, idempotent as unconditional, idempotent_options, now_ms,
+    produce_in_transaction, software, transactional_options, until, write_abort_marker,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{
-    Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
-};
+use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
 
 const SETTING: &str = "milena.conditional.append";
@@ -27,8 +25,8 @@ fn broker_with_topic(mode: &str, settings: &[&str]) -> Broker {
     broker
 }
 
-fn builder(compression: Compression, offsets: &[i64]) -> BatchBuilder {
-    let mut builder = BatchBuilder::new(BatchOptions { compression, ..BatchOptions::default() });
+fn builder(options: BatchOptions, offsets: &[i64]) -> BatchBuilder {
+    let mut builder = BatchBuilder::new(options);
     for offset in offsets.iter().map(ToString::to_string) {
         let header = ("milena.expected.offset", Some(offset.as_bytes()));
         builder.append(Timestamp(now_ms()), None, Some(b"v"), &[header]);
@@ -37,7 +35,7 @@ fn builder(compression: Compression, offsets: &[i64]) -> BatchBuilder {
 }
 
 fn expecting(offsets: &[i64]) -> Bytes {
-    builder(Compression::None, offsets).build().unwrap()
+    builder(BatchOptions::default(), offsets).build().unwrap()
 }
 
 fn idempotent(sequence: i32, offset: i64) -> Bytes {
@@ -45,9 +43,7 @@ fn idempotent(sequence: i32, offset: i64) -> Bytes {
 }
 
 fn in_epoch(epoch: i16, sequence: i32, offset: i64) -> Bytes {
-    let mut builder = builder(Compression::None, &[offset]);
-    builder.set_producer(ProducerId(9), ProducerEpoch(epoch), Sequence(sequence));
-    builder.build().unwrap()
+    builder(idempotent_options(9, epoch, sequence), &[offset]).build().unwrap()
 }
 
 /// Connects again, as a client with this library.
@@ -58,11 +54,8 @@ fn connect_as(broker: &mut Broker, name: &str, version: &str) {
 
 /// Writes a record in a transaction of version 1, which keeps its epoch when it ends.
 fn write_in_transaction(broker: &mut Broker, sequence: i32, offset: i64) -> ErrorCode {
-    let mut builder = BatchBuilder::new(transactional_options(9, 1, sequence));
-    let offset = offset.to_string();
-    let header = ("milena.expected.offset", Some(offset.as_bytes()));
-    builder.append(Timestamp(now_ms()), None, Some(b"v"), &[header]);
-    produce_in_transaction(&mut broker.connection, ("writer", "t"), builder.build().unwrap(), 11)
+    let batch = builder(transactional_options(9, 1, sequence), &[offset]).build().unwrap();
+    produce_in_transaction(&mut broker.connection, ("writer", "t"), batch, 11)
 }
 
 fn abort(broker: &mut Broker) {
@@ -82,7 +75,8 @@ fn a_batch_in_any_codec_is_stored_only_at_its_expected_offset() {
     let mut broker = broker_with_topic("optional", &["milena.record.validation=batch"]);
     for id in 0..5 {
         let (codec, next) = (Compression::from_id(id).unwrap(), 2 * i64::from(id));
-        let at = |offset| builder(codec, &[offset, offset + 1]).build().unwrap();
+        let options = BatchOptions { compression: codec, ..BatchOptions::default() };
+        let at = |offset| builder(options, &[offset, offset + 1]).build().unwrap();
         let early = broker.produce("t", at(next + 1));
         assert_eq!(early.error_code, ErrorCode::INVALID_RECORD, "{codec:?}");
         let message =

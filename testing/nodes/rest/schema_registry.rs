@@ -3,7 +3,7 @@
 use milena_harness::command::{CommandLine, assert_contains, stdout};
 use milena_harness::group_client::{NO_DELAY, init_producer, join_classic};
 use milena_harness::process::broker::{
-    now_ms, produce, produce_in_transaction, transactional_options, until,
+    keyed, keyed_with, now_ms, produce, produce_in_transaction, transactional_options, until,
 };
 use milena_harness::process::cluster::Cluster;
 use milena_harness::process::{Process, failed_start};
@@ -11,8 +11,7 @@ use milena_harness::registry_client::{REGISTRY, call, register, schema, send_raw
 use milena_harness::rest_client::{Reply, Rest, http_get, metric};
 use milena_protocol::api::leave_group::{LeaveGroupMember, LeaveGroupRequest};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::Timestamp;
-use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
+use milena_protocol::record::{BatchOptions, Compression};
 use serde_json::{Value, json};
 
 use crate::rest::fixture::produce_json;
@@ -21,9 +20,7 @@ use crate::rest::fixture::produce_json;
 fn foreign_batch(options: BatchOptions, subject: &str, id: u32, schema: &Value) -> bytes::Bytes {
     let key = format!(r#"{{"subject":"{subject}","version":1,"magic":1,"keytype":"SCHEMA"}}"#);
     let value = json!({"subject": subject, "version": 1, "id": id, "schema": schema["schema"]});
-    let (mut batch, value) = (BatchBuilder::new(options), value.to_string());
-    batch.append(Timestamp(now_ms()), Some(key.as_bytes()), Some(value.as_bytes()), &[]);
-    batch.build().unwrap()
+    keyed_with(options, now_ms(), &[format!("{key}={value}")])
 }
 
 fn until_ids_are_recorded(node: &Process) {
@@ -162,10 +159,8 @@ fn a_trimmed_topic_fails_health_until_that_is_accepted_and_keeps_its_highest_id(
     let node = cluster.node(1).process();
     assert!(register(node, "a", 2).as_u64() > Some(41));
     assert_contains(&stdout(&node.output("cluster health")), &["NOT healthy", "before offset 1"]);
-    let key = br#"{"keytype":"NOOP","subject":"__milena_start","magic":0}"#;
-    let mut batch = BatchBuilder::new(BatchOptions::default());
-    batch.append(Timestamp(now_ms()), Some(&key[..]), Some(&b"1"[..]), &[]);
-    produce(&mut node.connect(), "_schemas", batch.build().unwrap(), -1);
+    let record = r#"{"keytype":"NOOP","subject":"__milena_start","magic":0}=1"#;
+    produce(&mut node.connect(), "_schemas", keyed(&[record]), -1);
     until("health succeeds", || node.succeeds("cluster health"));
 }
 

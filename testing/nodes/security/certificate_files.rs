@@ -30,8 +30,7 @@ impl Files {
     }
 
     fn openssl(&self, line: &str) {
-        let output = Command::new("openssl").args(line.split(' ')).current_dir(&self.0).output();
-        assert!(output.unwrap().status.success(), "{line}");
+        stdout_of(Command::new("openssl").args(line.split(' ')).current_dir(&self.0));
     }
 
     fn path(&self, name: &str) -> String {

@@ -92,8 +92,7 @@ fn a_gap_before_a_start_that_is_only_assumed_deletes_no_listed_object() {
 /// A stopped node with a tiered topic, and its copy.
 fn with_a_copy() -> Site {
     let site = Site::new();
-    let original = site.start("original", &[]);
-    original.run("cluster features upgrade milena.version=3");
+    let original = site.start_cluster("original", &[]);
     original.run("topic create t --config remote.storage.enable=true");
     original.run("tier flush");
     original.stop();

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use milena_harness::command::stderr;
+use milena_harness::command::stdout_of;
 use milena_harness::process::broker::now_ms;
 use openssl::asn1::Asn1Time;
 use openssl::bn::BigNum;
@@ -98,10 +98,7 @@ impl CertificateAuthority {
             fs::write(directory.path().join(name), text).unwrap();
         }
         let line = "ca -gencrl -config config -cert ca.pem -keyfile ca.pem -md sha256 -crldays 2";
-        let output = Command::new("openssl").args(line.split(' ')).current_dir(&directory).output();
-        let output = output.unwrap();
-        assert!(output.status.success(), "{}", stderr(&output));
-        String::from_utf8(output.stdout).unwrap()
+        stdout_of(Command::new("openssl").args(line.split(' ')).current_dir(&directory))
     }
 }
 
