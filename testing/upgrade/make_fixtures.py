@@ -9,13 +9,13 @@ The nemesis's upgrade rows leave the binaries in `target/upgrade`. Needs conflue
 import contextlib
 import functools
 import pathlib
-import subprocess
 import sys
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "harness"))
+from archives import pack
 from launcher import Cluster, scratch_directory, until
 
 SETTINGS = {
@@ -124,7 +124,7 @@ def take_over(cluster: Cluster, program: str, copier: Producer) -> None:
         Producer({**settings, "log_level": 0}).init_transactions(TIMEOUT_SECONDS)
 
 
-def pack(archive: pathlib.Path, first: str, second: str | None, has_share_groups: bool) -> None:
+def make(archive: pathlib.Path, first: str, second: str | None, has_share_groups: bool) -> None:
     with scratch_directory() as directory:
         with Cluster(first, directory, 5) as cluster:
             producers = fill(cluster)
@@ -134,22 +134,14 @@ def pack(archive: pathlib.Path, first: str, second: str | None, has_share_groups
                 cluster.run("group config jobs --set share.auto.offset.reset=earliest")
                 cluster.run("topic consume input --share jobs -c 4")
             wait_until_in_sync(cluster)
-        # Sockets, and files that name the kernel of this machine, mean nothing on another.
-        left_out = [
-            "--exclude=*.sock",
-            "--exclude=loss-witness",
-            "--exclude=milena-tail-checkpoint",
-        ]
-        packing = ["--create", "--gzip", "--sparse", "--sort=name", "--owner=0", "--group=0"]
-        nodes = ["-C", str(directory), *map(str, cluster.ids)]
-        subprocess.check_call(["tar", *packing, *left_out, "-f", str(archive), *nodes])
+        pack(archive, directory, map(str, cluster.ids), "*.sock")
 
 
 def main(first: str, second: str, directory: str) -> None:
     archives = pathlib.Path(directory)
-    pack(archives / "cluster-132bc03.tar.gz", first, None, has_share_groups=False)
-    pack(archives / "cluster-48073fed.tar.gz", second, None, has_share_groups=True)
-    pack(archives / "cluster-132bc03-then-48073fed.tar.gz", first, second, has_share_groups=False)
+    make(archives / "cluster-132bc03.tar.gz", first, None, has_share_groups=False)
+    make(archives / "cluster-48073fed.tar.gz", second, None, has_share_groups=True)
+    make(archives / "cluster-132bc03-then-48073fed.tar.gz", first, second, has_share_groups=False)
 
 
 if __name__ == "__main__":

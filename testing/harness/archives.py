@@ -1,0 +1,14 @@
+"""Packs the files of nodes as a fixture."""
+
+import subprocess
+from collections.abc import Iterable
+from pathlib import Path
+
+# They name the kernel of this machine; on any other they mean nothing.
+LOCAL_FILES = ["loss-witness", "milena-tail-checkpoint"]
+
+
+def pack(archive: str | Path, root: Path, members: Iterable[str], *left_out: str) -> None:
+    options = ["--create", "--gzip", "--sparse", "--hole-detection=raw", "--sort=name"]
+    options += ["--owner=0", "--group=0", *(f"--exclude={it}" for it in [*LOCAL_FILES, *left_out])]
+    subprocess.check_call(["tar", *options, "-f", archive, "-C", root, *members])
