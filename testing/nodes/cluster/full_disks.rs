@@ -83,9 +83,8 @@ fn a_disk_that_is_almost_full_is_reported_and_gets_no_new_partitions() {
     let filler = disks[1].seen_from_outside().join("filler");
     let filler = std::fs::File::options().write(true).open(filler).unwrap();
     filler.set_len(filler.metadata().unwrap().len() - (6 << 20)).unwrap();
-    until("a warning", || {
-        let health = cluster.output("cluster health");
-        health.status.success() && stdout(&health).contains("1 disk is almost full")
+    cluster.until_outcome("cluster health", |it| {
+        it.status.success() && stdout(it).contains("1 disk is almost full")
     });
     let metrics = http_get(cluster.node(2).process(), "/metrics").body;
     let path = disks[1].path().join("data");

@@ -1,7 +1,7 @@
 //! Transactions, against a real broker process over a raw socket.
 
 use bytes::Bytes;
-use milena_harness::group_client::find;
+use milena_harness::group_client::{KnownProducer, init_producer, init_with_timeout};
 use milena_harness::process::broker::{
     Broker, batch_with, fetch_committed, produce_in_transaction, records_of, transactional_options,
     until,
@@ -15,7 +15,6 @@ use milena_protocol::api::describe_transactions::{
 };
 use milena_protocol::api::end_txn::{EndTxnRequest, EndTxnResponse};
 use milena_protocol::api::fetch::FetchPartitionResponse;
-use milena_protocol::api::init_producer_id::InitProducerIdRequest;
 use milena_protocol::api::list_transactions::ListTransactionsRequest;
 use milena_protocol::api::txn_offset_commit::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -28,27 +27,11 @@ use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Uu
 
 const ID: &str = "txn-1";
 
-/// The id and epoch of a producer, as its coordinator knows them.
-type KnownProducer = (ProducerId, ProducerEpoch);
-
 /// Starts a broker with the topic `t`, and initialises the producer.
 fn start() -> (Broker, KnownProducer) {
     let mut broker = Broker::with_topic(&[]);
-    let producer = init(&mut broker, 60_000);
+    let producer = init_producer(&mut broker.connection, ID);
     (broker, producer)
-}
-
-/// Looks up the coordinator, which creates its internal topic, and initialises the producer.
-fn init(broker: &mut Broker, timeout_ms: i32) -> KnownProducer {
-    find(&mut broker.connection, ID, 1);
-    let request = InitProducerIdRequest {
-        transactional_id: Some(ID.into()),
-        transaction_timeout_ms: timeout_ms,
-        ..Default::default()
-    };
-    let response = broker.connection.ask(&request, 5);
-    assert_eq!(response.error_code, ErrorCode::NONE);
-    (response.producer_id, response.producer_epoch)
 }
 
 fn batch_of((id, epoch): KnownProducer, sequence: i32) -> Bytes {
@@ -196,7 +179,7 @@ fn the_next_producer_aborts_and_fences_the_one_before() {
     let (mut broker, first) = start();
     assert_eq!(write(&mut broker, first, 0, 12), ErrorCode::NONE);
     // The response comes once the previous transaction is aborted, without CONCURRENT_TRANSACTIONS.
-    let next = init(&mut broker, 60_000);
+    let next = init_producer(&mut broker.connection, ID);
     assert_eq!(next, (first.0, ProducerEpoch(first.1.0 + 2)));
     assert_eq!(stable(&mut broker), 2);
     assert_eq!(write(&mut broker, first, 1, 12), ErrorCode::INVALID_PRODUCER_EPOCH);
@@ -209,7 +192,7 @@ fn the_next_producer_aborts_and_fences_the_one_before() {
 fn a_transaction_that_takes_too_long_is_aborted() {
     let mut broker = Broker::with_topic(&[]);
     // The time runs from before the first append, which must still succeed.
-    let producer = init(&mut broker, 3_000);
+    let producer = init_with_timeout(&mut broker.connection, ID, 3_000);
     assert_eq!(write(&mut broker, producer, 0, 12), ErrorCode::NONE);
     until("it is aborted", || stable(&mut broker) == 2);
     assert_eq!(committed(&mut broker).aborted_transactions.unwrap_or_default().len(), 1);
@@ -276,7 +259,7 @@ fn under_version_2_an_unknown_producer_begins_at_zero() {
 #[test]
 fn offsets_under_an_old_epoch_are_rejected_as_such() {
     let (mut broker, first) = start();
-    init(&mut broker, 60_000);
+    init_producer(&mut broker.connection, ID);
     let topic_id = topic(&mut broker.connection, "t").topic_id;
     for version in [2, 4, 5, 6] {
         let request = TxnOffsetCommitRequest {
@@ -303,7 +286,7 @@ fn offsets_under_an_old_epoch_are_rejected_as_such() {
 fn offsets_of_a_transaction_are_committed_by_topic_id() {
     let mut broker = Broker::with_topic(&[]);
     let id = topic(&mut broker.connection, "t").topic_id;
-    let (producer_id, producer_epoch) = init(&mut broker, 60_000);
+    let (producer_id, producer_epoch) = init_producer(&mut broker.connection, ID);
     let mut commit = |topic_id, group: &str, generation_id, version| {
         let partition = |index| TxnOffsetCommitRequestPartition {
             partition_index: PartitionIndex(index),

@@ -2,13 +2,13 @@
 //! with a schema, on a page and on the command line.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader};
 use std::process::Command;
 
 use milena_harness::command::{search_path, stdout_of};
 use milena_harness::group_client::{commit_without_membership, write_in_open_transaction};
 use milena_harness::process::broker::until;
-use milena_harness::rest_client::Rest;
+use milena_harness::rest_client::{Rest, send_http};
 use serde_json::json;
 
 use crate::rest::fixture::{post, produce_json, start, text};
@@ -122,8 +122,7 @@ fn the_command_of_a_search_finds_the_same() {
         .collect();
     assert_eq!(addresses.len(), 2, "{command}");
     let (_, path) = addresses[1].split_once(&rest.address).expect("an address of this node");
-    let mut connection = rest.connect();
-    write!(connection, "GET {path} HTTP/1.1\r\nHost: {}\r\n\r\n", rest.address).unwrap();
+    let connection = send_http(&rest.process, "", ("GET", path), "");
     let lines = BufReader::new(connection).lines().map(Result::unwrap);
     let found = lines.into_iter().find(|line| line.starts_with("data:")).expect("an event");
     assert!(found.contains("50% of it's"), "{found}");

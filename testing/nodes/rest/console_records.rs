@@ -1,10 +1,9 @@
 //! The console's record pages: paging, search, whole records, the live tail, export and produce.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
-use milena_harness::command::assert_contains;
+use milena_harness::command::{assert_contains, milena_at};
 use milena_harness::group_client::{init_producer, write_in_open_transaction};
-use milena_harness::milena;
 use milena_harness::process::broker::{now_ms, until};
 use milena_harness::process::cluster::Cluster;
 use milena_harness::rest_client::{Reply, Rest, call};
@@ -198,9 +197,7 @@ fn the_command_line_imports_an_export_with_its_bytes() {
     produce(&rest, &json!({"key": text(" [1,\n2]"), "headers": headers}));
     produce(&rest, &json!({"value": text("null")}));
     let run = |line: &str, input: Stdio| {
-        let mut command = Command::new(milena());
-        command.args(line.split(' ')).env("MILENA_BOOTSTRAP", &rest.process.address);
-        let output = command.stdin(input).output().unwrap();
+        let output = milena_at(&rest.process.address, line).stdin(input).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         output.stdout
     };

@@ -1,7 +1,7 @@
 //! What an orchestrator checks around a restart: whether a node can stop, and whether it is back.
 
 use milena_harness::command::CommandLine;
-use milena_harness::process::broker::{alter, create_replicated, large, produce, until};
+use milena_harness::process::broker::{BROKER, alter, create_replicated, large, produce, until};
 use milena_harness::process::cluster::{Cluster, Node, topic};
 use milena_harness::rest_client::{call, cluster_path};
 use milena_harness::settings::{HTTP, STABLE_LEADERS};
@@ -62,7 +62,6 @@ fn a_single_node_can_stop_with_warnings() {
 
 #[test]
 fn a_restarted_broker_is_in_sync_once_it_has_caught_up() {
-    const BROKER: i8 = 4;
     let mut cluster = cluster_with_topic(&[("leader.replication.throttled.replicas", "*")]);
     let leader = topic(&mut cluster.connect(), "orders").partitions[0].leader_id.0;
     let follower = leader % 3 + 1;

@@ -1,12 +1,12 @@
 //! Records with a schema, when `_schemas` changes and in the produce form.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, Read};
 use std::net::TcpListener;
 use std::process::Stdio;
 
 use milena_harness::command::{CommandLine, assert_contains};
 use milena_harness::process::broker::until;
-use milena_harness::rest_client::{Reply, Rest};
+use milena_harness::rest_client::{Reply, Rest, send_http};
 use serde_json::json;
 
 use crate::rest::fixture::{produce_json, resource};
@@ -106,8 +106,7 @@ fn a_filtered_stream_reports_a_record_that_cannot_be_decoded() {
     produce_value(&rest);
     let query = "offset=1&decode=true&where=price%3D42";
     let path = rest.at(&format!("/topics/people/partitions/0/records:stream?{query}"));
-    let mut stream = rest.connect();
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {}\r\n\r\n", rest.address).unwrap();
+    let stream = send_http(&rest.process, "", ("GET", &path), "");
     let lines = BufReader::new(stream).lines().map(Result::unwrap);
     let before: String = lines.take_while(|line| line != "event: record").collect();
     assert_contains(&before, &["event: skipped", r#""offset":1"#, "it is truncated"]);
@@ -162,10 +161,8 @@ fn resending_stored_bytes_warns_of_a_value_that_no_longer_decodes() {
 
 /// Returns whether an export ends with the last chunk of a complete response.
 fn is_exported(rest: &Rest, query: &str) -> bool {
-    let mut stream = rest.connect();
-    let host = &rest.address;
-    let request = format!("GET {RECORDS}/export?{query} HTTP/1.1\r\nHost: {host}\r\n");
-    stream.write_all(format!("{request}Connection: close\r\n\r\n").as_bytes()).unwrap();
+    let path = format!("{RECORDS}/export?{query}");
+    let mut stream = send_http(&rest.process, "", ("GET", &path), "");
     let mut response = Vec::new();
     stream.read_to_end(&mut response).is_ok() && response.ends_with(b"\r\n0\r\n\r\n")
 }

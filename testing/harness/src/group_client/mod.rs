@@ -33,6 +33,9 @@ use crate::process::broker::{batch_with, produce_in_transaction, transactional_o
 /// The setting that makes rebalances start immediately.
 pub const NO_DELAY: &str = "group.initial.rebalance.delay.ms=0";
 
+/// The id and epoch of a producer, as its coordinator knows them.
+pub type KnownProducer = (ProducerId, ProducerEpoch);
+
 /// Looks up the coordinator of a group (key type 0) or a transactional id (1), which creates its
 /// internal topic.
 pub fn find(connection: &mut Connection, key: &str, key_type: i8) {
@@ -210,11 +213,15 @@ pub fn write_in_open_transaction(connection: &mut Connection, id: &str, topic: &
 }
 
 /// Initialises a transactional producer, which aborts its open transaction.
-pub fn init_producer(connection: &mut Connection, id: &str) -> (ProducerId, ProducerEpoch) {
+pub fn init_producer(connection: &mut Connection, id: &str) -> KnownProducer {
+    init_with_timeout(connection, id, 60_000)
+}
+
+pub fn init_with_timeout(connection: &mut Connection, id: &str, timeout_ms: i32) -> KnownProducer {
     find(connection, id, 1);
     let request = InitProducerIdRequest {
         transactional_id: Some(id.into()),
-        transaction_timeout_ms: 60_000,
+        transaction_timeout_ms: timeout_ms,
         ..Default::default()
     };
     let response = connection.ask(&request, 5);

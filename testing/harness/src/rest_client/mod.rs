@@ -129,12 +129,14 @@ pub fn send_http(
 pub fn send_to(address: &str, line: &str, headers: &str, body: &[u8]) -> TcpStream {
     let mut stream = TcpStream::connect(address).expect("the node listens");
     stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
-    let length = body.len();
-    let head = format!(
-        "{line} HTTP/1.1\r\nConnection: close\r\n{headers}Content-Length: {length}\r\n\r\n"
-    );
-    stream.write_all(&[head.as_bytes(), body].concat()).expect("it is read");
+    stream.write_all(&encode(line, headers, body)).expect("it is read");
     stream
+}
+
+fn encode(line: &str, headers: &str, body: &[u8]) -> Vec<u8> {
+    let length = format!("Content-Length: {}", body.len());
+    let head = format!("{line} HTTP/1.1\r\nConnection: close\r\n{headers}{length}\r\n\r\n");
+    [head.as_bytes(), body].concat()
 }
 
 /// Queries a node for the URL path of its cluster.
@@ -198,14 +200,9 @@ impl Rest {
 
     /// Sends a JSON request.
     pub fn call(&self, method: &str, path: &str, body: &str) -> Reply {
-        let head = format!(
-            "{method} {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n{}\
-             Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
-            self.address,
-            self.login,
-            body.len()
-        );
-        self.raw(&[head.as_bytes(), body.as_bytes()].concat())
+        let Self { address, login, .. } = self;
+        let headers = format!("Host: {address}\r\n{login}Content-Type: application/json\r\n");
+        self.raw(&encode(&format!("{method} {path}"), &headers, body.as_bytes()))
     }
 
     /// Sends a JSON request. Returns the status and the JSON of the response.
@@ -233,13 +230,10 @@ impl Rest {
 
     /// Submits a form with this `Sec-Fetch-Site`.
     pub fn submit_from(&self, site: &str, path: &str, fields: &str) -> Reply {
-        let (address, login, length) = (&self.address, &self.login, fields.len());
-        let request = format!(
-            "POST {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{login}\
-             Sec-Fetch-Site: {site}\r\nContent-Type: application/x-www-form-urlencoded\r\n\
-             Content-Length: {length}\r\n\r\n{fields}"
-        );
-        self.raw(request.as_bytes())
+        let Self { address, login, .. } = self;
+        let form = "Content-Type: application/x-www-form-urlencoded";
+        let headers = format!("Host: {address}\r\n{login}Sec-Fetch-Site: {site}\r\n{form}\r\n");
+        self.raw(&encode(&format!("POST {path}"), &headers, fields.as_bytes()))
     }
 
     /// Prefixes a path with the cluster's path.

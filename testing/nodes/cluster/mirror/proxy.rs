@@ -1,11 +1,12 @@
 //! A source behind a proxy that edits its responses.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread::spawn;
 
 use milena_harness::process::cluster::Cluster;
+use milena_harness::process::read_frame;
 
 use super::fixture::start;
 
@@ -14,10 +15,8 @@ type Edit = Arc<dyn Fn(&mut Vec<u8>) + Send + Sync>;
 
 fn forward_responses(mut broker: TcpStream, mut client: &TcpStream, edit: &Edit) -> io::Result<()> {
     loop {
-        let mut frame = vec![0; 4];
-        broker.read_exact(&mut frame)?;
-        frame.resize(4 + u32::from_be_bytes(frame[..].try_into().unwrap()) as usize, 0);
-        broker.read_exact(&mut frame[4..])?;
+        let body = read_frame(&mut broker)?;
+        let mut frame = [&(body.len() as u32).to_be_bytes()[..], &body[..]].concat();
         edit(&mut frame);
         client.write_all(&frame)?;
     }

@@ -176,9 +176,7 @@ fn added_partitions_that_the_metadata_has_lost_are_reported() {
 fn a_voter_without_marks_does_not_report_a_deleted_topic_as_lost() {
     let mut cluster = filled(Cluster::start(3, &[]), &[]);
     cluster.node(3).stop();
-    until("the topic is deleted", || {
-        cluster.node(1).process().succeeds("topic delete orders --yes")
-    });
+    cluster.node(1).process().until_success("topic delete orders --yes");
     let directory = cluster.node(3).directory().to_owned();
     delete_marks(&directory);
     fs::remove_dir_all(directory.join(METADATA_LOG)).unwrap();

@@ -1,5 +1,6 @@
 //! Counts and long names in requests to coordinators.
 
+use milena_harness::group_client::commit_request;
 use milena_protocol::api::list_groups::ListGroupsRequest;
 use milena_protocol::api::list_transactions::ListTransactionsRequest;
 use milena_protocol::api::offset_commit::*;
@@ -8,20 +9,18 @@ use milena_protocol::api::offset_fetch::*;
 use milena_protocol::api::streams_group_heartbeat::*;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_protocol::ids::PartitionIndex;
 
 use super::capped::{CappedNode, long_name, names, partitions};
 
 /// Commits partition 0 of the topic `t`, `count` times.
 pub fn commit(group_id: Text, count: usize, metadata: &str) -> OffsetCommitRequest {
-    let partition = OffsetCommitRequestPartition {
-        committed_offset: Offset(1),
-        committed_metadata: Some(metadata.into()),
-        ..Default::default()
-    };
-    let partitions = vec![partition; count];
-    let topic = OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() };
-    OffsetCommitRequest { group_id, topics: vec![topic], ..Default::default() }
+    let mut request =
+        OffsetCommitRequest { group_id, ..commit_request("", ("t", 0..1, 1), ("", -1)) };
+    let partitions = &mut request.topics[0].partitions;
+    partitions[0].committed_metadata = Some(metadata.into());
+    *partitions = vec![partitions[0].clone(); count];
+    request
 }
 
 #[test]
