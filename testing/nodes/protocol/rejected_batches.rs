@@ -64,4 +64,5 @@ fn a_second_batch_does_not_begin_a_transaction_whose_first_was_rejected() {
     require_min_insync(&mut connection, "1", ErrorCode::NONE);
     assert_eq!(send(&mut connection, 1), ErrorCode::NOT_ENOUGH_REPLICAS);
     assert_eq!(send(&mut connection, 0), ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
+    assert_eq!(send(&mut connection, 1), ErrorCode::UNKNOWN_PRODUCER_ID, "after a final error");
 }

@@ -7,6 +7,7 @@
 //!   OUT_OF_ORDER_SEQUENCE_NUMBER it fails the batch and continues with a new producer id. It does
 //!   not resend earlier batches under that id, so nothing is stored twice.
 
+use milena_cluster::replica::rejected_batches::RejectedBatches;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::record::Batch;
 use milena_protocol::record::expected_offset::OffsetConflict;
@@ -54,6 +55,27 @@ pub(super) fn adapt_to_client(
 #[cold]
 pub(super) fn may_overtake(partition: &Partition, batch: &Batch<'_>) -> bool {
     !partition.knows_producer(batch.producer_id()) || begins_transaction(partition, batch)
+}
+
+/// Returns the error of a rejected batch for [`RejectedBatches::note`].
+///
+/// After a final error, the sequence gap normally stops the next batch. Reused numbers leave no
+/// gap, and the producer does not learn of the error if the response is lost.
+#[cold]
+pub(super) fn successor_error(
+    partition: Option<&Partition>,
+    rejected: &Batch<'_>,
+    code: ErrorCode,
+) -> ErrorCode {
+    if RejectedBatches::is_retried(code) || !rejected.attributes().is_transactional() {
+        return code;
+    }
+    let last = (rejected.producer_id(), rejected.producer_epoch(), rejected.last_sequence());
+    let leaves_no_gap = |partition: &Partition| {
+        let mut producers = partition.producers().into_iter();
+        producers.any(|it| (it.producer_id, it.producer_epoch, it.last_sequence) == last)
+    };
+    if partition.is_none_or(leaves_no_gap) { ErrorCode::UNKNOWN_PRODUCER_ID } else { code }
 }
 
 /// Lets librdkafka abort and bump its epoch if a transaction begins with the wrong sequence.

@@ -22,7 +22,9 @@ use std::time::Duration;
 use batches::{
     FIRST_BY_ID, PartitionBatch, PartitionSlot, ProducedBatches, SMALL_BATCH_BYTES, TopicBatches,
 };
-use client_recovery::{adapt_sequence_error, adapt_to_client, is_offset_conflict, may_overtake};
+use client_recovery::{
+    adapt_sequence_error, adapt_to_client, is_offset_conflict, may_overtake, successor_error,
+};
 use milena_cluster::replica::rejected_batches::{BatchSequences, NamedPartition};
 use milena_protocol::api::produce::{
     ProduceBatchError, ProduceCurrentLeader, ProduceNodeEndpoint, ProducePartitionResponse,
@@ -30,6 +32,7 @@ use milena_protocol::api::produce::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::expansion::ExpansionBudget;
 use milena_protocol::record::{Batch, Compression, SharedBatch};
 use milena_replication::replicas::error_codes::{AppendFault, append_fault};
@@ -448,7 +451,8 @@ impl<'a> ProduceAppender<'a> {
                 (None, Err(code)) => *reply = failed(index, code, None),
             }
             if !reply.error_code.is_none() {
-                self.note_rejection(named, found.ok(), &batch, reply);
+                let records = produced.batch.as_ref().ok();
+                self.note_rejection(named, found.ok(), (&batch, records), reply);
             }
         }
         ProduceTopicResponse {
@@ -517,7 +521,7 @@ impl<'a> ProduceAppender<'a> {
         self.try_append(&partition, records.view(), &batch, reply);
         if !reply.error_code.is_none() {
             let named = NamedPartition { topic: &topic.name, topic_id: topic.topic_id, index };
-            self.note_rejection(named, Some(partition.topic_id()), &batch, reply);
+            self.note_rejection(named, Some(partition.topic_id()), (&batch, Some(&records)), reply);
         }
     }
 
@@ -527,14 +531,18 @@ impl<'a> ProduceAppender<'a> {
         &mut self,
         named: NamedPartition<'_>,
         topic_id: Option<Uuid>,
-        batch: &BatchInRequest,
+        (batch, records): (&BatchInRequest, Option<&SharedBatch>),
         reply: &mut ProducePartitionResponse,
     ) {
         if self.progress.deferred.last().is_some_and(|deferred| deferred.batch.at == batch.at) {
             return;
         }
-        if let Some(sequences) = batch.sequences {
-            self.context.peer.rejected_batches.note(named, sequences, reply.error_code);
+        if let Some((sequences, records)) = batch.sequences.zip(records) {
+            let key =
+                topic_id.map(|topic_id| TopicIdPartition { topic_id, partition: batch.index });
+            let partition = key.and_then(|key| self.node.replicas.find(key));
+            let code = successor_error(partition.as_deref(), &records.view(), reply.error_code);
+            self.context.peer.rejected_batches.note(named, sequences, code);
         }
         if let Some(topic_id) = topic_id {
             hint(&mut self.hints, self.context.version, topic_id, reply);

@@ -69,9 +69,9 @@ impl RejectedBatches {
         code.is_retriable() && code != ErrorCode::CORRUPT_MESSAGE
     }
 
-    /// Records a batch's error, if it makes the producer retry the batch.
+    /// Records a batch's error, if it makes the producer retry the batch or bump its epoch.
     pub fn note(&mut self, partition: NamedPartition<'_>, batch: BatchSequences, code: ErrorCode) {
-        if !Self::is_retried(code) {
+        if !Self::is_retried(code) && code != ErrorCode::UNKNOWN_PRODUCER_ID {
             return;
         }
         if self.errors.len() >= MAX_REJECTIONS {
