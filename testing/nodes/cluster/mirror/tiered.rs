@@ -1,7 +1,7 @@
 //! Mirrors and former sources whose records are in a bucket.
 
-use std::cell::OnceCell;
 use std::process::Command;
+use std::sync::Barrier;
 
 use milena_harness::command::{CommandLine, milena_line, stdout_of};
 use milena_harness::files::files_ending;
@@ -106,11 +106,17 @@ fn a_reversal_beside_a_slow_store_reports_no_second_writer() {
     until_offloaded(&old, write(&old, "t", "a=lost") + 1);
     write(&new, "t", "b=1");
 
-    let stall = OnceCell::new();
-    let reversed = Link::reverse_after(&old, &new, || _ = stall.set(store.bucket()));
     let first = old.nodes[0].directory().join("t-0/00000000000000000000.log");
-    until("the log starts again", || first.exists());
-    drop(stall);
+    let stalled = Barrier::new(2);
+    let reversed = std::thread::scope(|threads| {
+        threads.spawn(|| {
+            let _stall = store.bucket();
+            stalled.wait();
+            until("the log starts again", || first.exists());
+        });
+        stalled.wait();
+        Link::reverse(&old, &new)
+    });
     reversed.until_copied("t", 2);
     let errors = std::fs::read_to_string(output.path()).unwrap();
     assert!(!errors.contains("second writer"), "{errors}");
