@@ -162,6 +162,7 @@ main() {
   minutes=1000000 selected=()
   while (($# > 0)); do
     case $1 in
+      --help) echo "$usage" && exit ;;
       --list) is_list=1 ;;
       --again) repeats=1 ;;
       --minutes) [[ ${2-} =~ ^[1-9][0-9]*$ ]] || { echo "$usage" >&2 && exit 2; }; minutes=$2 && shift ;;
