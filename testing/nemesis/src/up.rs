@@ -8,7 +8,7 @@ use clap::{Args, ValueEnum};
 use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
 use milena_programs::process::BackgroundProcess;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::cluster::access::write_properties;
 use crate::cluster::broker::BrokerProgram;
@@ -63,6 +63,9 @@ pub fn run(arguments: &UpArguments) -> RunResult<bool> {
     let mut spec = arguments.topology.clone();
     let (topology, needs) = (Topology::parse(&mut spec)?, arguments.needs());
     spec.reject_unknown()?;
+    if let Some(path) = arguments.directory.as_ref().filter(|it| it.join("node-1").exists()) {
+        return Err(format!("{} has an earlier cluster; name a new one", path.display()).into());
+    }
     let binary = milena::binary(arguments.binary.as_deref())?;
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let install = || packages::minio(&TestEnvironment::with_binary(&root, &binary)?);
@@ -73,15 +76,16 @@ pub fn run(arguments: &UpArguments) -> RunResult<bool> {
     let directory = std::path::absolute(arguments.directory.as_deref().unwrap_or(scratch.path()))?;
     let plan = DeploymentPlan { topology, needs, broker, previous: None, minio, directory };
     let runtime = tokio::runtime::Runtime::new()?;
+    let stop = runtime.block_on(async { watch_stop_signals() })?;
     let mut deployment = Deployment::start(&plan, runtime.handle())?;
 
     let variables = client_variables(&deployment, &plan)?;
     eprintln!("{} is up", arguments.topology);
     variables.iter().for_each(|(name, value)| eprintln!("  {name}={value}"));
-    let mut command = arguments.client_command(plan.broker.milena_binary()?, scratch.path())?;
-    let has_succeeded = runtime.block_on(run_until_signal(command.envs(variables)))?;
-
     deployment.unavailable.iter().for_each(|part| eprintln!("UNAVAILABLE: {part}"));
+    let mut command = arguments.client_command(plan.broker.milena_binary()?, scratch.path())?;
+    let has_succeeded = runtime.block_on(run_until(command.envs(variables), stop))?;
+
     let mut has_lost_nodes = false;
     for members in [&mut deployment.members].into_iter().chain(&mut deployment.mirror) {
         for (id, status) in members.take_exited()? {
@@ -156,12 +160,16 @@ fn client_variables(
     Ok(variables)
 }
 
-/// Returns whether a command succeeds. A signal kills it instead of this process, which has yet to
-/// remove its files and cgroups.
-async fn run_until_signal(command: &mut Command) -> RunResult<bool> {
+/// From now on, these signals do not end this process, which has to remove its files and cgroups.
+fn watch_stop_signals() -> RunResult<[Signal; 3]> {
+    let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
+    Ok([signal(kinds[0])?, signal(kinds[1])?, signal(kinds[2])?])
+}
+
+/// Returns whether a command succeeds before a signal arrives.
+async fn run_until(command: &mut Command, stop: [Signal; 3]) -> RunResult<bool> {
+    let [mut interrupts, mut terminations, mut hangups] = stop;
     let mut exits = signal(SignalKind::child())?;
-    let mut interrupts = signal(SignalKind::interrupt())?;
-    let mut terminations = signal(SignalKind::terminate())?;
     let mut process = BackgroundProcess(command.spawn()?);
     loop {
         if let Some(status) = process.exit_status()? {
@@ -170,6 +178,7 @@ async fn run_until_signal(command: &mut Command) -> RunResult<bool> {
         tokio::select! {
             _ = exits.recv() => {}
             _ = interrupts.recv() => return Ok(false),
+            _ = hangups.recv() => return Ok(false),
             _ = terminations.recv() => return Ok(false),
         }
     }

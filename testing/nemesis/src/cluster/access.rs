@@ -78,7 +78,8 @@ impl ClusterAccess {
         let Some(security) = &members.options().security else { return Ok(self.clone()) };
         let ca_file = self.file_stem.with_extension("pem");
         let password = if security.has_built_in_ca {
-            let first = &members.nodes()[0];
+            let first =
+                members.nodes().iter().find(|it| it.is_controller).ok_or("no controller")?;
             self.trust_cas_of(first)?;
             generated_password(first).ok_or("the first node has no admin.properties")?
         } else {

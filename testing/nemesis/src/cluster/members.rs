@@ -112,13 +112,6 @@ impl NodeProcesses {
         }
     }
 
-    /// Gives a broker the controller role from its next start on, or takes it away.
-    pub fn set_controller(&mut self, id: NodeId, is_controller: bool) {
-        for node in self.nodes.iter_mut().filter(|node| node.id == id) {
-            node.is_controller = is_controller;
-        }
-    }
-
     pub fn is_rolled_back(&self, id: NodeId) -> bool {
         self.options.previous.is_some() && self.rolled_back.contains(&id)
     }
@@ -184,12 +177,12 @@ impl NodeProcesses {
         let binary = self.options.broker.milena_binary()?;
         let running = self.nodes.iter().filter(|other| self.running.contains_key(&other.id));
         let controller = running.clone().filter(|it| it.is_controller).min_by_key(|it| it.is_new());
-        let brokers: Vec<&ClusterNode> = running.filter(|other| other.is_broker).collect();
+        let running: Vec<&ClusterNode> = running.collect();
         Ok(match (controller, self.options.has_built_in_ca()) {
             (None, false) => Vec::new(),
             (None, true) => vec!["--secure".into()],
             (Some(other), false) => vec!["--join".into(), other.controller_address().to_string()],
-            (Some(_), true) => vec!["--join".into(), milena::join_token(binary, &brokers)?],
+            (Some(_), true) => vec!["--join".into(), milena::join_token(binary, &running)?],
         })
     }
 

@@ -116,6 +116,7 @@ impl ExecCommand {
         if !is_there {
             return io::Error::other("the parent is gone");
         }
-        Command::new(name).args(arguments).exec()
+        let error = Command::new(name).args(arguments).exec();
+        io::Error::other(format!("cannot run {}: {error}", name.display()))
     }
 }

@@ -38,9 +38,6 @@ impl Deployment {
     /// When a cluster does not start, or this machine lacks one of the plan's needs.
     pub fn start(plan: &DeploymentPlan, runtime: &Handle) -> RunResult<Self> {
         let mut deployment = Self::prepare(plan)?;
-        if deployment.members.options().has_built_in_ca() && plan.topology.combined_nodes == 0 {
-            deployment.form_through_broker()?;
-        }
         deployment.start_missing()?;
         let Self { members, access, mirror, mirror_access, .. } = &mut deployment;
         for (members, access) in
@@ -54,23 +51,6 @@ impl Deployment {
             await_step(members, |it| raise_level(it, access, plan.needs.milena_version, runtime))?;
         }
         Ok(deployment)
-    }
-
-    /// Only a combined node can create a cluster with `--secure`. So the first broker is a
-    /// controller until a dedicated one has become a voter.
-    fn form_through_broker(&mut self) -> RunResult {
-        self.members.set_controller(NodeId(1), true);
-        self.start_missing()?;
-        await_step(&mut self.members, |members| {
-            let access = self.access.administrator(members)?;
-            // The others must have joined, because their tokens lead to this node.
-            if members.nodes().iter().any(ClusterNode::is_new) {
-                return Err("a node has not joined".into());
-            }
-            Ok(access.administer(&["cluster", "voters", "remove", "1"])?)
-        })?;
-        self.members.set_controller(NodeId(1), false);
-        Ok(self.stop(&[NodeId(1)])?)
     }
 
     /// Creates the network, the volumes and the files, without starting any process. Its
