@@ -13,9 +13,7 @@ pub struct SharedRejections(OnceLock<Arc<Mutex<RejectedBatches>>>);
 impl SharedRejections {
     /// See [`RejectedBatches::note`].
     pub fn note(&self, partition: NamedPartition<'_>, batch: BatchSequences, code: ErrorCode) {
-        if RejectedBatches::is_retried(code) {
-            self.0.get_or_init(Arc::default).lock().note(partition, batch, code);
-        }
+        self.0.get_or_init(Arc::default).lock().note(partition, batch, code);
     }
 
     /// See [`RejectedBatches::take_error_before`].
