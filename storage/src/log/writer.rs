@@ -236,6 +236,11 @@ impl Log {
         self.state.tail.lock().producers.active()
     }
 
+    /// Returns one of the [active producers](Self::producers), without copying the others.
+    pub fn producer(&self, id: ProducerId) -> Option<ActiveProducer> {
+        self.state.tail.lock().producers.describe(id)
+    }
+
     pub fn has_open_transaction(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
         self.state.tail.lock().producers.has_open_transaction(id, epoch)
     }

@@ -2,7 +2,7 @@
 
 use crate::support::keyed::{in_transaction, keyed_batch, pair};
 use crate::support::*;
-use milena_protocol::ids::Offset;
+use milena_protocol::ids::{Offset, ProducerId};
 use milena_protocol::record::control::ControlType;
 use milena_storage::disk::InjectedFault;
 use milena_storage::{AppendError, Log, LogConfig, RealDisk};
@@ -13,6 +13,14 @@ fn send(log: &mut Log, sequence: i32) -> (Offset, bool) {
     let batch = idempotent(7, 0, sequence, &[vec![7; 100]]);
     let appended = log.append_as_leader(&batch, context(0)).unwrap();
     (appended.base_offset, appended.duplicate)
+}
+
+#[test]
+fn a_producer_is_found_by_its_id() {
+    let (_root, _directory, mut log) = new_log(LogConfig::default());
+    send(&mut log, 0);
+    assert_eq!(log.producer(ProducerId(7)), Some(log.producers()[0]));
+    assert_eq!(log.producer(ProducerId(8)), None);
 }
 
 /// A client resends all five requests that were in flight when the broker was killed. None may be

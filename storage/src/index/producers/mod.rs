@@ -180,6 +180,17 @@ impl ProducerStateEntry {
         self.recent_batches().last().map_or(Sequence::NONE, |batch| batch.last_sequence)
     }
 
+    fn describe(&self, producer_id: ProducerId) -> ActiveProducer {
+        ActiveProducer {
+            producer_id,
+            producer_epoch: self.epoch,
+            last_sequence: self.last_sequence(),
+            last_timestamp: self.last_timestamp,
+            coordinator_epoch: self.coordinator_epoch,
+            transaction_start_offset: self.transaction_start,
+        }
+    }
+
     fn remember(&mut self, batch: ProducerBatch) {
         if usize::from(self.batch_count) == RETAINED_BATCHES {
             self.batches.copy_within(1.., 0);
@@ -504,20 +515,14 @@ impl ProducerStateManager {
         self.first_open_offset().into_iter().chain(doubt.map(|it| it.stable_end)).min()
     }
 
+    pub(crate) fn describe(&self, id: ProducerId) -> Option<ActiveProducer> {
+        self.by_id.get(&id).map(|producer| producer.describe(id))
+    }
+
     /// Returns the producers for DescribeProducers, ordered by id.
     pub(crate) fn active(&self) -> Vec<ActiveProducer> {
-        let mut active: Vec<ActiveProducer> = self
-            .by_id
-            .iter()
-            .map(|(producer_id, producer)| ActiveProducer {
-                producer_id: *producer_id,
-                producer_epoch: producer.epoch,
-                last_sequence: producer.last_sequence(),
-                last_timestamp: producer.last_timestamp,
-                coordinator_epoch: producer.coordinator_epoch,
-                transaction_start_offset: producer.transaction_start,
-            })
-            .collect();
+        let mut active: Vec<ActiveProducer> =
+            self.by_id.iter().map(|(id, producer)| producer.describe(*id)).collect();
         active.stable_sort_by_key(|producer| producer.producer_id);
         active
     }
