@@ -45,7 +45,7 @@ impl Log {
 
     /// Whether it has unreadable records that are neither repaired nor skipped yet.
     pub fn is_damaged(&self) -> bool {
-        self.state.is_damaged()
+        self.state.segments.is_damaged()
     }
 
     /// Whether the records below `offset` would be incomplete without the later ones: compaction

@@ -73,7 +73,7 @@ impl<'s> SegmentWriter<'s> {
         let environment = &*state.environment;
         let directory = &state.directory;
         let made = {
-            let _alone = state.replacing.lock();
+            let _alone = state.segments.lock();
             state.ensure_available()?;
             replacement::undo(&*environment.disk, directory, base).and_then(|()| {
                 let make = |kind: SegmentFileKind| {
@@ -249,7 +249,7 @@ fn create_file(
 ) -> Result<File, StorageError> {
     let (environment, path) =
         (&state.environment, with_suffix(&segment.path(kind), CLEANED_SUFFIX));
-    let _alone = state.replacing.lock();
+    let _alone = state.segments.lock();
     state.ensure_available()?;
     environment.check_io("create an index", environment.disk.open(&path, OpenMode::Replace))
 }
@@ -257,7 +257,7 @@ fn create_file(
 /// Removes the files of an abandoned segment. Any that cannot be removed now are found by the next
 /// pass or the next start.
 pub(super) fn discard(state: &LogState, base: Offset) {
-    let _alone = state.replacing.lock();
+    let _alone = state.segments.lock();
     if state.ensure_available().is_ok() {
         let removed = replacement::undo(&*state.environment.disk, &state.directory, base);
         let _ = state.environment.check_io("remove a compacted segment", removed);

@@ -83,8 +83,8 @@ impl<'p> CompactionPass<'p> {
         now: Timestamp,
         reins: IoPacer<'p>,
     ) -> Self {
-        let truncation_count = state.truncation_count();
-        let copies = state.copies();
+        let truncation_count = state.segments.truncation_count();
+        let copies = state.segments.copies();
         let scratch = FilterBuffers::default();
         Self { state, config, assessment, now, truncation_count, copies, scratch, pacer: reins }
     }
@@ -364,9 +364,9 @@ impl<'p> CompactionPass<'p> {
         let environment = &*state.environment;
         let disk = &*environment.disk;
         let (base, bytes) = (new.base_offset, new.size());
-        let _alone = state.replacing.lock();
+        let _alone = state.segments.lock();
         state.ensure_available()?;
-        if state.copies().1 != self.copies.1 {
+        if state.segments.copies().1 != self.copies.1 {
             return Err(CompactError::Disturbed);
         }
         let Some(end) = end_of(&state.segments.load(), sources) else {
@@ -404,8 +404,7 @@ impl<'p> CompactionPass<'p> {
         let place =
             place_of(&segments, sources).expect("only a roll changes the list during a pass");
         segments.splice(place..place + sources.len(), [Arc::new(new)]);
-        state.segments.store(Arc::new(segments));
-        state.recompute_sealed_bytes();
+        state.segments.replace(segments);
         drop(tail);
         environment.maintenance.mark_mapped(state.number);
         if environment.space.is_full() {
@@ -437,9 +436,9 @@ impl<'p> CompactionPass<'p> {
     /// Checkpoints how far the log is clean.
     fn checkpoint_clean_offset(&self, end: Offset) -> Result<(), CompactError> {
         let environment = &*self.state.environment;
-        let _alone = self.state.replacing.lock();
+        let _alone = self.state.segments.lock();
         self.state.ensure_available()?;
-        if self.state.truncation_count() != self.truncation_count {
+        if self.state.segments.truncation_count() != self.truncation_count {
             return Err(CompactError::Disturbed);
         }
         self.state.update_checkpoints(|marks| marks.first_dirty = Some(end));

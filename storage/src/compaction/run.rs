@@ -71,9 +71,9 @@ impl CompactionHandle {
     /// and markers, because the copy may already have the records that they delete.
     pub fn expect_copy(&self, is_expected: bool) {
         if is_expected {
-            self.state.begin_copy();
+            self.state.segments.begin_copy();
         } else {
-            self.state.end_copy();
+            self.state.segments.end_copy();
         }
     }
 
@@ -102,7 +102,10 @@ impl CompactionHandle {
         };
         // A tiered log is compacted in the remote tier: a tombstone that was removed here before
         // its upload would leave the deleted value there.
-        if !config.cleanup.compact || config.local_retention.is_some() || state.is_damaged() {
+        if !config.cleanup.compact
+            || config.local_retention.is_some()
+            || state.segments.is_damaged()
+        {
             return Ok(None);
         }
         let marks = state.environment.checkpoints.marks(&state.topic, state.partition);
@@ -201,7 +204,7 @@ impl CompactionHandle {
         now: Timestamp,
         pace: &mut dyn FnMut(u64) -> bool,
     ) -> Result<Option<CompactionStats>, CompactError> {
-        let Some(_alone) = self.state.compacting.try_lock() else { return Ok(None) };
+        let Some(_alone) = self.state.segments.try_lock_compaction() else { return Ok(None) };
         let Some((assessment, config)) = self.assess_now(now)? else { return Ok(None) };
         if assessment.cleanable_bytes == 0 {
             return Ok(None);
@@ -209,14 +212,15 @@ impl CompactionHandle {
         // A transaction's records supersede others only through its marker, which may be unsynced.
         self.state.flush(self.state.log_end())?;
         self.state.check_ends(assessment.first_uncleanable_offset)?;
-        let (reins, truncation_count) = (IoPacer::new(budget, pace), self.state.truncation_count());
+        let (reins, truncation_count) =
+            (IoPacer::new(budget, pace), self.state.segments.truncation_count());
         let pass = CompactionPass::new(&self.state, config, assessment, now, reins);
         let result = pass.run(budget, self.replicated_end);
         // Errors of a log that was deleted during the pass are of no interest.
         self.state.ensure_available()?;
         if let Err(CompactError::Damaged { segment, position }) = &result {
             // The batches of a truncated segment contradict the log's new end and epochs.
-            if self.state.truncation_count() != truncation_count {
+            if self.state.segments.truncation_count() != truncation_count {
                 return Err(CompactError::Disturbed);
             }
             self.state.suspect(*segment, *position);

@@ -46,7 +46,7 @@ pub(super) fn park(active: &[Arc<LogState>], unchanged_seconds: u32, excess_maps
     let longest = idle_seconds(excess_maps);
     for log in active.iter().filter(|log| log.recovery_point() >= log.log_end()) {
         let is_final =
-            log.high_watermark() >= log.log_end() && log.unsaved_bytes() < WORTH_SAVING_BYTES;
+            log.high_watermark() >= log.log_end() && log.unsaved.bytes() < WORTH_SAVING_BYTES;
         // After a failure the log is still active, and the next round tries again.
         let _ = log.park_if_idle(if is_final { unchanged_seconds.min(longest) } else { longest });
     }

@@ -121,7 +121,7 @@ impl LogRegistry {
         logs.by_number.insert(state.number, Arc::downgrade(state));
         drop(logs);
         state.report_size(0);
-        if !state.unfinished_segments().is_empty() {
+        if !state.segments.unfinished().is_empty() {
             self.environment.maintenance.mark_active(state.number);
             self.environment.maintenance.request_save(state.number);
         }
@@ -249,7 +249,7 @@ impl LogRegistry {
 
     /// Syncs the logs that requested a sync before the next tick.
     fn sync_due(&self, numbers: &[LogNumber]) -> Result<(), StorageError> {
-        flush_each(self.by_numbers(numbers).iter().inspect(|state| state.sync_started()))
+        flush_each(self.by_numbers(numbers).iter().inspect(|state| state.durability.sync_started()))
     }
 
     /// Syncs the whole file system. Returns false if the system does not support that.
@@ -322,15 +322,15 @@ impl LogRegistry {
             // A save opens, creates and removes several files per log. It waits until the logs
             // together have as much to recover as a single one may have.
             let worth_saving =
-                || awake.iter().filter(|it| it.unsaved_bytes() >= WORTH_SAVING_BYTES);
-            let due_bytes = match worth_saving().map(|it| it.unsaved_bytes()).sum::<u64>() {
+                || awake.iter().filter(|it| it.unsaved.bytes() >= WORTH_SAVING_BYTES);
+            let due_bytes = match worth_saving().map(|it| it.unsaved.bytes()).sum::<u64>() {
                 0..URGENT_BYTES => u64::MAX,
                 URGENT_BYTES..MAX_UNSAVED_BYTES => WORTH_SAVING_CACHED_BYTES,
                 _ => WORTH_SAVING_BYTES,
             };
             // Recovery reads what went through the write buffer from the disk, which is slower.
             let is_due = |state: &&Arc<LogState>| {
-                let bytes = state.unsaved_bytes();
+                let bytes = state.unsaved.bytes();
                 bytes >= due_bytes || state.active().has_bypassed_cache(bytes)
             };
             worth_saving().filter(is_due).try_for_each(|state| save(state, SaveScope::Recovery))?;

@@ -71,7 +71,7 @@ impl LogDirectory {
 
     fn save_logs(&self, logs: &[Arc<LogState>]) -> Result<(), StorageError> {
         let saved: Vec<_> =
-            logs.iter().filter(|log| log.unsaved_bytes() > 0 && log.is_worth_saving()).collect();
+            logs.iter().filter(|log| log.unsaved.bytes() > 0 && log.is_worth_saving()).collect();
         let all_saved = saved.iter().try_for_each(|log| unless_deleted(log.save()));
         logs.iter().for_each(|log| log.record_checkpoints());
         self.registry.environment.sync_marks()?;

@@ -19,7 +19,7 @@ use crate::health;
 use crate::log::buffering::AppendTarget;
 use crate::log::evidence::ReachedOffset;
 use crate::log::published::PublishedWriter;
-use crate::log::state::{ActiveSegment, LogState, LogTail, SegmentList};
+use crate::log::state::{ActiveSegment, LogState, LogTail};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
 use crate::space::Purpose;
 
@@ -301,10 +301,7 @@ impl LogState {
         self.update_written_mark(tail, |mark| {
             (mark.segment, mark.position, mark.end) = (base_offset, 0, base_offset);
         });
-        let mut segments = SegmentList::clone(&self.segments.load());
-        segments.push(new);
-        self.add_sealed_bytes(old.size());
-        self.segments.store(Arc::new(segments));
+        self.segments.push(new);
         self.environment.maintenance.mark_mapped(self.number);
         self.environment.maintenance.mark_active(self.number);
         self.environment.maintenance.request_save(self.number);
@@ -319,7 +316,7 @@ impl LogState {
         let file = create_segment_file(&*environment.disk, &segment.path(SegmentFileKind::Log));
         let file = environment.check_io("create a segment", file)?;
         environment.descriptors.insert(segment.file_id, Arc::new(file));
-        self.mark_names_dirty();
+        self.durability.mark_names_dirty();
         Ok(Arc::new(segment))
     }
 
@@ -333,16 +330,14 @@ impl LogState {
         position: usize,
     ) -> Result<(), StorageError> {
         // With many logs, this page and the segment's both miss the TLB. Here the misses overlap.
-        if let Some(slot) = &self.mark_slot {
-            slot.touch_written();
-        }
+        self.marks.touch_written();
         for _ in 0..WRITE_ATTEMPTS {
             self.make_room(tail, segment, position, incoming.total_bytes(), incoming.purpose)?;
             let outcome = self.copy(tail, segment, incoming, position)?;
             if outcome == WriteOutcome::Written {
                 return Ok(());
             }
-            self.close_writer(tail);
+            self.tail.close_writer(tail);
             segment.note_failed_write();
             // After a fault the next attempt uses system calls, which return the cause.
             if outcome == WriteOutcome::NoSpace {
@@ -474,10 +469,10 @@ mod tests {
             if why == "before the log ends" {
                 append(good).unwrap();
             }
-            let size = log.state.size_bytes();
+            let size = log.state.segments.size_bytes();
             let Err(StorageError::Offline { reason }) = append(incoming) else { panic!("{why}") };
             assert!(reason.contains("orders-0") && reason.contains(why), "{reason}");
-            assert_eq!(log.state.size_bytes(), size);
+            assert_eq!(log.state.segments.size_bytes(), size);
             assert!(directory.is_offline());
         }
     }

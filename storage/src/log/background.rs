@@ -21,7 +21,7 @@ impl LogReader {
             return Ok(());
         }
         // A concurrent sync shares the descriptor, and would miss an error that is reported here.
-        let _no_sync = state.sync.lock();
+        let _no_sync = state.durability.lock();
         state.ensure_available()?;
         let active = state.active();
         environment.write_buffer.write_segment(active.file_id)?;

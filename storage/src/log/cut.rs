@@ -12,7 +12,7 @@ use crate::index::producers::{ActiveProducer, ProducerStateManager, window};
 use crate::log::derived::log_start;
 use crate::log::producer_replay;
 use crate::log::reader::LogReader;
-use crate::log::truncate::LogSeed;
+use crate::log::truncate::{LogSeed, Truncation};
 use crate::log::writer::Log;
 
 /// The idempotent and transactional producers of a log, as of some offset.
@@ -77,7 +77,7 @@ impl LogReader {
     pub fn producers_at(&self, end: Offset) -> Result<ProducerSnapshot, StorageError> {
         let state = self.state();
         // Retention must not remove the saved state or the batches that follow it.
-        let _alone = state.replacing.lock();
+        let _alone = state.segments.lock();
         state.ensure_available()?;
         let producers = producer_replay::as_of(&state, end)?;
         match producers.doubt() {
@@ -103,7 +103,7 @@ impl Log {
             state.ensure_available()?;
             state.persist_tier_start(start)?;
         }
-        state.restart_at(cut.end, Some(seed), now)?;
+        Truncation::begin(&state)?.restart_at(cut.end, Some(seed), now)?;
         self.note_truncation();
         if !state.remote.is_tiered() {
             return Ok(());

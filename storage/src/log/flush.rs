@@ -18,15 +18,17 @@ use std::sync::atomic::Ordering;
 use milena_protocol::ids::Offset;
 use parking_lot::{MutexGuard, RwLockReadGuard};
 
-use crate::disk::checkpoint::DurabilityLevel;
+use crate::disk::OpenMode;
+use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::disk::map::{self, SegmentMap};
 use crate::error::StorageError;
 use crate::fast_writes::segment_address::SegmentAddress;
 use crate::fast_writes::sync_journal::{JournalGroup, JournalUse, JournaledSegment, SyncJournal};
 use crate::log::current_location::LogPlace;
-use crate::log::state::{LogState, SegmentSync};
+use crate::log::derived::epochs_check;
+use crate::log::state::{LogState, PARTITION_METADATA, SegmentSync};
 use crate::marks::LogMark;
-use crate::segment::{Segment, SegmentFileKind, manifest};
+use crate::segment::{Segment, manifest};
 use crate::space::Purpose;
 
 /// A handle that makes a log's records durable. Cheap to clone. Its methods block.
@@ -73,9 +75,8 @@ impl FlushHandle {
         let journal =
             Some(&state.environment.sync_journal).filter(|it| it.has_space(JournalUse::Awaited))?;
         let active = state.active();
-        let durable_bytes = state.durable_bytes.lock();
-        let (_, from) = durable_bytes.as_ref().filter(|(it, _)| it.file_id == active.file_id)?;
-        let is_small = SyncJournal::is_small(active.size().saturating_sub(*from));
+        let from = state.durability.durable_bytes_of(&active)?;
+        let is_small = SyncJournal::is_small(active.size().saturating_sub(from));
         is_small.then(|| JournalId(std::ptr::from_ref(journal).addr()))
     }
 
@@ -159,13 +160,9 @@ impl StagedEntry<'_> {
 
     /// Notes that the entry is durable.
     fn confirm(self) {
-        self.log.raise_durable_mark(self.mark);
+        self.log.marks.raise_durable(self.log, self.mark);
         self.log.raise_journaled_end(self.mark.end);
-        if let Some((known, bytes)) = &mut *self.log.durable_bytes.lock()
-            && known.file_id == self.segment.file_id
-        {
-            *bytes = self.bytes.end.max(*bytes);
-        }
+        self.log.durability.note_journaled(&self.segment, self.bytes.end);
     }
 }
 
@@ -176,10 +173,10 @@ impl LogState {
             return None;
         }
         // A truncation holds the lock for long, and must not delay the other logs.
-        let _no_truncation = self.journaling.try_read()?;
-        let (segment, from) = self.durable_bytes.lock().clone()?;
+        let _no_truncation = self.durability.try_begin_journaling()?;
+        let (segment, from) = self.durability.journal_start()?;
         self.ensure_available().ok()?;
-        let confirmed = self.durable_mark.lock().map(|mark| mark.epoch);
+        let confirmed = self.marks.durable().map(|mark| mark.epoch);
         let (mark, active, map) = {
             // Recovery cuts a last batch whose new epoch no synced file confirms.
             let tail = Some(self.tail.lock()).filter(|tail| !tail.epochs_changed)?;
@@ -194,7 +191,7 @@ impl LogState {
             && SyncJournal::is_small(bytes.end.checked_sub(from)?)
             && match purpose {
                 JournalUse::Awaited => self.environment.sync_journal.offer(),
-                JournalUse::Background => !self.are_names_dirty(),
+                JournalUse::Background => !self.durability.are_names_dirty(),
             };
         is_taken.then(|| StagedEntry {
             log: self,
@@ -205,28 +202,6 @@ impl LogState {
             bytes,
             mark,
         })
-    }
-
-    /// Notes that a sync has covered the log up to a size of `segment`.
-    fn note_synced(&self, segment: &Segment, size: u64) {
-        match &mut *self.durable_bytes.lock() {
-            // The metadata log does not use the journal.
-            _ if self.topic_id.is_reserved() => {}
-            Some((known, bytes)) if known.file_id == segment.file_id => {
-                known.synced_bytes.fetch_max(size, Ordering::AcqRel);
-                *bytes = size.max(*bytes);
-            }
-            durable => {
-                let journaled = JournaledSegment {
-                    partition: self.key(),
-                    base_offset: segment.base_offset,
-                    file_id: segment.file_id,
-                    path: segment.path(SegmentFileKind::Log),
-                    synced_bytes: size.into(),
-                };
-                *durable = Some((Arc::new(journaled), size));
-            }
-        }
     }
 
     /// Has the kernel begin to write the active segment, before a sync waits for that.
@@ -241,18 +216,12 @@ impl LogState {
         if self.recovery_point() >= upto {
             return Ok(());
         }
-        let mut sync = self.sync.lock();
+        let mut sync = self.durability.lock();
         // The previous holder may have synced the records, or truncated them.
         if self.recovery_point() >= upto.min(self.log_end()) {
             return Ok(());
         }
         self.sync_segments(&mut sync)
-    }
-
-    /// Runs `work` while no sync runs, for changes that must not happen during one.
-    pub(crate) fn without_sync<T>(&self, work: impl FnOnce() -> T) -> T {
-        let _locks = (self.sync.lock(), self.journaling.write());
-        work()
     }
 
     fn sync_segments(&self, sync: &mut SegmentSync) -> Result<(), StorageError> {
@@ -282,14 +251,14 @@ impl LogState {
             }
         }
         self.sync_names()?;
-        self.raise_durable_mark(mark);
+        self.marks.raise_durable(self, mark);
         if self.is_awaited() && self.durable_end() < target {
             environment.sync_marks()?;
         }
         if let Some(active) = segments.last() {
             self.note_synced(active, mark.position);
         }
-        self.raise_recovery_point(target);
+        self.durability.raise_recovery_point(self, target);
         Ok(())
     }
 
@@ -298,16 +267,60 @@ impl LogState {
         let environment = &self.environment;
         self.write_changed_epochs(DurabilityLevel::PowerLoss)?;
         self.sync_identity()?;
-        if self.take_names_dirty() {
+        if self.durability.take_names_dirty() {
             // In a compacted log, nothing else shows that a sealed segment has lost its end.
             if self.segments.load().len() > 1 {
-                self.sync_file(manifest::FILE_NAME).inspect_err(|_| self.mark_names_dirty())?;
+                self.sync_file(manifest::FILE_NAME)
+                    .inspect_err(|_| self.durability.mark_names_dirty())?;
             }
             for path in [&*self.directory, environment.root.as_path()] {
-                environment.sync_directory(path).inspect_err(|_| self.mark_names_dirty())?;
+                environment
+                    .sync_directory(path)
+                    .inspect_err(|_| self.durability.mark_names_dirty())?;
             }
         }
         Ok(())
+    }
+
+    /// Writes the current leader epochs to their file.
+    pub(crate) fn write_epochs(&self, survives: DurabilityLevel) -> io::Result<()> {
+        let disk = &*self.environment.disk;
+        self.epochs.store_with(|epochs| {
+            epochs_check::write(disk, &self.directory, epochs, survives)?;
+            let path = self.directory.join("leader-epoch-checkpoint");
+            checkpoint::replace_atomically(disk, &path, epochs.render().as_bytes(), survives)
+        })
+    }
+
+    /// Syncs the file with the log's topic id, once.
+    fn sync_identity(&self) -> Result<(), StorageError> {
+        if self.durability.is_identity_synced() {
+            return Ok(());
+        }
+        self.sync_file(PARTITION_METADATA)?;
+        self.durability.note_identity_synced();
+        Ok(())
+    }
+
+    /// Syncs a small file of the log's directory, if it exists.
+    fn sync_file(&self, name: &str) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        match environment.disk.open(&self.directory.join(name), OpenMode::Read) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            opened => {
+                let file = environment.check_io("open a file to sync", opened)?;
+                let synced = environment.disk.sync_data(&file);
+                synced.map_err(|error| environment.health.take_offline("fdatasync", &error))
+            }
+        }
+    }
+
+    /// Notes that a sync has covered the log up to a size of `segment`.
+    fn note_synced(&self, segment: &Segment, size: u64) {
+        // The metadata log does not use the journal.
+        if !self.topic_id.is_reserved() {
+            self.durability.note_synced(segment, size, || self.key());
+        }
     }
 
     /// Writes the leader epochs if they are not in their file yet.
@@ -330,7 +343,8 @@ impl LogState {
     /// Prepares for a sync of the whole file system. Returns `None` if the log is being synced or
     /// truncated.
     pub(crate) fn begin_sync_all(&self) -> Result<Option<FileSystemSync<'_>>, StorageError> {
-        let sync = self.sync.try_lock().filter(|it| it.inherited.is_none() && !self.is_deleted());
+        let sync =
+            self.durability.try_lock().filter(|it| it.inherited.is_none() && !self.is_deleted());
         let Some(_sync) = sync else { return Ok(None) };
         // Before the epochs and names, so that those of all that it covers are included.
         let (end, mark, active) = {
@@ -338,7 +352,7 @@ impl LogState {
             (self.log_end(), tail.mark, self.active())
         };
         self.write_changed_epochs(DurabilityLevel::ProcessCrash)?;
-        self.take_names_dirty();
+        self.durability.take_names_dirty();
         Ok(Some(FileSystemSync { log: self, _sync, end, mark, active }))
     }
 
@@ -373,16 +387,16 @@ pub(crate) struct FileSystemSync<'a> {
 impl FileSystemSync<'_> {
     /// Call it once the file system is synced, and sync the marks afterwards.
     pub(crate) fn raise_durable_mark(&self) {
-        self.log.raise_durable_mark(self.mark);
+        self.log.marks.raise_durable(self.log, self.mark);
     }
 
     pub(crate) fn end(self, has_succeeded: bool) {
         if has_succeeded {
-            self.log.note_identity_synced();
+            self.log.durability.note_identity_synced();
             self.log.note_synced(&self.active, self.mark.position);
-            self.log.raise_recovery_point(self.end);
+            self.log.durability.raise_recovery_point(self.log, self.end);
         } else {
-            self.log.mark_names_dirty();
+            self.log.durability.mark_names_dirty();
             self.log.tail.lock().epochs_changed = true;
         }
     }

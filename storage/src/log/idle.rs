@@ -83,7 +83,7 @@ impl LogState {
         self.ensure_available()?;
         if self.environment.maintenance.mark_unmapped(self.number) {
             self.leave_write_buffer(&mut tail)?;
-            self.close_writer(&mut tail);
+            self.tail.close_writer(&mut tail);
             self.active().unmap_idle(self.environment.seconds(), 0);
         }
         Ok(())
@@ -128,7 +128,7 @@ impl LogState {
             self.save()?;
         }
         // Unlinking takes long, so `tail` is held for it only if there is no other way.
-        if let Some(_alone) = self.replacing.try_lock().filter(|_| !self.is_deleted()) {
+        if let Some(_alone) = self.segments.try_lock().filter(|_| !self.is_deleted()) {
             let next = std::mem::take(&mut self.tail.lock().next);
             self.remove_prepared(next);
         }
@@ -162,9 +162,9 @@ impl LogState {
         if !tail.is_trimmed && !self.config.load().preallocate {
             let file = environment.check_io("trim a segment", active.file(environment))?;
             active.ensure_not_truncated(environment, &file)?;
-            let (resizing, size) = (self.resizing.lock(), active.size());
+            let size = active.size();
             tail.is_trimmed = true;
-            drop(tail);
+            let resizing = self.tail.begin_resize(tail);
             let trimmed = environment.disk.set_len(&file, size);
             drop(resizing);
             tail = self.tail.lock();

@@ -40,7 +40,7 @@ impl LogState {
             size: segment.size(),
             checked_from: segment.checked_from(),
         });
-        self.sync.lock().inherited = Some(inherited.collect());
+        self.durability.lock().inherited = Some(inherited.collect());
     }
 
     fn was_never_synced(&self) -> bool {
@@ -50,7 +50,7 @@ impl LogState {
     /// Runs [`Self::rewrite_inherited`] before a sync of the whole file system, unless a sync of
     /// this log is running.
     pub(crate) fn prepare_first_sync(&self) -> Result<(), StorageError> {
-        let sync = self.sync.try_lock().filter(|sync| sync.inherited.is_some());
+        let sync = self.durability.try_lock().filter(|sync| sync.inherited.is_some());
         let Some(mut sync) = sync else { return Ok(()) };
         let rewritten = self.ensure_available().and_then(|()| self.rewrite_inherited(&mut sync));
         rewritten.or_else(|error| if self.is_deleted() { Ok(()) } else { Err(error) })
@@ -100,7 +100,7 @@ impl LogState {
     ) -> Result<(), StorageError> {
         let environment = &self.environment;
         let mut end = segment.size();
-        if self.truncation_count() == 0 {
+        if self.segments.truncation_count() == 0 {
             end = end.min(found.size);
         } else {
             // Newer batches may have taken the place of some.
@@ -125,7 +125,7 @@ impl LogState {
             {
                 return Ok(());
             }
-            let _no_trim_or_append = (self.saving.lock(), self.tail.lock(), self.resizing.lock());
+            let _no_trim_or_append = (self.saving.lock(), self.tail.lock_file());
             // The write buffer must not write to the same folio meanwhile.
             environment.write_buffer.release_segment(segment.file_id).map_err(io::Error::other)?;
             writer.force(&bytes, piece.start)
@@ -159,7 +159,7 @@ impl LogState {
             Ok(match first_damage(&mut file, start..end)? {
                 Some(position) if position >= checked_from => (None, Some(position)),
                 // After a truncation, no batch may begin where recovery began.
-                Some(position) if self.truncation_count() == 0 => {
+                Some(position) if self.segments.truncation_count() == 0 => {
                     (Some(position), first_damage(&mut file, checked_from..end)?)
                 }
                 damaged => (damaged, None),

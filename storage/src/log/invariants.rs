@@ -28,7 +28,7 @@ impl Log {
         assert!(kept.is_none_or(|id| id == active.file_id), "appends go to another segment");
         assert_eq!(tail.config, state.config.load_full(), "the writer's configuration");
         let sizes = segments.iter().map(|segment| segment.size());
-        assert_eq!(state.size_bytes(), sizes.sum::<u64>(), "the log's size");
+        assert_eq!(state.segments.size_bytes(), sizes.sum::<u64>(), "the log's size");
         let mut files = HashSet::new();
         for segment in segments.iter() {
             let base = segment.base_offset;
@@ -44,9 +44,8 @@ impl Log {
             assert!(writer.map().published() <= writer.allocated(), "bytes without blocks");
             assert!(writer.allocated() <= writer.capacity(), "blocks beyond the map");
         }
-        if let Some((segment, bytes)) = &*state.durable_bytes.lock() {
-            let is_active = segment.file_id == active.file_id;
-            assert!(!is_active || *bytes <= active.size(), "unwritten bytes count as durable");
+        if let Some(bytes) = state.durability.durable_bytes_of(active) {
+            assert!(bytes <= active.size(), "unwritten bytes count as durable");
         }
 
         let epochs = state.epochs.read();
@@ -58,7 +57,7 @@ impl Log {
         let mark = tail.mark;
         assert_eq!((mark.segment, mark.position), (active.base_offset, active.size()), "{mark:?}");
         assert!(mark.end <= end && mark.committed <= committed, "{mark:?} exceeds the log");
-        let durable_mark = *state.durable_mark.lock();
+        let durable_mark = state.marks.durable();
         assert!(durable_mark.is_none_or(|it| it.end <= mark.end), "{durable_mark:?} > {mark:?}");
         let open = tail.producers.first_open_offset();
         assert!(open.is_none_or(|open| open < end), "a transaction begins after {end}");

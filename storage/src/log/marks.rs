@@ -1,8 +1,4 @@
-//! Keeps a log's marks current. `environment/marks` says what they promise.
-//!
-//! The written mark is stored under the lock `tail`. The durable mark is a written one whose bytes
-//! were synced since, and is stored under the lock `durable_mark`. That store faults after each
-//! sync and may wait for the disk, so background threads do not hold `tail` meanwhile.
+//! Keeps a log's marks current. The crate's module `marks` says what they promise.
 
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
@@ -42,88 +38,23 @@ impl LogState {
         change: impl FnOnce(&mut LogMark),
     ) {
         change(&mut tail.mark);
-        // A log that was closed after a failure shares its slot with the one that replaces it.
-        if let Some(slot) = self.mark_slot.as_ref().filter(|_| !self.is_deleted()) {
-            slot.store_written(&tail.mark);
-        }
+        self.marks.store_written(self, &tail.mark);
     }
 
     /// Writes the leader epochs if only the written mark records where its epoch began, before the
     /// next epoch replaces that. A repair accepts only batches whose epochs the log knows.
     #[cold]
     pub(crate) fn keep_marked_epoch(&self, tail: &LogTail) {
-        let synced = self.durable_mark.lock().map_or(LeaderEpoch::NONE, |mark| mark.epoch);
+        let synced = self.marks.durable().map_or(LeaderEpoch::NONE, |mark| mark.epoch);
         if tail.mark.epoch > synced {
             // The next sync writes them again, and reports a failure.
             let _ = self.write_epochs(DurabilityLevel::ProcessCrash);
         }
     }
 
-    /// Records that everything up to a former written mark is durable.
-    pub(crate) fn raise_durable_mark(&self, mark: LogMark) {
-        self.raise_locked_mark(&mut self.durable_mark.lock(), mark);
-    }
-
-    fn raise_locked_mark(&self, durable: &mut Option<LogMark>, mark: LogMark) {
-        let rank = |mark: LogMark| (mark.end, mark.committed, mark.followed_epoch);
-        if durable.is_none_or(|known| rank(known) < rank(mark)) {
-            self.store_durable_mark(durable, mark);
-        }
-    }
-
     /// Copies what has changed without an append, such as the high watermark, to the durable mark.
     pub(crate) fn refresh_durable_mark(&self) {
-        loop {
-            let tail = self.tail.lock();
-            let mark = tail.mark;
-            if mark.end > self.durable_end() {
-                return;
-            }
-            // Taken before `tail` is released, so that no truncation comes in between.
-            let durable = self.durable_mark.try_lock();
-            drop(tail);
-            match durable {
-                Some(mut durable) => return self.raise_locked_mark(&mut durable, mark),
-                None => drop(self.durable_mark.lock()),
-            }
-        }
-    }
-
-    fn store_durable_mark(&self, durable: &mut Option<LogMark>, mark: LogMark) {
-        *durable = Some(mark);
-        if let Some(slot) = self.mark_slot.as_ref().filter(|_| !self.is_deleted()) {
-            slot.store_durable(&mark);
-        }
-    }
-
-    /// Lowers both marks durably, before the log is cut at `position` of a segment.
-    pub(crate) fn lower_marks(
-        &self,
-        tail: &mut LogTail,
-        place: (Offset, u64),
-        end: Offset,
-    ) -> Result<(), StorageError> {
-        let lowered = LogMark {
-            committed: tail.mark.committed.min(end),
-            followed_epoch: tail.mark.followed_epoch,
-            ..LogMark::at(place, end, &self.epochs.read())
-        };
-        self.update_written_mark(tail, |mark| *mark = lowered);
-        let mut durable = self.durable_mark.lock();
-        if durable.is_some_and(|known| known.end >= end) {
-            self.store_durable_mark(&mut durable, lowered);
-        }
-        drop(durable);
-        self.environment.sync_marks()
-    }
-
-    /// Removes both marks durably, before the log is emptied.
-    pub(crate) fn clear_marks(&self) -> Result<(), StorageError> {
-        let known = self.durable_mark.lock().take();
-        self.mark_slot.iter().for_each(|slot| slot.clear());
-        // The mark of an empty log at offset 0 is true of every log.
-        let is_needed = known.is_some_and(|mark| mark.end > Offset::ZERO);
-        if is_needed { self.environment.sync_marks() } else { Ok(()) }
+        self.marks.refresh_durable(self, &self.tail);
     }
 
     /// Replaces the marks that the previous process left by those of the recovered log. A loss that
@@ -135,12 +66,9 @@ impl LogState {
             self.update_written_mark(&mut tail, |_| ());
         }
         let is_lowered = stored.durable.is_some_and(|durable| durable.end > mark.end);
-        let mut durable = self.durable_mark.lock();
-        *durable = stored.durable;
-        if (is_lowered || self.recovery_point() >= mark.end) && stored.durable != Some(mark) {
-            self.store_durable_mark(&mut durable, mark);
-        }
-        drop((durable, tail));
+        let replacement = (is_lowered || self.recovery_point() >= mark.end).then_some(mark);
+        self.marks.inherit_durable(self, stored.durable, replacement);
+        drop(tail);
         if is_lowered { self.environment.sync_marks() } else { Ok(()) }
     }
 }

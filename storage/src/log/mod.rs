@@ -3,7 +3,7 @@
 //! | module | what |
 //! |---|---|
 //! | `state`, `current_location` | what its threads share, and how they follow it when it moves |
-//! | `published`, `epochs` | the part of that which every request reads |
+//! | `published` | the part of that which every request reads |
 //! | `writer`, `admission`, `append` | checking and appending batches |
 //! | `buffering` | which appends go to the write buffer |
 //! | `preallocation`, `growth_rate` | allocating space and the next segment ahead of the writer |
@@ -34,7 +34,6 @@ pub(crate) mod current_location;
 pub(crate) mod cut;
 pub(crate) mod damage;
 pub(crate) mod derived;
-mod epochs;
 pub(crate) mod evidence;
 pub(crate) mod file_view;
 pub(crate) mod flush;

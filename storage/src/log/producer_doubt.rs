@@ -40,7 +40,7 @@ impl LogState {
         let verified = self.segments.load_full();
         let mut failures: Vec<_> =
             verified.iter().map(|segment| segment.verification.last_failure.lock()).collect();
-        let _alone = self.replacing.lock();
+        let _alone = self.segments.lock();
         let _saving = self.saving.lock();
         let mut tail = self.tail.lock();
         self.ensure_available()?;

@@ -20,6 +20,7 @@ use crate::disk::{Disk, OpenMode};
 use crate::error::StorageError;
 use crate::health;
 use crate::log::state::LogState;
+use crate::log::truncate::find_truncation_point;
 use crate::log::writer::Log;
 use crate::segment::SegmentFileKind;
 use crate::space::Purpose;
@@ -75,7 +76,7 @@ impl Log {
         let (state, suffix) = (&self.state, format!("{}{suffix}", now.0));
         let kept = state.environment.space.write_for(self.purpose, 0, || {
             let mut files = Vec::new();
-            let kept = state.keep_from(from, &suffix, self.purpose, &mut files);
+            let kept = keep_from(state, from, &suffix, self.purpose, &mut files);
             if kept.is_err() {
                 // A file that cannot be removed is only a redundant copy.
                 files.iter().for_each(|file| _ = state.environment.disk.remove_file(file));
@@ -91,42 +92,40 @@ impl Log {
     }
 }
 
-impl LogState {
-    /// Keeps the batches from an offset on, and adds each file to `files` before it is written.
-    fn keep_from(
-        &self,
-        from: Offset,
-        suffix: &str,
-        purpose: Purpose,
-        files: &mut Vec<PathBuf>,
-    ) -> Result<(), StorageError> {
-        let _alone = self.replacing.lock();
-        self.ensure_available()?;
-        let environment = &self.environment;
-        let segments = self.segments.load_full();
-        for segment in segments.iter().skip(Self::segment_index(&segments, from)) {
-            let Some(map) = segment.map(environment)? else { continue };
-            let (position, offset) = match from > segment.base_offset {
-                true => self.find_truncation_point(segment, &map, from)?,
-                false => (0, segment.base_offset),
-            };
-            if position as u64 >= segment.size() {
-                continue;
-            }
-            let path = self.directory.join(format!("{:020}.log.{suffix}", offset.0));
-            files.push(path.clone());
-            // A later segment is removed as a whole, so a hard link preserves it without a copy.
-            environment.write_buffer.write_segment(segment.file_id)?;
-            let source = segment.path(SegmentFileKind::Log);
-            if segment.base_offset > from && std::fs::hard_link(&source, &path).is_ok() {
-                continue;
-            }
-            environment.claim_space(purpose, segment.size() - position as u64)?;
-            let copied = copy(&*environment.disk, &source, position as u64..segment.size(), &path);
-            environment.check_io("quarantine records", copied)?;
+/// Keeps the batches from an offset on, and adds each file to `files` before it is written.
+fn keep_from(
+    log: &LogState,
+    from: Offset,
+    suffix: &str,
+    purpose: Purpose,
+    files: &mut Vec<PathBuf>,
+) -> Result<(), StorageError> {
+    let _alone = log.segments.lock();
+    log.ensure_available()?;
+    let environment = &log.environment;
+    let segments = log.segments.load_full();
+    for segment in segments.iter().skip(LogState::segment_index(&segments, from)) {
+        let Some(map) = segment.map(environment)? else { continue };
+        let (position, offset) = match from > segment.base_offset {
+            true => find_truncation_point(log, segment, &map, from)?,
+            false => (0, segment.base_offset),
+        };
+        if position as u64 >= segment.size() {
+            continue;
         }
-        environment.sync_directory(&self.directory)
+        let path = log.directory.join(format!("{:020}.log.{suffix}", offset.0));
+        files.push(path.clone());
+        // A later segment is removed as a whole, so a hard link preserves it without a copy.
+        environment.write_buffer.write_segment(segment.file_id)?;
+        let source = segment.path(SegmentFileKind::Log);
+        if segment.base_offset > from && std::fs::hard_link(&source, &path).is_ok() {
+            continue;
+        }
+        environment.claim_space(purpose, segment.size() - position as u64)?;
+        let copied = copy(&*environment.disk, &source, position as u64..segment.size(), &path);
+        environment.check_io("quarantine records", copied)?;
     }
+    environment.sync_directory(&log.directory)
 }
 
 /// Whether a file has quarantined records that only an operator may delete.

@@ -68,7 +68,7 @@ pub(crate) fn plan(
 ) -> Result<Vec<RemovedSegment>, StorageError> {
     let segments = state.segments.load_full();
     let mut plan: Vec<RemovedSegment> = Vec::new();
-    let mut left_bytes = state.size_bytes();
+    let mut left_bytes = state.segments.size_bytes();
     let mut has_remote_prefix =
         state.earliest_offset() < state.log_start() || state.remote.assumes_start();
     for (index, segment) in segments.iter().enumerate() {

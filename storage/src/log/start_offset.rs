@@ -7,12 +7,15 @@
 //! The records on which a deletion relies are synced first: those below the new start, so that the
 //! log never ends before it, and the newer ones that are the reason for the deletion.
 
+use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
 use milena_protocol::ids::{Offset, Timestamp};
 
 use crate::disk::checkpoint::DurabilityLevel;
+use crate::disk::paths::with_suffix;
+use crate::disk::verified_writes::is_full;
 use crate::environment::checkpoint_store::CheckpointFile;
 use crate::error::StorageError;
 use crate::index::leader_epochs::EpochEntry;
@@ -20,7 +23,11 @@ use crate::log::current_location::LogPlace;
 use crate::log::derived::log_start;
 use crate::log::evidence::ReachedOffset;
 use crate::log::retention::{self, RemovedSegment, RetentionReason};
-use crate::log::state::LogState;
+use crate::log::state::{LogState, LogTail, SegmentList};
+use crate::segment::{Segment, SegmentFileKind};
+
+/// The suffix of a removed file until it is unlinked.
+const DELETED_SUFFIX: &str = ".deleted";
 
 /// A handle for advancing a log's start. Cheap to clone. Its methods block, so call them outside
 /// the partition's lock.
@@ -145,7 +152,7 @@ impl LogState {
     fn sync_for_retention(&self, now: Timestamp) -> Result<Option<Offset>, StorageError> {
         retention::load_timestamps(self, now);
         let plan = {
-            let (_alone, tail) = (self.replacing.lock(), self.tail.lock());
+            let (_alone, tail) = (self.segments.lock(), self.tail.lock());
             self.ensure_available()?;
             retention::plan(self, &tail, &self.config.load(), now)?
         };
@@ -166,7 +173,7 @@ impl LogState {
         wanted: impl FnMut(&RemovedSegment) -> bool,
     ) -> Result<Vec<RemovedSegment>, StorageError> {
         retention::load_timestamps(self, now);
-        let _alone = self.replacing.lock();
+        let _alone = self.segments.lock();
         let mut tail = self.tail.lock();
         self.ensure_available()?;
         let config = self.config.load();
@@ -199,6 +206,56 @@ impl LogState {
             self.discard(segment)?;
         }
         Ok(plan)
+    }
+
+    /// Removes the `count` oldest segments from the list, which must have more than that. The
+    /// caller holds `replacing` and disposes of their files.
+    fn take_oldest(&self, tail: &mut LogTail, count: usize) -> SegmentList {
+        let segments = self.segments.load_full();
+        let Some(first_kept) = segments.get(count) else { return SegmentList::new() };
+        let start = first_kept.base_offset;
+        // Readers first: an offset below the new start is out of range from here on.
+        self.raise_log_start(start);
+        self.segments.replace(segments.iter().skip(count).cloned().collect());
+        if self.change_epochs(|it| it.advance_start(self.earliest_offset())) {
+            tail.epochs_changed = true;
+        }
+        self.environment.maintenance.mark_active(self.number);
+        segments.iter().take(count).cloned().collect()
+    }
+
+    /// Renames a segment's files, so that they are unlinked later.
+    pub(crate) fn discard(&self, segment: &Segment) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        segment.close(environment);
+        for kind in SegmentFileKind::ALL {
+            let path = segment.path(kind);
+            let removed = with_suffix(&path, DELETED_SUFFIX);
+            match environment.disk.rename(&path, &removed) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                // The new name needs space, and unlinking does not.
+                Err(error) if is_full(&error) => {
+                    let unlinked = environment.disk.remove_if_present(&path);
+                    environment.check_io("remove a segment", unlinked)?;
+                }
+                renamed => {
+                    environment.check_io("remove a segment", renamed)?;
+                    environment.maintenance.schedule_unlink(Some(self.number), removed);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Unlinks the files of a segment that was [discarded](Self::discard), without the delay.
+    pub(crate) fn unlink_discarded(&self, segment: &Segment) {
+        for kind in SegmentFileKind::ALL {
+            // They are also scheduled.
+            let _ = self
+                .environment
+                .disk
+                .remove_file(&with_suffix(&segment.path(kind), DELETED_SUFFIX));
+        }
     }
 
     /// Schedules the log start offset for the next checkpoint, so that a later process can

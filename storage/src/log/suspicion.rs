@@ -10,10 +10,9 @@ use milena_protocol::ids::Offset;
 
 use crate::error::{ReadError, StorageError};
 use crate::log::state::LogState;
-use crate::segment::Segment;
 use crate::segment::batch_check::BatchRules;
-use crate::segment::holes;
 use crate::segment::manifest::{ManifestEntries, ManifestEntry};
+use crate::segment::{Segment, holes};
 
 impl LogState {
     /// Returns the constraints on the batches of a segment.
@@ -97,11 +96,6 @@ impl LogState {
             .filter_map(|(segment, next)| self.manifest_entry(segment, next.base_offset))
             .collect();
         self.manifest.append(&self.environment, &self.directory, &unlisted)
-    }
-
-    /// Whether a scan has found damage that is not repaired yet.
-    pub(crate) fn is_damaged(&self) -> bool {
-        self.segments.load().iter().any(|segment| !segment.integrity.damage.lock().is_empty())
     }
 
     /// Checks the ends of the sealed segments below `end`. Compaction would otherwise turn a hole

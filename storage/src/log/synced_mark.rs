@@ -32,7 +32,7 @@ impl Log {
         }
         self.flush()?;
         let created = environment.disk.open(&path, OpenMode::Replace).map(drop);
-        self.state.mark_names_dirty();
+        self.state.durability.mark_names_dirty();
         environment.check_io("mark a synced log", created)
     }
 }

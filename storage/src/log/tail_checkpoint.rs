@@ -71,12 +71,12 @@ impl LogState {
             _ => return true,
         };
         // Recovery may have rejected the mark, and has then counted what it has read instead.
-        let bytes = active.size().wrapping_sub(saved_bytes).max(self.unsaved_bytes());
+        let bytes = active.size().wrapping_sub(saved_bytes).max(self.unsaved.bytes());
         // If a marker is damaged, only the saved files show how its transaction has ended.
         let has_aborts = active.transactions.lock().as_ref().is_some_and(|index| index.is_dirty());
         bytes > SHORT_TAIL_BYTES
             || has_aborts
-            || !self.unfinished_segments().is_empty()
+            || !self.segments.unfinished().is_empty()
             || self.tail.try_lock().is_none_or(|tail| {
                 !tail.snapshots.is_empty()
                     || bytes > 0 && tail.producers.has_transactional_producers()
@@ -91,7 +91,7 @@ impl LogState {
 
     /// As [`Self::save`], with a choice of files.
     pub(crate) fn save_as(&self, scope: SaveScope) -> Result<(), StorageError> {
-        for base_offset in self.unfinished_segments() {
+        for base_offset in self.segments.unfinished() {
             self.finish_segment(base_offset)?;
         }
         let mut saving = self.saving.lock();
@@ -103,14 +103,6 @@ impl LogState {
             self.tail.lock().snapshots.splice(..0, captured.rolled.drain(..));
         }
         saved
-    }
-
-    /// The base offsets of the sealed segments whose files are not in their final form.
-    pub(crate) fn unfinished_segments(&self) -> Vec<Offset> {
-        let segments = self.segments.load();
-        let sealed = segments.iter().rev().skip(1).rev();
-        let unfinished = sealed.filter(|segment| !segment.finished.load(Ordering::Acquire));
-        unfinished.map(|segment| segment.base_offset).collect()
     }
 
     /// Finishes one sealed segment and writes its snapshot. A truncation waits for `saving` under
@@ -203,7 +195,7 @@ impl LogState {
         if !captured.is_doubted {
             self.update_checkpoints(|marks| marks.tail = Some(mark));
         }
-        self.saved(captured.unsaved_bytes);
+        self.unsaved.note_saved(captured.unsaved_bytes);
         Ok(())
     }
 
@@ -226,7 +218,7 @@ impl LogState {
                 largest_offset: tail.largest.offset,
                 epochs_checksum: Some(self.epochs.read().checksum_below(self.log_end())),
             },
-            unsaved_bytes: self.unsaved_bytes(),
+            unsaved_bytes: self.unsaved.bytes(),
             producers: has_producers.then(|| tail.producers.clone()),
             rolled: std::mem::take(&mut tail.snapshots),
             epochs_changed: tail.epochs_changed,
@@ -239,7 +231,7 @@ impl LogState {
         let environment = &self.environment;
         let file = segment.file(environment)?;
         // An allocation from before the roll would extend the file again.
-        drop(self.resizing.lock());
+        self.tail.wait_for_resize();
         environment.disk.set_len(&file, segment.size())?;
         environment.disk.sync_data(&file).map_err(health::as_data_loss)?;
         // From here on recovery trusts the indexes, so they must be as durable as the log.

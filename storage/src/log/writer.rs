@@ -490,38 +490,6 @@ impl Log {
     pub fn apply_retention(&mut self, now: Timestamp) -> Result<Vec<RemovedSegment>, StorageError> {
         self.start_handle().apply_retention(now)
     }
-
-    /// Announces a [truncation](Self::truncate_to). The first of several announced ones then writes
-    /// the directory's checkpoint files for all of them. Harmless if no truncation follows.
-    pub fn expect_truncation(&self, end: Offset) {
-        if end < self.log_end_offset() {
-            self.state.update_checkpoints(|marks| {
-                marks.tail = None;
-                marks.recovery_point = marks.recovery_point.map(|offset| offset.min(end));
-            });
-        }
-    }
-
-    /// Truncates the log to `end`, or to the start of the batch that contains `end`. A gap before
-    /// that offset is removed too, unless this replica has compacted it. Readers keep the bytes
-    /// they hold.
-    pub fn truncate_to(&mut self, end: Offset, now: Timestamp) -> Result<(), StorageError> {
-        self.state.truncate_to(end, now).map(|()| self.note_truncation())
-    }
-
-    /// Empties the log and restarts it at `start`.
-    pub fn truncate_fully_and_start_at(
-        &mut self,
-        start: Offset,
-        now: Timestamp,
-    ) -> Result<(), StorageError> {
-        self.state.truncate_fully(start, now).map(|()| self.note_truncation())
-    }
-
-    pub(crate) fn note_truncation(&mut self) {
-        self.recovered_end = self.recovered_end.min(self.log_end_offset());
-        self.quarantined_from = None;
-    }
 }
 
 /// Checks the idempotence and marker rules before a leader assigns offsets to a batch. Returns

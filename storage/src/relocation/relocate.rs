@@ -78,7 +78,7 @@ impl LogRelocation {
             let cause = "its directory has a former log of the partition; restart the node";
             return Err(MoveError::Copy(cause.to_owned()));
         }
-        source.begin_copy();
+        source.segments.begin_copy();
         if !target.has_future_log(topic, source.topic_id, partition) {
             target.remove_future_log(topic, partition).map_err(MoveError::Target)?;
         }
@@ -197,7 +197,7 @@ impl LogRelocation {
     /// Fails on a disk error in the target directory; the next start then removes the copy.
     pub fn cancel(mut self) -> Result<(), StorageError> {
         self.close();
-        self.source.end_copy();
+        self.source.segments.end_copy();
         let (topic, partition) = (&*self.source.topic, self.source.partition);
         // The topic may have been recreated and be moving here too.
         if self.target.future_path(topic, partition).as_ref() != Some(&self.path) {
@@ -246,7 +246,7 @@ impl LogRelocation {
             source.save().map_err(log_error)?;
         }
         // Compaction, retention and truncation wait.
-        let _alone = source.replacing.lock();
+        let _alone = source.segments.lock();
         source.ensure_available().map_err(log_error)?;
         let segments = source.segments.load_full();
         self.agree(&segments)?;
@@ -280,11 +280,11 @@ impl LogRelocation {
         let source = Arc::clone(&self.source);
         let CopyForm::Segments(copied) = &self.form else { return Ok(()) };
         let mut end = copied.end;
-        if source.truncation_count() != self.truncation_count {
+        if source.segments.truncation_count() != self.truncation_count {
             let epochs = source.epochs.read();
             end = copied.epochs.agreed_end(end, &epochs, source.log_end()).unwrap_or(Offset::NONE);
         }
-        self.truncation_count = source.truncation_count();
+        self.truncation_count = source.segments.truncation_count();
         // Compaction joins segments, so the one that holds the end may begin before it.
         let index = LogState::segment_index(segments, end);
         let begins_at = segments.get(index).map_or(Offset::ZERO, |segment| segment.base_offset);
@@ -350,9 +350,9 @@ impl LogRelocation {
         let Some(whole) = copied.next.take() else { return Ok(0) };
         let end = whole.end;
         {
-            let _alone = self.source.replacing.lock();
+            let _alone = self.source.segments.lock();
             // The copy keeps its own epochs then: they show which of its segments are outdated.
-            if self.source.truncation_count() != whole.truncation_count {
+            if self.source.segments.truncation_count() != whole.truncation_count {
                 return Ok(0);
             }
             copied.epochs = self.source.epochs.read().clone();

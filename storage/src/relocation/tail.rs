@@ -55,7 +55,7 @@ fn agree(
     truncation_count: &mut u64,
     now: Timestamp,
 ) -> Result<(), StorageError> {
-    let (count, start) = (source.truncation_count(), source.log_start());
+    let (count, start) = (source.segments.truncation_count(), source.log_start());
     if count != *truncation_count {
         let agreed = {
             let epochs = source.epochs.read();
@@ -80,5 +80,6 @@ fn agree(
 
 /// Whether the copy ends where the log does.
 pub(super) fn has_all(source: &LogState, copy: &Log, truncation_count: u64) -> bool {
-    source.truncation_count() == truncation_count && copy.log_end_offset() == source.log_end()
+    source.segments.truncation_count() == truncation_count
+        && copy.log_end_offset() == source.log_end()
 }

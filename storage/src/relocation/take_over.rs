@@ -79,7 +79,7 @@ impl LogRelocation {
         let taken = move_progress::make_successor(disk, &new.directory);
         environment.check_io("take over a log", taken).map_err(MoveError::Target)?;
         // The copy is now the log, irrevocably.
-        new.mark_names_dirty();
+        new.durability.mark_names_dirty();
         self.target.adopt(&new);
         log.move_to(Arc::clone(&new));
         source.set_deleted();
@@ -106,7 +106,7 @@ impl LogRelocation {
         let (topic, partition) = (&*self.source.topic, self.source.partition);
         // The new log may have been deleted by now, and its name reused.
         let unless_deleted = |work: &dyn Fn() -> Result<(), StorageError>| {
-            let _alone = new.replacing.lock();
+            let _alone = new.segments.lock();
             if new.is_deleted() { Ok(()) } else { work() }
         };
         let environment = &new.environment;

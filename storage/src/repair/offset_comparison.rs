@@ -80,7 +80,8 @@ impl OffsetComparison {
         replica_count: usize,
     ) -> Result<(Self, Option<Offset>), RepairError> {
         let state = log.state();
-        let (truncation_count, segments) = (state.truncation_count(), state.segments.load_full());
+        let (truncation_count, segments) =
+            (state.segments.truncation_count(), state.segments.load_full());
         let index = LogState::segment_index(&segments, from);
         let segment = segments.get(index).filter(|it| !it.integrity.is_doubted());
         let segment = Arc::clone(segment.ok_or(RepairError::Disturbed)?);
@@ -153,10 +154,10 @@ impl OffsetComparison {
 
     fn correct(&self, witness: GapWitness) -> Result<(), RepairError> {
         let Self { state, segment, .. } = self;
-        let _alone = state.replacing.lock();
+        let _alone = state.segments.lock();
         state.ensure_available()?;
         let is_current = state.segments.load().iter().any(|it| Arc::ptr_eq(it, segment));
-        if !is_current || state.truncation_count() != self.truncation_count {
+        if !is_current || state.segments.truncation_count() != self.truncation_count {
             return Err(RepairError::Disturbed);
         }
         segment.correct_gap_witness(&state.environment, witness);

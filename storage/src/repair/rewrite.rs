@@ -124,7 +124,7 @@ impl SegmentRewrite {
     fn create(&mut self, kind: SegmentFileKind) -> Result<File, StorageError> {
         self.has_files = true;
         // A new log may have the directory's name once this one is deleted.
-        let _alone = self.state.replacing.lock();
+        let _alone = self.state.segments.lock();
         self.state.ensure_available()?;
         let environment = &self.state.environment;
         let file = environment.disk.open(&self.path(kind), OpenMode::Replace);
@@ -369,8 +369,7 @@ pub(super) fn swap_in(
         *slot = Arc::new(segment);
         rewrite.has_files = false;
     }
-    state.segments.store(Arc::new(segments));
-    state.recompute_sealed_bytes();
+    state.segments.replace(segments);
     disk.sync_directory(&state.directory)
 }
 

@@ -54,7 +54,7 @@ impl SegmentScrub {
         source: ReadSource,
     ) -> Result<Self, StorageError> {
         state.ensure_available()?;
-        let truncation_count = state.truncation_count();
+        let truncation_count = state.segments.truncation_count();
         let (size, rules, is_sealed) = {
             // The size and the end offset must belong to the same append.
             let _tail = state.tail.lock();
@@ -101,12 +101,12 @@ impl SegmentScrub {
         }
         let ScanResult { mut damage, end_gap } = scan.finish();
         // The file may have been replaced, truncated or removed during the scan.
-        let _alone = state.replacing.lock();
+        let _alone = state.segments.lock();
         let is_current = state.segments.load().iter().any(|it| Arc::ptr_eq(it, &segment));
         if !is_current || state.ensure_available().is_err() {
             return Vec::new();
         }
-        if state.truncation_count() != truncation_count {
+        if state.segments.truncation_count() != truncation_count {
             // Only another scan can tell damage from the effects of the truncation.
             if !damage.is_empty() || segment.integrity.is_doubted() {
                 segment.integrity.is_suspect.store(true, Ordering::Release);

@@ -157,7 +157,7 @@ impl<R: RepairRules> LogRepair<R> {
         segments: Vec<SegmentRewrite>,
         scope: RepairScope,
     ) -> Self {
-        let (next, truncation_count) = (offsets.start, state.truncation_count());
+        let (next, truncation_count) = (offsets.start, state.segments.truncation_count());
         let rules = BatchRules { offsets, epochs: state.epochs.read().clone() };
         Self { state, rules, truncation_count, next, segments, scope, safety: PhantomData }
     }
@@ -488,7 +488,7 @@ impl<R: RepairRules> LogRepair<R> {
 
     fn swap_in(&mut self, offsets: &Range<Offset>) -> Result<(), RepairError> {
         let state = Arc::clone(&self.state);
-        let _no_compaction = state.compacting.try_lock().ok_or(RepairError::Disturbed)?;
+        let _no_compaction = state.segments.try_lock_compaction().ok_or(RepairError::Disturbed)?;
         if state.may_be_compacted() {
             // The other replica may have removed records for newer ones that are unsynced here.
             state.flush(state.log_end())?;
@@ -510,7 +510,7 @@ impl<R: RepairRules> LogRepair<R> {
             let current = state.segments.load_full();
             let is_current =
                 |it: &SegmentRewrite| current.iter().any(|is| Arc::ptr_eq(is, &it.source));
-            if state.truncation_count() != self.truncation_count
+            if state.segments.truncation_count() != self.truncation_count
                 || !self.segments.iter().all(is_current)
             {
                 return Err(RepairError::Disturbed);
@@ -529,9 +529,9 @@ impl<R: RepairRules> LogRepair<R> {
                 .map_err(|error| environment.health.take_offline("swap a segment", &error).into())
         })?;
         // After the swap, so that a crash cannot forget the damage. It may repeat the repair.
-        let _alone = state.replacing.lock();
+        let _alone = state.segments.lock();
         state.ensure_available()?;
-        if state.truncation_count() != self.truncation_count {
+        if state.segments.truncation_count() != self.truncation_count {
             return Err(RepairError::Disturbed);
         }
         let first = state.segments.load().first().map(|segment| segment.base_offset);
@@ -581,8 +581,8 @@ fn insert_segment(
             doubted.integrity.is_suspect.store(true, Ordering::Release);
         }
         segments.insert(index + 1, Arc::new(segment));
-        state.segments.store(Arc::new(segments));
-        state.mark_names_dirty();
+        state.segments.replace(segments);
+        state.durability.mark_names_dirty();
         Ok(())
     })
 }

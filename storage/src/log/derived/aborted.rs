@@ -53,7 +53,7 @@ impl AbortedSearch<'_> {
         for _ in 0..MAX_RESTARTS {
             match attempt() {
                 Err(ReadError::Storage(StorageError::Deleted)) if !state.is_deleted() => {
-                    drop(state.replacing.lock());
+                    drop(state.segments.lock());
                 }
                 result => return result,
             }

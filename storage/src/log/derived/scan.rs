@@ -64,7 +64,7 @@ pub(super) fn with_files_locked<T>(
     segment: &Arc<Segment>,
     work: impl FnOnce() -> T,
 ) -> Result<T, StorageError> {
-    let _replacing = state.replacing.lock();
+    let _replacing = state.segments.lock();
     let _saving = state.saving.lock();
     state.ensure_available()?;
     let is_in_log = state.segments.load().iter().any(|other| Arc::ptr_eq(other, segment));

@@ -72,7 +72,7 @@ impl LogState {
     /// Reports to the directory how large the log is, with `added_bytes` in its active segment.
     pub(crate) fn report_size(&self, added_bytes: u64) {
         let space = &self.environment.space;
-        space.note_log_size(self.number.0, self.size_bytes() + added_bytes);
+        space.note_log_size(self.number.0, self.segments.size_bytes() + added_bytes);
         if self.config.load().cleanup.compact {
             space.note_compacted_segment(self.active().size() + added_bytes);
         }
@@ -156,7 +156,7 @@ impl LogState {
             Some(writer) => writer,
             empty => {
                 // The idle file may still be trimmed, or extended for the previous writer.
-                drop(self.resizing.lock());
+                self.tail.wait_for_resize();
                 let mapped_bytes = (config.segment_bytes as usize).max(end);
                 let writer = segment.open_writer(environment, &self.key(), mapped_bytes)?;
                 // Read-ahead would fill the allocated space with zeros that most logs never use.
@@ -172,7 +172,7 @@ impl LogState {
         let allocated = writer.allocated();
         if end > allocated {
             // A running allocation may fall back to writing zeros where this batch goes.
-            drop(self.resizing.lock());
+            self.tail.wait_for_resize();
             let free = environment.available_bytes(Purpose::Records)?;
             self.measure_growth(&mut tail.pace);
             let step = self.growth_step(allocated, &tail.pace, free);
@@ -266,8 +266,7 @@ impl LogState {
             return;
         }
         let Ok(file) = self.active().file(environment) else { return };
-        let resizing = self.resizing.lock();
-        drop(tail);
+        let resizing = self.tail.begin_resize(tail);
         // Extending a file that another program has truncated would hide the loss.
         let allocate = || map::allocate(&*environment.disk, &file, start..end);
         let has_grown = file.metadata().is_ok_and(|it| it.len() >= start as u64)
@@ -283,12 +282,6 @@ impl LogState {
             tail.pace.note_allocation(step);
             self.report_size((writer.allocated() - writer.map().published()) as u64);
         }
-    }
-
-    /// Drops the writer, and waits until no other thread changes the length of its file.
-    pub(crate) fn close_writer(&self, tail: &mut LogTail) {
-        (tail.writer, tail.active) = (None, None);
-        drop(self.resizing.lock());
     }
 
     fn allocate(
@@ -319,7 +312,7 @@ impl LogState {
     /// log, because the file is then created on demand.
     pub(crate) fn prepare_segment(&self) {
         // No other thread moves the log or removes its files while this lock is held.
-        let _alone = self.replacing.lock();
+        let _alone = self.segments.lock();
         let (bytes, capacity) = {
             let tail = self.tail.lock();
             let NextSegment::Requested(bytes) = tail.next else { return };
@@ -386,7 +379,7 @@ impl LogState {
         environment.check_io("create a segment", renamed)?;
         environment.descriptors.insert(segment.file_id, prepared.file);
         segment.attach_map(prepared.writer.map());
-        self.mark_names_dirty();
+        self.durability.mark_names_dirty();
         self.measure_growth(&mut tail.pace);
         tail.pace.note_allocation(prepared.writer.allocated());
         Ok(Some((Arc::new(segment), prepared.writer)))

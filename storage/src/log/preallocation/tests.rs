@@ -81,7 +81,7 @@ fn a_prepared_file_goes_when_the_log_is_opened_cut_or_at_rest() {
                 drop((log, directory));
                 drop(open(root.path(), &FaultDisk::new()));
             }
-            "cut" => log.state.truncate_to(Offset(1), Timestamp(1)).unwrap(),
+            "cut" => log.truncate_to(Offset(1), Timestamp(1)).unwrap(),
             _ => assert!(log.state.release_if_idle(0).unwrap()),
         }
         assert_eq!(prepared_files(root.path()), 0, "{way}");
@@ -197,7 +197,7 @@ fn a_late_allocation_does_not_extend_a_truncated_file() {
     let root = tempfile::tempdir().unwrap();
     let truncate = |log: &mut Log| log.truncate_to(Offset(5), Timestamp(1)).unwrap();
     let (_directory, log) = race(root.path(), LogState::allocate_ahead, truncate);
-    assert_eq!(file_bytes(&log), log.state.size_bytes());
+    assert_eq!(file_bytes(&log), log.state.segments.size_bytes());
 }
 
 /// If `fallocate` stops being supported, the allocation would write zeros over the batch.
@@ -209,7 +209,7 @@ fn an_append_does_not_enter_a_range_that_is_being_allocated() {
     let state = Arc::clone(&log.state);
     let (sender, appended) = std::sync::mpsc::channel();
     std::thread::scope(|scope| {
-        let _allocating = state.resizing.lock();
+        let _allocating = state.tail.begin_resize(state.tail.lock());
         append_bytes(&mut log, 1000).unwrap();
         scope.spawn(|| sender.send(append_bytes(&mut log, SMALLEST_CHUNK * 2).is_ok()));
         let early = appended.recv_timeout(Duration::from_millis(200));

@@ -125,6 +125,6 @@ impl LogReader {
 
     /// Returns the total size of the log's batches, in bytes.
     pub fn size_bytes(&self) -> u64 {
-        self.place.load().size_bytes()
+        self.place.load().segments.size_bytes()
     }
 }

@@ -38,7 +38,7 @@ pub(super) fn read_state(
             // Retention or compaction removed the segment after it was looked up. Wait for the new
             // segment list, because an empty response would make a consumer stop reading.
             Err(ReadError::Storage(StorageError::Deleted)) if !state.is_deleted() => {
-                drop(state.replacing.lock());
+                drop(state.segments.lock());
             }
             // A truncation or a repair in progress can look like damage.
             Err(ReadError::Corrupt { .. }) if waits == BlockingMode::Never => return Ok(None),
@@ -48,7 +48,7 @@ pub(super) fn read_state(
     }
     // Retry while neither can run: a file that is now missing or too short was changed by another
     // process.
-    let _alone = state.replacing.lock();
+    let _alone = state.segments.lock();
     state.suspect_after(match read_now(state, from, limit, waits) {
         Err(ReadError::Storage(StorageError::Deleted)) if !state.is_deleted() => {
             let segments = state.segments.load();
