@@ -38,6 +38,7 @@ use crate::environment::{
 };
 use crate::error::StorageError;
 use crate::log::state::{LogState, URGENT_BYTES};
+use crate::log::sync::FileSystemSync;
 use crate::log::tail_checkpoint::{SaveScope, WORTH_SAVING_BYTES};
 use crate::space::Purpose;
 use crate::space::SpaceState;
@@ -258,10 +259,10 @@ impl LogRegistry {
         let mut begun: Vec<_> = Vec::with_capacity(dirty.len());
         let mut rejected = Ok(());
         for state in dirty {
-            rejected = rejected.and(state.prepare_first_sync());
+            rejected = rejected.and(FileSystemSync::prepare(state));
         }
         for state in dirty {
-            match state.begin_sync_all() {
+            match FileSystemSync::begin(state) {
                 Ok(sync) => begun.extend(sync),
                 Err(error) => rejected = Err(error),
             }

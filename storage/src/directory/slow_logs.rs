@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use crate::environment::{DirectoryEnvironment, LogNumber};
 use crate::error::StorageError;
 use crate::fast_writes::sync_journal::JournalUse;
-use crate::log::flush::{StagedEntry, write_to_journal};
+use crate::log::journaling::{StagedEntry, write_to_journal};
 use crate::log::state::LogState;
 
 /// The rounds that a sweep takes, unless the journal fills up sooner.
@@ -57,7 +57,8 @@ impl SlowLogs {
         let is_due = |log: &&Arc<LogState>| log.durable_end() < log.log_end() || log.is_awaited();
         let due = unsynced.iter().copied().filter(is_due);
         let due: Vec<_> = due.map(|log| (log, log.log_end())).collect();
-        let stage = |(log, _): &(&'a Arc<LogState>, _)| log.stage_entry(JournalUse::Background);
+        let stage =
+            |(log, _): &(&'a Arc<LogState>, _)| StagedEntry::of(log, JournalUse::Background);
         let entries: Vec<_> = due.iter().filter_map(stage).collect();
         let bytes: u64 = entries.iter().map(StagedEntry::size_bytes).sum();
         let are_slow = bytes <= SLOW_BYTES * entries.len() as u64;

@@ -12,6 +12,7 @@ use crate::index::producers::{ActiveProducer, ProducerStateManager, window};
 use crate::log::derived::log_start;
 use crate::log::producer_replay;
 use crate::log::reader::LogReader;
+use crate::log::start_change::StartChange;
 use crate::log::truncate::{LogSeed, Truncation};
 use crate::log::writer::Log;
 
@@ -99,8 +100,7 @@ impl Log {
         let start = cut.log_start_offset.min(cut.end);
         if state.remote.is_tiered() {
             // First, or after a crash the log would start at the cut, and consumers would be reset.
-            let _alone = state.log_start_lock.lock();
-            state.ensure_available()?;
+            let _change = StartChange::begin(&state)?;
             state.persist_tier_start(start)?;
         }
         Truncation::begin(&state)?.restart_at(cut.end, Some(seed), now)?;

@@ -8,12 +8,13 @@
 //! | `buffering` | which appends go to the write buffer |
 //! | `preallocation`, `growth_rate` | allocating space and the next segment ahead of the writer |
 //! | `reader`, `read_ahead` | reading without a lock, and ahead of sequential readers |
-//! | `flush`, `tail_checkpoint` | syncing, and bounding what the next start reads |
+//! | `flush`, `sync`, `journaling` | making it durable, in its files or in the sync journal |
+//! | `tail_checkpoint` | bounding what the next start reads |
 //! | `idle` | parking it without appends, and releasing its resources |
 //! | `marks` | recording how far it is written and durable |
 //! | `synced_mark` | recording that it syncs every record before it is acknowledged |
 //! | `inherited` | writing again what the previous process left unsynced |
-//! | `start_offset`, `retention`, `truncate` | removing its start and its end |
+//! | `start_offset`, `start_change`, `retention`, `truncate` | removing its start and its end |
 //! | `remote_prefix`, `remote_bounds`, `remote_batches`, `cut` | its part in the remote tier |
 //! | `derived`, `producer_replay` | verifying and rebuilding what is derived from the batches |
 //! | `intact_batches`, `producer_doubt` | deriving it around damage |
@@ -42,6 +43,7 @@ pub(crate) mod idle;
 pub(crate) mod inherited;
 pub(crate) mod intact_batches;
 mod invariants;
+pub(crate) mod journaling;
 pub(crate) mod marks;
 pub(crate) mod preallocation;
 pub(crate) mod producer_doubt;
@@ -55,9 +57,11 @@ pub(crate) mod remote_bounds;
 pub(crate) mod remote_prefix;
 mod reserved_offsets;
 pub(crate) mod retention;
+mod start_change;
 pub(crate) mod start_offset;
 pub(crate) mod state;
 pub(crate) mod suspicion;
+pub(crate) mod sync;
 pub(crate) mod synced_mark;
 pub(crate) mod tail_checkpoint;
 pub(crate) mod truncate;

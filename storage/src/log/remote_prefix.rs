@@ -17,6 +17,7 @@ use milena_protocol::ids::{Offset, Timestamp};
 use crate::error::StorageError;
 use crate::index::leader_epochs::{EpochEntry, LeaderEpochHistory};
 use crate::log::derived::log_start;
+use crate::log::start_change::StartChange;
 use crate::log::state::LogState;
 use crate::log::writer::Log;
 
@@ -68,18 +69,6 @@ impl LogState {
         tail.epochs_changed |= self.change_epochs(|it| it.advance_start(self.earliest_offset()));
     }
 
-    /// Raises the start of both tiers, durably. The caller holds `log_start_lock`.
-    pub(crate) fn advance_tier_start(&self, offset: Offset) -> Result<(), StorageError> {
-        if !self.remote.is_tiered() || offset <= self.earliest_offset() {
-            return Ok(());
-        }
-        self.persist_tier_start(offset)?;
-        let mut tail = self.tail.lock();
-        self.remote.raise_start(offset.min(self.log_end()));
-        tail.epochs_changed |= self.change_epochs(|it| it.advance_start(self.earliest_offset()));
-        Ok(())
-    }
-
     /// Writes the start of both tiers. The caller holds `log_start_lock`.
     pub(crate) fn persist_tier_start(&self, start: Offset) -> Result<(), StorageError> {
         let environment = &self.environment;
@@ -104,50 +93,10 @@ impl LogState {
         if !self.remote.is_tiered() && !self.remote.has_file.load(Ordering::Acquire) {
             return Ok(());
         }
-        let _alone = self.log_start_lock.lock();
-        self.ensure_available()?;
+        let _change = StartChange::begin(self)?;
         match self.remote.is_tiered() {
             true => self.persist_tier_start(self.earliest_offset()),
             false => self.forget_tier_start(),
         }
-    }
-
-    /// Implements [`StartHandle::settle_start`](crate::StartHandle::settle_start).
-    pub(crate) fn settle_start(&self, start: Offset) -> Result<(), StorageError> {
-        let _alone = self.log_start_lock.lock();
-        self.ensure_available()?;
-        if !self.remote.assumes_start() {
-            return Ok(());
-        }
-        self.remote.truncate(start, self.log_end());
-        self.persist_tier_start(self.earliest_offset())
-    }
-
-    /// Implements [`StartHandle::set_uploaded`](crate::StartHandle::set_uploaded).
-    pub(crate) fn set_uploaded(
-        &self,
-        uploaded: std::ops::Range<Offset>,
-        epochs: &[EpochEntry],
-    ) -> Result<(), StorageError> {
-        let _alone = self.log_start_lock.lock();
-        self.ensure_available()?;
-        if !self.remote.is_tiered() {
-            return Ok(());
-        }
-        let is_assumed = self.remote.is_start_assumed.load(Ordering::Acquire);
-        if is_assumed {
-            // The remote tier's manifest may be outdated, and says nothing about the gap.
-            if uploaded.end < self.log_start() {
-                return Ok(());
-            }
-            self.remote.truncate(uploaded.start, self.log_end());
-        }
-        if is_assumed || !self.remote.has_file.load(Ordering::Acquire) {
-            self.persist_tier_start(self.earliest_offset())?;
-        }
-        let mut tail = self.tail.lock();
-        self.remote.set_uploaded_end(uploaded.end.min(self.log_end()));
-        tail.epochs_changed |= self.change_epochs(|it| it.prepend(epochs, self.earliest_offset()));
-        Ok(())
     }
 }

@@ -23,6 +23,7 @@ use crate::log::current_location::LogPlace;
 use crate::log::derived::log_start;
 use crate::log::evidence::ReachedOffset;
 use crate::log::retention::{self, RemovedSegment, RetentionReason};
+use crate::log::start_change::{StartChange, StartScope};
 use crate::log::state::{LogState, LogTail, SegmentList};
 use crate::segment::{Segment, SegmentFileKind};
 
@@ -64,13 +65,13 @@ impl StartHandle {
         uploaded: Range<Offset>,
         epochs: &[EpochEntry],
     ) -> Result<(), StorageError> {
-        self.place.with(|state| state.set_uploaded(uploaded.clone(), epochs))
+        self.place.with(|state| StartChange::begin(state)?.set_uploaded(uploaded.clone(), epochs))
     }
 
     /// Lowers a start of both tiers that is only assumed to `start`, and stores the result. Has no
     /// effect on any other start.
     pub fn settle_start(&self, start: Offset) -> Result<(), StorageError> {
-        self.place.with(|state| state.settle_start(start))
+        self.place.with(|state| StartChange::begin(state)?.settle_start(start))
     }
 
     /// Removes the segments expired by the log start offset, `retention.bytes` or `retention.ms`,
@@ -101,13 +102,6 @@ impl StartHandle {
     }
 }
 
-/// Which start of a tiered log is advanced.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum StartScope {
-    Local,
-    BothTiers,
-}
-
 impl LogState {
     fn advance_log_start(&self, offset: Offset, scope: StartScope) -> Result<(), StorageError> {
         if offset > self.earliest_offset() {
@@ -117,30 +111,7 @@ impl LogState {
             let has_retention = config.retention_ms >= 0 || config.retention_bytes >= 0;
             self.sync_for_deletion(if has_retention { offset } else { self.log_end() })?;
         }
-        let _alone = self.log_start_lock.lock();
-        // Check only now, because the log may have moved to another directory during the wait.
-        self.ensure_available()?;
-        if scope == StartScope::BothTiers && offset <= self.log_end() {
-            self.advance_tier_start(offset)?;
-        }
-        if offset <= self.log_start() || offset > self.log_end() {
-            return Ok(());
-        }
-        let before = self.environment.checkpoints.marks(&self.topic, self.partition).log_start;
-        if let Err(error) = self.persist_log_start(Some(offset)) {
-            self.update_checkpoints(|marks| marks.log_start = before);
-            return Err(error);
-        }
-        let mut tail = self.tail.lock();
-        // The log has since been truncated. The next start ignores a mark past the log end.
-        if offset > self.log_end() {
-            return Ok(());
-        }
-        self.raise_log_start(offset);
-        if self.change_epochs(|it| it.advance_start(self.earliest_offset())) {
-            tail.epochs_changed = true;
-        }
-        Ok(())
+        StartChange::begin(self)?.advance(offset, scope)
     }
 
     fn sync_for_deletion(&self, end: Offset) -> Result<(), StorageError> {

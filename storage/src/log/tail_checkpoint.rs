@@ -15,7 +15,7 @@ use parking_lot::MutexGuard;
 
 use crate::disk::OpenMode;
 use crate::disk::checkpoint::{self, DurabilityLevel};
-use crate::environment::checkpoint_store::TailMark;
+use crate::environment::checkpoint_store::{CheckpointFile, TailMark};
 use crate::error::StorageError;
 use crate::health;
 use crate::index::producers::{ProducerStateManager, window};
@@ -92,39 +92,143 @@ impl LogState {
     /// As [`Self::save`], with a choice of files.
     pub(crate) fn save_as(&self, scope: SaveScope) -> Result<(), StorageError> {
         for base_offset in self.segments.unfinished() {
-            self.finish_segment(base_offset)?;
+            LogSave::begin(self).finish_segment(base_offset)?;
         }
-        let mut saving = self.saving.lock();
-        self.ensure_available()?;
+        LogSave::begin(self).run(scope)
+    }
+
+    /// Removes files that only an older tail mark needs. Call it once the newest mark is written.
+    pub(crate) fn forget_older_saves(&self) -> Result<(), StorageError> {
+        LogSave::begin(self).forget_older()
+    }
+
+    /// Moves the tail mark into the active segment. A repair changes the positions in the sealed
+    /// ones. While the producer state is in doubt, the mark is removed instead.
+    pub(crate) fn move_tail_mark(&self) -> Result<(), StorageError> {
+        if self.tail.lock().producers.doubt().is_some() {
+            self.update_checkpoints(|marks| marks.tail = None);
+        }
+        self.save()?;
+        self.write_checkpoint(CheckpointFile::Tail, DurabilityLevel::PowerLoss)
+    }
+
+    /// Writes one of the directory's checkpoint files.
+    pub(crate) fn write_checkpoint(
+        &self,
+        file: CheckpointFile,
+        survives: DurabilityLevel,
+    ) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        let written = environment.checkpoints.write_file(&*environment.disk, file, survives);
+        environment.check_io("write a checkpoint", written)
+    }
+
+    /// Writes the snapshot of a roll at `offset`, if no save has done so. Call it before the
+    /// segments below it are removed, or a start would take an older snapshot for the newest state.
+    pub(crate) fn write_queued_snapshot(&self, offset: Offset) -> io::Result<()> {
+        let save = LogSave::begin(self);
+        let queued = self.tail.lock().snapshots.iter().find(|(at, _)| *at == offset).cloned();
+        queued.map_or(Ok(()), |(_, bytes)| save.write_rolled_snapshot(offset, &bytes))
+    }
+}
+
+/// Holds the lock `saving`, so no truncation removes the batches that its files describe.
+struct LogSave<'a> {
+    log: &'a LogState,
+    saved: MutexGuard<'a, SavedSnapshots>,
+}
+
+impl<'a> LogSave<'a> {
+    fn begin(log: &'a LogState) -> Self {
+        Self { log, saved: log.saving.lock() }
+    }
+
+    fn run(mut self, scope: SaveScope) -> Result<(), StorageError> {
+        self.log.ensure_available()?;
         let mut captured = self.capture(scope);
-        let saved = self.save_captured(&captured, &mut saving);
+        let saved = self.save_captured(&captured);
         if saved.is_err() {
             // They are kept for the next time, in front of newer ones.
-            self.tail.lock().snapshots.splice(..0, captured.rolled.drain(..));
+            self.log.tail.lock().snapshots.splice(..0, captured.rolled.drain(..));
         }
         saved
     }
 
     /// Finishes one sealed segment and writes its snapshot. A truncation waits for `saving` under
     /// the partition's lock, so it gets its turn after each segment.
-    fn finish_segment(&self, base_offset: Offset) -> Result<(), StorageError> {
-        let saving = self.saving.lock();
-        self.ensure_available()?;
-        let tail = self.tail.lock();
+    fn finish_segment(self, base_offset: Offset) -> Result<(), StorageError> {
+        self.log.ensure_available()?;
+        let tail = self.log.tail.lock();
         let has_transactions =
             tail.producers.has_transactional_producers() && tail.producers.doubt().is_none();
         let snapshot = tail.snapshots.first().filter(|(at, _)| *at <= base_offset).cloned();
-        let segments = self.segments.load_full();
+        let segments = self.log.segments.load_full();
         drop(tail);
         let found = segments.iter().rev().skip(1).find(|it| it.base_offset == base_offset);
         if let Some(segment) = found {
             self.save_segment(segment, has_transactions, None)?;
         }
         if let Some((offset, bytes)) = snapshot {
-            self.environment.check_io("save a log", self.write_rolled_snapshot(offset, &bytes))?;
-            self.tail.lock().snapshots.retain(|(at, _)| *at != offset);
+            self.log
+                .environment
+                .check_io("save a log", self.write_rolled_snapshot(offset, &bytes))?;
+            self.log.tail.lock().snapshots.retain(|(at, _)| *at != offset);
         }
-        MutexGuard::unlock_fair(saving);
+        MutexGuard::unlock_fair(self.saved);
+        Ok(())
+    }
+
+    fn forget_older(mut self) -> Result<(), StorageError> {
+        self.log.ensure_available()?;
+        while let [oldest, _, ..] = self.saved.windows[..] {
+            let removed = self.remove_file(SegmentFileKind::Producers, oldest);
+            self.log.environment.check_io("remove a producer state file", removed)?;
+            self.saved.windows.remove(0);
+        }
+        Ok(())
+    }
+
+    fn capture(&self, scope: SaveScope) -> LogSnapshot {
+        let mut tail = self.log.tail.lock();
+        let active = self.log.active();
+        let is_doubted = tail.producers.doubt().is_some();
+        let has_producers = tail.producers.len() > 0 && !is_doubted;
+        tail.producers_changed = false;
+        LogSnapshot {
+            scope,
+            segments: self.log.segments.load_full(),
+            mark: TailMark {
+                topic_id: self.log.topic_id,
+                offset: self.log.log_end(),
+                segment: active.base_offset,
+                position: active.size(),
+                has_producers,
+                largest_timestamp: tail.largest.timestamp,
+                largest_offset: tail.largest.offset,
+                epochs_checksum: Some(self.log.epochs.read().checksum_below(self.log.log_end())),
+            },
+            unsaved_bytes: self.log.unsaved.bytes(),
+            producers: has_producers.then(|| tail.producers.clone()),
+            rolled: std::mem::take(&mut tail.snapshots),
+            epochs_changed: tail.epochs_changed,
+            is_doubted,
+        }
+    }
+
+    fn save_captured(&mut self, captured: &LogSnapshot) -> Result<(), StorageError> {
+        let (environment, mark) = (&self.log.environment, captured.mark);
+        let producers = captured.producers.as_ref();
+        let has_transactions = producers.is_some_and(|it| it.has_transactional_producers());
+        for segment in captured.segments.iter() {
+            self.save_segment(segment, has_transactions, Some(mark))?;
+        }
+        let written = self.write_captured(captured);
+        environment.check_io("save a log", written)?;
+        assert!(mark.offset <= self.log.log_end(), "the log was truncated during a save");
+        if !captured.is_doubted {
+            self.log.update_checkpoints(|marks| marks.tail = Some(mark));
+        }
+        self.log.unsaved.note_saved(captured.unsaved_bytes);
         Ok(())
     }
 
@@ -138,14 +242,14 @@ impl LogState {
         if segment.finished.load(Ordering::Acquire) {
             return Ok(());
         }
-        let (environment, disk) = (&self.environment, &*self.environment.disk);
+        let (environment, disk) = (&self.log.environment, &*self.log.environment.disk);
         let is_sealed = segment.sealed.load(Ordering::Acquire);
         // The tail mark and the check of the transaction index describe the file.
         environment.write_buffer.write_segment(segment.file_id)?;
         if is_sealed {
             // Compaction may replace it next.
-            environment.write_buffer.sync_table(&self.key())?;
-            environment.sync_journal.release_sealed(&self.key())?;
+            environment.write_buffer.sync_table(&self.log.key())?;
+            environment.sync_journal.release_sealed(&self.log.key())?;
         }
         if is_sealed && let Ok(file) = segment.file(environment) {
             segment.ensure_not_truncated(environment, &file)?;
@@ -165,73 +269,12 @@ impl LogState {
         }
     }
 
-    /// Writes the snapshot of a roll at `offset`, if no save has done so. Call it before the
-    /// segments below it are removed, or a start would take an older snapshot for the newest state.
-    pub(crate) fn write_queued_snapshot(&self, offset: Offset) -> io::Result<()> {
-        let _saving = self.saving.lock();
-        let queued = self.tail.lock().snapshots.iter().find(|(at, _)| *at == offset).cloned();
-        queued.map_or(Ok(()), |(_, bytes)| self.write_rolled_snapshot(offset, &bytes))
-    }
-
-    fn write_rolled_snapshot(&self, offset: Offset, bytes: &[u8]) -> io::Result<()> {
-        let (disk, path) =
-            (&*self.environment.disk, SegmentFileKind::Snapshot.path(&self.directory, offset));
-        checkpoint::replace_atomically(disk, &path, bytes, DurabilityLevel::PowerLoss)
-    }
-
-    fn save_captured(
-        &self,
-        captured: &LogSnapshot,
-        saving: &mut SavedSnapshots,
-    ) -> Result<(), StorageError> {
-        let (environment, mark) = (&self.environment, captured.mark);
-        let producers = captured.producers.as_ref();
-        let has_transactions = producers.is_some_and(|it| it.has_transactional_producers());
-        for segment in captured.segments.iter() {
-            self.save_segment(segment, has_transactions, Some(mark))?;
-        }
-        let written = self.write_captured(captured, saving);
-        environment.check_io("save a log", written)?;
-        if !captured.is_doubted {
-            self.update_checkpoints(|marks| marks.tail = Some(mark));
-        }
-        self.unsaved.note_saved(captured.unsaved_bytes);
-        Ok(())
-    }
-
-    fn capture(&self, scope: SaveScope) -> LogSnapshot {
-        let mut tail = self.tail.lock();
-        let active = self.active();
-        let is_doubted = tail.producers.doubt().is_some();
-        let has_producers = tail.producers.len() > 0 && !is_doubted;
-        tail.producers_changed = false;
-        LogSnapshot {
-            scope,
-            segments: self.segments.load_full(),
-            mark: TailMark {
-                topic_id: self.topic_id,
-                offset: self.log_end(),
-                segment: active.base_offset,
-                position: active.size(),
-                has_producers,
-                largest_timestamp: tail.largest.timestamp,
-                largest_offset: tail.largest.offset,
-                epochs_checksum: Some(self.epochs.read().checksum_below(self.log_end())),
-            },
-            unsaved_bytes: self.unsaved.bytes(),
-            producers: has_producers.then(|| tail.producers.clone()),
-            rolled: std::mem::take(&mut tail.snapshots),
-            epochs_changed: tail.epochs_changed,
-            is_doubted,
-        }
-    }
-
     /// Brings a sealed segment's file to its final form: exactly its batches.
     fn finalize_segment(&self, segment: &Arc<Segment>) -> io::Result<()> {
-        let environment = &self.environment;
+        let environment = &self.log.environment;
         let file = segment.file(environment)?;
         // An allocation from before the roll would extend the file again.
-        self.tail.wait_for_resize();
+        self.log.tail.wait_for_resize();
         environment.disk.set_len(&file, segment.size())?;
         environment.disk.sync_data(&file).map_err(health::as_data_loss)?;
         // From here on recovery trusts the indexes, so they must be as durable as the log.
@@ -239,73 +282,65 @@ impl LogState {
         segment.release_index_memory();
         segment.distrust();
         segment.finished.store(true, Ordering::Release);
-        environment.maintenance.mark_mapped(self.number);
+        environment.maintenance.mark_mapped(self.log.number);
         Ok(())
     }
 
-    fn write_captured(
-        &self,
-        captured: &LogSnapshot,
-        saving: &mut SavedSnapshots,
-    ) -> io::Result<()> {
-        let disk = &*self.environment.disk;
+    fn write_captured(&mut self, captured: &LogSnapshot) -> io::Result<()> {
+        let disk = &*self.log.environment.disk;
         if captured.epochs_changed {
-            self.write_epochs(DurabilityLevel::ProcessCrash)?;
+            self.log.write_epochs(DurabilityLevel::ProcessCrash)?;
         }
         for (offset, bytes) in &captured.rolled {
             self.write_rolled_snapshot(*offset, bytes)?;
         }
         let offset = captured.mark.offset;
         if let Some(producers) = &captured.producers
-            && saving.windows.last() != Some(&offset)
+            && self.saved.windows.last() != Some(&offset)
         {
-            let path = SegmentFileKind::Producers.path(&self.directory, offset);
+            let path = SegmentFileKind::Producers.path(&self.log.directory, offset);
             // In place: it has a checksum, and a reader falls back to the previous one.
             let file = disk.open(&path, OpenMode::Replace)?;
             disk.write_at(&file, &window::encode(producers), 0)
                 .inspect_err(|_| _ = disk.remove_file(&path))?;
-            saving.windows.push(offset);
+            self.saved.windows.push(offset);
         }
         if let Some(producers) = &captured.producers
             && captured.scope == SaveScope::Complete
-            && saving.loose_snapshot != Some(offset)
+            && self.saved.loose_snapshot != Some(offset)
         {
-            let path = SegmentFileKind::Snapshot.path(&self.directory, offset);
+            let path = SegmentFileKind::Snapshot.path(&self.log.directory, offset);
             checkpoint::replace_atomically(
                 disk,
                 &path,
                 &producers.encode(),
                 DurabilityLevel::ProcessCrash,
             )?;
-            self.remove_loose_snapshot(saving)?;
+            self.remove_loose_snapshot()?;
             let is_loose = offset != captured.mark.segment;
-            saving.loose_snapshot = is_loose.then_some(offset);
+            self.saved.loose_snapshot = is_loose.then_some(offset);
         }
         Ok(())
     }
 
-    fn remove_loose_snapshot(&self, saving: &mut SavedSnapshots) -> io::Result<()> {
-        let Some(old) = saving.loose_snapshot else { return Ok(()) };
-        if !self.segments.load().iter().any(|segment| segment.base_offset == old) {
+    fn write_rolled_snapshot(&self, offset: Offset, bytes: &[u8]) -> io::Result<()> {
+        let (disk, path) = (
+            &*self.log.environment.disk,
+            SegmentFileKind::Snapshot.path(&self.log.directory, offset),
+        );
+        checkpoint::replace_atomically(disk, &path, bytes, DurabilityLevel::PowerLoss)
+    }
+
+    fn remove_loose_snapshot(&mut self) -> io::Result<()> {
+        let Some(old) = self.saved.loose_snapshot else { return Ok(()) };
+        if !self.log.segments.load().iter().any(|segment| segment.base_offset == old) {
             self.remove_file(SegmentFileKind::Snapshot, old)?;
         }
-        saving.loose_snapshot = None;
+        self.saved.loose_snapshot = None;
         Ok(())
     }
 
     fn remove_file(&self, kind: SegmentFileKind, offset: Offset) -> io::Result<()> {
-        self.environment.disk.remove_if_present(&kind.path(&self.directory, offset))
-    }
-
-    /// Removes files that only an older tail mark needs. Call it once the newest mark is written.
-    pub(crate) fn forget_older_saves(&self) -> Result<(), StorageError> {
-        let mut saving = self.saving.lock();
-        self.ensure_available()?;
-        while let [oldest, _, ..] = saving.windows[..] {
-            let removed = self.remove_file(SegmentFileKind::Producers, oldest);
-            self.environment.check_io("remove a producer state file", removed)?;
-            saving.windows.remove(0);
-        }
-        Ok(())
+        self.log.environment.disk.remove_if_present(&kind.path(&self.log.directory, offset))
     }
 }

@@ -64,7 +64,7 @@ impl LogRelocation {
         if !tail::has_all(&source, copy, self.truncation_count) {
             return Ok(false);
         }
-        // Prevents the old log's start from advancing from here on: see `advance_log_start`.
+        // Prevents the old log's start from advancing from here on: see `StartChange`.
         let _start = source.log_start_lock.lock();
         source.ensure_available().map_err(log_error)?;
         inherit(&source, copy).map_err(MoveError::Target)?;

@@ -8,16 +8,13 @@ use milena_protocol::ids::{Offset, Timestamp};
 use super::indexed_offsets::find_moved_batch;
 use super::offset_comparison::mark_unconfirmed;
 use crate::disk::OpenMode;
-use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::file_window::ReadSource;
-use crate::environment::checkpoint_store::CheckpointFile;
 use crate::error::StorageError;
 use crate::log::reader::LogReader;
 use crate::log::state::LogState;
 use crate::segment::batch_check::DamagedRange;
 use crate::segment::file_scan::{FileScan, ScanResult};
-use crate::segment::holes;
-use crate::segment::{Segment, SegmentFileKind};
+use crate::segment::{Segment, SegmentFileKind, holes};
 
 /// A scan of one segment. Its methods block; none needs the partition's lock.
 #[derive(Debug)]
@@ -179,27 +176,4 @@ pub fn inspect_damage(log: &LogReader, now: Timestamp) -> Result<Vec<DamagedRang
     state.resolve_producer_doubt()?;
     let segments = state.segments.load();
     Ok(segments.iter().flat_map(|segment| segment.integrity.damage.lock().clone()).collect())
-}
-
-impl LogState {
-    /// Moves the tail mark into the active segment. A repair changes the positions in the sealed
-    /// ones. While the producer state is in doubt, the mark is removed instead.
-    pub(crate) fn move_tail_mark(&self) -> Result<(), StorageError> {
-        if self.tail.lock().producers.doubt().is_some() {
-            self.update_checkpoints(|marks| marks.tail = None);
-        }
-        self.save()?;
-        self.write_checkpoint(CheckpointFile::Tail, DurabilityLevel::PowerLoss)
-    }
-
-    /// Writes one of the directory's checkpoint files.
-    pub(crate) fn write_checkpoint(
-        &self,
-        file: CheckpointFile,
-        survives: DurabilityLevel,
-    ) -> Result<(), StorageError> {
-        let environment = &self.environment;
-        let written = environment.checkpoints.write_file(&*environment.disk, file, survives);
-        environment.check_io("write a checkpoint", written)
-    }
 }

@@ -15,6 +15,8 @@
 //!   Those of the newest batches find the writer's map directly (`published`).
 //! * Background threads take `tail` briefly, to capture what to save or to release the resources of
 //!   an idle log.
+//! * Work of several steps is a type that holds its locks: `Truncation`, `LogSync`, `StagedEntry`,
+//!   `LogSave` and `StartChange`.
 //!
 //! Order of publication in an append: bytes in the map → published length → index entry → size of
 //! the segment → written mark → log end offset. Order of locks: `replacing` → `sync` →
