@@ -170,15 +170,14 @@ impl LogDirectory {
             partition,
             directory: Arc::from(directory),
             config,
-            marks,
-            stored: StoredMarks::default(),
+            checkpoints: marks,
+            marks: StoredMarks::default(),
             is_new: false,
             is_copy: true,
             is_link: false,
             repairs: Vec::new(),
         };
-        let log = Log::new(recovery::recover::<SafeRecoveryRules>(environment, target)?);
-        log.state.replace_stored_marks(StoredMarks::default())?;
+        let log = recovery::recover::<SafeRecoveryRules>(environment, target)?;
         self.registry.add(&log.state);
         Ok(log)
     }

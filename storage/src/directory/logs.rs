@@ -130,13 +130,13 @@ impl LogDirectory {
         if is_link && let Some(error) = broken_link(&directory) {
             return Err(OpenLogError::Io { path: directory.to_path_buf(), error });
         }
-        let marks = environment.checkpoints.marks(&topic, partition);
-        let stored = environment.marks.marks(id);
+        let checkpoints = environment.checkpoints.marks(&topic, partition);
+        let marks = environment.marks.marks(id);
         let mut repairs = Vec::new();
         if is_new {
             self.write_topic_id(&directory, topic_id)?;
         } else {
-            repairs.extend(self.check_topic_id(&directory, topic_id, marks.tail, stored)?);
+            repairs.extend(self.check_topic_id(&directory, topic_id, checkpoints.tail, marks)?);
         }
         repairs.extend(self.deliver_waiting_records(&key, topic_id)?);
         let target = RecoveryTarget {
@@ -145,15 +145,14 @@ impl LogDirectory {
             partition,
             directory,
             config,
+            checkpoints,
             marks,
-            stored,
             is_new,
             is_copy: false,
             is_link,
             repairs,
         };
-        let mut log = Log::new(recovery::recover::<R>(environment, target)?);
-        log.assess(marks, stored)?;
+        let mut log = recovery::recover::<R>(environment, target)?;
         let before_reboot = self.marks_before_reboot.lock().remove(&id).filter(|_| !is_new);
         log.before_reboot = before_reboot.map(|mark| mark.committed..mark.end);
         log.rejected_files = self.files_rejected_by(log.path());

@@ -3,7 +3,6 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use milena_protocol::ids::Offset;
 use milena_protocol::partition::TopicPartition;
@@ -11,94 +10,13 @@ use milena_protocol::partition::TopicPartition;
 use crate::disk::OpenMode;
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::state_file::Frame;
-use crate::environment::checkpoint_store::LogCheckpoints;
 use crate::error::StorageError;
 use crate::health;
-use crate::log::evidence::{FileEnding, IncompleteLog, LOST_RECORDS, LOST_UNSYNCED, ReachedOffset};
+use crate::log::evidence::{IncompleteLog, LOST_RECORDS, LOST_UNSYNCED};
 use crate::log::reader::ReadLimit;
 use crate::log::writer::Log;
-use crate::marks::StoredMarks;
 
 impl Log {
-    /// Compares a newly recovered log with the extent recorded in its marks, checkpoints and files.
-    pub(crate) fn assess(
-        &mut self,
-        marks: LogCheckpoints,
-        stored: StoredMarks,
-    ) -> Result<(), StorageError> {
-        let state = Arc::clone(&self.state);
-        let (evidence, end) = (state.evidence, state.log_end());
-        if evidence.has_loss_report {
-            self.register_loss_report();
-        }
-        if evidence.has_reserved_offsets {
-            self.load_reserved_offsets()?;
-        }
-        let tail = marks.tail.filter(|mark| mark.topic_id == state.topic_id);
-        let checkpoint = marks.recovery_point.max(marks.high_watermark);
-        let checkpoint = checkpoint.max(tail.map(|mark| mark.offset));
-        // An idle log with records needs no second witness, which keeps the start fast.
-        let is_vouched = checkpoint == Some(end)
-            || evidence.is_end_proven
-            || evidence.ending == FileEnding::Unwritten;
-        let needs_file = evidence.has_reached_offset && (!is_vouched || end == state.log_start());
-        let (disk, directory) = (&*state.environment.disk, &*state.directory);
-        let reached = if needs_file { ReachedOffset::read(disk, directory) } else { Ok(None) };
-        let reached = match reached {
-            Err(file) if health::is_exhaustion(&file.cause) => {
-                return state.environment.check_io("read a log's end", Err(file.cause));
-            }
-            reached => reached,
-        };
-        // A damaged file may have named a later end.
-        let is_end_unknown = reached.is_err() && !is_vouched;
-        let reached = reached.ok().flatten().map(|(reached, _)| reached);
-        let was_written = matches!(reached, Some(ReachedOffset::AtLeast(offset)) if offset == end)
-            && checkpoint != Some(end);
-        let damage = state.damage.as_ref().filter(|damage| damage.may_be_missed);
-        let known_end =
-            checkpoint.max(reached.map(ReachedOffset::offset)).max(damage.map(|damage| damage.end));
-        let known_end = known_end.max(stored.highest().map(|mark| mark.end));
-        let known_end = known_end.unwrap_or(Offset::ZERO);
-        let is_cut = match evidence.ending {
-            _ if evidence.is_end_proven => end < known_end,
-            FileEnding::Exact => end != known_end || was_written,
-            FileEnding::Unwritten => end < known_end,
-            FileEnding::Broken => true,
-        };
-        let is_doubtful = is_cut || is_end_unknown || damage.is_some() || evidence.gap.is_some();
-        if is_doubtful || evidence.is_marked_incomplete {
-            let mark = IncompleteLog::read(disk, directory);
-            let IncompleteLog { expected_end: marked, is_tail_lost, .. } =
-                state.environment.check_io("read a log's mark", mark)?.unwrap_or_default();
-            let expected_end = marked.max(Some(known_end)).filter(|expected| *expected > end);
-            // The written mark shows how long the lost tail was.
-            let is_tail_lost = is_tail_lost && stored.written.is_none_or(|mark| mark.end <= end);
-            let (gap, is_start_lost) = (evidence.gap, evidence.is_start_lost);
-            self.incomplete =
-                Some(IncompleteLog { expected_end, gap, is_start_lost, is_tail_lost });
-        }
-        if is_doubtful {
-            // Write the mark first, because it replaces the checkpoints that are lowered next.
-            self.persist_incomplete_mark()?;
-            // The journal of the previous process may have entries beyond the log's end.
-            state.environment.settle(&state.key())?;
-            state.update_checkpoints(|marks| marks.lower_to(end));
-            if checkpoint > Some(end) {
-                state.environment.checkpoints.mark_outdated();
-            }
-        }
-        if self.missing_start().is_none()
-            && state.log_start() > marks.log_start.unwrap_or(Offset::ZERO)
-        {
-            state.checkpoint_log_start();
-        }
-        if is_doubtful || evidence.is_trimmed {
-            state.note_reached_offset(ReachedOffset::Exactly(end));
-        }
-        state.replace_stored_marks(stored)
-    }
-
     /// Returns why the log may have lost records, or `None` if its files show no loss.
     pub fn incomplete(&self) -> Option<IncompleteLog> {
         self.incomplete

@@ -1,4 +1,4 @@
-//! Detects lost records when a log is opened, without extra reads.
+//! The evidence of lost records in a log's own files. `recovery/verdict` draws the conclusions.
 //!
 //! | file in the log's directory | content |
 //! |---|---|
@@ -7,9 +7,6 @@
 //! | `lost-unsynced` | the offsets that a power cut has taken, if none of them was synced |
 //! | `reserved-offsets` | the end of the offsets that the log's leader has lost |
 //! | `lost-records` | one line for each loss of records, until an operator deletes the file |
-//!
-//! An active or parked log ends in allocated space, and a released one at the offset in a
-//! checkpoint or in `reached-offset`. A log that ends in any other way was truncated externally.
 
 use std::fmt;
 use std::fs::File;
@@ -170,12 +167,10 @@ impl FileEnding {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RecoveryEvidence {
     pub(crate) ending: FileEnding,
-    /// Whether the log's marks show that nothing after its end was promised, however its file ends.
-    pub(crate) is_end_proven: bool,
     /// Whether recovery has trimmed the space after the last batch.
     pub(crate) is_trimmed: bool,
+    /// The first offset that is missing between the scanned segments.
     pub(crate) gap: Option<Offset>,
-    pub(crate) is_start_lost: bool,
     pub(crate) has_reached_offset: bool,
     /// Whether there are segments that retention has removed and that are not unlinked yet.
     pub(crate) has_deleted_segments: bool,

@@ -15,10 +15,10 @@ use crate::environment::DirectoryEnvironment;
 use crate::error::StorageError;
 use crate::log::derived::{epochs_check, log_start};
 use crate::log::evidence::RecoveryEvidence;
+use crate::segment::SegmentFileKind;
 use crate::segment::holes;
 use crate::segment::manifest::SegmentManifest;
 use crate::segment::replacement;
-use crate::segment::{Segment, SegmentFileKind};
 
 /// Whether a log's directory has anything in it that may be a record.
 pub(crate) fn holds_records(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
@@ -92,27 +92,6 @@ impl LogFiles {
         Ok(())
     }
 
-    /// Notes sealed segments that are empty, or of which only an index is left.
-    pub(super) fn note_missing_segments(
-        &self,
-        segments: &[Arc<Segment>],
-        log_start: Offset,
-        evidence: &mut RecoveryEvidence,
-    ) {
-        for pair in segments.windows(2) {
-            if let [segment, next] = pair
-                && segment.size() == 0
-                && next.base_offset > log_start
-            {
-                evidence.note_gap(segment.base_offset.max(log_start));
-            }
-        }
-        let is_orphan = |base: &&Offset| self.logs.binary_search(base).is_err();
-        for base in self.indexes.iter().filter(is_orphan).filter(|base| **base >= log_start) {
-            evidence.note_gap(*base);
-        }
-    }
-
     /// Completes or rolls back an interrupted segment swap, then lists the files. Use only while
     /// opening a log: later, such files may belong to a running compaction.
     pub(super) fn settled(
@@ -129,8 +108,8 @@ impl LogFiles {
             directory,
             entries: &entries,
             manifest: manifest.entries(),
-            last_saved: target.marks.tail.map(|mark| mark.segment),
-            last_marked: target.stored.highest().map(|mark| mark.segment),
+            last_saved: target.checkpoints.tail.map(|mark| mark.segment),
+            last_marked: target.marks.highest().map(|mark| mark.segment),
             is_compacted: target.is_compacted(),
         };
         let renamed = names.restore(disk)?;

@@ -11,17 +11,31 @@
 //! marks decide whether one that does not is damage, which stays in place to be repaired, or the
 //! torn end of the log (`damage`). What follows the end is kept in files with the suffix
 //! `.quarantined`. Indexes, epochs and producer state are rebuilt from the batches that are read.
+//!
+//! | step | modules |
+//! |---|---|
+//! | gather the evidence | `listing`, `files` and `misnamed` for the files; `gather`, `scan_start` and `scan` for the batches |
+//! | decide | `verdict` for the log, without IO; `damage` for each batch |
+//! | apply the verdict | `open` builds the log's state, and `assess` records a loss |
 
+mod assess;
 mod damage;
 mod files;
+#[cfg(debug_assertions)]
+mod former;
+mod gather;
 mod headers;
 mod indexes;
+mod listing;
 mod misnamed;
 mod open;
 mod rules;
 mod scan;
 mod scan_start;
 mod target;
+#[cfg(test)]
+mod tests;
+mod verdict;
 
 pub(crate) use files::holds_records;
 pub(crate) use open::recover;

@@ -39,12 +39,12 @@ impl ScanStart {
     ) -> Self {
         let foreign = || {
             let is_proven = |mark: &TailMark| {
-                !R::PROVES_FOREIGN_TAILS || is_proven(environment, segments, target.stored, mark)
+                !R::PROVES_FOREIGN_TAILS || is_proven(environment, segments, target.marks, mark)
             };
-            target.marks.foreign_tail.filter(is_proven)
+            target.checkpoints.foreign_tail.filter(is_proven)
         };
-        let mark = target.marks.tail.or_else(foreign);
-        let mark = mark.filter(|mark| has_epochs_of(mark, target.stored, stored_epochs));
+        let mark = target.checkpoints.tail.or_else(foreign);
+        let mark = mark.filter(|mark| has_epochs_of(mark, target.marks, stored_epochs));
         if let Some(mark) = mark.filter(|mark| mark.topic_id == target.topic_id) {
             let found = segments.iter().position(|segment| segment.base_offset == mark.segment);
             if let Some(segment) = found
@@ -56,7 +56,7 @@ impl ScanStart {
                 return Self { segment, position, offset, mark: Some(mark) };
             }
         }
-        let point = target.marks.recovery_point.unwrap_or(Offset::ZERO);
+        let point = target.checkpoints.recovery_point.unwrap_or(Offset::ZERO);
         // A segment that ends right at the point may have been sealed since, and not trimmed.
         let count = segments.partition_point(|segment| segment.base_offset < point);
         let segment = count.saturating_sub(1);

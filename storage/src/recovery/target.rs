@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
+use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 
+use super::verdict::recorded::RecordedOffsets;
 use crate::config::LogConfig;
 use crate::environment::checkpoint_store::LogCheckpoints;
 use crate::marks::StoredMarks;
@@ -17,8 +18,8 @@ pub(crate) struct RecoveryTarget {
     pub(crate) partition: PartitionIndex,
     pub(crate) directory: Arc<Path>,
     pub(crate) config: LogConfig,
-    pub(crate) marks: LogCheckpoints,
-    pub(crate) stored: StoredMarks,
+    pub(crate) checkpoints: LogCheckpoints,
+    pub(crate) marks: StoredMarks,
     pub(crate) is_new: bool,
     /// Whether it is the future log of a move between directories.
     pub(crate) is_copy: bool,
@@ -33,19 +34,12 @@ impl RecoveryTarget {
         TopicIdPartition::new(self.topic_id, self.partition)
     }
 
-    /// The offset below which the log is known to have had every record.
-    pub(super) fn proven_end(&self) -> Offset {
-        let tail = self.marks.tail.filter(|mark| mark.topic_id == self.topic_id);
-        let ends = [
-            self.stored.highest().map(|mark| mark.end),
-            self.marks.recovery_point,
-            tail.map(|mark| mark.offset),
-        ];
-        ends.into_iter().flatten().max().unwrap_or(Offset::ZERO)
+    pub(super) fn recorded(&self) -> RecordedOffsets {
+        RecordedOffsets::new(self.topic_id, &self.checkpoints, self.marks)
     }
 
     /// Whether compaction may have left gaps.
     pub(super) fn is_compacted(&self) -> bool {
-        self.config.cleanup.compact || self.marks.first_dirty.is_some()
+        self.config.cleanup.compact || self.checkpoints.first_dirty.is_some()
     }
 }
