@@ -12,6 +12,7 @@
 //! | `id_map`, `use_time` | a hash map and a time of last use that are cheap enough for appends |
 //! | `work_queue` | threads that start on demand |
 //! | `disk` | system calls, mapped files (the only unsafe code), small files |
+//! | `state_files` | the table of Milena's own files |
 //! | `failure`, `health`, `space` | the failures and the free space of a data directory |
 //! | `marks` | how far each log is durable |
 //! | `fast_writes` | the write buffer and the sync journal |
@@ -51,6 +52,7 @@ mod relocation;
 mod repair;
 mod segment;
 mod space;
+pub mod state_files;
 mod use_time;
 mod wait_timer;
 mod work_queue;

@@ -10,21 +10,17 @@ use super::names::parse_log_name;
 use crate::disk::Disk;
 use crate::disk::state_file::trailer_path;
 use crate::environment::checkpoint_store::CheckpointStore;
-use crate::log::evidence::INCOMPLETE;
-use crate::log::synced_mark;
 use crate::repair::offset_comparison::mark_unconfirmed;
-
-/// The broker's file with a detached trailer.
-const QUORUM_VOTERS: &str = "quorum-voters";
+use crate::state_files::{INCOMPLETE, QUORUM_VOTERS, SYNCED};
 
 /// Call it before a state file is read, and before the traces of the other program are replaced.
 pub(super) fn adopt(disk: &dyn Disk, root: &Path, checkpoints: &CheckpointStore) -> io::Result<()> {
-    remove_durably(disk, root, &trailer_path(&root.join(QUORUM_VOTERS)))?;
+    remove_durably(disk, root, &trailer_path(&QUORUM_VOTERS.path(root)))?;
     for entry in disk.list(root)? {
         let Some((topic, partition)) = parse_log_name(&entry.name) else { continue };
         let log = root.join(&entry.name);
         // A failure recurs when the log is opened, and then concerns only that log.
-        let _ = remove_durably(disk, &log, &trailer_path(&log.join(INCOMPLETE)));
+        let _ = remove_durably(disk, &log, &trailer_path(&INCOMPLETE.path(&log)));
         if checkpoints.marks(topic, partition).first_dirty.is_some() {
             // Writing the first witnesses syncs the directory.
             mark_unconfirmed(disk, &log);
@@ -38,7 +34,7 @@ pub(super) fn remove_synced_marks(disk: &dyn Disk, root: &Path) -> io::Result<()
     for entry in disk.list(root)?.iter().filter(|it| it.is_directory || it.is_link) {
         let log = root.join(&entry.name);
         // A failure recurs when the log is opened, and then concerns only that log.
-        let _ = remove_durably(disk, &log, &log.join(synced_mark::FILE_NAME));
+        let _ = remove_durably(disk, &log, &SYNCED.path(&log));
     }
     Ok(())
 }

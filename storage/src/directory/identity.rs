@@ -12,13 +12,14 @@ use rustix::io::Errno;
 
 use crate::disk::Disk;
 use crate::disk::checkpoint::{DurabilityLevel, replace_atomically};
-use crate::disk::state_file::{Frame, is_same_id, keep_damaged};
+use crate::disk::state_file::{is_same_id, keep_damaged};
 use crate::error::OpenDirectoryError;
 use crate::fast_writes::file_witness::{is_guard_version, update_guards, without_guard};
+use crate::state_files::{self, StateFile};
 
 const META: &str = "meta.properties";
 /// The ids again, with a checksum. `meta.properties` is Kafka's and has none.
-const COPY: &str = "milena-identity";
+const COPY: StateFile = state_files::IDENTITY;
 const ID_KEYS: [&str; 3] = ["node.id", "directory.id", "cluster.id"];
 
 /// The content of `meta.properties`.
@@ -81,8 +82,7 @@ impl MetaProperties {
         }
         if copy.as_ref() != Some(&ids) {
             // On a full disk, the next start tries again.
-            let _ =
-                Frame::Trailer.replace(disk, &root.join(COPY), &ids, DurabilityLevel::PowerLoss);
+            let _ = COPY.replace(disk, root, &ids);
         }
         Ok(Self { cluster_id, directory_id })
     }
@@ -129,7 +129,7 @@ fn restore(
 }
 
 fn read_copy(disk: &dyn Disk, root: &Path) -> Option<String> {
-    Frame::Trailer.read(disk, &root.join(COPY), |text| Some(text.to_owned())).ok()?
+    COPY.read(disk, root, |text| Some(text.to_owned())).ok()?
 }
 
 /// Whether `meta.properties` differs from its copy, and neither the settings nor another program

@@ -14,12 +14,7 @@ use std::path::Path;
 use milena_protocol::ids::{Offset, Uuid};
 
 use crate::disk::Disk;
-use crate::disk::checkpoint::DurabilityLevel;
-use crate::disk::state_file::Frame;
-
-const FRAME: Frame = Frame::OptionalTrailer;
-const COPY: &str = "moving-from";
-const SUCCESSOR: &str = "moved-from";
+use crate::state_files::{MOVED_FROM, MOVING_FROM, StateFile};
 
 /// The role of a log's directory in a move. The other directory is [`Uuid::ZERO`] if the mark is
 /// damaged.
@@ -42,14 +37,14 @@ pub(crate) struct CopyMark {
 impl CopyMark {
     /// Reads the mark. Without a valid one, the copy starts again.
     pub(crate) fn read(disk: &dyn Disk, log: &Path) -> Option<Self> {
-        FRAME.read(disk, &log.join(COPY), parse).ok()?
+        MOVING_FROM.read(disk, log, parse).ok()?
     }
 
     /// Writes the mark and syncs the directory.
     pub(crate) fn write(self, disk: &dyn Disk, log: &Path) -> io::Result<()> {
         let Self { source, whole_until } = self;
         let text = format!("version: 0\ndirectory_id: {source}\nwhole_until: {whole_until}\n");
-        FRAME.replace(disk, &log.join(COPY), &text, DurabilityLevel::PowerLoss)
+        MOVING_FROM.replace(disk, log, &text)
     }
 }
 
@@ -64,22 +59,23 @@ fn parse(text: &str) -> Option<CopyMark> {
 /// Reads the move mark of a log's directory, or returns `None` if it has not moved.
 pub(crate) fn read_mark(disk: &dyn Disk, log: &Path) -> Option<MoveMark> {
     // The name of a damaged mark still gives the directory's role.
-    let source = |name| {
-        let path = log.join(name);
-        match FRAME.read(disk, &path, parse) {
-            Ok(mark) => mark.map(|mark| mark.source),
-            Err(_) => path.exists().then_some(Uuid::ZERO),
-        }
+    let source = |file: StateFile| match file.read(disk, log, parse) {
+        Ok(mark) => mark.map(|mark| mark.source),
+        Err(_) => file.path(log).exists().then_some(Uuid::ZERO),
     };
-    source(COPY).map(MoveMark::CopyOf).or_else(|| source(SUCCESSOR).map(MoveMark::SuccessorOf))
+    source(MOVING_FROM)
+        .map(MoveMark::CopyOf)
+        .or_else(|| source(MOVED_FROM).map(MoveMark::SuccessorOf))
 }
 
 /// Promotes a copy to the log. This single step decides which of the two directories has it.
 pub(crate) fn make_successor(disk: &dyn Disk, log: &Path) -> io::Result<()> {
-    disk.rename(&log.join(COPY), &log.join(SUCCESSOR))
+    disk.rename(&MOVING_FROM.path(log), &MOVED_FROM.path(log))
 }
 
 /// Removes the move marks, once the other log is gone.
 pub(crate) fn remove_marks(disk: &dyn Disk, log: &Path) -> io::Result<()> {
-    [COPY, SUCCESSOR].into_iter().try_for_each(|name| disk.remove_if_present(&log.join(name)))
+    [MOVING_FROM, MOVED_FROM]
+        .into_iter()
+        .try_for_each(|file| disk.remove_if_present(&file.path(log)))
 }

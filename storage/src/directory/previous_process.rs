@@ -7,11 +7,11 @@ use std::path::Path;
 use milena_protocol::ids::{BrokerEpoch, Uuid};
 
 use super::identity::{new_uuid, random};
-use crate::disk::checkpoint::DurabilityLevel;
-use crate::disk::state_file::{DamagedFile, Frame};
+use crate::disk::state_file::DamagedFile;
 use crate::disk::{Disk, MountIdentity};
 use crate::environment::checkpoint_store::KernelIdentity;
 use crate::marks::PageCache;
+use crate::state_files::LOSS_WITNESS;
 
 /// A record left by the previous process, from which this one determines whether pages were lost.
 ///
@@ -127,11 +127,11 @@ impl LossWitness {
 
     /// Replaces the file durably.
     pub(super) fn write(&self, disk: &dyn Disk, path: &Path) -> io::Result<()> {
-        Frame::Trailer.replace(disk, path, &self.render(), DurabilityLevel::PowerLoss)
+        LOSS_WITNESS.frame.replace(disk, path, &self.render(), LOSS_WITNESS.survives)
     }
 
     pub(super) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Self>, DamagedFile> {
-        Frame::Trailer.read(disk, path, Self::parse)
+        LOSS_WITNESS.frame.read(disk, path, Self::parse)
     }
 
     fn render(&self) -> String {

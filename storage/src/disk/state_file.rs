@@ -8,6 +8,7 @@
 //! | `Line` | `1 TEXT CRC\n` |
 //! | `Trailer`, `OptionalTrailer` | `TEXT` `format=1\n` `crc=CRC\n` |
 //! | `Detached` | `TEXT`, and the trailer in the file `NAME.crc` |
+//! | `Unframed` | `TEXT` |
 //!
 //! A file is valid, missing or damaged. One that cannot be read, fails its checksum, has another
 //! version or does not parse is damaged. It is copied to `NAME.damaged` and reported, and its owner
@@ -38,6 +39,8 @@ pub enum Frame {
     OptionalTrailer,
     /// In a second file, unless an earlier release wrote the first or a crash came between them.
     Detached,
+    /// Nowhere, or in a format of the file's own.
+    Unframed,
 }
 
 impl Frame {
@@ -86,12 +89,16 @@ impl Frame {
     pub(crate) fn encode(self, text: &str) -> String {
         match self {
             Self::Line => with_checksum(&format!("{LINE_VERSION}{text}"), " "),
+            Self::Unframed => text.to_owned(),
             _ => with_checksum(&format!("{text}{VERSION_LINE}"), CHECKSUM_KEY),
         }
     }
 
     fn decode(self, bytes: &[u8]) -> Option<&str> {
         let file = std::str::from_utf8(bytes).ok()?;
+        if self == Self::Unframed {
+            return Some(file);
+        }
         if self == Self::Line {
             return without_checksum(file, " ")?.strip_prefix(LINE_VERSION);
         }

@@ -39,6 +39,7 @@ use parking_lot::Mutex;
 
 use crate::disk::Disk;
 use crate::disk::checkpoint::{self, DurabilityLevel};
+use crate::state_files;
 
 /// The pseudo topic name of the line that holds a file's checksum.
 const CHECKSUM_TOPIC: &str = "__milena_checksum";
@@ -71,7 +72,7 @@ impl CheckpointFile {
             Self::LogStart => "log-start-offset-checkpoint",
             Self::HighWatermark => "replication-offset-checkpoint",
             Self::FirstDirty => "cleaner-offset-checkpoint",
-            Self::Tail => "milena-tail-checkpoint",
+            Self::Tail => state_files::TAIL_CHECKPOINT.name,
         }
     }
 

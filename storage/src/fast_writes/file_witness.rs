@@ -22,6 +22,7 @@ use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::disk::state_file::is_same_id;
 use crate::disk::verified_writes::is_full;
 use crate::disk::{Disk, OpenMode};
+use crate::state_files;
 
 const META: &str = "meta.properties";
 /// The start of [`GUARD`], by which a torn one is recognized too.
@@ -47,8 +48,8 @@ const LEVEL_GUARD: &str = "\n# milena.version is 5. Releases up to 0.4.0 would d
 pub(crate) struct FileWitness(&'static str);
 
 impl FileWitness {
-    pub(crate) const BUFFER: Self = Self("loss-witness-writes");
-    pub(crate) const JOURNAL: Self = Self("loss-witness-syncs");
+    pub(crate) const BUFFER: Self = Self(state_files::BUFFER_WITNESS.name);
+    pub(crate) const JOURNAL: Self = Self(state_files::JOURNAL_WITNESS.name);
 
     pub(crate) fn new_id() -> u64 {
         RandomState::new().hash_one(0_u8)

@@ -8,13 +8,12 @@ use milena_protocol::ids::Offset;
 use milena_protocol::partition::TopicPartition;
 
 use crate::disk::OpenMode;
-use crate::disk::checkpoint::DurabilityLevel;
-use crate::disk::state_file::Frame;
 use crate::error::StorageError;
 use crate::health;
-use crate::log::evidence::{IncompleteLog, LOST_RECORDS, LOST_UNSYNCED};
+use crate::log::evidence::IncompleteLog;
 use crate::log::reader::ReadLimit;
 use crate::log::writer::Log;
+use crate::state_files::{LOST_RECORDS, LOST_UNSYNCED};
 
 impl Log {
     /// Returns why the log may have lost records, or `None` if its files show no loss.
@@ -65,10 +64,10 @@ impl Log {
         let Some(lost) = lost else { return Ok(()) };
         let mut noted = Ok(());
         if self.incomplete.is_none_or(|it| it.expected_end.is_none()) {
-            let (environment, path) = (&self.state.environment, self.lost_unsynced_path());
+            let environment = &self.state.environment;
             let (disk, text) =
                 (&*environment.disk, format!("{} {}", self.log_end_offset(), lost.end));
-            let write = || Frame::Line.replace(disk, &path, &text, DurabilityLevel::PowerLoss);
+            let write = || LOST_UNSYNCED.replace(disk, self.path(), &text);
             noted = environment.with_reserve(|| environment.check_io("note a loss", write()));
         }
         self.expect_end(lost.end).and(noted)
@@ -84,12 +83,8 @@ impl Log {
         };
         let (disk, lost) =
             (&*self.state.environment.disk, format!("{} {end}", self.log_end_offset()));
-        let read = Frame::Line.read(disk, &self.lost_unsynced_path(), |text| Some(text == lost));
+        let read = LOST_UNSYNCED.read(disk, self.path(), |text| Some(text == lost));
         matches!(read, Ok(Some(true)))
-    }
-
-    fn lost_unsynced_path(&self) -> PathBuf {
-        self.state.directory.join(LOST_UNSYNCED)
     }
 
     fn expect_end(&mut self, end: Offset) -> Result<(), StorageError> {
@@ -118,7 +113,7 @@ impl Log {
         let environment = &self.state.environment;
         if incomplete.expected_end.is_some() {
             // A file that stays names offsets that are not lost any more.
-            let _ = environment.disk.remove_if_present(&self.lost_unsynced_path());
+            let _ = environment.disk.remove_if_present(&LOST_UNSYNCED.path(self.path()));
         }
         let removed = IncompleteLog::remove(&*environment.disk, &self.state.directory);
         environment.check_io("mark a log as complete", removed)
@@ -178,7 +173,7 @@ impl Log {
 
     /// Returns the path of the file that [`Log::report_loss`] writes.
     pub fn loss_report_path(&self) -> PathBuf {
-        self.state.directory.join(LOST_RECORDS)
+        LOST_RECORDS.path(self.path())
     }
 
     pub(crate) fn register_loss_report(&self) {

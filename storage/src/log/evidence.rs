@@ -17,16 +17,13 @@ use std::path::Path;
 use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::record::batch::LOG_OVERHEAD_BYTES;
 
-use crate::disk::checkpoint::DurabilityLevel;
-use crate::disk::state_file::{self, DamagedFile, Frame};
+use crate::disk::state_file::{self, DamagedFile};
 use crate::disk::{DirectoryEntry, Disk, OpenMode};
 use crate::health::is_exhaustion;
+use crate::state_files::{self, INCOMPLETE, REACHED_OFFSET};
 
-pub(crate) const REACHED_OFFSET: &str = "reached-offset";
-pub(crate) const INCOMPLETE: &str = "incomplete";
-pub(crate) const RESERVED_OFFSETS: &str = "reserved-offsets";
-pub(crate) const LOST_UNSYNCED: &str = "lost-unsynced";
-pub(crate) const LOST_RECORDS: &str = "lost-records";
+pub(crate) const RESERVED_OFFSETS: &str = state_files::RESERVED_OFFSETS.name;
+pub(crate) const LOST_RECORDS: &str = state_files::LOST_RECORDS.name;
 /// The content of `incomplete` for [`IncompleteLog::is_tail_lost`].
 const LOST_TAIL: &str = "tail\n";
 
@@ -61,7 +58,7 @@ impl IncompleteLog {
                 Some(Self { expected_end, ..Self::default() })
             }
         };
-        match Frame::Detached.read(disk, &directory.join(INCOMPLETE), parse) {
+        match INCOMPLETE.read(disk, directory, parse) {
             Err(file) if is_exhaustion(&file.cause) => Err(file.cause),
             read => Ok(read.unwrap_or(Some(lost_tail))),
         }
@@ -76,12 +73,7 @@ impl IncompleteLog {
         };
         // Earlier releases read only one of the two, and a lost tail implies more.
         let text = if self.is_tail_lost { tail.to_owned() } else { format!("{end}\n") };
-        Frame::Detached.replace(
-            disk,
-            &directory.join(INCOMPLETE),
-            &text,
-            DurabilityLevel::PowerLoss,
-        )
+        INCOMPLETE.replace(disk, directory, &text)
     }
 
     /// Marks a closed log as having lost its tail. Returns the file if it is not synced yet.
@@ -94,14 +86,14 @@ impl IncompleteLog {
 
     /// Removes the mark, if there is one.
     pub(crate) fn remove(disk: &dyn Disk, directory: &Path) -> io::Result<()> {
-        let path = directory.join(INCOMPLETE);
+        let path = INCOMPLETE.path(directory);
         state_file::remove_trailer(disk, &path)?;
         disk.remove_if_present(&path)
     }
 }
 
 fn write_mark_in_place(disk: &dyn Disk, directory: &Path, text: &str) -> io::Result<File> {
-    let path = directory.join(INCOMPLETE);
+    let path = INCOMPLETE.path(directory);
     state_file::remove_trailer(disk, &path)?;
     let file = disk.open(&path, OpenMode::Replace)?;
     if !text.is_empty() {
@@ -185,13 +177,12 @@ pub(crate) struct RecoveryEvidence {
 impl RecoveryEvidence {
     pub(crate) fn note_entry(&mut self, entry: &DirectoryEntry) {
         self.is_linked |= entry.is_link;
-        match entry.name.as_str() {
-            REACHED_OFFSET => self.has_reached_offset = true,
-            INCOMPLETE => self.is_marked_incomplete = true,
-            LOST_RECORDS => self.has_loss_report = true,
-            RESERVED_OFFSETS => self.has_reserved_offsets = true,
-            name => self.has_deleted_segments |= name.ends_with(".log.deleted"),
-        }
+        let name = entry.name.as_str();
+        self.has_reached_offset |= name == REACHED_OFFSET.name;
+        self.is_marked_incomplete |= name == INCOMPLETE.name;
+        self.has_loss_report |= name == LOST_RECORDS;
+        self.has_reserved_offsets |= name == RESERVED_OFFSETS;
+        self.has_deleted_segments |= name.ends_with(".log.deleted");
     }
 
     /// Notes that records are missing from `offset` on, before the log's end.
@@ -215,12 +206,12 @@ impl ReachedOffset {
         disk: &dyn Disk,
         directory: &Path,
     ) -> Result<Option<(Self, Option<Uuid>)>, DamagedFile> {
-        let path = directory.join(REACHED_OFFSET);
+        let path = REACHED_OFFSET.path(directory);
         // It is written in place and not synced, so a crash may leave it empty.
         if path.metadata().is_ok_and(|file| file.len() == 0) {
             return Ok(None);
         }
-        Frame::OptionalTrailer.read(disk, &path, |text| {
+        REACHED_OFFSET.frame.read(disk, &path, |text| {
             let (line, rest) = text.split_once('\n')?;
             let reached = match line.strip_suffix('+') {
                 Some(number) => Self::AtLeast(Offset(number.parse().ok()?)),
@@ -238,8 +229,8 @@ impl ReachedOffset {
         directory: &Path,
         topic_id: Uuid,
     ) -> io::Result<File> {
-        let path = directory.join(REACHED_OFFSET);
-        let text = Frame::OptionalTrailer.encode(&format!("{self}\n{topic_id}\n"));
+        let path = REACHED_OFFSET.path(directory);
+        let text = REACHED_OFFSET.frame.encode(&format!("{self}\n{topic_id}\n"));
         // A log's first append waits for this, and freeing the file's block would take longest.
         let is_covered = |it: std::fs::Metadata| it.len() <= text.len() as u64;
         let mode = match std::fs::metadata(&path).is_ok_and(is_covered) {

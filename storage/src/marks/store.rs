@@ -14,9 +14,10 @@ use super::mark::{LogMark, StoredMarks};
 use super::table::{MAX_SLOTS, MarkTable, PAGE_SLOTS, read_table};
 use crate::disk::Disk;
 use crate::disk::verified_writes::is_full;
+use crate::state_files;
 
-const WRITTEN: &str = "milena-written-marks";
-const DURABLE: &str = "milena-durable-marks";
+const WRITTEN: &str = state_files::WRITTEN_MARKS.name;
+const DURABLE: &str = state_files::DURABLE_MARKS.name;
 /// The version of a line's layout. Lines of another version fail their checksum.
 const VERSION: u8 = 1;
 /// The key of a slot that no log has. Tables without it are new, or were lost. Its written mark has

@@ -6,13 +6,10 @@ use std::path::Path;
 use super::error::{MoveError, log_error};
 use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::health;
-use crate::log::copy_source;
-use crate::log::evidence::{LOST_RECORDS, RESERVED_OFFSETS};
 use crate::log::quarantine;
 use crate::log::state::LogState;
-use crate::log::synced_mark;
-use crate::repair::offset_comparison::UNCONFIRMED_OFFSETS;
 use crate::space::Purpose;
+use crate::state_files::{self, FileScope, OnMove};
 
 /// Copies the quarantined records that only an operator may delete. They may be large.
 pub(super) fn copy_quarantined(source: &LogState, copy: &LogState) -> Result<(), MoveError> {
@@ -33,12 +30,11 @@ pub(super) fn copy_quarantined(source: &LogState, copy: &LogState) -> Result<(),
     Ok(())
 }
 
-/// Copies the loss report, the reserved offsets and the marks of unfinished work.
+/// Copies the state files that are declared as [`OnMove::Copied`].
 pub(super) fn copy_markers(source: &LogState, copy: &LogState) -> Result<(), MoveError> {
     let environment = &copy.environment;
-    let (copied_from, synced) = (copy_source::FILE_NAME, synced_mark::FILE_NAME);
-    for name in [LOST_RECORDS, RESERVED_OFFSETS, UNCONFIRMED_OFFSETS, copied_from, synced] {
-        let (from, to) = (source.directory.join(name), copy.directory.join(name));
+    for file in state_files::ALL.iter().filter(|it| it.scope == FileScope::Log(OnMove::Copied)) {
+        let (from, to) = (file.path(&source.directory), file.path(&copy.directory));
         let content = match std::fs::read(&from) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             read => read.map_err(|error| failure(source, &from, &error))?,

@@ -22,10 +22,11 @@ use parking_lot::Mutex;
 use crate::disk::{DirectoryEntry, Disk, OpenMode, small_file};
 use crate::environment::DirectoryEnvironment;
 use crate::error::StorageError;
+use crate::state_files;
 
-pub(crate) const FILE_NAME: &str = "milena-segments";
+pub(crate) const FILE_NAME: &str = state_files::SEGMENT_MANIFEST.name;
 /// The only name without an offset that every earlier release removes.
-pub(crate) const GUARD_NAME: &str = "leader-epoch-checkpoint.deleted";
+pub(crate) const GUARD_NAME: &str = state_files::MANIFEST_GUARD.name;
 const TEMPORARY_NAME: &str = "milena-segments.tmp";
 /// Lines have one length, so that a damaged one does not affect the others.
 const LINE_BYTES: usize = 62;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use milena_protocol::ids::Offset;
 use milena_seeds::quick_or_long;
 use milena_storage::disk::{FaultDisk, InjectedFault};
+use milena_storage::state_files::{self, FileScope, OnMove};
 use milena_storage::{Disk, Log, LogConfig, LogDirectory, LogRelocation, RealDisk, locate_log};
 
 use crate::support::{NOW, PARTITION, TOPIC, TOPIC_ID, append, open_directory, values};
@@ -283,4 +284,19 @@ fn reports_and_quarantined_records_move_with_the_log() {
     assert_eq!(std::fs::read(node.log.path().join(file.file_name().unwrap())).unwrap(), records);
     assert_eq!(node.directories[1].loss_reports()[0].description, "offset 2 is lost");
     assert_eq!(node.log.copy_source(), source);
+}
+
+#[test]
+fn every_state_file_that_is_declared_as_copied_moves_with_the_log() {
+    let root = tempfile::tempdir().unwrap();
+    let (_, mut node, mut sent) = begin(root.path());
+    let copied = state_files::ALL.iter().filter(|it| it.scope == FileScope::Log(OnMove::Copied));
+    for file in copied.clone() {
+        file.replace(&RealDisk, node.log.path(), "1 2").unwrap();
+    }
+    assert!(node.relocate(&mut sent));
+    for file in copied {
+        let read = file.read(&RealDisk, node.log.path(), |text| Some(text == "1 2"));
+        assert_eq!(read.unwrap(), Some(true), "{}", file.name);
+    }
 }

@@ -22,7 +22,8 @@ use crate::disk::checkpoint::{DurabilityLevel, replace_atomically};
 use crate::disk::paths::with_suffix;
 use crate::fast_writes::file_witness::update_guards;
 use crate::health::as_data_loss;
-use crate::log::evidence::{INCOMPLETE, IncompleteLog, LOST_RECORDS};
+use crate::log::evidence::IncompleteLog;
+use crate::state_files::{INCOMPLETE, LOST_RECORDS};
 
 const SUFFIX: &str = ".undelivered";
 const QUARANTINED_SUFFIX: &str = ".quarantined";
@@ -136,7 +137,7 @@ impl UndeliveredRecords {
     fn is_obsolete(&self) -> bool {
         self.rejected_by.as_ref().is_some_and(|log| {
             let is_absent = |name| log.join(name).try_exists().is_ok_and(|exists| !exists);
-            self.copy_in(log).exists() && is_absent(INCOMPLETE) && is_absent(LOST_RECORDS)
+            self.copy_in(log).exists() && is_absent(INCOMPLETE.name) && is_absent(LOST_RECORDS.name)
         })
     }
 }

@@ -26,8 +26,9 @@ use crate::disk::{Disk, OpenMode};
 use crate::fast_writes::file_witness::FileWitness;
 use crate::fast_writes::segment_address::SegmentAddress;
 use crate::health::as_data_loss;
+use crate::state_files;
 
-const NAME: &str = "sync-journal";
+const NAME: &str = state_files::SYNC_JOURNAL.name;
 const MAGIC: &[u8; 4] = b"MSJ1";
 /// A group's checksum and length.
 const GROUP_HEAD_BYTES: usize = 8;

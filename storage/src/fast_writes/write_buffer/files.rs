@@ -15,9 +15,10 @@ use crate::disk::{Disk, OpenMode};
 use crate::fast_writes::file_witness::FileWitness;
 use crate::fast_writes::segment_address::SegmentAddress;
 use crate::fast_writes::write_options::WriteOptions;
+use crate::state_files;
 
-const CHUNKS: &str = "write-buffer";
-const TABLE: &str = "write-buffer-table";
+const CHUNKS: &str = state_files::WRITE_BUFFER.name;
+const TABLE: &str = state_files::WRITE_BUFFER_TABLE.name;
 /// The version of an entry's layout.
 const VERSION: u8 = 1;
 /// The largest table that is read, in bytes.

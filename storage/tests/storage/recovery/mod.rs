@@ -4,4 +4,5 @@ mod enumeration;
 mod marks;
 #[cfg(feature = "long")]
 mod planted_bugs;
+mod state_files;
 mod stopped_log;
