@@ -112,7 +112,7 @@ declare! {
     SYNCED = "milena-synced", Log(Copied), Unframed, ProcessCrash,
         missing: "acknowledged records may be unsynced",
         damaged: "only its name counts";
-    LOST_UNSYNCED = "lost-unsynced", Log(Dropped), Line, PowerLoss,
+    LOST_UNSYNCED = "lost-unsynced", Log(Copied), Line, PowerLoss,
         missing: "skipping lost offsets aborts the open transactions",
         damaged: "the same";
     LOG_START = "milena-log-start", Log(Rewritten), Line, ProcessCrash,

@@ -300,3 +300,23 @@ fn every_state_file_that_is_declared_as_copied_moves_with_the_log() {
         assert_eq!(read.unwrap(), Some(true), "{}", file.name);
     }
 }
+
+/// Otherwise it would abort transactions that their coordinators may have committed.
+#[test]
+fn a_moved_log_still_knows_that_it_has_lost_only_unsynced_records() {
+    let root = tempfile::tempdir().unwrap();
+    let (disk, node, _) = begin(root.path());
+    let (path, end) = (node.log.path().to_owned(), node.log.log_end_offset());
+    drop(node);
+    state_files::INCOMPLETE.replace(&*disk, &path, "20\n").unwrap();
+    state_files::LOST_UNSYNCED.replace(&*disk, &path, &format!("{end} 20")).unwrap();
+    let mut node = Node::start(root.path(), disk);
+    assert!(node.log.has_lost_only_unsynced());
+
+    let [from, to] = [0, 1].map(|index| Arc::clone(&node.directories[index]));
+    let mut moving = LogRelocation::begin(&node.log.reader(), from, to).unwrap();
+    while moving.copy(4096, NOW).unwrap() > 0 {}
+    moving.settle().unwrap();
+    assert!(moving.take_over(&mut node.log, NOW).unwrap());
+    assert!(node.log.has_lost_only_unsynced());
+}
