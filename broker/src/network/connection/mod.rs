@@ -1,0 +1,74 @@
+//! One connection: reads frames and sends the responses in request order.
+//!
+//! A connection's requests run on its single task and start in order. A produce may start while
+//! earlier produces await acknowledgement, and so may other brokers' writes to the share
+//! coordinator. Every other request waits until all earlier responses are sent, as Kafka clients
+//! expect.
+//!
+//! A request finds little of this code in the CPU's caches. So the usual steps are plain functions,
+//! and those that seldom have to wait run in a future of their own.
+//!
+//! | file | responsibility |
+//! |---|---|
+//! | `driver` | starts each request in its turn, and drives the other parts |
+//! | `reader` | receives frames, within the memory budget and the timeouts |
+//! | `order` | keeps the responses in the order of their requests |
+//! | `writer` | sends finished responses, within their budgets |
+//! | `socket` | holds the stream, and the ways in which others can end it |
+//! | `transfer_time` | limits the duration of a transfer |
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use milena_runtime::limits::connection_quotas::ConnectionPermit;
+use milena_runtime::system::tasks::{self, rarely};
+use milena_runtime::system::{deferred_wakes, task_timer};
+
+use self::driver::ClientConnection;
+use self::reader::RequestReader;
+use super::admission::AdmittedConnection;
+use super::disconnect::{DisconnectReason, log_closed};
+use super::rejected_clients::RejectedClients;
+use crate::broker::Broker;
+use crate::controller::broker_liveness;
+
+mod driver;
+mod order;
+mod reader;
+mod socket;
+mod transfer_time;
+mod writer;
+
+/// Serves a connection until it ends, and then releases what its client has held.
+pub async fn serve(
+    broker: Arc<Broker>,
+    admitted: AdmittedConnection,
+    permit: ConnectionPermit,
+    rejected: &RejectedClients,
+) {
+    let AdmittedConnection { stream, mut peer, buffer, session, credentials } = admitted;
+    peer.session = broker.security.sessions.open(credentials);
+    let peer = Arc::new(peer);
+    let address = peer.remote;
+    let listener = peer.listener.clone();
+    broker.metrics.connection_opened();
+    let reader = RequestReader::new(&broker.limits, &peer, &permit, buffer);
+    let mut connection = ClientConnection::new(&broker, stream, peer.clone(), session, reader);
+    let Err(closed) = deferred_wakes::scope(pin!(task_timer::scope(pin!(connection.run())))).await;
+    // Responses that were finished before the error are still sent.
+    let _ = rarely(|| connection.send()).await;
+    drop(connection);
+    drop(permit);
+    broker.metrics.connection_closed();
+    if matches!(closed, DisconnectReason::Displaced) {
+        broker.metrics.connection_displaced();
+    }
+    if let Some(connection) = peer.share_sessions.get() {
+        broker.share.sessions.disconnected(*connection);
+    }
+    if let Some((node, epoch)) = peer.heartbeats_for.get().copied() {
+        let (controller, metadata) = (broker.controllers.local.clone(), broker.metadata.clone());
+        tasks::spawn(broker_liveness::fence_if_ended(controller, metadata, node, epoch));
+    }
+    log_closed(&closed, address, &listener, rejected);
+}
