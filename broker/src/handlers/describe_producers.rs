@@ -30,7 +30,7 @@ pub async fn handle(
         }
         let topic = resolve::existing_topic(&broker, TopicKey::Name(topic))?;
         // Followers respond too, from their own logs.
-        Ok(broker.replicas.hosting(&topic.id, index)?.producers())
+        Ok(broker.replicas.hosting(&topic.id, index)?.producer_states().list())
     };
     // Deduplicate partitions: a small request must not cause a huge response.
     let mut seen = OrdSet::new();

@@ -37,7 +37,7 @@ pub(super) fn adapt_to_client(
     let is_kafka_python_3 = client.name == "kafka-python" && client.version.starts_with("3.");
     if batch.attributes().is_transactional() {
         if is_kafka_python_3 || client.is_librdkafka() {
-            partition.spend_sequences(batch);
+            partition.producer_states().spend_sequences(batch);
         }
         fault
     } else if is_kafka_python_3 {
@@ -54,7 +54,8 @@ pub(super) fn adapt_to_client(
 /// would take that acknowledgement for one of both.
 #[cold]
 pub(super) fn may_overtake(partition: &Partition, batch: &Batch<'_>) -> bool {
-    !partition.knows_producer(batch.producer_id()) || begins_transaction(partition, batch)
+    !partition.producer_states().knows_producer(batch.producer_id())
+        || begins_transaction(partition, batch)
 }
 
 /// Returns the error of a rejected batch for [`RejectedBatches::note`].
@@ -72,7 +73,7 @@ pub(super) fn successor_error(
     }
     let last = (rejected.producer_id(), rejected.producer_epoch(), rejected.last_sequence());
     let leaves_no_gap = |partition: &Partition| {
-        let mut producers = partition.producers().into_iter();
+        let mut producers = partition.producer_states().list().into_iter();
         producers.any(|it| (it.producer_id, it.producer_epoch, it.last_sequence) == last)
     };
     if partition.is_none_or(leaves_no_gap) { ErrorCode::UNKNOWN_PRODUCER_ID } else { code }
@@ -95,5 +96,6 @@ pub(super) fn adapt_sequence_error(
 }
 
 fn begins_transaction(partition: &Partition, batch: &Batch<'_>) -> bool {
-    producer_in_transaction(batch).is_some_and(|producer| !partition.has_open_transaction(producer))
+    producer_in_transaction(batch)
+        .is_some_and(|producer| !partition.producer_states().has_open_transaction(producer))
 }

@@ -162,10 +162,12 @@ fn unopened(
             let Ok(partition) = broker.replicas.leading(&found.id, produced.index) else {
                 continue;
             };
-            if partition.has_open_transaction(producer) || !*may_write {
+            if partition.producer_states().has_open_transaction(producer) || !*may_write {
                 continue;
             }
-            let Some(guard) = partition.begin_verification(producer) else { continue };
+            let Some(guard) = partition.producer_states().begin_verification(producer) else {
+                continue;
+            };
             let at = PartitionSlot { topic: topic_at, partition: partition_at };
             unopened.push(UnverifiedPartition { at, topic: found.name.clone(), partition, guard });
         }
@@ -188,13 +190,18 @@ impl VerificationRequest {
             let verified = verify_once(broker, context, &transaction, &places).await;
             let is_overtaken = |place: &UnverifiedPartition| {
                 let is_confirmed = verified.get(&place.at).is_some_and(Result::is_ok);
-                is_confirmed && !place.partition.is_verified(producer, place.guard)
+                is_confirmed
+                    && !place.partition.producer_states().is_verified(producer, place.guard)
             };
             if !places.iter().any(is_overtaken) {
                 return verified;
             }
             for place in &mut places {
-                place.guard = place.partition.begin_verification(producer).unwrap_or(place.guard);
+                place.guard = place
+                    .partition
+                    .producer_states()
+                    .begin_verification(producer)
+                    .unwrap_or(place.guard);
             }
         }
         verify_once(broker, context, &transaction, &places).await

@@ -5,6 +5,7 @@ pub mod context;
 pub mod disks;
 pub mod error_codes;
 pub mod event_digest;
+mod fetch_barrier;
 pub mod fetch_session;
 pub mod fetcher;
 pub mod follower;

@@ -4,7 +4,6 @@
 //! Nothing here waits, wakes or locks: the lock holder does that after releasing the lock.
 
 use milena_cluster::mirror::role::{MirrorRole, WriteAccess};
-use milena_cluster::replica::sync_duty::FollowerSync;
 use milena_cluster::replica::{
     FetchEffect, FollowerFetch, LeaderInput, LeaderOutput, LeadershipStart, PartitionEpochState,
     PartitionLeader,
@@ -18,6 +17,7 @@ use milena_storage::Log;
 
 use super::context::{PartitionProposal, ReplicaContext};
 use super::event_digest::PartitionEvent;
+use super::fetch_barrier::FetchBarrier;
 use super::role::{FollowerState, LeaderState, NextFetch, ReplicaFetch, ReplicaRole};
 use crate::replicas::leader::pending_acks::PendingAcks;
 use crate::replicas::leader::stable_offset::StableOffsetTracker;
@@ -29,9 +29,7 @@ use crate::replicas::leader::transaction_gate::TransactionGate;
 #[derive(Debug)]
 #[repr(C)]
 pub(super) struct ReplicaState {
-    /// The syncs of the followed epoch that fetchers have yet to end.
-    pub(super) pending_mark_syncs: u16,
-    pub(super) follower_sync: FollowerSync,
+    pub(super) barrier: FetchBarrier,
     /// The gate of the log's directory.
     pub(super) gate: DiskGate,
     pub(super) stable: StableOffsetTracker,
@@ -51,14 +49,13 @@ impl ReplicaState {
         let mut stable = StableOffsetTracker::new(log.first_open_transaction_offset());
         stable.publish(log.high_watermark());
         Self {
-            follower_sync: FollowerSync::new(log.log_end_offset()),
+            barrier: FetchBarrier::new(log.log_end_offset()),
             replacement_from: None,
             log,
             gate,
             role: ReplicaRole::Following(FollowerState::default()),
             transactions: TransactionGate::default(),
             acks: PendingAcks::default(),
-            pending_mark_syncs: 0,
             stable,
             mirror: MirrorRole::default(),
         }

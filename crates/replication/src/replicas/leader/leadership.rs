@@ -81,6 +81,21 @@ impl Leadership {
         }
     }
 
+    /// Whether the published metadata has a leader epoch that this replica has yet to begin.
+    #[inline]
+    pub(crate) fn is_fenced(&self) -> bool {
+        !self.fence.admits(self.epoch())
+    }
+
+    /// Waits until the replica is fenced, and returns the error for its requests.
+    pub(crate) async fn fenced(&self) -> ErrorCode {
+        let raised = self.fence.raised.notified();
+        if !self.is_fenced() {
+            raised.await;
+        }
+        ErrorCode::NOT_LEADER_OR_FOLLOWER
+    }
+
     /// Records the start offset of this broker's next leader epoch. Must be called before
     /// [`Self::set`].
     pub(crate) fn begin_epoch(&self, start: Offset) {
@@ -90,6 +105,7 @@ impl Leadership {
     /// Sets a new leader or a new epoch. Returns whether this broker is or was the leader.
     pub(crate) fn set(&self, node: NodeId, leadership: LeaderAndEpoch) -> bool {
         let LeaderAndEpoch { leader, epoch } = leadership;
+        assert!(epoch >= self.epoch(), "the leader epoch falls");
         let (was_own, is_own) = (self.is_own(), leader == node);
         self.leader.store(leader.0, Ordering::Release);
         self.epoch.store(epoch.0, Ordering::Release);

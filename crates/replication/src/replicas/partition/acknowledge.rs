@@ -84,7 +84,7 @@ impl Partition {
         let verdict = tokio::select! {
             biased;
             verdict = verdict => verdict.unwrap_or(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)),
-            code = self.fenced() => Err(code),
+            code = self.leadership.fenced() => Err(code),
         };
         verdict.map_err(NotAcknowledged::Rejected)
     }
@@ -93,7 +93,7 @@ impl Partition {
         tokio::select! {
             biased;
             synced = self.syncs.wait(end, Some(Arc::<Self>::clone(self))) => synced?,
-            code = self.fenced() => return Err(NotAcknowledged::Rejected(code)),
+            code = self.leadership.fenced() => return Err(NotAcknowledged::Rejected(code)),
         }
         // The background thread may have synced the log. It does not call `synced`, so that is
         // done here.

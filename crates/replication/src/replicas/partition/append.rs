@@ -99,37 +99,6 @@ impl Partition {
         self.append(single_batch(batch)?, ALL_REPLICAS, now, &appender, None)
     }
 
-    /// Whether the log knows this producer. An unknown producer may start with any sequence.
-    pub fn knows_producer(&self, producer: ProducerId) -> bool {
-        self.state.lock(Work::Append).log.knows_producer(producer)
-    }
-
-    /// Lets a producer's next transaction skip the sequence numbers of a batch that has met an
-    /// offset conflict or failed schema validation.
-    pub fn spend_sequences(&self, rejected: &Batch<'_>) {
-        self.state.lock(Work::Append).log.spend_sequences(rejected);
-    }
-
-    pub fn has_open_transaction(&self, producer: ProducerIdentity) -> bool {
-        self.state
-            .lock(Work::CheckTransaction)
-            .log
-            .has_open_transaction(producer.id, producer.epoch)
-    }
-
-    /// Returns a guard if this producer's write must be verified with the transaction coordinator,
-    /// or `None` if its transaction is already open here. The append needs the guard.
-    #[must_use]
-    pub fn begin_verification(&self, producer: ProducerIdentity) -> Option<VerificationGuard> {
-        let state = &mut *self.state.lock(Work::CheckTransaction);
-        state.transactions.begin(&state.log, producer)
-    }
-
-    /// Whether the coordinator's verification under this guard is still valid.
-    pub fn is_verified(&self, producer: ProducerIdentity, guard: VerificationGuard) -> bool {
-        self.state.lock(Work::CheckTransaction).transactions.holds(producer, guard)
-    }
-
     /// Appends one batch of a client in its transaction, which is open here, or which the
     /// coordinator has confirmed under a guard.
     ///
@@ -233,7 +202,7 @@ impl Partition {
             _ => admitted?,
         };
         if let Some(producer) = transaction {
-            self.check_no_lost_marker(&state.log, producer)?;
+            self.inherited.check_no_lost_marker(&self.context, &state.log, producer)?;
         }
         match appender {
             Appender::TransactionalProducer(write) => {

@@ -1,6 +1,5 @@
 //! Keeps threads away from a partition whose disk does not respond.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_protocol::error_code::ErrorCode;
@@ -10,15 +9,13 @@ use milena_runtime::system::watched_lock::WatchedGuard;
 
 use super::super::replica_state::ReplicaState;
 use super::Partition;
-
-/// Once its directory has stalled for this long, a lock that is held counts as stuck.
-const STUCK_AFTER: Duration = Duration::from_millis(500);
+use super::location::is_stuck;
 
 impl Partition {
     /// The gate of the directory that holds its log.
     #[inline]
     pub fn gate(&self) -> &DiskGate {
-        &self.context.gates()[self.gate_index.load(Ordering::Relaxed)]
+        self.location.gate(&self.context)
     }
 
     /// Whether the holder of its lock probably waits for the disk.
@@ -62,7 +59,7 @@ impl Partition {
 
     /// Whether its directory has stalled for so long that work on all partitions should skip it.
     pub fn is_disk_stuck(&self) -> bool {
-        self.gate().stalled_for() >= STUCK_AFTER
+        is_stuck(self.gate())
     }
 
     /// Acquires the lock, for work that visits many partitions and must skip a stuck one.

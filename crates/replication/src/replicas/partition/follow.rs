@@ -41,7 +41,7 @@ impl Partition {
     pub fn plan_next_fetch(&self, now: MonotonicTime) -> NextFetch {
         let state = self.lock_to_follow();
         // The partition's previous lane may still be applying its last response.
-        if state.pending_mark_syncs > 0 {
+        if state.barrier.awaits_marks() {
             return NextFetch::AfterSync;
         }
         let (next, end) = (state.next_fetch(now), state.log.log_end_offset());
@@ -68,7 +68,7 @@ impl Partition {
             state.replacement_from.is_some()
                 && state.following().and_then(|it| it.lag(end)).is_some_and(|lag| lag > 0)
         };
-        if self.is_durable() && !is_copying() { end } else { state.follower_sync.end(end) }
+        if self.is_durable() && !is_copying() { end } else { state.barrier.records.end(end) }
     }
 
     /// Backs off for at most `longest`, because the leader is unreachable.
@@ -133,19 +133,21 @@ impl Partition {
         let end = state.log.log_end_offset();
         let has_moved = state.log.high_watermark() != high_watermark_before;
         if has_batch_to_sync {
-            state.follower_sync.require(end);
+            state.barrier.records.require(end);
         }
         let skips_sync = DurabilityBug::JoinsIsrUnsynced.is_planted()
             || DurabilityBug::ReplacementNotSynced.is_planted();
         if responded.error_code.is_none() && !skips_sync {
-            state.follower_sync.note_fetched((end_before, end), responded.high_watermark);
+            state.barrier.records.note_fetched((end_before, end), responded.high_watermark);
         }
         if state.log.flushed_offset() < self.sync_end(&state, end) {
             follow_up.sync_to = Some(end);
         }
         follow_up.syncs_marks &= self.is_durable();
-        state.pending_mark_syncs += u16::from(follow_up.syncs_marks);
-        let (next, syncs_marks) = (state.next_fetch(time.now), state.pending_mark_syncs > 0);
+        if follow_up.syncs_marks {
+            state.barrier.begin_mark_sync();
+        }
+        let (next, syncs_marks) = (state.next_fetch(time.now), state.barrier.awaits_marks());
         drop(state);
         if let Some(event) = event {
             self.notify(event);
@@ -206,7 +208,7 @@ impl Partition {
             if let Ok(Err(error)) = blocking::spawn(move || handle.flush_marks()).await {
                 warn!(partition = %self, %error, "a follower cannot sync its marks");
             }
-            self.lock_to_follow().pending_mark_syncs -= 1;
+            self.lock_to_follow().barrier.end_mark_sync();
         }
         let Some(start) = follow_up.start_at else { return };
         let handle = self.lock_to_follow().log.start_handle();

@@ -5,83 +5,24 @@
 //! here. Until then, the producer's later transactions wait, or their marker would decide it too.
 //! An open transaction that a later epoch of its producer meets is treated the same way.
 
-use std::sync::atomic::Ordering;
-
-use milena_cluster::coordinator::ProducerIdentity;
-use milena_coordinators::key_migration::is_copy;
 use milena_coordinators::transaction::TransactionFate;
-use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, Timestamp};
 use milena_runtime::system::thread_work::Work;
-use milena_storage::{ActiveProducer, Log};
 
-use super::super::planted::{DurabilityBug, MirrorBug};
+pub use super::inherited_range::InheritedTransaction;
 use super::{AppendReceipt, Partition, ProduceError, TxnMarker};
-
-/// An open transaction that began under an earlier leader, with its producer's state at one time.
-#[derive(Clone, Copy, Debug)]
-pub struct InheritedTransaction {
-    state: ActiveProducer,
-    first_offset: Offset,
-}
-
-impl InheritedTransaction {
-    pub fn producer(&self) -> ProducerIdentity {
-        ProducerIdentity { id: self.state.producer_id, epoch: self.state.producer_epoch }
-    }
-}
 
 impl Partition {
     /// Whether this broker leads, and may have inherited a transaction that is still open. Takes no
     /// lock. A mirror gets its markers from its source.
     pub fn may_have_inherited_transactions(&self) -> bool {
-        self.is_leading() && self.last_stable_offset() < self.inherited_end() && !self.is_mirror()
-    }
-
-    fn inherited_end(&self) -> Offset {
-        self.leadership.epoch_start().max(Offset(self.orphans_end.load(Ordering::Acquire)))
+        self.is_leading() && self.last_stable_offset() < self.inherited.end() && !self.is_mirror()
     }
 
     /// Returns the inherited transactions that are open; none while damage may hide their markers.
     pub fn inherited_transactions(&self) -> Vec<InheritedTransaction> {
         let state = self.lock_unless_stuck(Work::CheckTransaction);
-        state.map(|state| self.inherited_in(&state.log)).unwrap_or_default()
-    }
-
-    fn inherited_in(&self, log: &Log) -> Vec<InheritedTransaction> {
-        let end = self.inherited_end();
-        if log.first_open_transaction_offset().is_none_or(|first| first >= end)
-            || log.are_producers_in_doubt()
-            || DurabilityBug::OrphanNotEnded.is_planted()
-            || MirrorBug::NoAbort.is_planted()
-        {
-            return Vec::new();
-        }
-        let inherited = log.producers().into_iter().filter_map(|state| {
-            let first_offset = state.transaction_start_offset.filter(|it| *it < end)?;
-            Some(InheritedTransaction { state, first_offset })
-        });
-        // The key migration ends its copies itself.
-        inherited.filter(|it| !is_copy(it.producer())).collect()
-    }
-
-    /// Returns a retriable error while a transaction of an earlier epoch is open. Its coordinator
-    /// has ended or forgotten it.
-    pub(super) fn check_no_lost_marker(
-        &self,
-        log: &Log,
-        producer: ProducerIdentity,
-    ) -> Result<(), ErrorCode> {
-        if log.open_transaction_epoch(producer.id).is_none_or(|open| open >= producer.epoch) {
-            return Ok(());
-        }
-        let is_inherited =
-            || self.inherited_in(log).iter().any(|it| it.state.producer_id == producer.id);
-        if !is_inherited() {
-            self.orphans_end.store(log.log_end_offset().0, Ordering::Release);
-            self.context.leadership_changed();
-        }
-        if is_inherited() { Err(ErrorCode::NOT_ENOUGH_REPLICAS) } else { Ok(()) }
+        state.map(|state| self.inherited.open_in(&state.log)).unwrap_or_default()
     }
 
     /// Appends the marker of a transaction that its coordinator has ended, or does not know. It
@@ -111,7 +52,7 @@ impl Partition {
             info!(partition = %self, "restored the commit marker of {name}");
         } else if fate == TransactionFate::Uncommitted {
             warn!(partition = %self, "aborted {name}, which its coordinator has not committed");
-        } else if let Err(error) = self.report_damage(&format!(
+        } else if let Err(error) = self.lost_records().report_damage(&format!(
             "{name} is aborted, because no coordinator knows whether it was committed"
         )) {
             error!(partition = %self, %error, "cannot write the report of lost records");
@@ -125,10 +66,13 @@ mod tests {
     use std::path::Path;
     use std::sync::Arc;
 
-    use milena_protocol::ids::{NodeId, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Uuid};
+    use milena_protocol::error_code::ErrorCode;
+    use milena_protocol::ids::{
+        NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Uuid,
+    };
     use milena_protocol::record::batch::patch;
     use milena_protocol::record::{BatchBuilder, BatchOptions};
-    use milena_storage::{DirectoryOptions, LogConfig, LogDirectory, RealDisk, single_batch};
+    use milena_storage::{DirectoryOptions, Log, LogConfig, LogDirectory, RealDisk, single_batch};
 
     use super::*;
     use crate::replicas::error_codes::produce_code;

@@ -1,7 +1,6 @@
 //! What mirroring does to a partition: it appends the source's batches, and cuts a diverged tail.
 
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
 
 use milena_cluster::mirror::epochs;
 use milena_cluster::mirror::partition::{BatchHeader, LogTip};
@@ -34,7 +33,7 @@ pub struct MirrorAppend {
 impl Partition {
     /// Whether it takes its records from another cluster.
     pub fn is_mirror(&self) -> bool {
-        self.is_mirror.load(Ordering::Acquire)
+        self.settings.is_mirror()
     }
 
     /// Sets the role for the next leader epoch, and applies its cut. Blocks if there is one.
@@ -46,8 +45,7 @@ impl Partition {
         if matches!(state.role, ReplicaRole::Retired) {
             return Ok(());
         }
-        state.mirror = role;
-        self.is_mirror.store(role.access == WriteAccess::Mirror, Ordering::Release);
+        self.settings.set_mirror_role(&mut state, role);
         let Some(cut) = role.cut else { return Ok(()) };
         let end = state.log.log_end_offset();
         let epoch = state.log.followed_epoch().max(position(&state.log).last_epoch);
@@ -58,7 +56,9 @@ impl Partition {
         state.step_down(ReplicaRole::Following(FollowerState::default()));
         self.set_leadership(LeaderAndEpoch { leader: NodeId::NONE, epoch: self.leader_epoch() });
         let result = state.log.cut_tail(cut.offset, WallClock.now());
-        self.may_lack_records.fetch_or(state.log.incomplete().is_some(), Ordering::AcqRel);
+        if state.log.incomplete().is_some() {
+            self.completeness().doubt_log();
+        }
         state.log_changed();
         state.high_watermark_moved();
         let directory = state.log.path().display().to_string();
@@ -139,11 +139,6 @@ impl Partition {
             false => end.last_epoch,
         };
         LogTip { end_offset: end.end_offset, last_epoch, last_batch }
-    }
-
-    /// Whether a transaction in the log has no marker.
-    pub fn has_undecided_records(&self) -> bool {
-        self.state.lock(Work::Describe).log.first_open_transaction_offset().is_some()
     }
 
     /// Whether enough replicas are in sync for the source's records to be committed.

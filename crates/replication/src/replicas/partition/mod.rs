@@ -4,6 +4,18 @@
 //! the copy into the log, never across an await. Readers take no lock: the log, the leadership, the
 //! last stable offset and the throttle publish what they need.
 //!
+//! These parts do not know `Partition`, and their state is private:
+//!
+//! | type | state |
+//! |---|---|
+//! | `LogLocation` | the log's directory and its gate |
+//! | `PublishedSettings` | the settings that requests read |
+//! | `InheritedRange` | the offsets whose transactions may have lost their markers |
+//! | `CompletenessFlags` | whether the log may lack records |
+//!
+//! [`Completeness`], [`LostRecords`], [`ProducerStates`] and [`TierCuts`] do not know it either.
+//! Each borrows the lock and the few parts that its job needs. These files combine the parts:
+//!
 //! | file | responsibility |
 //! |---|---|
 //! | `role_changes` | becomes leader or follower, or retires |
@@ -15,13 +27,12 @@
 //! | `log_sync` | syncs the log for steps that rely on it |
 //! | `followers` | serves the replicas that follow this leader |
 //! | `follow` | fetches from the leader and applies its responses |
-//! | `completeness` | tracks a log that may lack records |
 //! | `deletion` | deletes the oldest records |
-//! | `remote_tier` | continues the log at the end of the bucket |
+//! | `remote_tier` | describes the log to tiering, and moves its start |
 //! | `mirror` | appends the batches of another cluster, and cuts a diverged tail |
 //! | `relocation` | switches to a log in another directory |
 
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use milena_cluster::time::MonotonicTime;
@@ -30,9 +41,18 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::schema_validation::SchemaValidation;
-use milena_storage::{ActiveProducer, CompactionHandle, Log, LogReader, LogSyncs};
-use parking_lot::RwLock;
+use milena_storage::{CompactionHandle, Log, LogReader, LogSyncs};
 
+pub use self::completeness::Completeness;
+use self::completeness::CompletenessFlags;
+pub use self::identity::PartitionIdentity;
+use self::inherited_range::InheritedRange;
+use self::location::LogLocation;
+pub use self::lost_records::LostRecords;
+pub(crate) use self::lost_records::NextLeader;
+pub use self::producer_states::ProducerStates;
+use self::settings::PublishedSettings;
+pub use self::tier_cuts::TierCuts;
 use super::context::ReplicaContext;
 use super::event_digest::PartitionEvent;
 use super::partition_waiters::PartitionWaiters;
@@ -47,7 +67,6 @@ use crate::replicas::throttle::partition_throttle::PartitionThrottle;
 use milena_runtime::system::thread_work::Work;
 use milena_runtime::system::watched_lock::WatchedLock;
 use milena_runtime::telemetry::metrics::{Metrics, TopicCounters};
-use milena_runtime::telemetry::names::PartitionName;
 
 mod acknowledge;
 mod append;
@@ -56,32 +75,21 @@ pub mod deletion;
 mod disk_waits;
 pub(super) mod follow;
 pub mod followers;
+mod identity;
 pub mod inherited;
+mod inherited_range;
+mod location;
 mod log_sync;
+mod lost_records;
 pub mod mirror;
+mod producer_states;
 mod read;
 mod relocation;
 mod remote_tier;
 mod role_changes;
-
-/// A partition's identity and initial directory.
-#[derive(Clone, Debug)]
-pub struct PartitionIdentity {
-    pub topic: Text,
-    pub topic_id: Uuid,
-    pub index: PartitionIndex,
-    /// The directory that holds its log.
-    pub directory_id: Uuid,
-}
-
-/// The location of a partition's log.
-#[derive(Clone, Copy, Debug)]
-struct LogPlace {
-    directory: Uuid,
-    /// The directory reported to the controller. Shortly before a move completes, this is the new
-    /// one.
-    announced: Uuid,
-}
+mod settings;
+mod shortcuts;
+mod tier_cuts;
 
 /// A partition whose log this broker keeps.
 // With thousands of partitions no visit finds one in the cache, so its fields are in the order of
@@ -90,22 +98,13 @@ struct LogPlace {
 pub struct Partition {
     counters: OnceLock<TopicCounters>,
     context: Arc<ReplicaContext>,
-    /// The index of its directory's gate in the context.
-    gate_index: AtomicUsize,
+    location: LogLocation,
     reader: LogReader,
     undecided: UndecidedFrom,
     leadership: Leadership,
     is_retired: AtomicBool,
-    /// Whether the topic has `flush.messages=1`, or this replica replaces another.
-    is_durable: AtomicBool,
-    /// Spares the producers of other topics a look at the log's configuration.
-    validates_schemas: AtomicBool,
-    is_compacted: AtomicBool,
-    is_mirror: AtomicBool,
-    /// Whether the log has lost records that other replicas may have.
-    may_lack_records: AtomicBool,
-    /// Whether the log is from an earlier process, and the partition has had no leader since.
-    awaits_first_leader: AtomicBool,
+    settings: PublishedSettings,
+    completeness: CompletenessFlags,
     tier: TierLink,
     throttle: PartitionThrottle,
     /// Requests that wait for the high watermark, the log's start or another leader.
@@ -114,17 +113,8 @@ pub struct Partition {
     log_end_waiters: PartitionWaiters,
     state: WatchedLock<ReplicaState>,
     identity: PartitionIdentity,
-    place: RwLock<LogPlace>,
     syncs: Arc<LogSyncs>,
-    /// Transactions that began below this offset count as inherited, because one lacks its marker.
-    orphans_end: AtomicI64,
-}
-
-/// The replica that leads after a loss.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NextLeader {
-    This,
-    Other { skips_offsets: bool },
+    inherited: InheritedRange,
 }
 
 impl Partition {
@@ -132,34 +122,25 @@ impl Partition {
     pub fn host(identity: PartitionIdentity, log: Log, context: Arc<ReplicaContext>) -> Self {
         let reader = LogReader::clone(&log.reader());
         let syncs = context.group_commit.register(&log);
-        let is_durable = AtomicBool::new(log.config().flush_messages == 1);
-        let validates_schemas = AtomicBool::new(log.config().schema_validation.is_some());
-        let is_compacted = AtomicBool::new(log.config().cleanup.compact);
-        let may_lack_records = log.incomplete().is_some();
         let directory = identity.directory_id;
         let state = ReplicaState::new(log, context.gate(directory).clone());
         Self {
             identity,
-            place: RwLock::new(LogPlace { directory, announced: directory }),
-            gate_index: AtomicUsize::new(context.gate_index(directory)),
+            location: LogLocation::new(&context, directory),
             leadership: Leadership::default(),
             throttle: PartitionThrottle::new(Arc::clone(&context)),
             tier: TierLink::default(),
             context,
             reader,
             syncs,
-            is_durable,
-            validates_schemas,
-            is_compacted,
-            is_mirror: AtomicBool::new(false),
+            settings: PublishedSettings::new(&state),
             undecided: state.stable.published(),
-            orphans_end: AtomicI64::new(0),
+            inherited: InheritedRange::default(),
             progress: PartitionWaiters::default(),
             log_end_waiters: PartitionWaiters::default(),
             counters: OnceLock::new(),
             is_retired: AtomicBool::new(false),
-            may_lack_records: AtomicBool::new(may_lack_records),
-            awaits_first_leader: AtomicBool::new(false),
+            completeness: CompletenessFlags::new(&state.log),
             state: WatchedLock::new(state),
         }
     }
@@ -226,18 +207,11 @@ impl Partition {
 
     /// The directory that holds its log.
     pub fn directory_id(&self) -> Uuid {
-        self.place.read().directory
+        self.location.directory()
     }
 
-    /// The directory to report to the controller. When a move is about to complete, this is the new
-    /// one.
-    pub fn announced_directory(&self) -> Uuid {
-        self.place.read().announced
-    }
-
-    /// Sets the directory to report to the controller.
-    pub fn announce_directory(&self, directory: Uuid) {
-        self.place.write().announced = directory;
+    pub(crate) fn location(&self) -> &LogLocation {
+        &self.location
     }
 
     /// The node that leads it; −1 where there is none.
@@ -249,7 +223,7 @@ impl Partition {
     /// Whether this broker leads it, in an epoch that the published metadata has not ended.
     #[inline]
     pub fn is_leading(&self) -> bool {
-        self.leadership.is_own() && self.leadership.fence.admits(self.leadership.epoch())
+        self.leadership.is_own() && !self.leadership.is_fenced()
     }
 
     /// The first leader epoch of this broker's unbroken leadership; −1 if it does not lead.
@@ -304,9 +278,33 @@ impl Partition {
         self.state.number()
     }
 
-    /// The producers that the log remembers.
-    pub fn producers(&self) -> Vec<ActiveProducer> {
-        self.state.lock(Work::Describe).log.producers()
+    /// Its producers and their transactions.
+    #[inline]
+    pub fn producer_states(&self) -> ProducerStates<'_> {
+        ProducerStates { state: &self.state }
+    }
+
+    /// Whether its log may lack committed records, so that it must not lead.
+    pub fn may_lack_records(&self) -> bool {
+        self.completeness.may_lack_records()
+    }
+
+    /// The steps for a log that may lack records.
+    pub fn completeness(&self) -> Completeness<'_> {
+        let Self { identity: name, state, completeness: flags, reader, .. } = self;
+        Completeness { name, state, flags, reader, gate: self.gate() }
+    }
+
+    /// The steps for records that no replica has.
+    pub fn lost_records(&self) -> LostRecords<'_> {
+        let Self { identity: name, state, settings, progress, .. } = self;
+        LostRecords { name, state, settings, gate: self.gate(), progress }
+    }
+
+    /// The steps that continue its log at the end of the bucket.
+    pub fn tier_cuts(&self) -> TierCuts<'_> {
+        let Self { identity: name, state, tier, progress, .. } = self;
+        TierCuts { name, state, tier, progress }
     }
 
     /// Below this offset every transaction has ended.
@@ -322,19 +320,19 @@ impl Partition {
 
     /// Whether `cleanup.policy` includes `compact`. Takes no lock.
     pub(crate) fn is_compacted(&self) -> bool {
-        self.is_compacted.load(Ordering::Acquire)
+        self.settings.is_compacted()
     }
 
     /// Whether every record must be on stable storage before it is acknowledged.
     #[inline]
     pub fn is_durable(&self) -> bool {
-        self.is_durable.load(Ordering::Acquire)
+        self.settings.is_durable()
     }
 
     /// Returns what the topic requires of the schemas of its records.
     #[inline]
     pub fn schema_validation(&self) -> Option<Arc<SchemaValidation>> {
-        self.validates_schemas.load(Ordering::Acquire).then(|| self.reader.schema_validation())?
+        self.settings.validates_schemas().then(|| self.reader.schema_validation())?
     }
 
     /// Whether it was taken out of service.
@@ -358,7 +356,7 @@ impl Partition {
 /// The partition's name, such as `orders-0`.
 impl std::fmt::Display for Partition {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        PartitionName(&self.identity.topic, self.identity.index).fmt(f)
+        std::fmt::Display::fmt(&self.identity, f)
     }
 }
 
@@ -394,7 +392,7 @@ mod tests {
         let directory = open(root.path());
         let partition = lead(&directory, LogConfig::default());
         partition.retire();
-        assert!(!partition.replace_epochs(partition.leader_epoch(), &[]));
+        assert!(!partition.tier_cuts().replace_epochs(partition.leader_epoch(), &[]));
     }
 
     /// After a crash, a durable topic must not acknowledge or expose records that a power cut could

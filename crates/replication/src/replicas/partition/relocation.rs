@@ -1,7 +1,5 @@
 //! Switches a partition to its log copy in another directory.
 
-use std::sync::atomic::Ordering;
-
 use milena_protocol::ids::{Timestamp, Uuid};
 use milena_runtime::system::thread_work::Work;
 use milena_storage::{LogRelocation, MoveError};
@@ -24,8 +22,7 @@ impl Partition {
         if self.is_retired() || !copy.take_over(&mut state.log, now)? {
             return Ok(false);
         }
-        self.place.write().directory = directory;
-        self.gate_index.store(self.context.gate_index(directory), Ordering::Relaxed);
+        self.location.move_to(&self.context, directory);
         state.gate = self.gate().clone();
         Ok(true)
     }

@@ -1,20 +1,14 @@
-//! What tiering does to a partition: it moves the log start, and continues the log at a cut.
+//! What tiering needs to know of a partition, and how it moves the log start.
 
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::replica::LeaderInput;
 use milena_cluster::tier::PendingSwitchOff;
 use milena_protocol::ids::{LeaderEpoch, Offset};
-use milena_protocol::record::control::{ControlType, end_transaction_marker};
-use milena_runtime::system::clock::WallClock;
 use milena_runtime::system::thread_work::Work;
-use milena_storage::{
-    ActiveProducer, AppendContext, AppendError, AppendOrigin, EpochEntry, Log, LogConfig, LogCut,
-    StartHandle, StorageError,
-};
+use milena_storage::{LogConfig, StartHandle, StorageError};
 
 use super::super::log_config::KEEP_ON_DISK;
-use super::super::replica_state::ReplicaState;
-use super::super::role::{FollowerState, ReplicaRole, is_blank};
+use super::super::role::is_blank;
 use super::super::tier_link::TierLink;
 use super::Partition;
 
@@ -60,30 +54,6 @@ impl Partition {
     /// Whether the log is empty and knows of no earlier record.
     pub fn is_blank(&self) -> bool {
         is_blank(&self.state.lock(Work::Describe).log)
-    }
-
-    /// Replaces the log's leader epochs, if this replica leads in `epoch` or is about to. Returns
-    /// whether it has replaced them.
-    pub fn replace_epochs(&self, epoch: LeaderEpoch, entries: &[EpochEntry]) -> bool {
-        let mut state = self.state.lock(Work::ChangeRole);
-        let is_leading = state.leader().is_ok_and(|leader| leader.leader_epoch() == epoch);
-        let is_current = is_leading || self.is_waiting(&state, epoch);
-        if is_current {
-            state.log.replace_epochs(entries);
-        }
-        is_current
-    }
-
-    /// The producers whose open transaction began before the first record on the disk. Only decided
-    /// transactions are uploaded, so unless records were deleted, this log lacks their markers.
-    pub fn transactions_open_before_disk(&self) -> Vec<ActiveProducer> {
-        let log = &self.state.lock(Work::Describe).log;
-        let is_early =
-            |first: Option<Offset>| first.is_some_and(|it| it < log.local_start_offset());
-        if !is_early(log.first_open_transaction_offset()) {
-            return Vec::new();
-        }
-        log.producers().into_iter().filter(|it| is_early(it.transaction_start_offset)).collect()
     }
 
     /// The log, for moving its start outside the partition's lock.
@@ -134,104 +104,9 @@ impl Partition {
         Ok(())
     }
 
-    /// Continues a follower's log at a cut, unless it has got that far. Returns whether it did.
-    /// Its records from `unbacked` on are quarantined. Blocks.
-    pub fn follow_from_cut(
-        &self,
-        cut: &LogCut,
-        unbacked: Option<Offset>,
-    ) -> Result<bool, StorageError> {
-        let mut state = self.state.lock(Work::Follow);
-        let ReplicaState { log, role: ReplicaRole::Following(following), .. } = &mut *state else {
-            return Ok(false);
-        };
-        let Some(leadership) = following.machine.as_ref().map(|it| it.leadership()) else {
-            return Ok(false);
-        };
-        if log.log_end_offset() >= cut.end && !is_blank(log) {
-            return Ok(false);
-        }
-        if let Some(offset) = unbacked {
-            self.quarantine(log, offset)?;
-        }
-        let started = log.start_at_cut(cut, WallClock.now());
-        *following = FollowerState::begin(log, leadership);
-        state.log_changed();
-        state.high_watermark_moved();
-        drop(state);
-        self.progress.wake();
-        started.map(|()| true)
-    }
-
-    /// Replaces the log of a replica that is about to lead in `epoch` with a cut, and aborts the
-    /// `open` transactions in their order. Its records from `diverged` on are quarantined. Blocks.
-    pub fn lead_from_cut(
-        &self,
-        epoch: LeaderEpoch,
-        diverged: Offset,
-        cut: &LogCut,
-        open: &[ActiveProducer],
-    ) -> Result<(), StorageError> {
-        let (mut state, now) = (self.state.lock(Work::ChangeRole), WallClock.now());
-        if !self.is_waiting(&state, epoch) {
-            return Ok(());
-        }
-        let log = &mut state.log;
-        self.quarantine(log, diverged)?;
-        log.start_at_cut(cut, now)?;
-        append_aborts(&mut state, epoch, open)
-    }
-
-    /// Keeps the records that the bucket lacks before a log is emptied, and reports committed ones.
-    fn quarantine(&self, log: &mut Log, from: Offset) -> Result<(), StorageError> {
-        let Some(kept) = log.quarantine_from(from, WallClock.now())? else { return Ok(()) };
-        let (from, last) = (kept.from, kept.end.plus(-1));
-        let loss = format!("offsets {from} to {last} differ from the bucket, and are quarantined");
-        warn!(partition = %self, "{loss}");
-        if kept.is_committed { log.report_loss(&loss) } else { Ok(()) }
-    }
-
-    /// Aborts transactions in their order, on a replica that is about to lead in `epoch`. Blocks.
-    pub fn abort_before_leading(
-        &self,
-        epoch: LeaderEpoch,
-        open: &[ActiveProducer],
-    ) -> Result<(), StorageError> {
-        let mut state = self.state.lock(Work::ChangeRole);
-        if self.is_waiting(&state, epoch) { append_aborts(&mut state, epoch, open) } else { Ok(()) }
-    }
-
-    fn is_waiting(&self, state: &ReplicaState, epoch: LeaderEpoch) -> bool {
-        state.following().is_some_and(|following| following.machine.is_none())
-            && self.tier.awaited_epoch() == Some(epoch)
-    }
-
     /// Reports records that were deleted from the bucket, as the log reports its own losses.
     pub fn report_tier_loss(&self, description: &str) -> Result<(), StorageError> {
         error!(partition = %self, "{description}");
         self.state.lock(Work::Describe).log.report_loss(description)
     }
-}
-
-fn append_aborts(
-    state: &mut ReplicaState,
-    leader_epoch: LeaderEpoch,
-    open: &[ActiveProducer],
-) -> Result<(), StorageError> {
-    let now = WallClock.now();
-    let context = AppendContext { leader_epoch, now, origin: AppendOrigin::Coordinator };
-    for producer in open {
-        let (id, coordinator_epoch) = (producer.producer_id, producer.coordinator_epoch.max(0));
-        let abort = ControlType::Abort;
-        let marker =
-            end_transaction_marker(abort, id, producer.producer_epoch, coordinator_epoch, now);
-        if let Ok(marker) = marker
-            && let Err(AppendError::Storage(error)) = state.log.append_as_leader(&marker, context)
-        {
-            return Err(error);
-        }
-    }
-    state.log_changed();
-    state.high_watermark_moved();
-    Ok(())
 }

@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::replica::follower::{FollowerInput, LeaderAndEpoch, PartitionFollower};
 use milena_cluster::replica::{LeaderInput, LeaderSettings, LeadershipStart, PartitionEpochState};
-use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId};
 use milena_runtime::system::clock::WallClock;
 use milena_runtime::system::thread_work::Work;
@@ -62,7 +61,7 @@ impl Partition {
         if epoch < self.leader_epoch() {
             return Ok(());
         }
-        self.skip_offsets_of_former_leader(state, epoch);
+        self.lost_records().skip_offsets_of_former_leader(state, epoch);
         state.log.set_followed_epoch(epoch);
         self.begin_epoch(state, epoch)?;
         if self.is_durable() {
@@ -78,7 +77,7 @@ impl Partition {
         }
         let log_end_offset = state.log.log_end_offset();
         self.leadership.begin_epoch(log_end_offset);
-        self.orphans_end.store(0, Ordering::Release);
+        self.inherited.begin_epoch(log_end_offset);
         let high_watermark = state.log.high_watermark();
         let start = LeadershipStart { node, standing, log_end_offset, high_watermark, settings };
         state.begin_to_lead(&self.context, start);
@@ -174,24 +173,13 @@ impl Partition {
 
     /// Whether the published metadata has a leader epoch that this replica has yet to begin.
     pub fn is_fenced(&self) -> bool {
-        !self.fence().admits(self.leader_epoch())
-    }
-
-    /// Waits until the replica is fenced, and returns the error for its requests.
-    pub(super) async fn fenced(&self) -> ErrorCode {
-        let raised = self.fence().raised.notified();
-        if !self.is_fenced() {
-            raised.await;
-        }
-        ErrorCode::NOT_LEADER_OR_FOLLOWER
+        self.leadership.is_fenced()
     }
 
     /// Applies a topic's new configuration.
     pub fn configure(&self, config: LogConfig, settings: LeaderSettings) {
         let mut state = self.state.lock(Work::ChangeRole);
-        self.validates_schemas.store(config.schema_validation.is_some(), Ordering::Release);
-        self.is_compacted.store(config.cleanup.compact, Ordering::Release);
-        state.log.set_config(config);
+        self.settings.set_config(&mut state, config);
         state.step(&self.context, LeaderInput::Configured(settings));
         self.update_durability(&mut state);
         drop(state);
@@ -227,15 +215,13 @@ impl Partition {
 
     /// Returns whether the high watermark has moved.
     fn update_durability(&self, state: &mut ReplicaState) -> bool {
-        let is_durable = state.log.config().flush_messages == 1 || state.replacement_from.is_some();
-        let was_durable = self.is_durable.swap(is_durable, Ordering::AcqRel);
+        let has_ended = self.settings.publish_durability(state);
         // Records that were waiting for a sync can be acknowledged immediately.
         let end = state.log.log_end_offset();
-        was_durable && !is_durable && state.step(&self.context, LeaderInput::Appended(end))
+        has_ended && state.step(&self.context, LeaderInput::Appended(end))
     }
 
     pub(super) fn set_leadership(&self, leadership: LeaderAndEpoch) {
-        assert!(leadership.epoch >= self.leader_epoch(), "the leader epoch falls");
         if self.leadership.set(self.context.node(), leadership) {
             self.context.leadership_changed();
         }
