@@ -71,10 +71,10 @@ pub(super) fn successor_error(
     if RejectedBatches::is_retried(code) || !rejected.attributes().is_transactional() {
         return code;
     }
-    let last = (rejected.producer_id(), rejected.producer_epoch(), rejected.last_sequence());
+    let last = (rejected.producer_epoch(), rejected.last_sequence());
     let leaves_no_gap = |partition: &Partition| {
-        let mut producers = partition.producer_states().list().into_iter();
-        producers.any(|it| (it.producer_id, it.producer_epoch, it.last_sequence) == last)
+        let producer = partition.producer_states().find(rejected.producer_id());
+        producer.is_some_and(|it| (it.producer_epoch, it.last_sequence) == last)
     };
     if partition.is_none_or(leaves_no_gap) { ErrorCode::UNKNOWN_PRODUCER_ID } else { code }
 }

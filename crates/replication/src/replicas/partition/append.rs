@@ -209,7 +209,7 @@ impl Partition {
                 state.transactions.check(&state.log, write)?
             }
             Appender::TransactionEnd { only_if: Some(expected), .. }
-                if !state.log.producers().contains(expected) =>
+                if state.log.producer(expected.producer_id) != Some(*expected) =>
             {
                 return Err(ErrorCode::INVALID_TXN_STATE.into());
             }
@@ -284,9 +284,9 @@ fn transaction_of(batch: &Batch<'_>, origin: AppendOrigin) -> Option<ProducerIde
 /// would keep the log growing, and its promotion from ending.
 #[cold]
 fn require_open_transaction(log: &Log, producer: ProducerId) -> Result<(), ErrorCode> {
-    let is_open =
-        |it: &ActiveProducer| it.producer_id == producer && it.transaction_start_offset.is_some();
-    if log.first_open_transaction_offset().is_some() && log.producers().iter().any(is_open) {
+    let is_open = |it: ActiveProducer| it.transaction_start_offset.is_some();
+    if log.first_open_transaction_offset().is_some() && log.producer(producer).is_some_and(is_open)
+    {
         return Ok(());
     }
     // The coordinator must try again until an earlier attempt's marker is committed.

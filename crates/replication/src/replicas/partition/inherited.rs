@@ -114,6 +114,22 @@ mod tests {
         assert_eq!(inherited_ids(&Partition::led_alone(directory.id(), log)), [7]);
     }
 
+    #[test]
+    fn an_inherited_transaction_is_ended_only_in_its_listed_state() {
+        let root = tempfile::tempdir().unwrap();
+        let (directory, mut log) = open_log(root.path());
+        let mut batch = transactional_batch(7, 0);
+        patch::place(&mut batch, Offset(0), LeaderEpoch(0));
+        log.append_as_follower(&batch, Timestamp(1)).unwrap();
+        let partition = Partition::led_alone(directory.id(), log);
+        let listed = partition.inherited_transactions()[0];
+        assert_eq!(partition.producer_states().find(ProducerId(7)), Some(listed.state));
+        let end =
+            || partition.end_inherited(&listed, TransactionFate::Committed, Timestamp(1)).map(drop);
+        end().unwrap();
+        assert_eq!(produce_code(&end().unwrap_err()), ErrorCode::INVALID_TXN_STATE);
+    }
+
     /// Its coordinator has forgotten it, as after an unclean election on another broker.
     #[test]
     fn a_later_epoch_waits_for_a_transaction_that_began_under_this_leader() {

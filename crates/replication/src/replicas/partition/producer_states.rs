@@ -21,6 +21,11 @@ impl ProducerStates<'_> {
         self.state.lock(Work::Describe).log.producers()
     }
 
+    /// One producer's state, if the log remembers it.
+    pub fn find(&self, producer: ProducerId) -> Option<ActiveProducer> {
+        self.state.lock(Work::Describe).log.producer(producer)
+    }
+
     /// Whether the log knows this producer. An unknown producer may start with any sequence.
     pub fn knows_producer(&self, producer: ProducerId) -> bool {
         self.state.lock(Work::Append).log.knows_producer(producer)
