@@ -18,6 +18,8 @@ const LOW_PERCENT: [u64; 2] = [10, 12];
 /// The same for a directory that will be full within [`LOW_TIME`].
 const FILLING_PERCENT: [u64; 2] = [20, 22];
 const LOW_TIME: [Duration; 2] = [Duration::from_secs(600), Duration::from_secs(1200)];
+/// Copies leave a 32nd of a disk. On a small one they leave this much, or stop where it gets low.
+const MIN_HEADROOM_BYTES: u64 = 256 << 20;
 /// The time over which the growth is averaged, and the least from which it is estimated.
 const GROWTH_WINDOW: Duration = Duration::from_secs(60);
 const MIN_GROWTH_WINDOW: Duration = Duration::from_secs(2);
@@ -76,6 +78,19 @@ pub struct DirectorySpace {
     /// At the growth of the last minute. `None` unless the disk is filling, and zero once it is
     /// full.
     pub time_until_full: Option<Duration>,
+}
+
+impl DirectorySpace {
+    /// Returns the bytes that bulk copies may use. They leave headroom above the reserve, so that
+    /// the logs that are here already can still take writes.
+    pub fn copy_bytes(&self) -> u64 {
+        if self.state == SpaceState::Full {
+            return 0;
+        }
+        let capacity = self.disk.map_or(0, |disk| disk.capacity_bytes());
+        let low_bytes = capacity / 100 * LOW_PERCENT[0];
+        self.record_bytes.saturating_sub((capacity / 32).max(MIN_HEADROOM_BYTES.min(low_bytes)))
+    }
 }
 
 /// What a file system reports.

@@ -3,6 +3,7 @@
 mod addresses;
 mod balance;
 mod commands;
+mod copy_space;
 mod disks;
 mod drain;
 mod frozen;

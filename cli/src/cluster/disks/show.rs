@@ -3,21 +3,43 @@
 use std::io::Write;
 use std::time::Duration;
 
+use milena_admin::brokers::query_each_broker;
 use milena_base::collections::OrdMap;
 use milena_client::admin::{Admin, LogDirStatus};
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_reports::format::duration::format_duration;
+use milena_reports::health::{DirectoryReport, HealthQuery};
+use milena_reports::status;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::super::arguments::SelectedBrokers;
-use crate::output::{CliResult, ensure_complete, format_bytes, write_json};
+use crate::output::{CliResult, counted, ensure_complete, format_bytes, write_json};
 use crate::table::Table;
 
 /// The interval over which the speed of moves is measured.
 const MEASURED_OVER: Duration = Duration::from_secs(1);
 
 type BrokerDirectories = Vec<(NodeId, Vec<LogDirStatus>)>;
+
+/// What the brokers report about their directories beyond Kafka's protocol.
+struct SpaceReports(Vec<(NodeId, Vec<DirectoryReport>)>);
+
+impl SpaceReports {
+    /// A broker that has no such report, like Apache Kafka, or withholds it, is left out.
+    async fn query(admin: &Admin, brokers: &BrokerDirectories) -> CliResult<Self> {
+        let reports = query_each_broker(brokers.iter().map(|(id, _)| *id), async |id| {
+            let report = status::query(admin, id, &HealthQuery).await.ok().flatten();
+            Ok(report.map(|report| report.directories).unwrap_or_default())
+        });
+        Ok(Self(reports.await?.responses))
+    }
+
+    fn find(&self, broker: NodeId, directory: &LogDirStatus) -> Option<&DirectoryReport> {
+        let (_, reports) = self.0.iter().find(|(id, _)| *id == broker)?;
+        reports.iter().find(|report| report.path == directory.path)
+    }
+}
 
 /// A replica that is moving between directories.
 struct MovingReplica {
@@ -62,10 +84,11 @@ pub async fn show(
             one.seconds_left = speed.map(|speed| (left / speed).ceil() as u64);
         }
     }
+    let space = SpaceReports::query(admin, &told.responses).await?;
     if json {
-        write_json(&as_json(&told.responses, &moves), out)?;
+        write_json(&as_json(&told.responses, &space, &moves), out)?;
     } else {
-        write(&told.responses, &moves, out)?;
+        write(&told.responses, &space, &moves, out)?;
     }
     ensure_complete(&told.failures, "its disks are missing")
 }
@@ -107,11 +130,32 @@ fn state(directory: &LogDirStatus) -> &'static str {
     }
 }
 
+/// Names all that keeps a directory from taking records or replicas.
+fn describe_state(directory: &LogDirStatus, report: Option<&DirectoryReport>) -> String {
+    let mut facts = Vec::new();
+    if let Some(report) = report.filter(|_| !directory.is_offline) {
+        facts.extend(report.is_full().then(|| "full".to_owned()));
+        facts.extend(report.is_low().then(|| "almost full".to_owned()));
+        if report.paused_copies > 0 {
+            facts.push(format!("{} waiting for space", counted(report.paused_copies, "replica")));
+        }
+    }
+    if facts.is_empty() || directory.is_cordoned {
+        facts.insert(0, state(directory).to_owned());
+    }
+    facts.join(", ")
+}
+
 fn own(directory: &LogDirStatus) -> (usize, i64) {
     (directory.replicas.len(), directory.replicas.iter().map(|one| one.bytes).sum())
 }
 
-fn write(brokers: &BrokerDirectories, moves: &[MovingReplica], out: &mut impl Write) -> CliResult {
+fn write(
+    brokers: &BrokerDirectories,
+    space: &SpaceReports,
+    moves: &[MovingReplica],
+    out: &mut impl Write,
+) -> CliResult {
     let mut table = Table::new(&[
         ">BROKER",
         "DIRECTORY",
@@ -134,7 +178,7 @@ fn write(brokers: &BrokerDirectories, moves: &[MovingReplica], out: &mut impl Wr
                 format_bytes(one.total_bytes),
                 count.to_string(),
                 format_bytes(bytes),
-                state(one).to_owned(),
+                describe_state(one, space.find(*broker, one)),
             ]);
         }
     }
@@ -160,13 +204,16 @@ fn write(brokers: &BrokerDirectories, moves: &[MovingReplica], out: &mut impl Wr
     Ok(table.write("", out)?)
 }
 
-fn as_json(brokers: &BrokerDirectories, moves: &[MovingReplica]) -> Value {
-    let directory = |one: &LogDirStatus| {
+fn as_json(brokers: &BrokerDirectories, space: &SpaceReports, moves: &[MovingReplica]) -> Value {
+    let directory = |broker: NodeId, one: &LogDirStatus| {
+        let report = space.find(broker, one);
         let (replicas, bytes) = own(one);
         let known = |bytes: i64| (bytes >= 0).then_some(bytes);
         json!({
             "path": one.path,
             "state": state(one),
+            "space_state": report.and_then(|it| it.space_state.as_deref()),
+            "paused_copies": report.map(|it| it.paused_copies),
             "total_bytes": known(one.total_bytes),
             "usable_bytes": known(one.usable_bytes),
             "replicas": replicas,
@@ -174,7 +221,7 @@ fn as_json(brokers: &BrokerDirectories, moves: &[MovingReplica]) -> Value {
         })
     };
     let broker = |(id, directories): &(NodeId, Vec<LogDirStatus>)| {
-        let directories: Vec<Value> = directories.iter().map(directory).collect();
+        let directories: Vec<Value> = directories.iter().map(|one| directory(*id, one)).collect();
         json!({ "id": id.0, "directories": directories })
     };
     let one = |one: &MovingReplica| {

@@ -1,5 +1,6 @@
 //! Replication of one partition: leader, follower, ISR proposals and throttling.
 
+pub mod bulk_copy;
 pub mod comparison;
 pub mod follower;
 pub mod incomplete;

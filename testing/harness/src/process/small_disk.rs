@@ -77,7 +77,12 @@ impl SmallDisk {
         assert_eq!(full.kind(), std::io::ErrorKind::StorageFull);
     }
 
-    /// Frees the space that [`Self::fill`] used.
+    /// Uses a part of the free space.
+    pub fn occupy(&self, megabytes: usize) {
+        std::fs::write(self.filler(), vec![1; megabytes << 20]).unwrap();
+    }
+
+    /// Frees the space that [`Self::fill`] or [`Self::occupy`] used.
     pub fn free(&self) {
         std::fs::remove_file(self.filler()).unwrap();
     }

@@ -189,6 +189,15 @@ impl ResponseStep<'_> {
     /// Returns whether all batches were appended.
     fn append(&mut self, records: &[u8], at: MirrorAppend, last: Option<BatchHeader>) -> bool {
         let partition = &self.copy.partition;
+        let is_backlog = last.is_some_and(|last| Some(last.end_offset) < self.state.source_end);
+        let copy_bytes = || partition.reader().measure_directory_space().copy_bytes();
+        // A log that starts again frees its space.
+        if is_backlog && at.restart_at.is_none() && partition.gate().run(copy_bytes) == 0 {
+            let detail = "the disk has too little free space for the backlog".to_owned();
+            self.stop(StopReason::Storage { detail });
+            self.state.machine = None;
+            return false;
+        }
         let append = || partition.gate().run(|| partition.append_mirrored(records, at, self.now));
         let appended = run_in_place_if(at.restart_at.is_some(), append);
         if partition.is_durable() {

@@ -70,6 +70,10 @@ pub fn disk_table(query: &TableQuery, reports: &BrokerSurvey, only: Option<NodeI
                 badge(Tone::Danger, "Offline")
             } else if unavailable.contains(node) {
                 badge(Tone::Neutral, "Unknown")
+            } else if directory.is_full() {
+                badge(Tone::Danger, "Full")
+            } else if directory.paused_copies > 0 {
+                badge(Tone::Warning, "Copies paused")
             } else if directory.is_cordoned {
                 badge(Tone::Warning, "Cordoned")
             } else {

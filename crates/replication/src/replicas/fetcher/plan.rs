@@ -215,7 +215,13 @@ impl FetchPlan {
         let is_throttled = planned.partition.throttle().is_follower_throttled();
         let (before, last_pause_ms) = (planned.next.take(), planned.sync_pause_ms);
         planned.sync_pause_ms = 0;
-        match planned.partition.plan_next_fetch(self.now) {
+        let partition = &planned.partition;
+        let next = match partition.throttle().copy_pause.paused_until(partition.reader(), self.now)
+        {
+            Some(at) => NextFetch::Later { at },
+            None => partition.plan_next_fetch(self.now),
+        };
+        match next {
             NextFetch::Now(fetch) if fetch.leadership.leader == self.leader => {
                 planned.next = Some(fetch);
             }

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::super::partition::Partition;
 use super::super::partition::follow::AfterResponse;
+use super::super::role::ReplicaFetch;
 use super::plan::FetchPlan;
 use crate::replicas::follower::follower_step::{
     FetchFollowUp, FetchResponseTiming, is_costly, records_of,
@@ -139,7 +140,12 @@ impl ResponseWalk<'_> {
         let Some(index) = part.index else { return };
         let Some((partition, requested)) = self.plan.requested(index) else { return };
         // The nested section releases the tasks that the previous part has woken.
-        let take = || self.gate.run(|| partition.take(requested, part.responded, time));
+        let take = || {
+            self.gate.run(|| match partition.throttle().copy_pause.is_copy() {
+                true => take_as_copy(partition, requested, part.responded, time),
+                false => partition.take(requested, part.responded, time),
+            })
+        };
         match run_in_place_if(may_block(requested.fetch_offset, part.responded), take) {
             Some(AfterResponse::Fetch(next)) => self.plan.advance(index, next),
             Some(AfterResponse::Settle(after)) => {
@@ -153,6 +159,28 @@ impl ResponseWalk<'_> {
             None => self.plan.restart(part.key),
         }
     }
+}
+
+/// As [`Partition::take`], for a bulk copy. Without space, it takes only the leader's offsets.
+#[cold]
+fn take_as_copy(
+    partition: &Partition,
+    requested: &ReplicaFetch,
+    responded: &FetchPartitionResponse,
+    time: &FetchResponseTiming,
+) -> Option<AfterResponse> {
+    let pause = &partition.throttle().copy_pause;
+    // Once it has caught up, the leader's acknowledgements may wait for it.
+    if requested.fetch_offset >= responded.high_watermark || !responded.error_code.is_none() {
+        pause.resume();
+    } else if !pause.admit(&partition.reader().measure_directory_space(), time.now) {
+        let offsets = FetchPartitionResponse { records: None, ..responded.clone() };
+        return partition.take(requested, &offsets, time).map(|after| match after {
+            AfterResponse::Fetch(_) => AfterResponse::Settle(FetchFollowUp::default()),
+            AfterResponse::Settle(_) => after,
+        });
+    }
+    partition.take(requested, responded, time)
 }
 
 /// Whether applying a response would hold up the thread's other tasks.

@@ -1,4 +1,5 @@
 //! Handles AlterReplicaLogDirs: the current and the requested data directory of each replica.
+//! Also reports the copies that wait for space in a directory.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use milena_cluster::metadata::batch::DIRECTORIES;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
-use milena_storage::{LogDirectory, fits_future_name};
+use milena_storage::{LogDirectory, SpaceState, fits_future_name};
 
 use super::super::partition::Partition;
 use super::ReplicaManager;
@@ -18,6 +19,23 @@ impl ReplicaManager {
     /// The moves between directories that are under way.
     pub fn moves(&self) -> &ActiveMoves {
         &self.moves
+    }
+
+    /// Whether this broker's copy of a partition from its leader waits for disk space.
+    pub(super) fn is_copy_paused(&self, key: TopicIdPartition) -> bool {
+        self.find(key).is_some_and(|it| it.throttle().copy_pause.is_paused())
+    }
+
+    /// The number of replicas, from other brokers or directories, whose copies wait for space in a
+    /// directory. Does not block.
+    pub fn paused_copy_count(&self, directory: &LogDirectory) -> usize {
+        let (id, moves) = (directory.id(), self.moves.all());
+        let moves = moves.iter().filter(|it| it.target_id() == id && it.progress().is_paused);
+        if directory.space().state == SpaceState::Fine {
+            return moves.count();
+        }
+        let followers = self.select(&|it| it.throttle().copy_pause.is_paused());
+        moves.count() + followers.iter().filter(|it| it.directory_id() == id).count()
     }
 
     /// Starts moving a replica to the data directory at this path, without waiting for completion.

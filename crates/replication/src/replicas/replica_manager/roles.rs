@@ -204,6 +204,8 @@ impl ReplicaManager {
         }
         hosted.update_synced_mark(partition.replicas.len());
         self.throttle(hosted, config);
+        let min_in_sync = config.leader.min_insync_replicas;
+        hosted.throttle().copy_pause.apply(partition, self.node, hosted.reader(), min_in_sync);
         let is_paced = partition.adding_replicas.contains(&self.node)
             && ledger::is_own_move(image, topic.id(), *index);
         let was_paced = hosted.throttle().set_paced(is_paced);

@@ -15,6 +15,7 @@ use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::Offset;
 use tokio::time::Instant;
 
+use super::copy_pause::CopyPause;
 use super::copy_turns::CopyStep;
 use crate::replicas::context::ReplicaContext;
 
@@ -41,6 +42,7 @@ pub struct PartitionThrottle {
     free_records: AtomicI64,
     /// The [`MonotonicTime`] at which its next turn to copy begins, or its current one began.
     turn_at: AtomicU64,
+    pub(crate) copy_pause: CopyPause,
 }
 
 impl PartitionThrottle {
@@ -56,6 +58,7 @@ impl PartitionThrottle {
             high_watermark: AtomicI64::new(-1),
             free_records: AtomicI64::default(),
             turn_at: AtomicU64::default(),
+            copy_pause: CopyPause::default(),
         }
     }
 

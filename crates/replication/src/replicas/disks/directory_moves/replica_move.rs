@@ -18,6 +18,8 @@ pub struct MoveProgress {
     pub bytes_left: u64,
     /// Offsets that the copy lacks.
     pub offset_lag: i64,
+    /// Whether it waits for space in the target directory.
+    pub is_paused: bool,
 }
 
 /// The move of one replica to another directory.
@@ -91,23 +93,25 @@ impl ReplicaMove {
     /// [`MoveError`]. Unless the error is transient, the next call starts over.
     pub fn copy(&self, max_bytes: usize, now: Timestamp) -> Result<u64, MoveError> {
         let mut stage = self.stage.lock();
-        // Before the first step it is not known how much an earlier process has copied.
-        if matches!(*stage, MoveStage::Copying(_)) && !self.has_space_to_finish() {
-            return Err(MoveError::Target(StorageError::Full));
-        }
         if matches!(*stage, MoveStage::Waiting) {
             let (source, target) = (Arc::clone(&self.source), Arc::clone(&self.target));
             let reader = self.partition.reader();
-            *stage = MoveStage::Copying(Box::new(LogRelocation::begin(reader, source, target)?));
+            let relocation = LogRelocation::begin(reader, source, target)?;
+            // An earlier process may have copied a part.
+            self.note_progress(&relocation);
+            *stage = MoveStage::Copying(Box::new(relocation));
         }
         let MoveStage::Copying(relocation) = &mut *stage else { return Ok(0) };
+        // A copy that cannot be completed would only hold space.
+        if self.target.measure_space().copy_bytes() < relocation.bytes_left()
+            && !self.target.is_offline()
+        {
+            self.progress.lock().is_paused = true;
+            return Err(MoveError::Target(StorageError::Full));
+        }
         let copied = relocation.copy(max_bytes, now);
         match &copied {
-            Ok(_) => {
-                let (bytes_left, offset_lag) = (relocation.bytes_left(), relocation.offset_lag());
-                let copied_bytes = self.partition.reader().size_bytes().saturating_sub(bytes_left);
-                *self.progress.lock() = MoveProgress { copied_bytes, bytes_left, offset_lag };
-            }
+            Ok(_) => self.note_progress(relocation),
             Err(error) if error.is_transient() => {}
             Err(_) => *stage = MoveStage::Waiting,
         }
@@ -127,12 +131,11 @@ impl ReplicaMove {
         Ok(copied)
     }
 
-    /// Whether the copy can be completed. One that cannot would take the space that the other
-    /// replicas on its disk need.
-    fn has_space_to_finish(&self) -> bool {
-        let space = self.target.usage().space;
-        let bytes_left = self.progress().bytes_left;
-        space.is_none_or(|space| space.usable_bytes >= space.reserved_bytes() + bytes_left)
+    fn note_progress(&self, relocation: &LogRelocation) {
+        let (bytes_left, offset_lag) = (relocation.bytes_left(), relocation.offset_lag());
+        let copied_bytes = self.partition.reader().size_bytes().saturating_sub(bytes_left);
+        *self.progress.lock() =
+            MoveProgress { copied_bytes, bytes_left, offset_lag, is_paused: false };
     }
 
     /// Prepares the copy to take over. Call it once the copy has caught up and the controller knows
