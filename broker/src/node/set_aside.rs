@@ -1,5 +1,6 @@
-//! The owner of the stray logs and quarantined files on this node. It deletes those that have
-//! expired or whose removal the metadata log proves, and reports the others with their sizes.
+//! The owner of the stray logs, quarantined files and logs of former replicas on this node. It
+//! deletes those that have expired or whose removal the metadata log proves, and reports the others
+//! with their sizes.
 
 use std::cmp::Reverse;
 use std::error::Error;
@@ -13,10 +14,9 @@ use milena_base::sort::StableSort;
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::metadata::batch::{decode_control_records, decode_records};
 use milena_cluster::metadata::image::MetadataImage;
-use milena_cluster::metadata::removals::RemovalSearch;
+use milena_cluster::metadata::removals::{FormerReplica, RemovalSearch};
 use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
-use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::planted::DurabilityBug;
 use milena_reports::health::SetAsideReport;
@@ -35,55 +35,32 @@ const LONG_PAUSE: Duration = Duration::from_secs(60);
 const PAUSE_PER_LOG: Duration = Duration::from_millis(10);
 const READ_BYTES: usize = 1 << 20;
 
-/// The kind of record that would allow a deletion.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Removal {
-    OfTopic(Uuid),
-    OfReplica(TopicIdPartition),
-}
-
-impl Removal {
-    fn topic_id(self) -> Uuid {
-        match self {
-            Self::OfTopic(topic_id) => topic_id,
-            Self::OfReplica(replica) => replica.topic_id,
-        }
-    }
-}
-
 struct SetAsideReview {
     broker: Arc<Broker>,
     last_known: Option<Offset>,
     /// What the metadata log was searched for in vain.
-    unproven: OrdSet<(PathBuf, Removal)>,
+    unproven: OrdSet<(PathBuf, Uuid)>,
     /// What this process has failed to delete. It is reported, and tried again at the next start.
     undeletable: OrdSet<PathBuf>,
 }
 
 /// Runs until the runtime shuts down. `last_known` is the last offset that the metadata log had
-/// when this process started, unless it had lost records. The first review uses `at_start`, because
-/// a replica that returns during the pause would hide that its old log was removed.
-pub(super) async fn review_set_aside(
-    broker: Arc<Broker>,
-    last_known: Option<Offset>,
-    at_start: Arc<MetadataImage>,
-) {
+/// when this process started, unless it had lost records.
+pub(super) async fn review_set_aside(broker: Arc<Broker>, last_known: Option<Offset>) {
     let (unproven, undeletable) = Default::default();
     let mut review = SetAsideReview { broker, last_known, unproven, undeletable };
-    let (mut pause, mut at_start) = (FIRST_PAUSE, Some(at_start));
+    let mut pause = FIRST_PAUSE;
     loop {
         sleep(pause).await;
-        let at_start = at_start.take();
-        let reviewed = blocking::spawn(move || (review.run(at_start), review));
+        let reviewed = blocking::spawn(move || (review.run(), review));
         let Ok(next) = reviewed.await else { return };
         (pause, review) = next;
     }
 }
 
 impl SetAsideReview {
-    /// Reviews all directories against `image`, or else the current one. Returns the pause until
-    /// the next review. Blocks.
-    fn run(&mut self, image: Option<Arc<MetadataImage>>) -> Duration {
+    /// Reviews all directories, and returns the pause until the next review. Blocks.
+    fn run(&mut self) -> Duration {
         let broker = Arc::clone(&self.broker);
         let replicas = &broker.replicas;
         let mut found: Vec<(&Arc<LogDirectory>, SetAside)> = Vec::new();
@@ -101,20 +78,25 @@ impl SetAsideReview {
         let is_metadata = |kept: &SetAside| {
             kept.partition.as_ref().is_some_and(|it| it.topic == "__cluster_metadata")
         };
-        let image = image.unwrap_or_else(|| broker.metadata.image_owned());
-        let proven = match found.iter().any(|(_, kept)| is_metadata(kept)) {
+        let doubts_metadata = found.iter().any(|(_, kept)| is_metadata(kept));
+        let mut had_former_replicas = false;
+        replicas.discard_former_replicas(|image, former| {
+            had_former_replicas = true;
+            if doubts_metadata { OrdSet::new() } else { self.find_reassigned(former, image) }
+        });
+        let proven = match doubts_metadata {
             true => OrdSet::new(),
-            false => self.find_proven(found.iter().map(|(_, kept)| kept), &image),
+            false => self.find_deleted(found.iter().map(|(_, kept)| kept), &replicas.image()),
         };
         let mut reports = Vec::new();
         for (directory, kept) in found {
             let (path, bytes) = (kept.path.display(), kept.bytes);
             if proven.contains(&kept.path) {
                 let Err(error) = directory.delete_set_aside(&kept) else {
-                    info!(%path, bytes, "deleted the records of a removed topic or replica");
+                    info!(%path, bytes, "deleted the records of a removed topic");
                     continue;
                 };
-                warn!(%path, %error, "cannot delete the records of a removed topic or replica");
+                warn!(%path, %error, "cannot delete the records of a removed topic");
                 if error.kind() == std::io::ErrorKind::PermissionDenied {
                     self.undeletable.insert(kept.path.clone());
                 }
@@ -124,53 +106,57 @@ impl SetAsideReview {
             reports.push(SetAsideReport { path: path.to_string(), topic, bytes, is_stray });
         }
         // A log that is opened later may belong to an earlier topic of that name.
-        let is_quiet = reports.is_empty() && replicas.waiting_count() == 0;
+        let is_quiet = reports.is_empty() && !had_former_replicas && replicas.waiting_count() == 0;
         *broker.metrics.observed.set_aside.lock() = reports;
         let least = PAUSE_PER_LOG * u32::try_from(replicas.count()).unwrap_or(u32::MAX);
         least.max(if is_quiet { LONG_PAUSE } else { SHORT_PAUSE })
     }
 
-    /// Returns the paths whose removal a committed record proves.
-    fn find_proven<'a>(
+    /// Returns the former replicas whose removal a committed record proves.
+    fn find_reassigned(
+        &self,
+        former: Vec<FormerReplica>,
+        image: &MetadataImage,
+    ) -> OrdSet<FormerReplica> {
+        let topics = former.iter().map(|replica| replica.key.topic_id).collect();
+        let Some(last_known) = self.last_known else { return OrdSet::new() };
+        let Some(search) = self.search(topics, image) else { return OrdSet::new() };
+        let is_reassigned = |replica: &FormerReplica| {
+            let partition = image.partition(replica.key.topic_id, replica.key.partition);
+            partition.is_some_and(|it| search.is_reassigned(*replica, it.leader_epoch, last_known))
+        };
+        former.into_iter().filter(is_reassigned).collect()
+    }
+
+    /// Returns the paths of the topics whose deletion a committed record proves.
+    fn find_deleted<'a>(
         &mut self,
         found: impl Iterator<Item = &'a SetAside>,
         image: &MetadataImage,
     ) -> OrdSet<PathBuf> {
-        let found = found.filter(|it| !self.undeletable.contains(&it.path));
-        let candidates =
-            found.filter_map(|it| Some((it.path.clone(), self.removal_of(it, image)?)));
-        let candidates: OrdSet<(PathBuf, Removal)> = candidates.collect();
+        let candidates: OrdSet<(PathBuf, Uuid)> = found
+            .filter(|it| !self.undeletable.contains(&it.path))
+            .filter_map(|it| Some((it.path.clone(), it.topic_id?)))
+            .filter(|(_, topic_id)| image.topic_by_id(*topic_id).is_none())
+            .collect();
         if candidates.is_subset(&self.unproven) || DurabilityBug::DeletedTopicIsKept.is_planted() {
             return OrdSet::new();
         }
-        let topics = candidates.iter().map(|(_, removal)| removal.topic_id()).collect();
-        let mut search = RemovalSearch::new(self.broker.node_id, topics);
-        if let Err(error) = self.read_log(&mut search, image) {
-            debug!(%error, "cannot search the metadata log for removed topics");
-            return OrdSet::new();
-        }
-        let is_proven = |removal: Removal| match removal {
-            Removal::OfTopic(topic_id) => search.is_deleted(topic_id),
-            Removal::OfReplica(replica) => {
-                self.last_known.is_some_and(|known| search.is_reassigned(replica, known))
-            }
-        };
+        let topics = candidates.iter().map(|(_, topic_id)| *topic_id).collect();
+        let Some(search) = self.search(topics, image) else { return OrdSet::new() };
         let (proven, unproven): (Vec<_>, Vec<_>) =
-            candidates.into_iter().partition(|(_, removal)| is_proven(*removal));
+            candidates.into_iter().partition(|(_, topic_id)| search.is_deleted(*topic_id));
         self.unproven = unproven.into_iter().collect();
         proven.into_iter().map(|(path, _)| path).collect()
     }
 
-    /// The removal that would explain why the image does not have it on this node.
-    fn removal_of(&self, kept: &SetAside, image: &MetadataImage) -> Option<Removal> {
-        let topic_id = kept.topic_id?;
-        let Some(topic) = image.topic_by_id(topic_id) else {
-            return Some(Removal::OfTopic(topic_id));
-        };
-        // An older stray log was not the replica that a reassignment has copied.
-        let index = kept.partition.as_ref().filter(|_| kept.is_recent)?.partition;
-        let is_hosted = topic.partition(index)?.replicas.contains(&self.broker.node_id);
-        (!is_hosted).then_some(Removal::OfReplica(TopicIdPartition::new(topic_id, index)))
+    fn search(&self, topics: OrdSet<Uuid>, image: &MetadataImage) -> Option<RemovalSearch> {
+        let mut search = RemovalSearch::new(self.broker.node_id, topics);
+        if let Err(error) = self.read_log(&mut search, image) {
+            debug!(%error, "cannot search the metadata log for removals");
+            return None;
+        }
+        Some(search)
     }
 
     /// Replays what is retained of the metadata log up to a committed image.

@@ -3,13 +3,14 @@
 use std::io;
 use std::path::PathBuf;
 
-use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Uuid};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 
 use super::LogDirectory;
 use super::names::is_valid_name;
 use super::replay::delivery::segment_offsets;
 use super::replay::was_active;
+use super::topic_id::read_topic_id;
 use crate::error::{OpenLogError, StorageError};
 use crate::log::evidence::{IncompleteLog, LOST_RECORDS};
 
@@ -108,6 +109,18 @@ impl LogDirectory {
     /// Returns whether this directory has marks of a log, which a log that was copied here lacks.
     pub fn has_marks_of(&self, log: TopicIdPartition) -> bool {
         self.registry.environment.marks.marks(log).highest().is_some()
+    }
+
+    /// The last leader epoch in which a closed log has led or followed, if its marks record one.
+    pub fn last_epoch_of(&self, log: TopicIdPartition) -> Option<LeaderEpoch> {
+        let stored = self.registry.environment.marks.marks(log);
+        let marks = [stored.written, stored.durable].into_iter().flatten();
+        marks.map(|mark| mark.followed_epoch).max().filter(|epoch| *epoch != LeaderEpoch::NONE)
+    }
+
+    /// Reads the topic id of a log; `None` if it is missing or unreadable. Blocks.
+    pub fn topic_id_of(&self, topic: &str, partition: PartitionIndex) -> Option<Uuid> {
+        read_topic_id(&self.log_path(topic, partition)).ok().flatten()
     }
 
     /// Marks a closed log as possibly missing its newest records, because it was moved here after

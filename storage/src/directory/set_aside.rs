@@ -34,8 +34,6 @@ pub struct SetAside {
     pub bytes: u64,
     /// Whether it is a whole log.
     pub is_stray: bool,
-    /// Whether it is a log that was set aside since the directory was opened.
-    pub is_recent: bool,
 }
 
 impl LogDirectory {
@@ -50,8 +48,7 @@ impl LogDirectory {
             if !entry.is_directory {
                 found.extend(is_permanent(name).then(|| file_in_root(path, name)));
             } else if let Some(partition) = parse_stray_name(name) {
-                let is_recent = !self.quarantined.contains(&entry.name);
-                found.extend(review_stray(disk, path, partition, is_recent));
+                found.extend(review_stray(disk, path, partition));
             } else if let Some(partition) = parse_partition(name) {
                 // The log may have been deleted since.
                 let mut files = disk.list(&path).unwrap_or_default();
@@ -67,7 +64,7 @@ impl LogDirectory {
     }
 
     /// Deletes something that [`Self::review_set_aside`] has listed, because a committed record
-    /// has removed its topic or its replica. Blocks.
+    /// has removed its topic. Blocks.
     ///
     /// # Errors
     /// On a disk error. What is left is listed again.
@@ -93,7 +90,7 @@ fn size_of(path: &Path) -> u64 {
 
 fn file(path: PathBuf, partition: Option<TopicPartition>) -> SetAside {
     let bytes = size_of(&path);
-    SetAside { path, partition, topic_id: None, bytes, is_stray: false, is_recent: false }
+    SetAside { path, partition, topic_id: None, bytes, is_stray: false }
 }
 
 fn file_in_root(path: PathBuf, name: &str) -> SetAside {
@@ -107,12 +104,7 @@ fn file_in_root(path: PathBuf, name: &str) -> SetAside {
 
 /// Describes a stray log. One with neither a topic id nor records is removed: a power cut has
 /// interrupted its creation or its deletion.
-fn review_stray(
-    disk: &dyn Disk,
-    path: PathBuf,
-    partition: TopicPartition,
-    is_recent: bool,
-) -> Option<SetAside> {
+fn review_stray(disk: &dyn Disk, path: PathBuf, partition: TopicPartition) -> Option<SetAside> {
     let (files, topic_id) = (disk.list(&path), read_topic_id(&path));
     let is_empty = matches!(topic_id, Ok(None))
         && matches!(holds_records(disk, &path), Ok(false))
@@ -122,7 +114,7 @@ fn review_stray(
     }
     let bytes = files.iter().flatten().map(|it| size_of(&path.join(&it.name))).sum();
     let (partition, topic_id) = (Some(partition), topic_id.ok().flatten());
-    Some(SetAside { path, partition, topic_id, bytes, is_stray: true, is_recent })
+    Some(SetAside { path, partition, topic_id, bytes, is_stray: true })
 }
 
 fn remove_stray(disk: &dyn Disk, path: &Path) -> io::Result<()> {

@@ -6,7 +6,7 @@ use std::path::Path;
 use milena_harness::command::{CommandLine, assert_contains, stdout};
 use milena_harness::files::{copy_directory, files_ending};
 use milena_harness::process::broker::{Broker, batch, until};
-use milena_harness::process::cluster::Cluster;
+use milena_harness::process::cluster::{Cluster, FindBy};
 use milena_protocol::ids::Uuid;
 
 fn logs_of(directory: &Path, topic: &str) -> usize {
@@ -50,6 +50,57 @@ fn a_replica_that_returns_right_after_the_start_leaves_no_stray_log() {
     until("it is moved back", || cluster.succeeds("topic move moved --partition 0 --to 1,3"));
     let directory = cluster.node(3).directory();
     until("only the new log is left", || logs_of(directory, "moved") == 1);
+}
+
+/// Starts a controller and the brokers 2 and 3, with one record of the topic `moved` on both.
+fn start_two_brokers() -> Cluster {
+    let cluster = Cluster::split(1, 2, FindBy::Voters, &["min.insync.replicas=1"]);
+    cluster.until_live(&[2, 3]);
+    cluster.until_created("moved", 1, 2, &[]);
+    cluster.write("moved", batch(&[1]));
+    cluster
+}
+
+fn move_to(cluster: &Cluster, brokers: &[i32]) {
+    cluster.reassign("moved", brokers);
+    until("the move completes", || cluster.replicas("moved") == [brokers]);
+}
+
+#[test]
+fn a_source_that_is_killed_as_its_move_completes_deletes_its_log() {
+    let mut cluster = start_two_brokers();
+    let (root, before) = (cluster.node(3).directory().to_owned(), tempfile::tempdir().unwrap());
+    copy_directory(&root.join("moved-0"), &before.path().join("moved-0"));
+    for marks in files_ending(&root, "-marks") {
+        fs::copy(&marks, before.path().join(marks.file_name().unwrap())).unwrap();
+    }
+    move_to(&cluster, &[2]);
+    until("the log is deleted", || {
+        !root.join("moved-0").exists() && !root.join("removed-logs").exists()
+    });
+    // It has stored the removal, but not applied it.
+    cluster.node(3).kill();
+    copy_directory(before.path(), &root);
+
+    cluster.node(3).start();
+    // A kill before the search loses no evidence.
+    cluster.node(3).restart();
+    until("the log is deleted again", || !root.join("moved-0").exists());
+    assert!(files_ending(&root, "-stray").is_empty());
+}
+
+#[test]
+fn a_log_that_an_unclean_election_has_passed_over_is_kept() {
+    let mut cluster = start_two_brokers();
+    cluster.run("topic alter moved --set unclean.leader.election.enable=true");
+    cluster.node(2).stop();
+    cluster.write("moved", batch(&[2]));
+    cluster.node(3).stop();
+    cluster.node(2).start();
+    until("the outdated replica leads", || cluster.partition("moved").leader_id.0 == 2);
+    move_to(&cluster, &[2]);
+    cluster.node(3).start();
+    cluster.until_outcome("cluster health --json", |it| stdout(it).contains("1 stray log takes"));
 }
 
 #[test]

@@ -2,18 +2,58 @@
 //!
 //! That an image lacks a topic or a replica proves nothing: the metadata may have lost it, or been
 //! restored without it, and the log may be the only copy. So a snapshot is no evidence either.
+//!
+//! The controller removes a replica only once those that replace it have synced its records. That
+//! says nothing about a log that is newer than the removal, or that an unclean election has passed.
 
 use milena_base::collections::{OrdMap, OrdSet};
-use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Uuid};
-use milena_protocol::metadata_record::MetadataRecord;
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Uuid};
+use milena_protocol::metadata_record::{MetadataRecord, PartitionChangeRecord};
 use milena_protocol::partition::TopicIdPartition;
 
 use crate::quorum::MembershipRecord;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ReplicaHistory {
-    Hosted,
-    RemovedAt(Offset),
+/// A broker's log of a partition that is now on other brokers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FormerReplica {
+    pub key: TopicIdPartition,
+    /// The last leader epoch in which the log has led or followed, if that is recorded.
+    pub last_epoch: Option<LeaderEpoch>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct ReplicaHistory {
+    is_hosted: bool,
+    /// The offset of the record that has removed it, unless it has returned since.
+    removed_at: Option<Offset>,
+    /// How many leader epochs have begun after the one that its removal began, if that is known.
+    later_epochs: Option<i32>,
+    /// Whether an unclean election has happened since it was last in sync.
+    is_passed_over: bool,
+}
+
+impl ReplicaHistory {
+    fn assign(&mut self, offset: Offset, is_hosted: bool) {
+        if is_hosted != self.is_hosted {
+            (self.is_hosted, self.removed_at) = (is_hosted, (!is_hosted).then_some(offset));
+        }
+    }
+
+    fn change(&mut self, offset: Offset, node: NodeId, record: &PartitionChangeRecord) {
+        let names = |nodes: &Option<Vec<NodeId>>| nodes.as_ref().map(|it| it.contains(&node));
+        // The record that added it may no longer be retained.
+        let is_leaving = names(&record.removing_replicas) == Some(true);
+        self.assign(offset, names(&record.replicas).unwrap_or(self.is_hosted || is_leaving));
+        // Below −1, the leader is unchanged.
+        let begins_epoch = record.leader >= NodeId::NONE;
+        self.later_epochs = match self.removed_at == Some(offset) {
+            true => begins_epoch.then_some(0),
+            false => self.later_epochs.map(|count| count + i32::from(begins_epoch)),
+        };
+        let is_in_sync = record.leader == node || names(&record.isr) == Some(true);
+        let is_unclean = record.leader_recovery_state > 0;
+        self.is_passed_over = !is_in_sync && (self.is_passed_over || is_unclean);
+    }
 }
 
 /// What a range of the committed metadata log says about some topics and one broker's replicas.
@@ -40,13 +80,16 @@ impl RemovalSearch {
             MetadataRecord::Topic(topic) => {
                 self.deleted.remove(&topic.topic_id);
             }
-            MetadataRecord::Partition(it) => {
-                self.assign(offset, (it.topic_id, it.partition_id), &it.replicas);
+            MetadataRecord::Partition(it) if self.wanted.contains(&it.topic_id) => {
+                let key = TopicIdPartition::new(it.topic_id, it.partition_id);
+                let history = self.replicas.entry(key).or_default();
+                history.assign(offset, it.replicas.contains(&self.node));
+                // It may set any epoch.
+                history.later_epochs = None;
             }
-            MetadataRecord::PartitionChange(it) => {
-                if let Some(replicas) = &it.replicas {
-                    self.assign(offset, (it.topic_id, it.partition_id), replicas);
-                }
+            MetadataRecord::PartitionChange(it) if self.wanted.contains(&it.topic_id) => {
+                let key = TopicIdPartition::new(it.topic_id, it.partition_id);
+                self.replicas.entry(key).or_default().change(offset, self.node, it);
             }
             _ => {}
         }
@@ -57,24 +100,7 @@ impl RemovalSearch {
     pub fn replay_control(&mut self, record: &MembershipRecord) {
         if matches!(record, MembershipRecord::KraftVersion(_)) {
             self.deleted.clear();
-            self.replicas.retain(|_, history| *history == ReplicaHistory::Hosted);
-        }
-    }
-
-    fn assign(
-        &mut self,
-        offset: Offset,
-        (topic_id, index): (Uuid, PartitionIndex),
-        replicas: &[NodeId],
-    ) {
-        if !self.wanted.contains(&topic_id) {
-            return;
-        }
-        let key = TopicIdPartition::new(topic_id, index);
-        if replicas.contains(&self.node) {
-            self.replicas.insert(key, ReplicaHistory::Hosted);
-        } else if let Some(history @ ReplicaHistory::Hosted) = self.replicas.get_mut(&key) {
-            *history = ReplicaHistory::RemovedAt(offset);
+            self.replicas.retain(|_, history| history.is_hosted);
         }
     }
 
@@ -82,18 +108,32 @@ impl RemovalSearch {
         self.deleted.contains(&topic_id)
     }
 
-    /// Whether a record after `last_known` has taken the replica from the broker. A record that the
-    /// broker knew while it wrote the log is older than the log: the replica has returned since,
-    /// even if the metadata has lost that.
-    pub fn is_reassigned(&self, replica: TopicIdPartition, last_known: Offset) -> bool {
-        let history = self.replicas.get(&replica);
-        matches!(history, Some(ReplicaHistory::RemovedAt(at)) if *at > last_known)
+    /// Whether a record has removed the replica after its log was last used. Otherwise it may have
+    /// returned since, in records that the metadata has lost.
+    ///
+    /// `leader_epoch` is the partition's after the last replayed record. Where the epochs cannot be
+    /// compared, the record must be after `last_known`, the last one that the broker had at its
+    /// start.
+    pub fn is_reassigned(
+        &self,
+        replica: FormerReplica,
+        leader_epoch: LeaderEpoch,
+        last_known: Offset,
+    ) -> bool {
+        let history = self.replicas.get(&replica.key).copied().unwrap_or_default();
+        let Some(removed_at) = history.removed_at else { return false };
+        let is_log_older = match (replica.last_epoch, history.later_epochs) {
+            (Some(last_epoch), Some(later_epochs)) => last_epoch.0 < leader_epoch.0 - later_epochs,
+            _ => removed_at > last_known,
+        };
+        is_log_older && !history.is_passed_over
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use milena_protocol::metadata_record::{PartitionChangeRecord, RemoveTopicRecord, TopicRecord};
+    use milena_protocol::ids::PartitionIndex;
+    use milena_protocol::metadata_record::{RemoveTopicRecord, TopicRecord};
 
     use super::*;
 
@@ -121,23 +161,52 @@ mod tests {
         assert!(!search.is_deleted(TOPIC));
     }
 
+    fn elect(broker: i32) -> PartitionChangeRecord {
+        let (partition_id, leader) = (PartitionIndex(0), NodeId(broker));
+        PartitionChangeRecord { topic_id: TOPIC, partition_id, leader, ..Default::default() }
+    }
+
+    fn move_to(broker: i32) -> PartitionChangeRecord {
+        PartitionChangeRecord { replicas: Some(vec![NodeId(broker)]), ..elect(broker) }
+    }
+
+    /// The first record has offset 0, and begins epoch 1.
+    fn is_reassigned(records: &[PartitionChangeRecord], epoch: Option<i32>, known: i64) -> bool {
+        let key = TopicIdPartition::new(TOPIC, PartitionIndex(0));
+        let replica = FormerReplica { key, last_epoch: epoch.map(LeaderEpoch) };
+        let leader_epoch = LeaderEpoch(records.len().try_into().unwrap());
+        let search = search(records.iter().cloned().map(MetadataRecord::from));
+        search.is_reassigned(replica, leader_epoch, Offset(known))
+    }
+
     #[test]
-    fn a_replica_is_reassigned_only_by_a_new_record_that_takes_it_away() {
-        let is_reassigned = |brokers: &[i32], last_known| {
-            let records = brokers.iter().map(|id| {
-                MetadataRecord::from(PartitionChangeRecord {
-                    topic_id: TOPIC,
-                    partition_id: PartitionIndex(0),
-                    replicas: Some(vec![NodeId(*id)]),
-                    ..Default::default()
-                })
-            });
-            let replica = TopicIdPartition::new(TOPIC, PartitionIndex(0));
-            search(records).is_reassigned(replica, Offset(last_known))
-        };
-        assert!(is_reassigned(&[1, 2], 0));
-        assert!(!is_reassigned(&[1, 2, 3], 1), "its return may be lost");
-        assert!(!is_reassigned(&[2, 3], 0), "its arrival may be lost");
-        assert!(!is_reassigned(&[1, 2, 1], 0));
+    fn a_log_without_an_epoch_is_reassigned_only_by_a_new_record_that_takes_it_away() {
+        assert!(is_reassigned(&[1, 2].map(move_to), None, 0));
+        assert!(!is_reassigned(&[1, 2, 3].map(move_to), None, 1), "its return may be lost");
+        assert!(!is_reassigned(&[2, 3].map(move_to), None, 0), "its arrival may be lost");
+        assert!(!is_reassigned(&[1, 2, 1].map(move_to), None, 0));
+    }
+
+    #[test]
+    fn a_log_is_reassigned_only_if_it_was_last_used_before_the_removal() {
+        let records = [move_to(1), move_to(2), elect(2), move_to(3)];
+        for known in 0..4 {
+            assert!(is_reassigned(&records, Some(1), known));
+            assert!(!is_reassigned(&records, Some(2), known), "its return is lost");
+        }
+    }
+
+    #[test]
+    fn the_start_of_a_removal_shows_that_the_replica_was_hosted() {
+        let start = PartitionChangeRecord { removing_replicas: Some(vec![NodeId(1)]), ..elect(2) };
+        assert!(is_reassigned(&[start, move_to(2)], Some(1), 1));
+    }
+
+    #[test]
+    fn a_log_is_kept_after_an_unclean_election_unless_it_was_in_sync_again() {
+        let unclean = || PartitionChangeRecord { leader_recovery_state: 1, ..elect(2) };
+        assert!(!is_reassigned(&[move_to(1), unclean(), move_to(2)], Some(1), 0));
+        assert!(!is_reassigned(&[move_to(1), move_to(2), unclean()], Some(1), 0));
+        assert!(is_reassigned(&[move_to(1), unclean(), elect(1), move_to(2)], Some(3), 0));
     }
 }

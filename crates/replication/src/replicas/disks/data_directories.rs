@@ -45,7 +45,7 @@ pub(crate) struct DataDirectories {
     pub(crate) of_metadata: Option<Arc<LogDirectory>>,
     /// Unopened logs whose length nothing here records.
     unrecorded: Mutex<HashSet<TopicIdPartition>>,
-    /// Whether a log could not be deleted or quarantined for a reason that may pass.
+    /// Whether a log that this broker does not host may be left, to be quarantined later.
     pub(crate) has_leftovers: AtomicBool,
 }
 
@@ -286,28 +286,44 @@ impl DataDirectories {
         }
     }
 
-    /// Quarantines the unopened logs that this broker does not keep. They are deleted later if the
-    /// metadata log proves their removal.
+    /// Renames an unopened log to `-stray`.
+    pub(crate) fn quarantine_log(
+        &self,
+        directory: &LogDirectory,
+        topic: &str,
+        index: PartitionIndex,
+    ) {
+        let partition = PartitionName(topic, index);
+        match directory.quarantine_log(topic, index) {
+            Ok(()) => warn!(%partition, "set aside a stray log"),
+            Err(error) => {
+                error!(%partition, %error, "ignoring a stray log");
+                self.has_leftovers.fetch_or(error.is_transient(), Ordering::Relaxed);
+            }
+        }
+    }
+
+    /// Quarantines the unopened logs that this broker does not keep, except those of former
+    /// replicas. They are deleted later if the metadata log proves the deletion of their topic.
     pub(crate) fn quarantine_stray_logs(
         &self,
         directory: &LogDirectory,
         is_kept: impl Fn(&str, PartitionIndex) -> bool,
+        is_former_replica: impl Fn(&str, PartitionIndex) -> bool,
     ) {
         for (name, index) in directory.unopened() {
             if is_kept(&name, index) || name == METADATA_TOPIC {
                 continue;
             }
-            let partition = PartitionName(&name, index);
-            match directory.quarantine_log(&name, index) {
-                Ok(()) => warn!(%partition, "set aside a stray log"),
-                Err(error) => {
-                    error!(%partition, %error, "ignoring a stray log");
-                    self.has_leftovers.fetch_or(error.is_transient(), Ordering::Relaxed);
-                }
+            if is_former_replica(&name, index) {
+                // Its topic may be deleted before its turn comes.
+                self.has_leftovers.store(true, Ordering::Relaxed);
+            } else {
+                self.quarantine_log(directory, &name, index);
             }
         }
         directory.forget_absent_logs(&is_kept);
-        // The log itself is elsewhere, or was quarantined.
+        // The log itself is elsewhere, or is not hosted.
         for (name, index) in directory.future_logs() {
             if !is_kept(&name, index)
                 && let Err(error) = directory.remove_future_log(&name, index)

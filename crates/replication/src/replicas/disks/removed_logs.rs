@@ -5,7 +5,7 @@
 //! name, and a replica that needs that name deletes it first.
 //!
 //! The file `removed-logs` in each data directory lists its waiting logs as lines of
-//! `topicId partition`. Without it, a start could not tell them from stray logs, which it keeps.
+//! `topicId partition`. Without it, a start needs the metadata log to tell them from stray logs.
 
 use std::sync::Arc;
 
@@ -140,7 +140,7 @@ impl RemovedLogs {
             false => Frame::Trailer.replace(disk, &path, &text, DurabilityLevel::ProcessCrash),
         };
         if let Err(error) = written {
-            debug!(%error, "cannot list the removed logs; a restart would set them aside");
+            debug!(%error, "cannot list the removed logs; a restart may set them aside");
         }
     }
 

@@ -3,8 +3,6 @@
 //!
 //! A `directory` is an index into [`ReplicaManager::directories`].
 
-use std::sync::atomic::Ordering;
-
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::replica::PartitionEpochState;
@@ -191,29 +189,6 @@ impl ReplicaManager {
                 self.apply_pending(directory);
                 return result;
             }
-        }
-    }
-
-    /// Quarantines the logs of partitions that this broker does not host, such as those of a topic
-    /// that was deleted while it was down. Call it after [`Self::begin`]. Blocks.
-    pub fn quarantine_stray_logs(&self) {
-        self.directories.seal_marks_if_all_recorded();
-        for (directory, queues) in self.directories().iter().zip(&self.queues) {
-            // No replica may be opened meanwhile.
-            let _unopened = queues.unopened.lock();
-            self.directories.quarantine_stray_logs(directory, |name, index| {
-                let image = self.image.load();
-                let known = image.topic(name).and_then(|topic| topic.partition(index));
-                known.is_some_and(|known| known.replicas.contains(&self.node))
-            });
-        }
-    }
-
-    /// Quarantines the logs that could not be deleted or quarantined for lack of space or
-    /// descriptors. Blocks.
-    pub fn retry_stray_logs(&self) {
-        if self.directories.has_leftovers.swap(false, Ordering::Relaxed) {
-            self.quarantine_stray_logs();
         }
     }
 

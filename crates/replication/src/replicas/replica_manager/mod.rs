@@ -42,6 +42,7 @@ mod reassignments;
 mod relocation;
 mod remote_tier;
 mod roles;
+mod unhosted_logs;
 
 /// A follower that has lagged for longer than this counts as slow.
 const SLOW_AFTER: Duration = Duration::from_secs(5);

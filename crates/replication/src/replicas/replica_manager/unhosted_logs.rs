@@ -1,0 +1,116 @@
+//! Unopened logs of partitions that this broker does not host.
+//!
+//! The log of a *former replica*, whose partition is on other brokers, keeps its name and its marks
+//! until the metadata log has been searched for its removal. So no crash can take that evidence.
+//! Any other such log is quarantined at once.
+
+use std::sync::atomic::Ordering;
+
+use milena_base::collections::{OrdMap, OrdSet};
+use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::metadata::removals::FormerReplica;
+use milena_protocol::codec::Text;
+use milena_protocol::ids::PartitionIndex;
+use milena_protocol::partition::TopicIdPartition;
+use milena_runtime::telemetry::names::PartitionName;
+use milena_storage::LogDirectory;
+
+use super::ReplicaManager;
+
+impl ReplicaManager {
+    /// Quarantines the logs of partitions that do not exist, such as those of a topic that was
+    /// deleted while this broker was down. Call it after [`Self::begin`]. Blocks.
+    pub fn quarantine_stray_logs(&self) {
+        self.directories.seal_marks_if_all_recorded();
+        for (directory, queues) in self.directories().iter().zip(&self.queues) {
+            // No replica may be opened meanwhile.
+            let _unopened = queues.unopened.lock();
+            self.directories.quarantine_stray_logs(
+                directory,
+                |name, index| {
+                    let image = self.image.load();
+                    let known = image.topic(name).and_then(|topic| topic.partition(index));
+                    known.is_some_and(|known| known.replicas.contains(&self.node))
+                },
+                |name, index| self.former_replica(&self.image(), directory, name, index).is_some(),
+            );
+        }
+    }
+
+    /// Repeats [`Self::quarantine_stray_logs`] if a log was left, for example for lack of space or
+    /// descriptors. Blocks.
+    pub fn retry_stray_logs(&self) {
+        if self.directories.has_leftovers.swap(false, Ordering::Relaxed) {
+            self.quarantine_stray_logs();
+        }
+    }
+
+    /// Deletes the logs of the former replicas that `find_removed` returns for the given image, and
+    /// quarantines the others. It is not called if there are none. Blocks.
+    pub fn discard_former_replicas(
+        &self,
+        find_removed: impl FnOnce(&MetadataImage, Vec<FormerReplica>) -> OrdSet<FormerReplica>,
+    ) {
+        let image = self.image();
+        let found: Vec<_> = (0..self.queues.len()).map(|it| self.list_former(&image, it)).collect();
+        if found.iter().all(OrdMap::is_empty) {
+            return;
+        }
+        let all = || found.iter().flat_map(|former| former.keys().copied());
+        let removed = find_removed(&image, all().collect());
+        // A deletion takes the logs of that name from all directories, so each needs its proof.
+        let kept: OrdSet<TopicIdPartition> =
+            all().filter(|it| !removed.contains(it)).map(|it| it.key).collect();
+        for (directory, searched) in found.iter().enumerate().filter(|(_, it)| !it.is_empty()) {
+            let (storage, queues) = (&self.directories()[directory], &self.queues[directory]);
+            // A replica may have returned during the search, but none can be opened now.
+            let _unopened = queues.unopened.lock();
+            let current = self.list_former(&self.image(), directory);
+            for (replica, topic) in searched.iter().filter(|(it, _)| current.contains_key(*it)) {
+                let key = replica.key;
+                if kept.contains(&key) {
+                    self.directories.quarantine_log(storage, topic, key.partition);
+                } else {
+                    let partition = PartitionName(topic, key.partition);
+                    info!(%partition, "deleting the log of a replica that was reassigned");
+                    queues.removed.add_unopened(topic, key);
+                }
+            }
+        }
+    }
+
+    /// The former replicas in a directory that do not wait for deletion yet, with their topics.
+    fn list_former(&self, image: &MetadataImage, directory: usize) -> OrdMap<FormerReplica, Text> {
+        let (storage, mut found) = (&self.directories()[directory], OrdMap::new());
+        if storage.is_offline() {
+            return found;
+        }
+        for (name, index) in storage.unopened() {
+            if let Some((replica, topic)) = self.former_replica(image, storage, &name, index)
+                && !self.queues[directory].removed.contains(&(topic.clone(), index))
+            {
+                found.insert(replica, topic);
+            }
+        }
+        found
+    }
+
+    fn former_replica(
+        &self,
+        image: &MetadataImage,
+        directory: &LogDirectory,
+        name: &str,
+        index: PartitionIndex,
+    ) -> Option<(FormerReplica, Text)> {
+        let topic = image.topic(name)?;
+        let is_hosted = topic.partition(index)?.replicas.contains(&self.node);
+        if is_hosted || directory.topic_id_of(name, index) != Some(topic.id()) {
+            return None;
+        }
+        let key = TopicIdPartition::new(topic.id(), index);
+        Some((
+            FormerReplica { key, last_epoch: directory.last_epoch_of(key) },
+            topic.name().clone(),
+        ))
+    }
+}
