@@ -33,15 +33,17 @@ fn a_reassignment_leaves_space_for_other_topics_and_resumes_by_itself() {
     write_megabytes(&cluster, "large", 16);
     disk.occupy(48);
 
-    cluster.reassign("large", &[1, 3]);
+    let mut command = cluster.spawn("topic alter large --replicas 3");
     cluster.until_prints("cluster disks", &format!("almost full, {WAITING}"));
     for _ in 0..4 {
         let response = produce(&mut cluster.node(3).connect(), "other", large(BATCH_BYTES), -1);
         assert_eq!(response.error_code, ErrorCode::NONE);
     }
+    until("the reason", || command.stdout().contains("has too little disk space for the copy"));
 
     disk.free();
-    cluster.until_in_sync("large", 2);
+    assert_eq!(command.exit_code(), Some(0));
+    cluster.until_in_sync("large", 3);
     assert!(!cluster.run("cluster disks").contains(WAITING));
 }
 
