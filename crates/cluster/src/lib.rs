@@ -22,6 +22,7 @@ pub mod client_metrics;
 pub mod configs;
 pub mod controller;
 pub mod coordinator;
+pub mod eligibility;
 pub mod finished_ranges;
 pub mod formation;
 pub mod liveness;

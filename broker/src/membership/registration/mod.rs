@@ -12,7 +12,8 @@ use failed_directories::UnreportedFailures;
 use milena_cluster::configs::{ConfigResolver, StaticValues, broker_keys};
 use milena_cluster::controller::brokers::{BrokerRegistration, UncheckedRegistration};
 use milena_cluster::controller::heartbeats::{BrokerHeartbeat, HeartbeatAnswer};
-use milena_cluster::controller::{Controller, ControllerDecision, ShortDirectories, features};
+use milena_cluster::controller::{Controller, ControllerDecision, features};
+use milena_cluster::eligibility::{BrokerReport, ReplicaCondition};
 use milena_cluster::liveness::{DiskCondition, DiskHold, worst_condition};
 use milena_cluster::metadata::batch::CORDONED;
 use milena_cluster::metadata::image::{BrokerImage, MetadataImage};
@@ -408,18 +409,21 @@ impl BrokerLifecycle {
         failed.map(|directory| directory.id()).collect()
     }
 
-    fn short_directories(&self) -> ShortDirectories {
-        let mut short = ShortDirectories::default();
+    fn report(&self) -> BrokerReport {
+        let degraded = self.local().disks().own.borrow().clone();
+        let is_unsynced = self.replicas.has_unsynced_replacement();
+        let any_log = is_unsynced.then_some(ReplicaCondition::Unconfirmed);
+        let mut report = BrokerReport { degraded, any_log, ..BrokerReport::default() };
         for directory in &self.directories {
             match directory.space().state {
                 SpaceState::Full if !DurabilityBug::FullLeaderKeepsLeading.is_planted() => {
-                    short.full.push(directory.id());
+                    report.full.push(directory.id());
                 }
-                SpaceState::Low | SpaceState::Full => short.low.push(directory.id()),
+                SpaceState::Low | SpaceState::Full => report.low.push(directory.id()),
                 SpaceState::Fine => {}
             }
         }
-        short
+        report
     }
 
     async fn send_heartbeat(
@@ -432,13 +436,11 @@ impl BrokerLifecycle {
             wants_shut_down,
             offline_log_dirs: self.failed_directories(),
             cordoned_log_dirs: self.cordoned(),
-            short_log_dirs: self.short_directories(),
-            degraded_log_dirs: self.local().disks().own.borrow().clone(),
             // After the offset, so that it covers the reassignments up to there.
-            has_unsynced_replacement: self.replicas.has_unsynced_replacement(),
+            report: self.report(),
             ..BrokerHeartbeat::of(self.registration.id, epoch)
         };
-        let response = if worst_condition(&beat.degraded_log_dirs) >= Some(DiskCondition::Slow) {
+        let response = if worst_condition(&beat.report.degraded) >= Some(DiskCondition::Slow) {
             self.channel.heartbeat_to_any_voter(beat.to_request()).await?
         } else {
             self.channel.decided(beat.to_request()).await?

@@ -11,6 +11,7 @@ use super::model::{
 };
 use super::watch::BalanceWatch;
 use crate::configs::{ConfigResolver, broker_keys};
+use crate::eligibility::{ConditionSet, Duty, ReplicaCondition, judge};
 use crate::metadata::image::{PartitionImage, TopicImage};
 use crate::time::ClockReading;
 
@@ -178,12 +179,15 @@ impl<'a> Survey<'a> {
         let brokers = self.totals.keys().map(|id| {
             let registered = image.broker(*id);
             let is_active = registered.is_some_and(|broker| broker.is_active());
-            let is_open = is_active && !input.loads.get(id).is_some_and(|it| it.is_degraded);
+            let is_held = input.loads.get(id).is_some_and(|it| it.is_degraded);
+            let conditions = ConditionSet::of_registration(registered)
+                .with_if(ReplicaCondition::Held, is_held)
+                .with_if(ReplicaCondition::Drained, orders.drains.contains_key(id));
             let role = match (orders.drains.get(id), registered) {
                 (Some(drain), _) if !drain.is_complete => {
                     BrokerRole::Draining { may_shrink: drain.may_shrink, is_active }
                 }
-                (None, Some(broker)) if is_open && broker.takes_new_replicas() => BrokerRole::Open,
+                _ if judge(conditions, Duty::ReceiveMove).is_eligible() => BrokerRole::Open,
                 _ if is_active => BrokerRole::Closed,
                 (_, Some(_)) if watch.absent_for(*id, input.now.instant) < dead_after => {
                     BrokerRole::Absent

@@ -4,13 +4,14 @@ use milena_base::collections::OrdSet;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
-use milena_protocol::partition::TopicPartition;
+use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use super::reassign::PartitionReassignment;
 use crate::balance::ledger::{self, BalanceOrders, BalanceRun, Drain, StartedMove};
 use crate::balance::{BalanceMove, BalanceStep, MoveReason};
+use crate::eligibility::{Duty, judge};
 use crate::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL, PartitionImage};
 use crate::trust::TrustRegistry;
 
@@ -118,12 +119,13 @@ impl Controller {
 
     fn cancel_safely(&self, id: &TopicPartition) -> Vec<MetadataRecord> {
         let records = self.reassign(&[reassignment(id, None)], false).records;
-        let partition = self.image.topic(&id.topic).and_then(|topic| topic.partition(id.partition));
+        let Some(topic) = self.image.topic(&id.topic) else { return Vec::new() };
+        let key = TopicIdPartition::new(topic.id(), id.partition);
         // Even where unclean elections are allowed, the balancer never causes one.
-        let keeps_records = partition.is_some_and(|partition| {
+        let keeps_records = topic.partition(id.partition).is_some_and(|partition| {
             let mut original =
                 partition.isr.iter().filter(|id| !partition.adding_replicas.contains(id));
-            original.any(|id| !self.unsynced.contains(id))
+            original.any(|id| self.may_replace(key, partition, *id))
         });
         if keeps_records { records } else { Vec::new() }
     }
@@ -173,9 +175,13 @@ impl Controller {
 
     fn is_current(&self, planned: &BalanceMove) -> bool {
         let partition = self.image.partition(planned.topic_id, planned.id.partition);
+        let may_receive = |id: NodeId| {
+            let conditions = self.reports.of_new_replica(self.image.broker(id));
+            judge(conditions, Duty::ReceiveMove).is_eligible()
+        };
         partition.is_some_and(|it| it.replicas == planned.before && !it.is_reassigning())
             && planned.after.iter().all(|id| self.is_active(*id))
-            && !planned.added().any(|id| self.has_hold(id))
+            && planned.added().all(may_receive)
             && (planned.reason == MoveReason::Drain
                 || !ledger::is_pinned(&self.image, planned.topic_id))
     }

@@ -11,7 +11,8 @@ use milena_protocol::metadata_record::MetadataRecord;
 use super::elections::PartitionTarget;
 use super::machine::{Controller, ControllerDecision};
 use super::sessions::BrokerSessions;
-use crate::liveness::{DiskHold, HeldReplica};
+use crate::eligibility::Duty;
+use crate::liveness::DiskHold;
 use crate::metadata::image::{PartitionImage, TopicImage};
 
 impl Controller {
@@ -24,12 +25,12 @@ impl Controller {
 
     /// Returns the changes that remove a broker's held replicas from the ISRs, or else their
     /// leadership.
-    pub(super) fn demote_held_replicas(&self, id: NodeId) -> Vec<MetadataRecord> {
-        let Some(hold) = self.hold.as_ref().filter(|hold| hold.broker == id) else {
-            return Vec::new();
-        };
-        let records = self.demote_where(id, &|topic, partition| {
-            self.stays_out(topic, partition, id, partition.isr.len() - 1)
+    pub(super) fn demote_held_replicas(&self, hold: &DiskHold) -> Vec<MetadataRecord> {
+        let records = self.demote_where(hold.broker, &|topic, partition| {
+            let others = partition.isr.len() - 1;
+            let min_in_sync = self.min_insync_replicas(topic, partition);
+            let duty = Duty::StayInSync { others, min_in_sync };
+            !self.verdict(partition, hold.broker, duty).is_eligible()
         });
         if records.is_empty() { self.replace_hung_leaders(hold) } else { records }
     }
@@ -44,9 +45,8 @@ impl Controller {
                 && partition.replicas.iter().any(may_join)
         };
         self.change_each(involves, |_, partition| {
-            let mut others = partition.isr.iter().copied().filter(|id| *id != hold.broker);
             let leader =
-                others.find(|id| self.may_lead(partition, *id) && !self.is_full(partition, *id))?;
+                self.successor(partition, &partition.replicas, &partition.isr, Duty::TakeOver)?;
             Some(PartitionTarget { leader, ..PartitionTarget::same(partition) })
         })
     }
@@ -64,30 +64,6 @@ impl Controller {
                 && target.isr.len() >= self.min_insync_replicas(topic, partition);
             (is_writable && !target.is_unclean && is_selected(topic, partition)).then_some(target)
         })
-    }
-
-    pub(super) fn has_hold(&self, id: NodeId) -> bool {
-        self.hold.as_ref().is_some_and(|hold| hold.broker == id)
-    }
-
-    pub(super) fn held_replica(
-        &self,
-        partition: &PartitionImage,
-        id: NodeId,
-    ) -> Option<HeldReplica> {
-        self.hold.as_ref().filter(|hold| hold.broker == id)?.replica_of(&self.image, partition)
-    }
-
-    /// Whether the hold keeps a replica out of an ISR that has this many other members.
-    pub(super) fn stays_out(
-        &self,
-        topic: &TopicImage,
-        partition: &PartitionImage,
-        id: NodeId,
-        others: usize,
-    ) -> bool {
-        self.held_replica(partition, id)
-            .is_some_and(|held| held.stays_out(others, self.min_insync_replicas(topic, partition)))
     }
 
     /// Whether a broker cannot apply metadata, and all its partitions are writable without it.

@@ -121,16 +121,6 @@ impl Controller {
         Some(record.into())
     }
 
-    /// Whether a replica can lead, judged by the state of its broker and directory.
-    pub(super) fn may_lead(&self, partition: &PartitionImage, id: NodeId) -> bool {
-        self.is_active(id) && self.is_reachable(partition, id)
-    }
-
-    pub(super) fn is_reachable(&self, partition: &PartitionImage, id: NodeId) -> bool {
-        let directory = partition.directory_of(id).unwrap_or(Uuid::UNASSIGNED_DIRECTORY);
-        self.image.broker(id).is_some_and(|broker| broker.has_online_directory(directory))
-    }
-
     /// Returns the directory for a new replica if the broker has exactly one that is not cordoned.
     /// Otherwise the directory is left unassigned for the broker to choose.
     pub(super) fn default_directory(&self, id: NodeId) -> Uuid {

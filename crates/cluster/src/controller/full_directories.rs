@@ -4,60 +4,49 @@
 //! fewer, it could not commit a record, and so could not even report the log's end. A full follower
 //! is left to its leader, which removes it from the ISR when it cannot store a record.
 
-use milena_protocol::ids::{NodeId, Uuid};
+use milena_protocol::ids::NodeId;
 use milena_protocol::metadata_record::MetadataRecord;
 
 use super::elections::PartitionTarget;
 use super::machine::Controller;
-use crate::metadata::image::{BrokerImage, PartitionImage};
+use crate::eligibility::{Duty, ReplicaCondition};
+use crate::metadata::image::PartitionImage;
 
 impl Controller {
-    /// Whether a broker has reported the directory of its replica as full.
-    pub(super) fn is_full(&self, partition: &PartitionImage, id: NodeId) -> bool {
-        let directory = partition.directory_of(id).unwrap_or(Uuid::UNASSIGNED_DIRECTORY);
-        self.image.broker(id).is_some_and(|broker| self.space.is_full(broker, directory))
-    }
-
     /// Returns the changes for the partitions that a broker leads in full directories.
-    pub(super) fn hand_over_full_directories(&self, broker: &BrokerImage) -> Vec<MetadataRecord> {
-        if !self.space.has_full_directory(broker) {
+    pub(super) fn hand_over_full_directories(&self, broker: NodeId) -> Vec<MetadataRecord> {
+        if !self.reports.has_full_directory(broker) {
             return Vec::new();
         }
         let involves = |partition: &PartitionImage| {
-            partition.leader == broker.id && self.is_full(partition, broker.id)
+            partition.leader == broker
+                && self.conditions(partition, broker).contains(ReplicaCondition::Full)
         };
         self.change_each(involves, |topic, partition| {
-            let has_space =
-                |id: &NodeId| partition.isr.contains(id) && !self.is_full(partition, *id);
-            let with_space = || partition.replicas.iter().copied().filter(has_space);
-            if with_space().count() < self.min_insync_replicas(topic, partition) {
+            let leader =
+                self.successor(partition, &partition.replicas, &partition.isr, Duty::TakeOver)?;
+            let mut target = PartitionTarget { leader, ..PartitionTarget::same(partition) };
+            let stores = |id: &&NodeId| self.verdict(partition, **id, Duty::TakeOver).is_eligible();
+            let storing = partition.isr.iter().filter(stores).count();
+            if storing < self.min_insync_replicas(topic, partition) {
                 return None;
             }
-            let leader = with_space().find(|id| self.may_lead(partition, *id))?;
             // It may lack the space to truncate its log, and would then never fetch.
-            let isr = partition.isr.iter().copied().filter(|id| *id != broker.id).collect();
-            let elr = partition.elr.clone();
-            Some(PartitionTarget {
-                isr,
-                elr,
-                leader,
-                is_unclean: false,
-                recovers: false,
-                is_renewed: false,
-            })
+            target.isr.retain(|id| *id != broker);
+            Some(target)
         })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use milena_protocol::ids::{BrokerEpoch, PartitionIndex};
+    use milena_protocol::ids::{BrokerEpoch, PartitionIndex, Uuid};
     use milena_protocol::metadata_record::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
 
     use super::*;
     use crate::configs::StaticValues;
     use crate::controller::fixture::healthy_partition;
-    use crate::controller::space_reports::{ShortDirectories, SpaceReports};
+    use crate::eligibility::{BrokerReport, BrokerReports};
     use crate::metadata::image::MetadataImage;
 
     const TOPIC: Uuid = Uuid::from_u128(4711);
@@ -84,20 +73,20 @@ mod tests {
         let mut records: Vec<MetadataRecord> = (1..=3).map(|id| broker(id).into()).collect();
         records
             .extend([TopicRecord { name: "t".into(), topic_id: TOPIC }.into(), partition.into()]);
-        let mut space = SpaceReports::default();
+        let mut reports = BrokerReports::default();
         for id in full {
-            let short = ShortDirectories { low: Vec::new(), full: vec![directory(*id)] };
-            space.record(NodeId(id % 10), BrokerEpoch(1), &short);
+            let report = BrokerReport { full: vec![directory(*id)], ..BrokerReport::default() };
+            reports.by_broker.insert(NodeId(id % 10), report.into());
         }
         let values = StaticValues::from([("min.insync.replicas".to_owned(), "2".to_owned())]);
         let controller = Controller::new(NodeId(0), values, MetadataImage::default());
-        let mut controller = Controller { space, ..controller };
+        let mut controller = Controller { reports, ..controller };
         let mut apply = |decide: &dyn Fn(&Controller) -> Vec<MetadataRecord>| {
             controller.replay_next(&decide(&controller));
         };
         apply(&|_| records.clone());
         for id in (1..=3).map(NodeId) {
-            apply(&|it| it.hand_over_full_directories(it.image.broker(id).unwrap()));
+            apply(&|it| it.hand_over_full_directories(id));
         }
         apply(&|it| it.run_maintenance().records);
         apply(&|it| it.elect_leaders(None, false).records);

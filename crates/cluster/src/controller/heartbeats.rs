@@ -11,8 +11,8 @@ use milena_protocol::metadata_record::{BrokerRegistrationChangeRecord, MetadataR
 use super::directories::has_lost_all;
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use super::sessions::BrokerSessions;
-use super::space_reports::ShortDirectories;
-use crate::liveness::{DegradedDirectory, is_demotion_enabled};
+use crate::eligibility::{BrokerReport, Duty};
+use crate::liveness::is_demotion_enabled;
 use crate::metadata::image::BrokerImage;
 use crate::time::MonotonicTime;
 
@@ -32,10 +32,7 @@ pub struct BrokerHeartbeat {
     pub offline_log_dirs: Vec<Uuid>,
     /// The ids of its cordoned log directories; none if it does not report them (KIP-1066).
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
-    pub short_log_dirs: ShortDirectories,
-    /// Whether a reassignment or its cancellation relies on an unsynced or incomplete replica.
-    pub has_unsynced_replacement: bool,
-    pub degraded_log_dirs: Vec<DegradedDirectory>,
+    pub report: BrokerReport,
 }
 
 impl BrokerHeartbeat {
@@ -49,9 +46,7 @@ impl BrokerHeartbeat {
             wants_shut_down: false,
             offline_log_dirs: Vec::new(),
             cordoned_log_dirs: None,
-            short_log_dirs: ShortDirectories::default(),
-            has_unsynced_replacement: false,
-            degraded_log_dirs: Vec::new(),
+            report: BrokerReport::default(),
         }
     }
 }
@@ -75,17 +70,19 @@ enum BrokerTransition {
 }
 
 impl Controller {
-    /// Grants, renews or ends the hold of a broker, before its heartbeat is handled.
-    pub(crate) fn update_hold(
+    /// Records a heartbeat and its report in the sessions, before it is handled.
+    pub(crate) fn record_heartbeat(
         &self,
         now: MonotonicTime,
         beat: &BrokerHeartbeat,
         sessions: &mut BrokerSessions,
     ) {
-        if self.registered(beat.id, beat.epoch).is_ok() && is_demotion_enabled(&self.static_values)
-        {
-            sessions.record_degraded(now, beat.id, &beat.degraded_log_dirs);
+        let mut report = beat.report.clone();
+        if !is_demotion_enabled(&self.static_values) {
+            report.degraded.clear();
         }
+        sessions.record_heartbeat(now, beat.id, beat.epoch, beat.metadata_offset);
+        sessions.record_report(now, beat.id, beat.epoch, report);
     }
 
     /// Handles a heartbeat that [`BrokerSessions::record_heartbeat`] has already recorded.
@@ -109,16 +106,18 @@ impl Controller {
             if is_idle { self.next(broker, beat, sessions) } else { BrokerTransition::Stays };
         records.extend(self.step(broker, next));
         let view = self.with_reports(sessions);
-        if records.is_empty() {
-            records = view.demote_held_replicas(beat.id);
+        if records.is_empty()
+            && let Some(hold) = sessions.hold().filter(|hold| hold.broker == beat.id)
+        {
+            records = view.demote_held_replicas(hold);
         }
         if records.is_empty() {
-            records = view.hand_over_full_directories(broker);
+            records = view.hand_over_full_directories(beat.id);
         }
         records.extend(self.cordon(broker, beat.cordoned_log_dirs.as_deref()));
         // Other records may change the same partitions.
         if records.is_empty() {
-            records = self.complete_applied(sessions);
+            records = view.complete_applied(sessions);
         }
         let is_fenced = match next {
             BrokerTransition::Stays | BrokerTransition::BeginsToStop => broker.fenced,
@@ -189,7 +188,9 @@ impl Controller {
     fn could_hand_over(&self, id: NodeId) -> bool {
         let mut partitions = self.image.topics().flat_map(|topic| topic.partitions());
         partitions.any(|(_, partition)| {
-            let may_lead = |other: &NodeId| *other != id && self.may_lead(partition, *other);
+            let may_lead = |other: &NodeId| {
+                *other != id && self.verdict(partition, *other, Duty::Lead).is_eligible()
+            };
             partition.leader == id && partition.isr.iter().any(may_lead)
         })
     }

@@ -12,6 +12,7 @@ use milena_protocol::metadata_record::{MetadataRecord, PartitionChangeRecord};
 use super::elections::{PartitionTarget, change};
 use super::features::ELIGIBLE_LEADERS;
 use super::machine::{Controller, ControllerDecision, ControllerError};
+use crate::eligibility::{Duty, Verdict};
 use crate::metadata::image::{PartitionImage, TopicImage};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,18 +106,17 @@ impl Controller {
         // held broker's next heartbeat removes it again.
         let joining =
             || wanted.isr.iter().map(|(id, _)| id).filter(|id| !partition.isr.contains(id));
+        let min_in_sync = self.min_insync_replicas(topic, partition);
+        let reject =
+            |message: String| Err(ControllerError::new(ErrorCode::INELIGIBLE_REPLICA, message));
         for (id, epoch) in &wanted.isr {
-            let known = self.image.broker(*id).filter(|known| known.is_active());
-            let is_same = known.is_some_and(|known| epoch.is_none_or(|epoch| epoch == known.epoch));
-            if !is_same || !self.is_reachable(partition, *id) {
-                let message =
-                    format!("broker {id} is fenced, is shutting down or has registered again");
-                return Err(ControllerError::new(ErrorCode::INELIGIBLE_REPLICA, message));
+            let others = if joining().eq([id]) { wanted.isr.len() - 1 } else { 0 };
+            let duty = Duty::StayInSync { others, min_in_sync };
+            if let Verdict::Unfit(condition) = self.verdict(partition, *id, duty) {
+                return reject(format!("broker {id} {condition}"));
             }
-            let others = wanted.isr.len() - 1;
-            if joining().eq([id]) && self.stays_out(topic, partition, *id, others) {
-                let message = format!("the disk of broker {id} is degraded");
-                return Err(ControllerError::new(ErrorCode::INELIGIBLE_REPLICA, message));
+            if epoch.is_some_and(|epoch| self.registered(*id, epoch).is_err()) {
+                return reject(format!("broker {id} has registered again"));
             }
         }
         Ok(())

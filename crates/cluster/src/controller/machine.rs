@@ -12,9 +12,8 @@ use milena_protocol::metadata_record::{MetadataRecord, ProducerIdsRecord};
 use milena_protocol::partition::TopicIdPartition;
 
 use super::sessions::BrokerSessions;
-use super::space_reports::SpaceReports;
 use crate::configs::{ConfigResolver, StaticValues, broker_keys};
-use crate::liveness::DiskHold;
+use crate::eligibility::BrokerReports;
 use crate::metadata::delta::ReplayError;
 use crate::metadata::image::{BrokerImage, MetadataImage};
 use crate::metadata::topic_names::ambiguous_metric_name;
@@ -58,11 +57,7 @@ pub struct Controller {
     /// Topics whose names contain dots or underscores, by their name in metrics.
     pub(super) metric_names: Arc<OrdMap<String, OrdSet<Text>>>,
     /// Empty, except in a view from [`Controller::with_reports`].
-    pub(super) space: SpaceReports,
-    /// Likewise.
-    pub(super) hold: Option<DiskHold>,
-    /// Likewise: the brokers whose replicas in reassignments may be unsynced or incomplete.
-    pub(super) unsynced: Vec<NodeId>,
+    pub(super) reports: BrokerReports,
     /// The partitions that are to lose replicas, each with an offset by which it last changed.
     pub(super) removals: OrdMap<TopicIdPartition, Offset>,
 }
@@ -74,20 +69,19 @@ impl Controller {
         let removals = removals
             .map(|(topic, index, _)| (TopicIdPartition::new(topic.id(), index), image.offset()))
             .collect();
-        let (metric_names, space, hold, unsynced) = Default::default();
-        let mut controller =
-            Self { node, static_values, image, metric_names, space, hold, unsynced, removals };
+        let (metric_names, reports) = Default::default();
+        let mut controller = Self { node, static_values, image, metric_names, reports, removals };
         names.into_iter().for_each(|name| controller.note_name(name));
         controller
     }
 
     /// A view whose decisions use what heartbeats have reported about directories and logs.
     pub fn with_reports(&self, sessions: &BrokerSessions) -> Cow<'_, Self> {
-        let (space, hold, unsynced) = (sessions.space(), sessions.hold(), sessions.unsynced());
-        if self.space == *space && self.hold.as_ref() == hold && self.unsynced == unsynced {
+        let reports = sessions.reports();
+        if self.reports == reports {
             return Cow::Borrowed(self);
         }
-        Cow::Owned(Self { space: space.clone(), hold: hold.cloned(), unsynced, ..self.clone() })
+        Cow::Owned(Self { reports, ..self.clone() })
     }
 
     /// The metadata up to the last appended record.

@@ -9,6 +9,7 @@ pub mod alter_configs;
 mod append_timing;
 pub mod balance;
 pub mod brokers;
+mod conditions;
 mod coordinator_epochs;
 mod demotion;
 pub mod directories;
@@ -29,7 +30,6 @@ pub mod reassign;
 mod schema_validation;
 pub mod scram;
 pub mod sessions;
-mod space_reports;
 mod tier;
 pub mod tokens;
 pub mod topics;
@@ -39,7 +39,6 @@ pub use machine::{Controller, ControllerDecision, ControllerError, PRODUCER_ID_B
 pub use mutation_quota::MutationQuota;
 pub use proposal::MetadataProposal;
 pub use sessions::BrokerSessions;
-pub use space_reports::{ShortDirectories, SpaceReports};
 
 #[cfg(test)]
 pub(crate) mod fixture;

@@ -8,6 +8,7 @@ use super::machine::{Controller, ControllerError};
 use super::schema_validation::REGISTRY_TOPIC;
 use crate::balance::ledger::BalanceOrders;
 use crate::configs::{BalanceMode, broker_keys};
+use crate::eligibility::{Duty, ReplicaCondition, judge};
 use crate::metadata::image::{BrokerImage, INTERNAL_TOPICS};
 use crate::placement::{BrokerState, PlacementError, emptiest_position, place_partitions};
 
@@ -17,25 +18,21 @@ impl Controller {
         self.image.broker(id).is_some_and(|broker| broker.is_active())
     }
 
+    /// The brokers that are not cordoned. Only those with the best verdict count as live, so the
+    /// others get a replica only if these are too few.
     fn placement_brokers(&self) -> Vec<BrokerState> {
-        let brokers = self.image.brokers().filter(|broker| broker.takes_new_replicas());
         let drains = BalanceOrders::of(&self.image).drains;
-        let is_open = |broker: &BrokerImage| broker.is_active() && !drains.contains_key(&broker.id);
-        // Drained brokers are a last resort, like fenced ones.
-        let has_open = self.image.brokers().any(|it| is_open(it) && it.takes_new_replicas());
-        // So are brokers that are short of space, or have a degraded disk.
-        let has_space = |broker: &BrokerImage| {
-            is_open(broker) && !self.space.is_short(broker) && !self.has_hold(broker.id)
+        let verdict = |broker: &BrokerImage| {
+            let conditions = self.reports.of_new_replica(Some(broker));
+            let is_drained = drains.contains_key(&broker.id);
+            judge(conditions.with_if(ReplicaCondition::Drained, is_drained), Duty::ReceiveReplica)
         };
-        let any_has_space = self.image.brokers().any(|it| has_space(it) && it.takes_new_replicas());
+        let best = self.image.brokers().map(verdict).filter(|it| it.is_eligible()).min();
+        let brokers = self.image.brokers().filter(|broker| broker.takes_new_replicas());
         let brokers = brokers.map(|broker| BrokerState {
             id: broker.id,
             rack: broker.rack.clone(),
-            is_live: match (any_has_space, has_open) {
-                (true, _) => has_space(broker),
-                (false, true) => is_open(broker),
-                (false, false) => broker.is_active(),
-            },
+            is_live: Some(verdict(broker)) == best,
         });
         brokers.collect()
     }

@@ -17,10 +17,12 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, PartitionChangeRecord};
+use milena_protocol::partition::TopicIdPartition;
 
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use super::sessions::BrokerSessions;
 use crate::configs::{self, topic_keys};
+use crate::eligibility::Duty;
 use crate::metadata::batch::DIRECTORIES;
 use crate::metadata::image::{MetadataImage, PartitionImage, TopicImage};
 
@@ -141,7 +143,7 @@ impl Controller {
         let partition = partition
             .ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
         let record = match &wanted.replicas {
-            None => self.cancel(topic, partition)?,
+            None => self.cancel(topic, *index, partition)?,
             Some(target) => {
                 self.check_replicas(target, None)?;
                 self.check_open_directories(&without(target, &partition.replicas))?;
@@ -180,6 +182,7 @@ impl Controller {
     fn cancel(
         &self,
         topic: &TopicImage,
+        index: PartitionIndex,
         partition: &PartitionImage,
     ) -> Result<PartitionChangeRecord, ControllerError> {
         if !partition.is_reassigning() {
@@ -201,8 +204,8 @@ impl Controller {
                 isr.len()
             )));
         }
-        let may_lead = |id: &NodeId| self.may_lead(partition, *id);
-        let is_complete = |id: &NodeId| may_lead(id) && !self.unsynced.contains(id);
+        let key = TopicIdPartition::new(topic.id(), index);
+        let is_complete = |id: &NodeId| self.may_replace(key, partition, *id);
         let is_in_doubt = !isr.iter().chain(&elr).any(is_complete)
             || partition.leader_recovery_state == RECOVERING;
         if is_in_doubt && !partition.adding_replicas.is_empty() && !is_unclean_allowed {
@@ -219,7 +222,7 @@ impl Controller {
             record.eligible_leader_replicas = Some(elr);
         }
         if is_lost {
-            let leader = replicas.iter().copied().find(may_lead);
+            let leader = self.successor(partition, &replicas, &isr, Duty::LeadUncleanly);
             let leader = leader.ok_or_else(|| {
                 invalid(format!(
                     "Unable to revert partition assignment for {}: none of the original replicas \
@@ -256,8 +259,7 @@ impl Controller {
         isr: &[NodeId],
     ) -> NodeId {
         if leader != NodeId::NONE && !replicas.contains(&leader) {
-            let may_lead = |id: &NodeId| isr.contains(id) && self.may_lead(partition, *id);
-            return replicas.iter().copied().find(may_lead).unwrap_or(NodeId::NONE);
+            return self.successor(partition, replicas, isr, Duty::Lead).unwrap_or(NodeId::NONE);
         }
         let is_removal = partition.replicas.iter().any(|id| !replicas.contains(id));
         if is_removal || leader != partition.leader { leader } else { LEADER_UNCHANGED }
@@ -306,7 +308,9 @@ impl Controller {
             let is_due = is_target_in_sync(partition)
                 && partition.leader != NodeId::NONE
                 && partition.leader_recovery_state != RECOVERING
-                && partition.target_replicas().all(|id| sessions.has_synced_for(id, *changed_at));
+                && partition.target_replicas().all(|id| {
+                    sessions.has_applied(id, *changed_at) && self.may_replace(*key, partition, id)
+                });
             let (topic_id, partition_id) = (key.topic_id, key.partition);
             let record = PartitionChangeRecord { topic_id, partition_id, ..Default::default() };
             is_due.then(|| self.complete(partition, record).into())

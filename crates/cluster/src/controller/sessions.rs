@@ -8,22 +8,22 @@
 //! updates the sessions after every replayed batch ([`BrokerSessions::update_from_image`]). There
 //! is one session for each registered broker, under its current broker epoch.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::collections::OrdMap;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
 
-use super::space_reports::{ShortDirectories, SpaceReports};
+use crate::eligibility::{BrokerReport, BrokerReports, ReplicaCondition};
 use crate::liveness::{DegradedDirectory, DiskHold, worst_condition};
 use crate::metadata::image::{BrokerImage, MetadataImage};
 use crate::time::MonotonicTime;
 
-/// The time of each broker's last heartbeat, and the metadata offset that it had read.
+/// The time of each broker's last heartbeat, its report, and the metadata offset that it had read.
 #[derive(Clone, Debug)]
 pub struct BrokerSessions {
     timeout: Duration,
     brokers: OrdMap<NodeId, BrokerSession>,
-    space: SpaceReports,
     pub(super) hold: Option<DiskHold>,
 }
 
@@ -39,7 +39,7 @@ struct BrokerSession {
     excused: Duration,
     /// The offset of the last metadata record that the broker has read.
     metadata_offset: Offset,
-    has_unsynced_replacement: bool,
+    report: Arc<BrokerReport>,
     /// The offset that all other brokers must have read before this one may stop.
     stops_after: Option<Offset>,
     /// Whether the broker registered with an earlier controller.
@@ -55,10 +55,19 @@ impl BrokerSession {
             last_contact_at,
             excused: Duration::ZERO,
             metadata_offset: Offset::NONE,
-            has_unsynced_replacement: false,
+            report: Arc::default(),
             stops_after: None,
             is_inherited: false,
         }
+    }
+
+    /// The broker's report, unless it has no findings. Its logs are in doubt until a heartbeat.
+    fn findings(&self) -> Option<Arc<BrokerReport>> {
+        if self.metadata_offset < Offset::ZERO {
+            let any_log = Some(ReplicaCondition::Unreported);
+            return Some(Arc::new(BrokerReport { any_log, ..BrokerReport::clone(&self.report) }));
+        }
+        (*self.report != BrokerReport::default()).then(|| Arc::clone(&self.report))
     }
 
     fn is_live(&self, now: MonotonicTime, timeout: Duration) -> bool {
@@ -75,7 +84,7 @@ impl BrokerSessions {
             (broker.id, BrokerSession { is_inherited: true, ..session })
         };
         let brokers = image.brokers().map(known).collect();
-        let mut sessions = Self { timeout, brokers, space: SpaceReports::default(), hold: None };
+        let mut sessions = Self { timeout, brokers, hold: None };
         sessions.update_from_image(now, image);
         sessions
     }
@@ -119,23 +128,25 @@ impl BrokerSessions {
         }
     }
 
-    /// Records the directories that a heartbeat reports as short of space.
-    pub fn record_space(&mut self, id: NodeId, epoch: BrokerEpoch, short: &ShortDirectories) {
-        if self.brokers.get(&id).is_some_and(|known| known.epoch == epoch) {
-            self.space.record(id, epoch, short);
-        }
+    /// Records the report of a heartbeat, unless that has another broker epoch.
+    pub fn record_report(
+        &mut self,
+        now: MonotonicTime,
+        id: NodeId,
+        epoch: BrokerEpoch,
+        report: BrokerReport,
+    ) {
+        let Some(known) = self.brokers.get_mut(&id).filter(|known| known.epoch == epoch) else {
+            return;
+        };
+        let report = Arc::new(report);
+        known.report = Arc::clone(&report);
+        self.update_hold(now, id, &report.degraded);
     }
 
-    /// Records whether a heartbeat reports an unsynced replica that replaces another.
-    pub fn record_replacements(&mut self, id: NodeId, epoch: BrokerEpoch, has_unsynced: bool) {
-        if let Some(known) = self.brokers.get_mut(&id).filter(|known| known.epoch == epoch) {
-            known.has_unsynced_replacement = has_unsynced;
-        }
-    }
-
-    /// Records the directories that a heartbeat reports as degraded. One broker has the hold, until
-    /// it has recovered, its session has expired, or another one is in a worse condition.
-    pub(super) fn record_degraded(
+    /// Grants, renews or ends the hold. One broker has it, until it has recovered, its session has
+    /// expired, or another one is in a worse condition.
+    fn update_hold(
         &mut self,
         now: MonotonicTime,
         broker: NodeId,
@@ -162,8 +173,10 @@ impl BrokerSessions {
         self.hold.as_ref()
     }
 
-    pub fn space(&self) -> &SpaceReports {
-        &self.space
+    pub(super) fn reports(&self) -> BrokerReports {
+        let findings = self.brokers.iter().filter_map(|(id, known)| Some((*id, known.findings()?)));
+        let held = self.hold.as_ref().map(|hold| hold.broker);
+        BrokerReports { by_broker: findings.collect(), held }
     }
 
     /// Extends all sessions by the time during which this controller could not process heartbeats.
@@ -227,17 +240,9 @@ impl BrokerSessions {
         self.unfenced().map(|(_, known)| lapses(known)).min()
     }
 
-    /// Whether a broker has synced the replicas on which the reassignments up to an offset rely.
-    pub fn has_synced_for(&self, id: NodeId, offset: Offset) -> bool {
-        let known = self.brokers.get(&id);
-        known.is_some_and(|it| it.metadata_offset >= offset && !it.has_unsynced_replacement)
-    }
-
-    /// The brokers whose last heartbeat has reported an unsynced or incomplete replacement, or that
-    /// have sent none to this controller.
-    pub(super) fn unsynced(&self) -> Vec<NodeId> {
-        let unsynced = self.brokers.keys().filter(|id| !self.has_synced_for(**id, Offset::ZERO));
-        unsynced.copied().collect()
+    /// Whether a broker's report covers the metadata up to an offset.
+    pub(super) fn has_applied(&self, id: NodeId, offset: Offset) -> bool {
+        self.brokers.get(&id).is_some_and(|known| known.metadata_offset >= offset)
     }
 
     /// Whether all other unfenced brokers have read that this one is shutting down.

@@ -41,6 +41,21 @@ pub fn worst_condition(directories: &[DegradedDirectory]) -> Option<DiskConditio
     directories.iter().map(|directory| directory.condition).max()
 }
 
+/// The condition of a replica in `directory`, on a broker with these degraded directories among its
+/// `log_dirs`; `None` if it is not affected.
+pub fn condition_in(
+    degraded: &[DegradedDirectory],
+    log_dirs: &[Uuid],
+    directory: Uuid,
+) -> Option<DiskCondition> {
+    if worst_condition(degraded)? == DiskCondition::BlocksMetadata {
+        return Some(DiskCondition::BlocksMetadata);
+    }
+    let condition_of = |id: &Uuid| degraded.iter().find(|it| it.id == *id).map(|it| it.condition);
+    // A replica that is not assigned yet is in one of them.
+    condition_of(&directory).or_else(|| log_dirs.iter().map(condition_of).min().flatten())
+}
+
 /// The one broker whose degraded directories are kept out of the write path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskHold {
@@ -60,14 +75,7 @@ impl DiskHold {
         partition: &PartitionImage,
     ) -> Option<HeldReplica> {
         let id = partition.directory_of(self.broker)?;
-        let condition_of =
-            |id: &Uuid| self.directories.iter().find(|it| it.id == *id).map(|it| it.condition);
-        let condition = match condition_of(&id) {
-            _ if self.blocks_metadata() => DiskCondition::BlocksMetadata,
-            Some(condition) => condition,
-            // A replica that is not assigned yet is in one of them.
-            None => image.broker(self.broker)?.log_dirs.iter().map(condition_of).min()??,
-        };
+        let condition = condition_in(&self.directories, &image.broker(self.broker)?.log_dirs, id)?;
         Some(HeldReplica { broker: self.broker, is_hung: condition >= DiskCondition::Hung })
     }
 
@@ -86,12 +94,4 @@ impl DiskHold {
 pub struct HeldReplica {
     pub broker: NodeId,
     pub is_hung: bool,
-}
-
-impl HeldReplica {
-    /// Whether it belongs outside an ISR that has this many other members. Lower latency is not
-    /// worth the last redundancy, but a hung replica provides none.
-    pub fn stays_out(self, others: usize, min_in_sync: usize) -> bool {
-        others >= min_in_sync.max(if self.is_hung { 1 } else { 2 })
-    }
 }

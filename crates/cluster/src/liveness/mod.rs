@@ -20,7 +20,8 @@ mod rules;
 pub use client_redirect::{ClientRedirect, ClientService};
 pub use detector::{DetectorInput, DetectorOutput, FailureDetector};
 pub use disk_hold::{
-    DegradedDirectory, DiskCondition, DiskHold, HeldReplica, is_demotion_enabled, worst_condition,
+    DegradedDirectory, DiskCondition, DiskHold, HeldReplica, condition_in, is_demotion_enabled,
+    worst_condition,
 };
 pub use disk_monitor::{DirectorySample, DiskMonitor, DiskOutput, DiskSample};
 pub use rules::{DefaultDetectorRules, DetectorRules};

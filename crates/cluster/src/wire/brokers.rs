@@ -26,10 +26,9 @@ use crate::controller::brokers::{
     BrokerRegistration, ControllerRegistration, UncheckedRegistration,
 };
 use crate::controller::heartbeats::{BrokerHeartbeat, HeartbeatAnswer};
-use crate::controller::{
-    BrokerSessions, Controller, ControllerDecision, ControllerError, ShortDirectories,
-};
-use crate::liveness::{DegradedDirectory, DiskHold};
+use crate::controller::{BrokerSessions, Controller, ControllerDecision, ControllerError};
+use crate::eligibility::BrokerReport;
+use crate::liveness::DiskHold;
 use crate::metadata::image::EndpointImage;
 use crate::time::ClockReading;
 
@@ -124,16 +123,7 @@ impl BrokerHeartbeat {
             wants_shut_down: request.want_shut_down,
             offline_log_dirs: request.offline_log_dirs.clone(),
             cordoned_log_dirs: request.cordoned_log_dirs.clone(),
-            short_log_dirs: ShortDirectories {
-                low: request.low_log_dirs.clone(),
-                full: request.full_log_dirs.clone(),
-            },
-            has_unsynced_replacement: request.has_unsynced_replacement,
-            degraded_log_dirs: request
-                .degraded_log_dirs
-                .iter()
-                .map(DegradedDirectory::from_wire)
-                .collect(),
+            report: BrokerReport::in_request(request),
         }
     }
 
@@ -146,14 +136,7 @@ impl BrokerHeartbeat {
             want_shut_down: self.wants_shut_down,
             offline_log_dirs: self.offline_log_dirs.clone(),
             cordoned_log_dirs: self.cordoned_log_dirs.clone(),
-            low_log_dirs: self.short_log_dirs.low.clone(),
-            full_log_dirs: self.short_log_dirs.full.clone(),
-            has_unsynced_replacement: self.has_unsynced_replacement,
-            degraded_log_dirs: self
-                .degraded_log_dirs
-                .iter()
-                .map(DegradedDirectory::to_wire)
-                .collect(),
+            ..self.report.to_request()
         }
     }
 }
@@ -181,10 +164,7 @@ impl ControllerApi for BrokerHeartbeatRequest {
         sessions: &mut BrokerSessions,
     ) -> ControllerDecision<Result<Self::Reply, ControllerError>> {
         let beat = BrokerHeartbeat::in_request(self);
-        sessions.record_heartbeat(now.instant, beat.id, beat.epoch, beat.metadata_offset);
-        sessions.record_space(beat.id, beat.epoch, &beat.short_log_dirs);
-        sessions.record_replacements(beat.id, beat.epoch, beat.has_unsynced_replacement);
-        controller.update_hold(now.instant, &beat, sessions);
+        controller.record_heartbeat(now.instant, &beat, sessions);
         let ControllerDecision { records, response } = controller.heartbeat(&beat, sessions);
         controller.note_demotion(beat.id, &records, sessions);
         let response = response.map(|response| (response, sessions.hold().cloned()));

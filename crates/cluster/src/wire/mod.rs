@@ -16,6 +16,7 @@
 //! | AddRaftVoter 80 | 1 |
 //! | RemoveRaftVoter 81, UpdateRaftVoter 82 | 0 |
 
+mod broker_report;
 mod brokers;
 mod change_voters;
 mod controller_api;

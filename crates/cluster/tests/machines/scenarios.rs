@@ -18,6 +18,7 @@ use milena_cluster::controller::isr::IsrChange;
 use milena_cluster::controller::reassign::{self, PartitionReassignment};
 use milena_cluster::controller::topics::{MorePartitions, NewTopic, TopicRef};
 use milena_cluster::controller::{BrokerSessions, Controller, ControllerDecision, ControllerError};
+use milena_cluster::eligibility::{BrokerReport, ReplicaCondition};
 use milena_cluster::metadata::image::{ConfigResource, EndpointImage};
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::codec::Text;
@@ -266,7 +267,9 @@ impl ScenarioRunner {
             ..BrokerHeartbeat::of(id, epoch)
         };
         self.sessions.record_heartbeat(self.now, beat.id, beat.epoch, beat.metadata_offset);
-        self.sessions.record_replacements(beat.id, beat.epoch, words.contains(&"unsynced"));
+        let any_log = words.contains(&"unsynced").then_some(ReplicaCondition::Unconfirmed);
+        let report = BrokerReport { any_log, ..BrokerReport::default() };
+        self.sessions.record_report(self.now, beat.id, beat.epoch, report);
         let sessions = self.sessions.clone();
         let decision = self.decide(|controller| controller.heartbeat(&beat, &sessions));
         finish(decision, out);

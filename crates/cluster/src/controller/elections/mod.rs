@@ -19,6 +19,7 @@ use milena_protocol::metadata_record::{MetadataRecord, PartitionChangeRecord};
 use super::features::ELIGIBLE_LEADERS;
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::configs::{self, ConfigResolver, StaticValues, topic_keys};
+use crate::eligibility::{ConditionSet, Duty, ReplicaCondition, choose_leader, judge};
 use crate::metadata::image::{PartitionImage, TopicImage};
 
 /// In a partition change, keeps the leader and the leader epoch.
@@ -93,8 +94,7 @@ impl Controller {
         let partition =
             partition.ok_or_else(|| unknown(format!("No such partition as {topic}-{index}")))?;
         let preferred = partition.replicas.first().copied().unwrap_or(NodeId::NONE);
-        let has_leader = self.may_lead(partition, partition.leader);
-        if has_leader && (unclean || partition.leader == preferred) {
+        if self.has_leader(partition) && (unclean || partition.leader == preferred) {
             return Err(ControllerError::new(ErrorCode::ELECTION_NOT_NEEDED, NOT_NEEDED));
         }
         let target = if unclean {
@@ -104,23 +104,9 @@ impl Controller {
                 ControllerError::new(ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE, message)
             })?
         } else {
-            if !self.may_lead(partition, preferred)
-                || !partition.isr.contains(&preferred)
-                || has_leader && self.held_replica(partition, preferred).is_some()
-            {
+            if let Some(condition) = self.obstacle_to_preferred(partition, preferred) {
                 let message = format!(
-                    "The preferred leader was not available. Wait until broker {preferred} is \
-                     running and in sync, and its disk is not full."
-                );
-                return Err(ControllerError::new(
-                    ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE,
-                    message,
-                ));
-            }
-            if has_leader && self.is_full(partition, preferred) {
-                let message = format!(
-                    "The preferred leader was not available. Free space on the disk of broker \
-                     {preferred}, which is full."
+                    "The preferred leader was not available. Broker {preferred} {condition}."
                 );
                 return Err(ControllerError::new(
                     ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE,
@@ -131,6 +117,20 @@ impl Controller {
         };
         let changed = change(found, index, partition, &target);
         changed.ok_or_else(|| ControllerError::new(ErrorCode::ELECTION_NOT_NEEDED, NOT_NEEDED))
+    }
+
+    fn has_leader(&self, partition: &PartitionImage) -> bool {
+        self.verdict(partition, partition.leader, Duty::Lead).is_eligible()
+    }
+
+    /// Why the preferred replica is not elected. A last resort does not displace a leader.
+    fn obstacle_to_preferred(
+        &self,
+        partition: &PartitionImage,
+        preferred: NodeId,
+    ) -> Option<ReplicaCondition> {
+        let verdict = self.verdict(partition, preferred, Duty::Lead);
+        verdict.reason().filter(|_| !verdict.is_eligible() || self.has_leader(partition))
     }
 
     /// The result of an unclean election; none if no replica is active.
@@ -295,10 +295,7 @@ impl Controller {
         let involves = |partition: &PartitionImage| {
             let preferred = partition.replicas.first().copied().unwrap_or(NodeId::NONE);
             partition.leader != preferred
-                && partition.isr.contains(&preferred)
-                && self.may_lead(partition, preferred)
-                && !self.is_full(partition, preferred)
-                && self.held_replica(partition, preferred).is_none()
+                && self.obstacle_to_preferred(partition, preferred).is_none()
                 && is_imbalanced(preferred)
         };
         let mut records = self.change_each(involves, |_, partition| {
@@ -362,10 +359,12 @@ struct PartitionElection<'a> {
 }
 
 impl PartitionElection<'_> {
-    fn may_lead(&self, id: NodeId) -> bool {
-        let (controller, partition) = (self.controller, self.partition);
-        let is_back = Some(id) == self.back && controller.is_reachable(partition, id);
-        Some(id) != self.gone && (is_back || controller.may_lead(partition, id))
+    fn conditions(&self, id: NodeId) -> ConditionSet {
+        let conditions = self.controller.conditions(self.partition, id);
+        match Some(id) == self.back {
+            true => conditions.without(ReplicaCondition::Fenced),
+            false => conditions.with_if(ReplicaCondition::Fenced, Some(id) == self.gone),
+        }
     }
 
     /// Returns the state without the departing broker, which is not eligible if its log may be
@@ -390,13 +389,16 @@ impl PartitionElection<'_> {
     /// ISR and the ISR is below `min.insync.replicas`.
     fn target(&self, isr: Vec<NodeId>, elr: Vec<NodeId>) -> PartitionTarget {
         let candidates = if isr.is_empty() { &elr } else { &isr };
-        let clean = self.first(|id| candidates.contains(&id));
+        let replicas = &self.partition.replicas;
+        let clean = self.elect(replicas, candidates, Duty::Lead);
         let last_known =
             || match (isr.is_empty() && elr.is_empty(), &*self.partition.last_known_elr) {
-                (true, [last]) => self.first(|id| id == *last),
+                (true, [last]) if replicas.contains(last) => {
+                    self.elect(&[*last], &[], Duty::LeadUncleanly)
+                }
                 _ => None,
             };
-        let any = || self.first(|_| true).filter(|_| self.is_unclean);
+        let any = || self.elect(replicas, &[], Duty::LeadUncleanly).filter(|_| self.is_unclean);
         let unclean = if clean.is_some() { None } else { last_known().or_else(any) };
         let (isr, elr) = match (clean, unclean) {
             (None, Some(leader)) => (vec![leader], Vec::new()),
@@ -413,11 +415,17 @@ impl PartitionElection<'_> {
         PartitionTarget { isr, elr, leader, is_unclean, recovers: false, is_renewed: false }
     }
 
-    /// The current leader if it can lead, else the first replica in assignment order that can.
-    fn first(&self, is_candidate: impl Fn(NodeId) -> bool) -> Option<NodeId> {
-        let may_lead = |id: &NodeId| is_candidate(*id) && self.may_lead(*id);
-        let stays = Some(self.partition.leader).filter(may_lead);
-        stays.or_else(|| self.partition.replicas.iter().copied().find(may_lead))
+    /// Chooses among `replicas`, of which `complete` have every acknowledged record. The current
+    /// leader stays if it is eligible.
+    fn elect(&self, replicas: &[NodeId], complete: &[NodeId], duty: Duty) -> Option<NodeId> {
+        let conditions = |id: NodeId| {
+            self.conditions(id).with_if(ReplicaCondition::OutOfSync, !complete.contains(&id))
+        };
+        let leader = self.partition.leader;
+        if replicas.contains(&leader) && judge(conditions(leader), duty).is_eligible() {
+            return Some(leader);
+        }
+        choose_leader(replicas, duty, &conditions)
     }
 
     fn eligible(&self, isr: &[NodeId], elr: &[NodeId]) -> Vec<NodeId> {

@@ -16,6 +16,7 @@ use super::mutation_quota::MutationQuota;
 use crate::balance::ledger;
 use crate::configs::queues::ScheduleTargets;
 use crate::configs::{ConfigDescription, TopicTiering, broker_keys, describe_topic_with};
+use crate::eligibility::{Duty, choose_leader};
 use crate::metadata::image::{ConfigOverrides, ConfigResource, TopicImage};
 use crate::metadata::topic_names::{METADATA_TOPIC, ambiguous_metric_name};
 pub use crate::metadata::topic_names::{check_name, is_valid_name};
@@ -432,10 +433,13 @@ impl Controller {
     ) -> MetadataRecord {
         let isr: Vec<NodeId> = replicas.iter().copied().filter(|id| self.is_active(*id)).collect();
         let directory = |id: &NodeId| self.default_directory(*id);
+        let conditions =
+            |id: NodeId| self.reports.of_directory(self.image.broker(id), directory(&id));
+        let leader = choose_leader(&isr, Duty::Lead, &conditions).unwrap_or(NodeId::NONE);
         MetadataRecord::Partition(PartitionRecord {
             partition_id,
             topic_id,
-            leader: isr.first().copied().unwrap_or(NodeId::NONE),
+            leader,
             directories: replicas.iter().map(directory).collect(),
             isr,
             replicas,

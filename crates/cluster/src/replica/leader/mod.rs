@@ -26,6 +26,7 @@ use super::proposal::{CommittedIsr, IsrProposal, ProposalId, ProposalTracker};
 use super::read_replica::ReadReplica;
 use super::rules::{KafkaReplicaRules, ReplicaRules};
 use crate::configs;
+use crate::eligibility::{Duty, judge};
 use crate::liveness::HeldReplica;
 use crate::time::MonotonicTime;
 
@@ -495,8 +496,9 @@ impl<R: ReplicaRules> PartitionLeader<R> {
         let (id, fetches) = (follower.id, follower.progress.broker_epoch);
         let is_same = |peer: &ReplicaBroker| fetches.is_none_or(|epoch| epoch == peer.epoch);
         let stays_out = |held: HeldReplica| {
-            held.broker == id
-                && held.stays_out(self.membership.standing.isr.len(), self.min_in_sync())
+            let others = self.membership.standing.isr.len();
+            let duty = Duty::StayInSync { others, min_in_sync: self.min_in_sync() };
+            held.broker == id && !judge(held.into(), duty).is_eligible()
         };
         self.membership.proposals.may_join(now)
             && !self.membership.held.is_some_and(stays_out)

@@ -30,6 +30,7 @@ use crate::controller::features;
 use crate::controller::fixture::healthy_partition;
 use crate::controller::heartbeats::{BrokerHeartbeat, HeartbeatAnswer};
 use crate::controller::isr::{IsrChange, LeaderAndIsr};
+use crate::eligibility::{BrokerReport, ReplicaCondition};
 use crate::metadata::image::{EndpointImage, MetadataImage};
 use crate::time::MonotonicTime;
 use crate::wire;
@@ -171,14 +172,14 @@ fn a_heartbeat_and_its_response_arrive() {
         wants_shut_down: true,
         offline_log_dirs: directories.clone(),
         cordoned_log_dirs: Some(directories),
-        has_unsynced_replacement: true,
+        report: BrokerReport { any_log: Some(ReplicaCondition::Unconfirmed), ..Default::default() },
         ..BrokerHeartbeat::of(NodeId(1), BrokerEpoch(2))
     };
     for version in 0..=2 {
         let mut expected = sent.clone();
         if version < 1 {
             expected.offline_log_dirs.clear();
-            expected.has_unsynced_replacement = false;
+            expected.report = BrokerReport::default();
         }
         if version < 2 {
             expected.cordoned_log_dirs = None;

@@ -6,6 +6,7 @@ use milena_cluster::configs::StaticValues;
 use milena_cluster::controller::heartbeats::BrokerHeartbeat;
 use milena_cluster::controller::isr::IsrChange;
 use milena_cluster::controller::{BrokerSessions, Controller};
+use milena_cluster::eligibility::BrokerReport;
 use milena_cluster::liveness::{
     DegradedDirectory, DirectorySample, DiskCondition, DiskMonitor, DiskOutput, DiskSample,
 };
@@ -200,7 +201,10 @@ impl World {
         let beat = BrokerHeartbeat {
             metadata_offset: self.controller.image().offset(),
             wants_fence: self.bug == Bug::FencesInsteadOfDemoting && state.is_some(),
-            degraded_log_dirs: state.map(report).into_iter().collect(),
+            report: BrokerReport {
+                degraded: state.map(report).into_iter().collect(),
+                ..BrokerReport::default()
+            },
             ..BrokerHeartbeat::of(id, EPOCH)
         };
         let now = ClockReading { instant: MonotonicTime(self.now), ..ClockReading::default() };

@@ -1,0 +1,61 @@
+//! Collects a replica's conditions from the metadata and the reports, for [`judge`].
+
+use milena_protocol::ids::{NodeId, Uuid};
+use milena_protocol::partition::TopicIdPartition;
+
+use super::machine::Controller;
+use crate::eligibility::{ConditionSet, Duty, ReplicaCondition, Verdict, choose_leader, judge};
+use crate::metadata::image::PartitionImage;
+
+impl Controller {
+    /// The conditions of a replica's broker and directory.
+    pub(super) fn conditions(&self, partition: &PartitionImage, id: NodeId) -> ConditionSet {
+        let directory = partition.directory_of(id).unwrap_or(Uuid::UNASSIGNED_DIRECTORY);
+        self.reports.of_directory(self.image.broker(id), directory)
+    }
+
+    /// Judges a replica under the partition's current ISR.
+    pub(super) fn verdict(&self, partition: &PartitionImage, id: NodeId, duty: Duty) -> Verdict {
+        judge(self.conditions_under(partition, id, &partition.isr), duty)
+    }
+
+    /// Chooses a leader for a partition that will have these replicas and this ISR.
+    pub(super) fn successor(
+        &self,
+        partition: &PartitionImage,
+        replicas: &[NodeId],
+        isr: &[NodeId],
+        duty: Duty,
+    ) -> Option<NodeId> {
+        choose_leader(replicas, duty, &|id| self.conditions_under(partition, id, isr))
+    }
+
+    /// The conditions of a replica in a reassignment, including those of its log.
+    pub(super) fn log_conditions(
+        &self,
+        key: TopicIdPartition,
+        partition: &PartitionImage,
+        id: NodeId,
+    ) -> ConditionSet {
+        self.conditions(partition, id).union(self.reports.of_log(id, key))
+    }
+
+    /// Whether an eligible replica keeps the records if a cancellation deletes the added ones.
+    pub(super) fn may_replace(
+        &self,
+        key: TopicIdPartition,
+        partition: &PartitionImage,
+        id: NodeId,
+    ) -> bool {
+        judge(self.log_conditions(key, partition, id), Duty::Replace).is_eligible()
+    }
+
+    fn conditions_under(
+        &self,
+        partition: &PartitionImage,
+        id: NodeId,
+        isr: &[NodeId],
+    ) -> ConditionSet {
+        self.conditions(partition, id).with_if(ReplicaCondition::OutOfSync, !isr.contains(&id))
+    }
+}
