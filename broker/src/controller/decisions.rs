@@ -17,7 +17,10 @@ impl ControllerDriver {
         &mut self,
         decide: impl FnOnce(&Controller) -> ControllerDecision<A>,
     ) -> Result<A, FatalError> {
-        let ControllerDecision { records, response } = decide(self.controller());
+        let ControllerDecision { records, response } = match &self.duties {
+            Some(duties) => decide(self.controller().with_reports(&duties.sessions).as_ref()),
+            None => decide(self.controller()),
+        };
         self.propose(records)?;
         Ok(response)
     }

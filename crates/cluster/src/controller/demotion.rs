@@ -27,7 +27,10 @@ impl Controller {
     /// leadership.
     pub(super) fn demote_held_replicas(&self, hold: &DiskHold) -> Vec<MetadataRecord> {
         let records = self.demote_where(hold.broker, &|topic, partition| {
-            let others = partition.isr.len() - 1;
+            // A member in a worse condition cannot stand in for it.
+            let rank = |id: NodeId| self.verdict(partition, id, Duty::Lead);
+            let stands_in = |id: &&NodeId| **id != hold.broker && rank(**id) <= rank(hold.broker);
+            let others = partition.isr.iter().filter(stands_in).count();
             let min_in_sync = self.min_insync_replicas(topic, partition);
             let duty = Duty::StayInSync { others, min_in_sync };
             !self.verdict(partition, hold.broker, duty).is_eligible()

@@ -100,12 +100,12 @@ impl Controller {
                 return ControllerDecision { records: Vec::new(), response: Err(error) };
             }
         };
-        let mut records = self.without_directories(broker, &beat.offline_log_dirs);
+        let view = self.with_reports(sessions);
+        let mut records = view.without_directories(broker, &beat.offline_log_dirs);
         let is_idle = records.is_empty();
         let next =
             if is_idle { self.next(broker, beat, sessions) } else { BrokerTransition::Stays };
-        records.extend(self.step(broker, next));
-        let view = self.with_reports(sessions);
+        records.extend(view.step(broker, next));
         if records.is_empty()
             && let Some(hold) = sessions.hold().filter(|hold| hold.broker == beat.id)
         {
@@ -227,7 +227,8 @@ impl Controller {
         let Some(id) = sessions.find_expired_broker(now) else {
             return ControllerDecision { records: Vec::new(), response: None };
         };
-        ControllerDecision { records: self.fence_broker(id).records, response: Some(id) }
+        let records = self.with_reports(sessions).fence_broker(id).records;
+        ControllerDecision { records, response: Some(id) }
     }
 }
 

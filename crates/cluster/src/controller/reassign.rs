@@ -250,7 +250,7 @@ impl Controller {
     }
 
     /// The leader after a change of the replicas: the same one if it remains a replica, else the
-    /// first in-sync replica that can lead. The removal of a replica starts a new leader epoch.
+    /// best in-sync replica. The removal of a replica starts a new leader epoch.
     fn leader_after(
         &self,
         partition: &PartitionImage,

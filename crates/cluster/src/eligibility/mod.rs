@@ -15,3 +15,6 @@ mod verdict;
 pub use condition::{ConditionSet, ReplicaCondition};
 pub use report::{BrokerReport, BrokerReports};
 pub use verdict::{Duty, Verdict, choose_leader, judge};
+
+#[cfg(test)]
+mod tests;

@@ -77,13 +77,15 @@ pub fn judge(conditions: ConditionSet, duty: Duty) -> Verdict {
     }
 }
 
-/// Returns the first eligible replica.
+/// Returns the first replica with the best verdict; `None` if all are unfit.
 pub fn choose_leader(
     replicas: &[NodeId],
     duty: Duty,
     conditions_of: &dyn Fn(NodeId) -> ConditionSet,
 ) -> Option<NodeId> {
-    replicas.iter().copied().find(|id| judge(conditions_of(*id), duty).is_eligible())
+    let judged = replicas.iter().map(|id| (*id, judge(conditions_of(*id), duty)));
+    let eligible = judged.filter(|(_, verdict)| verdict.is_eligible());
+    eligible.min_by_key(|(_, verdict)| *verdict).map(|(id, _)| id)
 }
 
 /// The conditions that matter for one duty.

@@ -59,3 +59,6 @@ impl Controller {
         self.conditions(partition, id).with_if(ReplicaCondition::OutOfSync, !isr.contains(&id))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,11 +1,11 @@
 //! Election of partition leaders.
 //!
-//! The leader stays while it can lead. Else the next leader is the first replica in assignment
-//! order that is active and in the ISR or, if the ISR is empty, in the eligible leader replicas
-//! (KIP-966). All of these have every acknowledged record. If none of them is available, the last
-//! known leader may return. With the topic's `unclean.leader.election.enable`, or on request, any
-//! active replica can lead. After such an unclean election the ISR is the leader alone, and the
-//! partition is marked as recovering, because records may be lost.
+//! The leader stays while it can lead. Else [`choose_leader`] selects an active replica of the ISR
+//! or, if the ISR is empty, of the eligible leader replicas (KIP-966). All of these have every
+//! acknowledged record. If none of them is available, the last known leader may return. With the
+//! topic's `unclean.leader.election.enable`, or on request, any active replica can lead. After such
+//! an unclean election the ISR is the leader alone, and the partition is marked as recovering,
+//! because records may be lost.
 //!
 //! A fenced broker leads no partition and is in no ISR, with one exception: without eligible leader
 //! replicas the last member stays in the ISR, and the partition waits for it.
