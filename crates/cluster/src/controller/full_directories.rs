@@ -1,8 +1,11 @@
 //! Moves leadership out of full log directories.
 //!
-//! An in-sync replica with free space takes over if `min.insync.replicas` of them have some. With
-//! fewer, it could not commit a record, and so could not even report the log's end. A full follower
-//! is left to its leader, which removes it from the ISR when it cannot store a record.
+//! An in-sync replica with free space takes over. It cannot report the log's end until
+//! `min.insync.replicas` have fetched from it, so the old leader stays in the ISR if the others are
+//! too few. A full follower is left to its leader, which removes it from the ISR when it cannot
+//! store a record.
+
+use std::time::Duration;
 
 use milena_protocol::ids::NodeId;
 use milena_protocol::metadata_record::MetadataRecord;
@@ -12,12 +15,16 @@ use super::machine::Controller;
 use crate::eligibility::{Duty, ReplicaCondition};
 use crate::metadata::image::PartitionImage;
 
+/// After this long without an append, the followers have all records and the high watermark.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
+
 impl Controller {
     /// Returns the changes for the partitions that a broker leads in full directories.
-    pub(super) fn hand_over_full_directories(&self, broker: NodeId) -> Vec<MetadataRecord> {
-        if !self.reports.has_full_directory(broker) {
-            return Vec::new();
-        }
+    pub(super) fn hand_over_full_directories(
+        &self,
+        broker: NodeId,
+        full_for: Duration,
+    ) -> Vec<MetadataRecord> {
         let involves = |partition: &PartitionImage| {
             partition.leader == broker
                 && self.conditions(partition, broker).contains(ReplicaCondition::Full)
@@ -27,13 +34,15 @@ impl Controller {
                 self.successor(partition, &partition.replicas, &partition.isr, Duty::TakeOver)?;
             let mut target = PartitionTarget { leader, ..PartitionTarget::same(partition) };
             let stores = |id: &&NodeId| self.verdict(partition, **id, Duty::TakeOver).is_eligible();
-            let storing = partition.isr.iter().filter(stores).count();
-            if storing < self.min_insync_replicas(topic, partition) {
-                return None;
+            let min_in_sync = self.min_insync_replicas(topic, partition);
+            if partition.isr.iter().filter(stores).count() >= min_in_sync {
+                // It may lack the space to truncate its log, and would then never fetch.
+                target.isr.retain(|id| *id != broker);
+                return Some(target);
             }
-            // It may lack the space to truncate its log, and would then never fetch.
-            target.isr.retain(|id| *id != broker);
-            Some(target)
+            // So it must have nothing to truncate. Internal topics grow even in a full directory.
+            let is_settled = full_for >= SETTLE_TIME && !topic.is_internal();
+            (is_settled && partition.isr.len() >= min_in_sync).then_some(target)
         })
     }
 }
@@ -56,7 +65,7 @@ mod tests {
     }
 
     /// Broker 1 leads a partition on brokers 1 to 3 with `min.insync.replicas=2`. Returns its
-    /// leader and ISR after every broker's heartbeat and a preferred leader election.
+    /// leader and ISR after every broker's first heartbeat and a preferred leader election.
     fn settle(isr: &[i32], full: &[i32]) -> (i32, Vec<i32>) {
         let broker = |id: i32| RegisterBrokerRecord {
             broker_id: NodeId(id),
@@ -86,7 +95,7 @@ mod tests {
         };
         apply(&|_| records.clone());
         for id in (1..=3).map(NodeId) {
-            apply(&|it| it.hand_over_full_directories(id));
+            apply(&|it| it.hand_over_full_directories(id, Duration::ZERO));
         }
         apply(&|it| it.run_maintenance().records);
         apply(&|it| it.elect_leaders(None, false).records);
@@ -100,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_stays_unless_that_helps() {
+    fn a_leader_that_has_just_filled_up_stays_unless_the_others_can_commit() {
         assert_eq!(settle(&[1, 2, 3], &[1, 2, 3]), (1, vec![1, 2, 3]), "all are full");
         assert_eq!(settle(&[1, 2, 3], &[1, 2]), (1, vec![1, 2, 3]), "3 alone commits nothing");
         assert_eq!(settle(&[1, 3], &[1]), (1, vec![1, 3]), "3 alone commits nothing");

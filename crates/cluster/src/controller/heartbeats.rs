@@ -111,8 +111,10 @@ impl Controller {
         {
             records = view.demote_held_replicas(hold);
         }
-        if records.is_empty() {
-            records = view.hand_over_full_directories(beat.id);
+        if records.is_empty()
+            && let Some(full_for) = sessions.full_for(beat.id)
+        {
+            records = view.hand_over_full_directories(beat.id, full_for);
         }
         records.extend(self.cordon(broker, beat.cordoned_log_dirs.as_deref()));
         // Other records may change the same partitions.

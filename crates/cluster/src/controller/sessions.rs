@@ -40,6 +40,8 @@ struct BrokerSession {
     /// The offset of the last metadata record that the broker has read.
     metadata_offset: Offset,
     report: Arc<BrokerReport>,
+    /// When it first reported the directories that are full now.
+    full_since: MonotonicTime,
     /// The offset that all other brokers must have read before this one may stop.
     stops_after: Option<Offset>,
     /// Whether the broker registered with an earlier controller.
@@ -56,6 +58,7 @@ impl BrokerSession {
             excused: Duration::ZERO,
             metadata_offset: Offset::NONE,
             report: Arc::default(),
+            full_since: MonotonicTime::default(),
             stops_after: None,
             is_inherited: false,
         }
@@ -139,6 +142,9 @@ impl BrokerSessions {
         let Some(known) = self.brokers.get_mut(&id).filter(|known| known.epoch == epoch) else {
             return;
         };
+        if report.full != known.report.full {
+            known.full_since = now;
+        }
         let report = Arc::new(report);
         known.report = Arc::clone(&report);
         self.update_hold(now, id, &report.degraded);
@@ -238,6 +244,12 @@ impl BrokerSessions {
             })
         };
         self.unfenced().map(|(_, known)| lapses(known)).min()
+    }
+
+    /// How long a broker's heartbeats have named the same full directories; `None` if it has none.
+    pub(super) fn full_for(&self, id: NodeId) -> Option<Duration> {
+        let known = self.brokers.get(&id).filter(|known| !known.report.full.is_empty())?;
+        Some(known.last_contact_at?.since(known.full_since))
     }
 
     /// Whether a broker's report covers the metadata up to an offset.

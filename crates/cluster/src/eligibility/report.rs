@@ -76,10 +76,6 @@ impl BrokerReports {
         ConditionSet::default().with(report.any_log).with(report.logs.get(&key).copied())
     }
 
-    pub fn has_full_directory(&self, broker: NodeId) -> bool {
-        self.by_broker.get(&broker).is_some_and(|report| !report.full.is_empty())
-    }
-
     fn find<'a>(
         &'a self,
         broker: Option<&'a BrokerImage>,

@@ -176,3 +176,13 @@ fn a_slow_replica_stays_in_an_isr_that_a_full_one_is_about_to_leave() {
     let sessions = sessions(&controller, [Disk::Fine, Disk::Full, Disk::Slow]);
     assert!(controller.heartbeat(&heartbeat(IDS[2], Disk::Slow), &sessions).records.is_empty());
 }
+
+/// A new controller may have to elect a leader before it has any report.
+#[test]
+fn a_full_leader_that_its_isr_needs_becomes_a_follower() {
+    let controller = controller([Member::Lagging, Member::InSync, Member::InSync], IDS[1]);
+    let sessions = sessions(&controller, [Disk::Fine, Disk::Full, Disk::Fine]);
+    let records = controller.heartbeat(&heartbeat(IDS[1], Disk::Full), &sessions).records;
+    let partition = after(&controller, &records);
+    assert_eq!((partition.leader, partition.isr), (IDS[2], IDS[1..].to_vec()));
+}
