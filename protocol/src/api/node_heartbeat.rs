@@ -7,7 +7,7 @@ use super::broker_heartbeat::{heartbeat_request, heartbeat_response};
 use super::request;
 use crate::codec::Text;
 use crate::error_code::ErrorCode;
-use crate::ids::{BrokerEpoch, NodeId, Offset, Uuid};
+use crate::ids::{BrokerEpoch, NodeId, Offset, PartitionIndex, Uuid};
 use crate::message;
 
 heartbeat_request! {
@@ -19,6 +19,8 @@ heartbeat_request! {
     has_unsynced_replacement: bool [1.., tag 10002],
     /// Directories that are much slower than those of other brokers, or were so recently.
     degraded_log_dirs: Vec<HeartbeatDegradedDirectory> [1.., tag 10003],
+    /// The logs that reassignments wait for. If it is empty, the flag above applies to all logs.
+    awaited_logs: Vec<HeartbeatAwaitedLog> [1.., tag 10004],
 }
 
 heartbeat_response! {
@@ -35,6 +37,15 @@ message! {
         condition: i8 [1..],
         /// How long its last slow sync took, or has taken so far.
         latency_ms: i32 [1..],
+    }
+
+    /// A log that holds back the reassignment of its partition.
+    pub struct HeartbeatAwaitedLog {
+        topic_id: Uuid [1..],
+        partition_index: PartitionIndex [1..],
+        /// 1 if it is unsynced, 2 if not scanned, 3 if incomplete, 4 if damaged, and 5 if its copy
+        /// waits for disk space. With any other value, it cannot replace another log either.
+        condition: i8 [1..],
     }
 
     /// A broker whose degraded directories are kept out of the write path.

@@ -162,6 +162,28 @@ fn unnoticed_damage_is_repaired_before_the_intact_replica_is_removed() {
     }
 }
 
+/// Starts two nodes that have both found the same batch damaged.
+fn damaged_beyond_repair() -> Cluster {
+    let (cluster, _) = filled(2, &[NO_SCRUBBER]);
+    for node in cluster.up() {
+        (900..904).for_each(|byte| damage(&segments(node)[0], 4, byte));
+    }
+    for node in cluster.up() {
+        assert_eq!(fetch(node, &mut 0, &mut Vec::new()), ErrorCode::KAFKA_STORAGE_ERROR);
+    }
+    cluster
+}
+
+#[test]
+fn a_damaged_log_holds_back_only_its_own_reassignment() {
+    let cluster = damaged_beyond_repair();
+    cluster.create("intact", 1, 2, &[]);
+    cluster.reassign(TOPIC, &[1]);
+    cluster.reassign("intact", &[1]);
+    until("the other reassignment", || cluster.replicas("intact") == [[1]]);
+    assert_eq!(cluster.replicas(TOPIC), [[1, 2]]);
+}
+
 #[test]
 fn one_command_skips_offsets_that_no_replica_has() {
     let (mut cluster, _) = filled(2, &[NO_SCRUBBER]);

@@ -13,7 +13,7 @@ use milena_cluster::configs::{ConfigResolver, StaticValues, broker_keys};
 use milena_cluster::controller::brokers::{BrokerRegistration, UncheckedRegistration};
 use milena_cluster::controller::heartbeats::{BrokerHeartbeat, HeartbeatAnswer};
 use milena_cluster::controller::{Controller, ControllerDecision, features};
-use milena_cluster::eligibility::{BrokerReport, ReplicaCondition};
+use milena_cluster::eligibility::BrokerReport;
 use milena_cluster::liveness::{DiskCondition, DiskHold, worst_condition};
 use milena_cluster::metadata::batch::CORDONED;
 use milena_cluster::metadata::image::{BrokerImage, MetadataImage};
@@ -411,9 +411,8 @@ impl BrokerLifecycle {
 
     fn report(&self) -> BrokerReport {
         let degraded = self.local().disks().own.borrow().clone();
-        let is_unsynced = self.replicas.has_unsynced_replacement();
-        let any_log = is_unsynced.then_some(ReplicaCondition::Unconfirmed);
-        let mut report = BrokerReport { degraded, any_log, ..BrokerReport::default() };
+        let logs = self.replicas.awaited_logs();
+        let mut report = BrokerReport { degraded, logs, ..BrokerReport::default() };
         for directory in &self.directories {
             match directory.space().state {
                 SpaceState::Full if !DurabilityBug::FullLeaderKeepsLeading.is_planted() => {

@@ -15,7 +15,8 @@ pub enum ReplicaCondition {
     Unsynced,
     /// Its log has yet to be scanned for damage.
     Unscanned,
-    /// Its broker reports that a log cannot replace another, but not which one or why.
+    /// Its broker reports that a log cannot replace another, but not why. Releases up to 0.5.0 do
+    /// not name the log either.
     Unconfirmed,
     /// It may lack acknowledged records, according to the metadata.
     OutOfSync,
@@ -87,7 +88,7 @@ impl fmt::Display for ReplicaCondition {
             Self::Unreported => "has not reported the state of its log yet",
             Self::Unsynced => "is syncing its log",
             Self::Unscanned => "is scanning its log for damage",
-            Self::Unconfirmed => "has an unsynced or damaged log, perhaps of another partition",
+            Self::Unconfirmed => "has a log that is offline, unsynced or damaged",
             Self::OutOfSync => "is not in sync yet",
             Self::Low => "is low on disk space",
             Self::Slow | Self::Held => "has a degraded disk; see `milena cluster health`",

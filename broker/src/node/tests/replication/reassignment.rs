@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use milena_cluster::configs::StaticValues;
 use milena_cluster::controller::Controller;
+use milena_cluster::eligibility::ReplicaCondition;
 use milena_cluster::metadata::batch::DIRECTORIES;
 use milena_cluster::metadata::image::{METADATA_VERSION, MetadataImage};
 use milena_protocol::metadata_record::{
@@ -25,9 +26,15 @@ enum LogCondition {
 
 const CONDITIONS: [LogCondition; 3] =
     [LogCondition::Intact, LogCondition::Incomplete, LogCondition::Offline];
+const REPORTS: [Option<ReplicaCondition>; 3] =
+    [None, Some(ReplicaCondition::Incomplete), Some(ReplicaCondition::Damaged)];
 
 /// Returns what the only in-sync replica reports once a reassignment has begun.
-fn is_reported(adding: &[NodeId], removing: &[NodeId], condition: LogCondition) -> bool {
+fn reported(
+    adding: &[NodeId],
+    removing: &[NodeId],
+    condition: LogCondition,
+) -> Option<ReplicaCondition> {
     let root = tempfile::tempdir().unwrap();
     let manager = manager(root.path());
     let mut controller = Controller::new(NODE, StaticValues::default(), MetadataImage::default());
@@ -75,17 +82,17 @@ fn is_reported(adding: &[NodeId], removing: &[NodeId], condition: LogCondition) 
     };
     publish(&[change.into()]);
     // The first heartbeat requests the scans.
-    manager.has_unsynced_replacement();
+    manager.awaited_logs();
     manager.due_scans().into_iter().for_each(|key| manager.note_scan(key));
-    manager.has_unsynced_replacement()
+    manager.awaited_logs().into_values().next()
 }
 
 #[test]
 fn only_a_damaged_leader_holds_back_the_removal_of_another_replica() {
-    assert_eq!(CONDITIONS.map(|it| is_reported(&[], &[OTHER], it)), [false, true, true]);
+    assert_eq!(CONDITIONS.map(|it| reported(&[], &[OTHER], it)), REPORTS);
 }
 
 #[test]
 fn only_a_damaged_leader_holds_back_a_cancellation() {
-    assert_eq!(CONDITIONS.map(|it| is_reported(&[OTHER], &[NODE], it)), [false, true, true]);
+    assert_eq!(CONDITIONS.map(|it| reported(&[OTHER], &[NODE], it)), REPORTS);
 }

@@ -1,5 +1,7 @@
-//! Tracks whether this broker's replicas can replace those that a reassignment would delete.
+//! Tracks which of this broker's logs a reassignment has to wait for, and why.
 
+use milena_base::collections::OrdMap;
+use milena_cluster::eligibility::ReplicaCondition;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_cluster::replica::sync_duty::replaces_replica;
 use milena_protocol::partition::TopicIdPartition;
@@ -29,26 +31,31 @@ impl ReplicaManager {
         replaces_replica(partition, self.node) && !DurabilityBug::ReplacementNotSynced.is_planted()
     }
 
-    /// Whether a reassignment or its cancellation relies on a replica that may lack records or has
-    /// not synced them yet. It covers the images that were published before the call, and requests
-    /// the scans that those need.
-    pub fn has_unsynced_replacement(&self) -> bool {
+    /// The logs that a reassignment or its cancellation has to wait for, each with its worst
+    /// condition. It covers the images that were published before the call, and requests the scans
+    /// that those need.
+    pub fn awaited_logs(&self) -> OrdMap<TopicIdPartition, ReplicaCondition> {
         let mut reassigning = self.reassigning.lock();
         let image = self.image();
-        let mut is_unsynced = false;
+        let mut awaited = OrdMap::new();
         reassigning.retain(|key, scan| {
             let partition = image.partition(key.topic_id, key.partition);
             let Some(partition) = partition.filter(|it| it.is_reassigning()) else { return false };
             if !self.needs_scan(partition) {
                 *scan = ScanState::Unneeded;
             } else if *scan != ScanState::Done {
-                (*scan, is_unsynced) = (ScanState::Due, true);
+                *scan = ScanState::Due;
                 self.scan_due.notify_waiters();
             }
-            is_unsynced = is_unsynced || self.holds_back_removal(*key, partition);
+            let unscanned = (*scan == ScanState::Due).then_some(ReplicaCondition::Unscanned);
+            let paused = || self.is_waiting_for_space(*key).then_some(ReplicaCondition::CopyPaused);
+            let condition = self.obstacle_to_removal(*key, partition).max(unscanned);
+            if let Some(condition) = condition.or_else(paused) {
+                awaited.insert(*key, condition);
+            }
             true
         });
-        is_unsynced
+        awaited
     }
 
     /// The partitions whose reassignment waits for a scan of this broker's log.
@@ -72,14 +79,28 @@ impl ReplicaManager {
             && !partition.adding_replicas.contains(&self.node)
     }
 
-    fn holds_back_removal(&self, key: TopicIdPartition, partition: &PartitionImage) -> bool {
-        let intact = self.find(key).filter(|it| !it.reader().may_be_damaged());
+    /// Why this broker's log cannot replace one that the reassignment or its cancellation deletes.
+    fn obstacle_to_removal(
+        &self,
+        key: TopicIdPartition,
+        partition: &PartitionImage,
+    ) -> Option<ReplicaCondition> {
         let is_in_sync = partition.isr.contains(&self.node);
-        if is_in_sync && self.is_replacement(partition) {
-            return intact.is_none_or(|it| !it.is_synced_replacement(partition.leader_epoch));
+        let is_replacement = is_in_sync && self.is_replacement(partition);
+        let is_fallback = (is_in_sync || partition.elr.contains(&self.node))
+            && !partition.adding_replicas.is_empty();
+        if !is_replacement && !is_fallback {
+            return None;
         }
-        (is_in_sync || partition.elr.contains(&self.node))
-            && !partition.adding_replicas.is_empty()
-            && intact.is_none_or(|it| it.may_lack_records() || it.reader().has_failed())
+        // A log that is not open has failed, or is about to be opened.
+        let Some(replica) = self.find(key) else { return Some(ReplicaCondition::Unconfirmed) };
+        if replica.reader().may_be_damaged() || replica.reader().has_failed() {
+            return Some(ReplicaCondition::Damaged);
+        }
+        if replica.may_lack_records() {
+            return Some(ReplicaCondition::Incomplete);
+        }
+        let is_unsynced = is_replacement && !replica.is_synced_replacement(partition.leader_epoch);
+        is_unsynced.then_some(ReplicaCondition::Unsynced)
     }
 }
