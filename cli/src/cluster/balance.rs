@@ -4,6 +4,7 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 use milena_admin::balance::{self, BalanceCommand};
+use milena_admin::reassignment::{MigrationObserver, ReassignmentWaits};
 use milena_client::admin::Admin;
 use milena_reports::balance::{BalanceReport, BrokerBalance, BrokerShare};
 use milena_reports::format::node_ids::join_ids;
@@ -11,6 +12,7 @@ use serde_json::json;
 
 use super::arguments::ClusterArguments;
 use super::balancer_client::{self, ReportPoller, remaining};
+use super::drain::ProgressReporter;
 use super::elected::summarize_partitions;
 use crate::confirmation::Confirmation;
 use crate::near_names;
@@ -87,7 +89,7 @@ async fn show_and_balance(admin: &Admin, arguments: &Balance, out: &mut impl Wri
         let question = format!("Move {}", counted(report.planned_moves, "partition"));
         arguments.confirmation.confirm(&arguments.shared.connect, &question)?;
         balancer_client::execute(admin, &BalanceCommand::Start).await?;
-        report = follow(admin, (!is_json).then_some(&mut *out)).await?;
+        report = follow(admin, &mut ProgressReporter::new(is_json, out)).await?;
         has_run = true;
     }
     if is_json {
@@ -117,8 +119,9 @@ async fn offline_partitions(admin: &Admin) -> CliResult<Option<String>> {
 }
 
 /// Waits until the run has ended.
-async fn follow(admin: &Admin, mut out: Option<&mut impl Write>) -> CliResult<BalanceReport> {
+async fn follow(admin: &Admin, progress: &mut ProgressReporter<'_>) -> CliResult<BalanceReport> {
     let mut poller = ReportPoller::new(admin);
+    let mut waits = ReassignmentWaits::default();
     loop {
         let report = poller.next().await?;
         if !report.is_running && report.planned_moves == 0 {
@@ -135,9 +138,11 @@ async fn follow(admin: &Admin, mut out: Option<&mut impl Write>) -> CliResult<Ba
                 format!("{left} to move{}", remaining(&report))
             }
         };
-        if let Some(out) = out.as_mut().filter(|_| poller.is_news(&line)) {
-            writeln!(out, "{}", printable(line))?;
-            out.flush()?;
+        if poller.is_news(&line) {
+            progress.notify(&line);
+        }
+        if report.moves_in_progress > 0 {
+            progress.explain(&waits.poll(admin, |_, _| true).await);
         }
     }
 }

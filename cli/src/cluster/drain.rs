@@ -9,7 +9,8 @@ use clap::Args;
 use milena_admin::balance::{self, BalanceCommand, Drain};
 use milena_admin::brokers::RESPONSE_TIMEOUT;
 use milena_admin::reassignment::{
-    MigrationObserver, PlacementGoal, ReplicaMigration, ReplicationThrottle, build_snapshot,
+    MigrationObserver, PlacementGoal, ReassignmentWaits, ReplicaMigration, ReplicationThrottle,
+    build_snapshot,
 };
 use milena_client::admin::{Admin, Reassignment};
 use milena_protocol::ids::{NodeId, PartitionIndex};
@@ -22,6 +23,7 @@ use crate::confirmation::Confirmation;
 use crate::connect::Connect;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, counted, format_bytes, print_failure, write_json};
+use crate::table::printable;
 
 /// The delay between reports of the bytes left to copy.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
@@ -155,6 +157,7 @@ async fn follow_drain(
     progress: &mut ProgressReporter<'_>,
 ) -> CliResult {
     let (mut poller, removes) = (ReportPoller::new(admin), drain.removes);
+    let mut waits = ReassignmentWaits::default();
     loop {
         let report = poller.next().await?;
         let Some(broker) = report.broker(node) else { return Ok(()) };
@@ -208,6 +211,9 @@ async fn follow_drain(
         if poller.is_news(&line) {
             progress.notify(&line);
         }
+        if report.moves_in_progress > 0 {
+            progress.explain(&waits.poll(admin, |_, replicas| replicas.contains(&node)).await);
+        }
     }
 }
 
@@ -246,7 +252,7 @@ impl MigrationObserver for ProgressReporter<'_> {
     fn notify(&mut self, line: &str) {
         if let Some(out) = &mut self.out {
             // If nothing reads the output any more, the command continues silently.
-            let _ = writeln!(out, "{line}").and_then(|()| out.flush());
+            let _ = writeln!(out, "{}", printable(line.to_owned())).and_then(|()| out.flush());
         }
     }
 

@@ -6,13 +6,15 @@ use crate::error_code::ErrorCode;
 use crate::ids::{NodeId, PartitionIndex};
 use crate::message;
 
-message! {
+/// Declares the API, with further fields for the request, the response and each partition.
+macro_rules! list_reassignments { ({ $($ask:tt)* } { $($all:tt)* } $($each:tt)*) => { message! {
     /// Lists reassignments.
     pub struct ListPartitionReassignmentsRequest: 0..=0, flexible 0 {
         /// The request timeout, in milliseconds.
         timeout_ms: i32 [0.., default 60_000],
         /// The topics; null means all.
         topics: Option<Vec<ListPartitionReassignmentsTopic>> [0.., nullable 0..],
+        $($ask)*
     }
 
     pub struct ListPartitionReassignmentsTopic {
@@ -27,6 +29,7 @@ message! {
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
         topics: Vec<ListPartitionReassignmentsTopicResponse> [0..],
+        $($all)*
     }
 
     pub struct ListPartitionReassignmentsTopicResponse {
@@ -42,8 +45,12 @@ message! {
         adding_replicas: Vec<NodeId> [0..],
         /// Replicas that a reassignment removes.
         removing_replicas: Vec<NodeId> [0..],
+        $($each)*
     }
-}
+} } }
+pub(super) use list_reassignments;
+
+list_reassignments! { {} {} }
 
 request!(
     ListPartitionReassignments,

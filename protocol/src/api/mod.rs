@@ -73,6 +73,7 @@ pub mod list_transactions;
 pub mod metadata;
 pub mod node_fetch;
 pub mod node_heartbeat;
+pub mod node_reassignments;
 pub mod node_share;
 pub mod offset_commit;
 pub mod offset_delete;

@@ -70,7 +70,7 @@ pub const ALL: &[Api] = &[
     Api::of::<super::elect_leaders::ElectLeadersRequest>(),
     Api::of::<super::incremental_alter_configs::IncrementalAlterConfigsRequest>(),
     Api::of::<super::alter_partition_reassignments::AlterPartitionReassignmentsRequest>(),
-    Api::of::<super::list_partition_reassignments::ListPartitionReassignmentsRequest>(),
+    Api::of::<super::node_reassignments::ListPartitionReassignmentsRequest>(),
     Api::of::<super::offset_delete::OffsetDeleteRequest>(),
     Api::of::<super::describe_client_quotas::DescribeClientQuotasRequest>(),
     Api::of::<super::alter_client_quotas::AlterClientQuotasRequest>(),

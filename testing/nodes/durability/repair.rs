@@ -185,6 +185,14 @@ fn a_damaged_log_holds_back_only_its_own_reassignment() {
 }
 
 #[test]
+fn a_command_names_the_damaged_log_that_it_waits_for() {
+    let cluster = damaged_beyond_repair();
+    let altering = cluster.spawn("topic alter orders --replicas 1");
+    until("the reason", || altering.stdout().contains("has a damaged log"));
+    assert_contains(&altering.stdout(), &["orders-0 waits: broker "]);
+}
+
+#[test]
 fn one_command_skips_offsets_that_no_replica_has() {
     let (mut cluster, _) = filled(2, &[NO_SCRUBBER]);
     let (first, second) = (segments(cluster.node(1)), segments(cluster.node(2)));

@@ -5,8 +5,10 @@ mod leftover_throttle;
 mod plan;
 mod run;
 mod throttle;
+mod verdicts;
 
 pub use milena_cluster::placement::{ClusterSnapshot, PlacementGoal, PlannedMove};
 pub use plan::{build_snapshot, move_goal, reassignment};
 pub use run::{MigrationError, MigrationObserver, ReplicaMigration, start_moves};
 pub use throttle::{RATE_KEYS, REPLICA_LIST_KEYS, ReplicationThrottle, remove_limits, set_rates};
+pub use verdicts::{ReassignmentWaits, WaitReason};

@@ -45,7 +45,7 @@ pub fn build_snapshot(
             });
         }
     }
-    ClusterSnapshot { brokers: brokers.collect(), partitions }
+    ClusterSnapshot { brokers: brokers.collect(), partitions, avoided: Vec::new() }
 }
 
 /// Builds the goal of [`ClusterSnapshot::move_to`].
@@ -100,7 +100,11 @@ mod tests {
             replicas,
             reassignment: None,
         };
-        let snapshot = ClusterSnapshot { brokers: brokers.to_vec(), partitions: vec![partition] };
+        let snapshot = ClusterSnapshot {
+            brokers: brokers.to_vec(),
+            partitions: vec![partition],
+            avoided: Vec::new(),
+        };
         let error = |index, node| {
             move_goal(&snapshot, "t", Some(PartitionIndex(index)), &[NodeId(node)]).unwrap_err()
         };

@@ -18,6 +18,7 @@ use milena_reports::format::node_ids::join_ids;
 use super::leftover_throttle::LeftoverThrottle;
 use super::plan::build_snapshot;
 use super::throttle::ReplicationThrottle;
+use super::verdicts::{ReassignmentWaits, WaitReason, avoided_brokers};
 use crate::balance;
 use crate::error::OperationError;
 use crate::outage::{ControllerOutage, await_controller};
@@ -50,6 +51,13 @@ pub trait MigrationObserver {
     fn notify(&mut self, line: &str);
 
     fn warn(&mut self, line: &str);
+
+    /// Says what reassignments wait for, as a warning if that is a fault.
+    fn explain(&mut self, reasons: &[WaitReason]) {
+        for WaitReason { line, is_blocked } in reasons {
+            if *is_blocked { self.warn(line) } else { self.notify(line) }
+        }
+    }
 
     /// Periodically reports the moves in progress in more detail. `line` is the last reported line.
     fn report(
@@ -120,6 +128,7 @@ impl ReplicaMigration {
             PlacementGoal::ReplicationFactor(..) => drained_brokers(admin).await?,
             _ => Vec::new(),
         };
+        let mut waits = ReassignmentWaits::default();
         let mut is_first = true;
         loop {
             let (mut seen, moving) = take_snapshot(admin).await?;
@@ -132,6 +141,10 @@ impl ReplicaMigration {
                 }
             }
             seen.brokers.retain(|broker| !drained.contains(&broker.id));
+            let under_way = course.under_way(moving);
+            if under_way.is_empty() {
+                seen.avoided = avoided_brokers(admin).await;
+            }
             let left: Vec<_> =
                 seen.partitions.iter().filter(|it| self.goal.is_pending(it)).collect();
             if left.is_empty() {
@@ -139,7 +152,6 @@ impl ReplicaMigration {
                 return Ok(());
             }
             course.check_leaders(&left)?;
-            let under_way = course.under_way(moving);
             course.report_fenced(&seen, &under_way, observer);
             let plan = course.plan(&self.goal, &seen, !under_way.is_empty());
             self.check(&seen, &plan).map_err(MigrationError::Cannot)?;
@@ -155,6 +167,8 @@ impl ReplicaMigration {
                 observer.notify(&line);
                 course.reported = line;
             }
+            let reasons = waits.poll(admin, |id, _| course.begun.contains(id)).await;
+            observer.explain(&reasons);
             observer.report(admin, &course.reported, &under_way).await;
         }
     }

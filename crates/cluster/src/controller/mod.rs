@@ -27,6 +27,7 @@ mod placement;
 mod proposal;
 pub mod quotas;
 pub mod reassign;
+mod reassignment_waits;
 mod schema_validation;
 pub mod scram;
 pub mod sessions;

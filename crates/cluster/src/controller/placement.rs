@@ -37,6 +37,13 @@ impl Controller {
         brokers.collect()
     }
 
+    /// The brokers that should get a new replica only if no other can take it.
+    pub(crate) fn avoided_brokers(&self) -> Vec<NodeId> {
+        let offered = self.placement_brokers();
+        let is_avoided = |id: &NodeId| !offered.iter().any(|it| it.id == *id && it.is_live);
+        self.image.brokers().map(|broker| broker.id).filter(is_avoided).collect()
+    }
+
     /// Where the placement of new topics starts if the balancer is on: at the emptiest broker, so
     /// that it has less to move later.
     pub(super) fn balanced_start(&self) -> Option<usize> {

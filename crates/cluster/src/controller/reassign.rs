@@ -303,14 +303,10 @@ impl Controller {
 
     /// Completes the reassignments whose target is in sync, and has synced for them.
     pub(super) fn complete_applied(&self, sessions: &BrokerSessions) -> Vec<MetadataRecord> {
-        let completed = self.removals.iter().filter_map(|(key, changed_at)| {
+        let completed = self.removals.keys().filter_map(|key| {
             let partition = self.image.partition(key.topic_id, key.partition)?;
-            let is_due = is_target_in_sync(partition)
-                && partition.leader != NodeId::NONE
-                && partition.leader_recovery_state != RECOVERING
-                && partition.target_replicas().all(|id| {
-                    sessions.has_applied(id, *changed_at) && self.may_replace(*key, partition, id)
-                });
+            let is_due =
+                is_target_in_sync(partition) && self.reassignment_wait(*key, sessions).is_none();
             let (topic_id, partition_id) = (key.topic_id, key.partition);
             let record = PartitionChangeRecord { topic_id, partition_id, ..Default::default() };
             is_due.then(|| self.complete(partition, record).into())

@@ -10,6 +10,8 @@ use crate::metadata::image::MetadataImage;
 pub struct ClusterSnapshot {
     pub brokers: Vec<BrokerState>,
     pub partitions: Vec<PartitionPlacement>,
+    /// The brokers that get a new replica only if no other can take it.
+    pub avoided: Vec<NodeId>,
 }
 
 #[derive(Clone, Debug)]
@@ -70,7 +72,7 @@ impl ClusterSnapshot {
                 });
             }
         }
-        Self { brokers: brokers.collect(), partitions }
+        Self { brokers: brokers.collect(), partitions, avoided: Vec::new() }
     }
 
     pub fn live_brokers(&self) -> impl Iterator<Item = NodeId> {

@@ -12,19 +12,19 @@ use milena_protocol::api::assign_replicas_to_dirs::{
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, AssignReplicasToDirsTopic,
     AssignReplicasToDirsTopicResponse,
 };
-use milena_protocol::api::list_partition_reassignments::{
+use milena_protocol::api::node_reassignments::{
     ListPartitionReassignmentsPartitionResponse, ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsResponse, ListPartitionReassignmentsTopicResponse,
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, NodeId, PartitionIndex};
+use milena_protocol::partition::TopicIdPartition;
 
 use super::controller_api::{ControllerApi, checked, outcome, sentence};
 use crate::controller::directories::{DirectoryAssignment, DirectoryAssignmentResults};
 use crate::controller::reassign::{self, PartitionReassignment};
 use crate::controller::{BrokerSessions, Controller, ControllerDecision, ControllerError};
-use crate::metadata::image::MetadataImage;
 use crate::request_limits::check_partitions;
 use crate::time::ClockReading;
 
@@ -89,19 +89,26 @@ impl ControllerApi for AlterPartitionReassignmentsRequest {
 }
 
 pub fn list_reassignments(
-    image: &MetadataImage,
+    controller: &Controller,
+    sessions: &BrokerSessions,
     request: &ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
+    let (view, image) = (controller.with_reports(sessions), controller.image());
     let named: Option<Vec<(Text, Vec<PartitionIndex>)>> = request.topics.as_ref().map(|all| {
         all.iter().map(|topic| (topic.name.clone(), topic.partition_indexes.clone())).collect()
     });
     let mut topics: Vec<ListPartitionReassignmentsTopicResponse> = Vec::new();
     for it in reassign::ongoing_reassignments(image, named.as_deref()) {
+        let judged = image.topic(&it.topic).filter(|_| request.include_verdicts);
+        let key = judged.map(|topic| TopicIdPartition::new(topic.id(), it.partition));
+        let wait = key.and_then(|key| view.reassignment_wait(key, sessions));
         let partition = ListPartitionReassignmentsPartitionResponse {
             partition_index: it.partition,
             replicas: it.replicas,
             adding_replicas: it.adding,
             removing_replicas: it.removing,
+            wait_reason: wait.map(|wait| Text::from(wait.to_string())).unwrap_or_default(),
+            is_blocked: wait.is_some_and(|wait| wait.is_fault()),
         };
         match topics.last_mut().filter(|topic| topic.name == it.topic) {
             Some(topic) => topic.partitions.push(partition),
@@ -111,7 +118,9 @@ pub fn list_reassignments(
             }),
         }
     }
-    ListPartitionReassignmentsResponse { topics, ..Default::default() }
+    let avoided_brokers =
+        if request.include_verdicts { view.avoided_brokers() } else { Vec::new() };
+    ListPartitionReassignmentsResponse { topics, avoided_brokers, ..Default::default() }
 }
 
 pub fn assign_replicas_request(

@@ -126,7 +126,7 @@ macro_rules! with_api_rows {
         alter_partition_reassignments::AlterPartitionReassignmentsRequest 0..=1, ActiveController,
             [Alter Cluster]
             => forward_or(controller_decision::handle_client_request);
-        list_partition_reassignments::ListPartitionReassignmentsRequest 0..=0, ActiveController,
+        node_reassignments::ListPartitionReassignmentsRequest 0..=0, ActiveController,
             [Describe Cluster]
             => forward_or(list_partition_reassignments::handle);
         offset_delete::OffsetDeleteRequest 0..=0, Broker, [Delete Group, Read Topic]

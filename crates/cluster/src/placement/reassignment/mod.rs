@@ -157,7 +157,7 @@ impl ClusterSnapshot {
         slots
     }
 
-    /// Fills the empty slots with live brokers, as far as there are any.
+    /// Fills the empty slots with live brokers, as far as there are any. Avoided ones come last.
     fn fill(
         &self,
         goal: &PlacementGoal,
@@ -169,8 +169,10 @@ impl ClusterSnapshot {
         let mut choose = || {
             let candidates =
                 self.brokers.iter().filter(|broker| broker.is_live && !goal.excludes(broker.id));
-            let broker = next_replica(candidates, &chosen, Rackless::SeparateRacks, |id| {
-                (counts.get(id), id)
+            let broker = [false, true].into_iter().find_map(|is_avoided| {
+                let tier =
+                    candidates.clone().filter(|it| self.avoided.contains(&it.id) == is_avoided);
+                next_replica(tier, &chosen, Rackless::SeparateRacks, |id| (counts.get(id), id))
             })?;
             chosen.push(broker);
             counts.add(broker.id);

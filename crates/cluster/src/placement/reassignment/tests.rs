@@ -33,6 +33,7 @@ fn snapshot(racks: &[&str], replicas: &[&[i32]]) -> ClusterSnapshot {
     ClusterSnapshot {
         brokers: brokers(racks),
         partitions: (0..).zip(replicas).map(partition).collect(),
+        avoided: Vec::new(),
     }
 }
 
@@ -146,5 +147,14 @@ fn a_topic_has_as_many_replicas_as_are_wanted() {
     let kept = [vec![2], vec![1, 2], vec![3, 1, 2]];
     for (count, kept) in (1..).zip(kept) {
         assert_eq!(targets(&plan(&goal(count), &large).moves), [kept]);
+    }
+}
+
+#[test]
+fn an_avoided_broker_gets_a_replica_only_if_no_other_can() {
+    let snapshot = ClusterSnapshot { avoided: nodes(&[2]), ..snapshot(&["a", "b", "c"], &[&[1]]) };
+    for (factor, expected) in [(2, vec![1, 3]), (3, vec![1, 3, 2])] {
+        let goal = PlacementGoal::ReplicationFactor("t".to_owned(), factor);
+        assert_eq!(targets(&plan(&goal, &snapshot).moves), [expected]);
     }
 }

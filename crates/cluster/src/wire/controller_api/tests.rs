@@ -6,10 +6,10 @@ use milena_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsTopic,
 };
 use milena_protocol::api::elect_leaders::{ElectLeadersRequest, ElectLeadersTopicPartitions};
-use milena_protocol::api::list_partition_reassignments::{
+use milena_protocol::api::node_heartbeat::BrokerHeartbeatRequest;
+use milena_protocol::api::node_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopic,
 };
-use milena_protocol::api::node_heartbeat::BrokerHeartbeatRequest;
 use milena_protocol::api::unregister_broker::UnregisterBrokerRequest;
 use milena_protocol::api::unregister_controller::UnregisterControllerRequest;
 use milena_protocol::ids::{
@@ -19,6 +19,7 @@ use milena_protocol::message::Message;
 use milena_protocol::metadata_record::{
     FeatureLevelRecord, MetadataRecord, PartitionRecord, TopicRecord,
 };
+use milena_protocol::partition::TopicIdPartition;
 
 use super::*;
 use crate::configs::StaticValues;
@@ -30,6 +31,7 @@ use crate::controller::features;
 use crate::controller::fixture::healthy_partition;
 use crate::controller::heartbeats::{BrokerHeartbeat, HeartbeatAnswer};
 use crate::controller::isr::{IsrChange, LeaderAndIsr};
+use crate::controller::reassign::PartitionReassignment;
 use crate::eligibility::{BrokerReport, ReplicaCondition};
 use crate::metadata::image::{EndpointImage, MetadataImage};
 use crate::time::MonotonicTime;
@@ -376,7 +378,10 @@ fn reassignments_are_requested_and_listed() {
         };
         let list = |stage: &ControllerFixture, topics| {
             let request = over_the_wire(&named(topics), 0);
-            over_the_wire(&wire::list_reassignments(stage.controller.image(), &request), 0)
+            over_the_wire(
+                &wire::list_reassignments(&stage.controller, &stage.sessions, &request),
+                0,
+            )
         };
         let all = list(&stage, None);
         let [found] = all.topics.as_slice() else { panic!("{all:?}") };
@@ -390,6 +395,27 @@ fn reassignments_are_requested_and_listed() {
         assert!(response.responses[0].partitions[1].error_code.is_none());
         assert!(list(&stage, None).topics.is_empty());
     }
+}
+
+#[test]
+fn a_copy_that_waits_for_space_is_listed_with_that_reason() {
+    let (mut stage, partition) = (ControllerFixture::new(), PartitionIndex(0));
+    let replicas = Some([1, 2, 3].map(NodeId).to_vec());
+    let wanted = PartitionReassignment { topic: "t".into(), partition, replicas };
+    let records = stage.controller.reassign(&[wanted], true).records;
+    stage.replay(&records);
+    let mut beat = BrokerHeartbeat::of(NodeId(3), stage.epoch(3));
+    beat.report.low.push(Uuid::from_u128(1003));
+    beat.report.logs.insert(TopicIdPartition::new(TOPIC, partition), ReplicaCondition::CopyPaused);
+    stage.ask(&beat.to_request(), 2);
+    let request =
+        ListPartitionReassignmentsRequest { include_verdicts: true, ..Default::default() };
+    let response = wire::list_reassignments(&stage.controller, &stage.sessions, &request);
+    let response = over_the_wire(&response, 0);
+    let listed = &response.topics[0].partitions[0];
+    assert!(listed.wait_reason.starts_with("broker 3 has too little disk space"), "{listed:?}");
+    assert!(listed.is_blocked);
+    assert_eq!(response.avoided_brokers, [NodeId(3)]);
 }
 
 #[test]

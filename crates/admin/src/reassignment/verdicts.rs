@@ -1,0 +1,87 @@
+//! The active controller's verdicts: what reassignments wait for, and which brokers to avoid.
+
+use std::time::{Duration, Instant};
+
+use milena_base::collections::OrdMap;
+use milena_client::admin::Admin;
+use milena_protocol::api::node_reassignments::{
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+};
+use milena_protocol::ids::NodeId;
+use milena_protocol::partition::TopicPartition;
+use tokio::time::timeout;
+
+use crate::brokers::RESPONSE_TIMEOUT;
+
+/// The shortest time between two queries. It exceeds a heartbeat interval, which even a healthy
+/// reassignment may wait for.
+const QUERY_INTERVAL: Duration = Duration::from_secs(3);
+
+/// A reason for which reassignments wait.
+#[derive(Debug)]
+pub struct WaitReason {
+    /// The reason and its partitions, for display.
+    pub line: String,
+    /// Whether it is a fault, rather than a usual step of a reassignment.
+    pub is_blocked: bool,
+}
+
+/// Reports each reason for which reassignments wait, once it has lasted for two queries.
+#[derive(Debug, Default)]
+pub struct ReassignmentWaits {
+    queried_at: Option<Instant>,
+    /// The number of consecutive queries that have returned each reason.
+    streaks: OrdMap<String, usize>,
+}
+
+impl ReassignmentWaits {
+    /// Returns the new reasons of the partitions that `is_selected` accepts, given their replicas.
+    /// Returns none if the request fails, or the controller does not give reasons.
+    pub async fn poll(
+        &mut self,
+        admin: &Admin,
+        is_selected: impl Fn(&TopicPartition, &[NodeId]) -> bool,
+    ) -> Vec<WaitReason> {
+        if self.queried_at.is_some_and(|at| at.elapsed() < QUERY_INTERVAL) {
+            return Vec::new();
+        }
+        let response = query(admin).await;
+        self.queried_at = Some(Instant::now());
+        let mut waiting: OrdMap<String, (TopicPartition, bool, usize)> = OrdMap::new();
+        for topic in &response.topics {
+            for it in topic.partitions.iter().filter(|it| !it.wait_reason.is_empty()) {
+                let id = TopicPartition::new(topic.name.clone(), it.partition_index);
+                if is_selected(&id, &it.replicas) {
+                    let entry = waiting.entry(it.wait_reason.to_string());
+                    entry.and_modify(|(.., more)| *more += 1).or_insert((id, it.is_blocked, 0));
+                }
+            }
+        }
+        let (earlier, mut news) = (std::mem::take(&mut self.streaks), Vec::new());
+        for (reason, (first, is_blocked, more)) in waiting {
+            let streak = earlier.get(&reason).map_or(1, |streak| streak + 1);
+            if streak == 2 {
+                let line = match more {
+                    0 => format!("{first} waits: {reason}"),
+                    _ => format!("{first} and {more} more wait: {reason}"),
+                };
+                news.push(WaitReason { line, is_blocked });
+            }
+            self.streaks.insert(reason, streak);
+        }
+        news
+    }
+}
+
+/// The brokers that should get a new replica only if no other can take it, as far as is known.
+pub(super) async fn avoided_brokers(admin: &Admin) -> Vec<NodeId> {
+    query(admin).await.avoided_brokers
+}
+
+/// Verdicts only advise, so a failure gives an empty response.
+async fn query(admin: &Admin) -> ListPartitionReassignmentsResponse {
+    let request =
+        ListPartitionReassignmentsRequest { include_verdicts: true, ..Default::default() };
+    let response = timeout(RESPONSE_TIMEOUT, admin.client().ask_any(&request)).await;
+    response.ok().and_then(Result::ok).unwrap_or_default()
+}
