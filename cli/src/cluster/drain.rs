@@ -261,7 +261,7 @@ impl MigrationObserver for ProgressReporter<'_> {
         if self.out.is_some() {
             self.notify(line);
         } else {
-            print_failure(line);
+            print_failure(printable(line.to_owned()));
         }
     }
 

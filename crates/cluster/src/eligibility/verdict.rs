@@ -68,7 +68,9 @@ pub fn judge(conditions: ConditionSet, duty: Duty) -> Verdict {
         Duty::ReceiveMove => const { Rule::unfit(&[Held, Drained, Cordoned]) },
         Duty::CatchUp => const { Rule::unfit(&[CopyPaused, Full, Hung]) },
         Duty::Replace => {
-            const { Rule::unfit(&[Unreported, Unsynced, Unscanned, Unconfirmed, Incomplete, Damaged]) }
+            const RULE: Rule =
+                Rule::unfit(&[Unreported, Unsynced, Unscanned, Unconfirmed, Incomplete, Damaged]);
+            RULE
         }
     };
     match conditions.worst_among(rule.unfit) {

@@ -48,7 +48,7 @@ impl ReplicaManager {
                 self.scan_due.notify_waiters();
             }
             let unscanned = (*scan == ScanState::Due).then_some(ReplicaCondition::Unscanned);
-            let paused = || self.is_waiting_for_space(*key).then_some(ReplicaCondition::CopyPaused);
+            let paused = || self.is_copy_paused(*key).then_some(ReplicaCondition::CopyPaused);
             let condition = self.obstacle_to_removal(*key, partition).max(unscanned);
             if let Some(condition) = condition.or_else(paused) {
                 awaited.insert(*key, condition);
