@@ -2,14 +2,25 @@
 
 use std::sync::Arc;
 
+use milena_runtime::jobs::JobBoard;
+use milena_runtime::metadata::MetadataCache;
 use milena_runtime::system::named_task::TaskBoard;
+use milena_runtime::telemetry::metrics::Metrics;
 
 use super::clients::ClientRegistry;
 use super::flight_recorder::FlightRecorder;
 
-#[derive(Default)]
 pub struct Diagnostics {
     pub clients: ClientRegistry,
     pub requests: Arc<FlightRecorder>,
-    pub tasks: TaskBoard,
+    pub tasks: Arc<TaskBoard>,
+    pub jobs: Arc<JobBoard>,
+}
+
+impl Diagnostics {
+    pub fn new(metadata: &Arc<MetadataCache>, metrics: &Metrics) -> Self {
+        let tasks = Arc::new(TaskBoard::default());
+        let jobs = Arc::new(JobBoard::new(tasks.clone(), metadata.clone(), metrics.clone()));
+        Self { clients: ClientRegistry::default(), requests: Arc::default(), tasks, jobs }
+    }
 }

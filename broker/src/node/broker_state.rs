@@ -105,6 +105,7 @@ pub(super) fn new_broker(
     let balancer = Balancer::new(node_id, config, &metadata, &replicas, controller, &peers);
     let mirrors =
         Mirrors::new(node_id, &link.cluster_id, config, &metadata, &replicas, &share.states);
+    let diagnostics = Diagnostics::new(&metadata, &metrics);
     Broker::new(Subsystems {
         node_id,
         cluster_id: link.cluster_id.clone(),
@@ -130,7 +131,7 @@ pub(super) fn new_broker(
         },
         limits,
         tracer,
-        diagnostics: Diagnostics::default(),
+        diagnostics,
         metrics,
         balancer,
         mirrors,

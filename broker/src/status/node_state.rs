@@ -129,6 +129,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
             Arc::new(SpaceMetrics::of(broker)),
             Arc::new(LatencyMetrics::of(broker)),
             broker.config.otlp.logs.clone(),
+            broker.diagnostics.jobs.clone(),
         ],
         directory_moves: broker.replicas.moves().state(),
         certificates: certificates(&broker.config),

@@ -50,6 +50,10 @@ pub fn hide_in_client_details(view: &Visibility<'_>, client: &mut ClientDetails)
 
 /// Replaces the hidden names in a node's problems with placeholders.
 pub fn hide_in_problems(view: &mut Visibility<'_>, problems: &mut NodeObservations) {
+    for problem in &mut problems.problems {
+        problem.filter(&|topic| view.sees(AclResource::Topic(topic)));
+        problem.cause = view.redact(&problem.cause);
+    }
     hide_in_tier_problems(view, &mut problems.tier);
     hide_in_mirror_problems(view, &mut problems.mirrors);
     let (losses, offline) = (&mut problems.replica_losses, &mut problems.offline_storage);

@@ -28,6 +28,8 @@ pub struct MetadataCache {
     security_version: AtomicU64,
     /// The number of images that changed settings.
     configs_version: AtomicU64,
+    /// Wakes the tasks that wait for such an image.
+    configs_replaced: Notify,
     /// When each registered broker was last seen to become fenced.
     fenced_at: Mutex<OrdMap<NodeId, Instant>>,
 }
@@ -48,6 +50,7 @@ impl MetadataCache {
             unclean_elections: AtomicU64::new(0),
             security_version: AtomicU64::new(0),
             configs_version: AtomicU64::new(0),
+            configs_replaced: Notify::new(),
             fenced_at: Mutex::default(),
         }
     }
@@ -85,7 +88,10 @@ impl MetadataCache {
         if changes.security {
             self.security_version.fetch_add(1, Ordering::Release);
         }
-        self.configs_version.fetch_add(u64::from(!changes.configs.is_empty()), Ordering::Release);
+        if !changes.configs.is_empty() {
+            self.configs_version.fetch_add(1, Ordering::Release);
+            self.configs_replaced.notify_waiters();
+        }
         self.replaced.notify_waiters();
         unclean
     }
@@ -111,6 +117,18 @@ impl MetadataCache {
     /// A number that changes after any resource's settings have.
     pub fn configs_version(&self) -> u64 {
         self.configs_version.load(Ordering::Acquire)
+    }
+
+    /// Waits until [`Self::configs_version`] differs from `seen`, and returns it.
+    pub async fn configs_changed(&self, seen: u64) -> u64 {
+        loop {
+            let replaced = self.configs_replaced.notified();
+            let version = self.configs_version();
+            if version != seen {
+                return version;
+            }
+            replaced.await;
+        }
     }
 
     /// Waits for the next image.

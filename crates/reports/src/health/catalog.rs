@@ -148,6 +148,30 @@ pub(super) const HUNG_NODES: FindingKind = FindingKind {
     command: Some("milena debug"),
 };
 
+pub(super) const FAILING_JOBS: FindingKind = FindingKind {
+    id: "failing background jobs",
+    one: "1 background job is failing",
+    many: "background jobs are failing",
+    advice: "The node keeps retrying, so fix the cause. \"Background jobs\" in \
+             docs/operate/monitoring.md says what is at risk until then.",
+    command: None,
+};
+
+pub(super) const FAILING_AUXILIARY_JOBS: FindingKind = FindingKind {
+    id: "failing auxiliary jobs",
+    one: "1 auxiliary job is failing",
+    many: "auxiliary jobs are failing",
+    ..FAILING_JOBS
+};
+
+pub(super) const OTHER_PROBLEMS: FindingKind = FindingKind {
+    id: "other problems",
+    one: "1 problem is of a kind that only a later release knows",
+    many: "problems are of kinds that only a later release knows",
+    advice: "For advice, repeat the check with the release of the node that reports it.",
+    command: None,
+};
+
 pub(super) const REGISTRY_FAILURES: FindingKind = FindingKind {
     id: "failures of the schema registry",
     one: "1 problem keeps the schema registry from working",

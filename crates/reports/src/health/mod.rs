@@ -22,6 +22,7 @@ mod observations;
 mod offline_storage;
 mod partition;
 mod partition_check;
+mod problem;
 mod quorum;
 mod replica_losses;
 mod report;
@@ -45,6 +46,7 @@ pub use observations::{
 };
 pub use offline_storage::OfflineStorage;
 pub use partition::{PartitionHealth, PartitionState};
+pub use problem::{Problem, ProblemKind, ProblemResource};
 pub use quorum::LAGGING_VOTER_AFTER;
 pub use replica_losses::ReplicaLosses;
 pub use report::{

@@ -17,6 +17,7 @@ use super::finding::{AffectedItems, Finding};
 use super::mirror_check::MirrorCheck;
 use super::observations::{HeldLetters, NodeObservations, SlowFollower};
 use super::offline_storage::OfflineStorageCheck;
+use super::problem::ProblemCheck;
 use super::replica_losses::ClusterLosses;
 use super::report::{BrokerReport, DirectoryReport};
 use super::tier_check::TierCheck;
@@ -60,6 +61,7 @@ pub(super) struct NodeCheck {
     losses: ClusterLosses,
     tier: TierCheck,
     mirrors: MirrorCheck,
+    problems: ProblemCheck,
     hung: Vec<String>,
     joining_voters: Vec<String>,
     zookeeper_outages: Vec<String>,
@@ -107,6 +109,7 @@ impl NodeCheck {
         self.check_consumers(observed, may_see);
         self.check_queues(observed, may_see);
         self.mirrors.add(&observed.mirrors, &|topic| may_see(ObservedName::Topic(topic)));
+        self.problems.add(node, &observed.problems, &|topic| may_see(ObservedName::Topic(topic)));
         let transactions = report.long_transactions.iter();
         let visible = transactions.filter(|id| may_see(ObservedName::TransactionalId(id)));
         self.long_transactions.extend(visible.cloned());
@@ -277,6 +280,7 @@ impl NodeCheck {
             faults: self.faults,
         };
         findings.warnings.extend(mirrors.warnings);
+        self.problems.append_to(&mut findings.failures, &mut findings.warnings);
         findings
     }
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::damage::DamageReport;
 use super::mirror_problems::MirrorProblems;
 use super::offline_storage::OfflineStorage;
+use super::problem::Problem;
 use super::replica_losses::ReplicaLosses;
 use crate::balance::BalanceAdvice;
 use crate::format::counts::counted;
@@ -18,6 +19,9 @@ use crate::tier::TierProblems;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeObservations {
+    /// Lasting failures in their common form. A new kind of failure belongs here.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<Problem>,
     /// Groups that keep rebalancing, with the number of rebalances in the last few minutes.
     pub restless_groups: OrdMap<String, i32>,
     /// Partitions whose `read_committed` consumers are blocked by an open transaction, with the

@@ -11,6 +11,7 @@ pub mod metrics;
 pub mod names;
 pub mod observations;
 pub mod otlp;
+pub mod problems;
 pub mod process;
 pub mod scrape;
 pub mod stages;

@@ -10,6 +10,7 @@ use super::backup::BackupBoard;
 use super::client_metrics::ClientMetrics;
 use super::damage::DamageBoard;
 use super::history::History;
+use super::problems::ProblemBoard;
 use super::stalls::StallBoard;
 use super::topic_rates::TopicRates;
 use crate::system::clock::WallClock;
@@ -26,6 +27,8 @@ pub struct Observed {
     pub rates: TopicRates,
     /// The current and recent stalls.
     pub stalls: StallBoard,
+    /// The lasting failures of background jobs and of other sources.
+    pub problems: ProblemBoard,
     pub damage: DamageBoard,
     pub clients: ClientMetrics,
     /// Failures to keep the cluster's own state in the bucket.
@@ -45,6 +48,7 @@ impl Observed {
         let ca_warnings = self.ca_warnings.lock().clone();
         NodeObservations {
             ca_warnings,
+            problems: self.problems.current(),
             damaged_ranges: self.damage.reports(),
             is_joining_voters: self.is_joining_voters.load(Ordering::Relaxed),
             set_aside: self.set_aside.lock().iter().take(MAX_SET_ASIDE).cloned().collect(),

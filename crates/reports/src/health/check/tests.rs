@@ -318,6 +318,35 @@ fn observations_are_warnings_without_hidden_names() {
     assert_eq!(warnings, expected);
 }
 
+/// A cluster whose second node reports one problem, with its kind as it is sent.
+fn with_problem(kind: &str) -> Cluster {
+    let problem = serde_json::json!({
+        "kind": kind,
+        "source": "retention",
+        "resource": { "topic": "orders", "partition": 0 },
+        "cause": "no space",
+    });
+    let problems = vec![serde_json::from_value(problem).unwrap()];
+    let report = observing(NodeObservations { problems, ..Default::default() });
+    Cluster::healthy().with_report(2, report)
+}
+
+#[test]
+fn a_problem_of_a_hidden_topic_is_reported_without_details() {
+    let cluster = with_problem("failing_job");
+    let check = cluster.check(None, &[]);
+    let diagnosis = check.diagnose_for(cluster.quorum.as_ref(), &|_| false, &mut str::to_owned);
+    let expected = "failing background jobs: retention on node 2: it affects a hidden topic";
+    assert_eq!(findings(&diagnosis), [expected]);
+}
+
+#[test]
+fn a_problem_of_an_unknown_kind_is_not_healthy() {
+    let diagnosis = with_problem("of_a_later_release").diagnose(&[]);
+    let expected = "other problems: retention on node 2, for orders-0: no space";
+    assert_eq!(findings(&diagnosis), [expected]);
+}
+
 #[test]
 fn a_lasting_stall_is_a_problem() {
     let diagnose = |stall: Duration| {

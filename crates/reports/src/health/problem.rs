@@ -1,0 +1,101 @@
+//! A lasting failure on a node, in one form for all its sources.
+//!
+//! A new kind needs only a variant of [`ProblemKind`] and its entry in the catalog.
+
+use std::fmt;
+
+use milena_base::collections::OrdMap;
+use milena_protocol::ids::NodeId;
+use serde::{Deserialize, Serialize};
+
+use super::catalog::{FAILING_AUXILIARY_JOBS, FAILING_JOBS, FindingKind, OTHER_PROBLEMS};
+use super::finding::Finding;
+
+/// The finding under which a problem is listed. The names are sent between releases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ProblemKind {
+    /// Background work on which records, clients or security depend.
+    FailingJob,
+    /// Other background work. This is only a warning.
+    FailingAuxiliaryJob,
+    /// A kind of a later release.
+    #[serde(other)]
+    Other,
+}
+
+impl ProblemKind {
+    fn finding(self) -> &'static FindingKind {
+        match self {
+            Self::FailingJob => &FAILING_JOBS,
+            Self::FailingAuxiliaryJob => &FAILING_AUXILIARY_JOBS,
+            Self::Other => &OTHER_PROBLEMS,
+        }
+    }
+
+    fn is_warning(self) -> bool {
+        self == Self::FailingAuxiliaryJob
+    }
+}
+
+/// The topic or partition that a problem affects.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ProblemResource {
+    pub topic: String,
+    pub partition: Option<i32>,
+}
+
+impl fmt::Display for ProblemResource {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.partition {
+            Some(partition) => write!(formatter, "{}-{partition}", self.topic),
+            None => write!(formatter, "topic {}", self.topic),
+        }
+    }
+}
+
+/// A lasting failure on a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problem {
+    pub kind: ProblemKind,
+    /// What fails, such as `retention`.
+    pub source: String,
+    /// `None` if it affects the node as a whole, or is hidden.
+    pub resource: Option<ProblemResource>,
+    /// The latest error. It names no group, transactional id or user.
+    pub cause: String,
+}
+
+impl Problem {
+    /// Removes the resource and the cause, unless the caller may describe the topic. The problem
+    /// stays, so that every caller gets the same verdict.
+    pub fn filter(&mut self, may_see_topic: &dyn Fn(&str) -> bool) {
+        if self.resource.take_if(|resource| !may_see_topic(&resource.topic)).is_some() {
+            self.cause = "it affects a hidden topic".to_owned();
+        }
+    }
+}
+
+/// The descriptions of the problems of all nodes.
+#[derive(Debug, Default)]
+pub(super) struct ProblemCheck(OrdMap<ProblemKind, Vec<String>>);
+
+impl ProblemCheck {
+    pub fn add(&mut self, node: NodeId, problems: &[Problem], may_see: &dyn Fn(&str) -> bool) {
+        for mut problem in problems.iter().cloned() {
+            problem.filter(may_see);
+            let Problem { kind, source, resource, cause } = problem;
+            let resource = resource.map(|it| format!(", for {it}")).unwrap_or_default();
+            let description = format!("{source} on node {node}{resource}: {cause}");
+            self.0.entry(kind).or_default().push(description);
+        }
+    }
+
+    /// Appends one finding for each kind that has occurred.
+    pub fn append_to(self, failures: &mut Vec<Finding>, warnings: &mut Vec<Finding>) {
+        for (kind, descriptions) in self.0 {
+            let findings = if kind.is_warning() { &mut *warnings } else { &mut *failures };
+            findings.push(Finding::new(kind.finding(), descriptions));
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! The loop that runs every job, and the metrics of the jobs.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::Duration;
+
+use milena_base::backoff::Backoff;
+use milena_base::collections::OrdMap;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+use super::job::{Job, JobError, JobSpec};
+use crate::metadata::MetadataCache;
+use crate::system::clock::WallClock;
+use crate::system::named_task::TaskBoard;
+use crate::system::tasks;
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::problems::{Failure, ProblemSource};
+use crate::telemetry::scrape::page::{FeatureMetrics, MetricsPage};
+
+/// The bounds of the pause after a failed step, unless the job's own pause is shorter.
+const FIRST_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
+
+/// The jobs of a node.
+#[derive(Debug)]
+pub struct JobBoard {
+    tasks: Arc<TaskBoard>,
+    metadata: Arc<MetadataCache>,
+    metrics: Metrics,
+    jobs: Mutex<Vec<Arc<JobState>>>,
+}
+
+#[derive(Debug)]
+struct JobState {
+    spec: JobSpec,
+    problems: Arc<ProblemSource>,
+    /// In milliseconds since the Unix epoch; 0 before the first success.
+    succeeded_at: AtomicI64,
+    has_failed: AtomicBool,
+    has_injected_failure: AtomicBool,
+    injection_changed: Notify,
+}
+
+impl JobBoard {
+    /// A board whose jobs are listed in `tasks`, and whose problems are observed in `metrics`.
+    pub fn new(tasks: Arc<TaskBoard>, metadata: Arc<MetadataCache>, metrics: Metrics) -> Self {
+        Self { tasks, metadata, metrics, jobs: Mutex::default() }
+    }
+
+    /// Runs a job on its own task, until the runtime shuts down.
+    pub fn spawn(&self, spec: JobSpec, job: Box<dyn Job>) {
+        let state = Arc::new(JobState {
+            spec,
+            problems: self.metrics.observed.problems.source(spec.kind, spec.name),
+            succeeded_at: AtomicI64::new(0),
+            has_failed: AtomicBool::new(false),
+            has_injected_failure: AtomicBool::new(false),
+            injection_changed: Notify::new(),
+        });
+        self.jobs.lock().push(Arc::clone(&state));
+        let running = RunningJob {
+            job,
+            state,
+            metadata: Arc::clone(&self.metadata),
+            configs_version: self.metadata.configs_version(),
+            backoff: Backoff::new(FIRST_BACKOFF, MAX_BACKOFF),
+        };
+        self.tasks.spawn(spec.name, running.run());
+    }
+
+    /// All jobs, in the order in which they began.
+    pub fn specs(&self) -> Vec<JobSpec> {
+        self.jobs.lock().iter().map(|job| job.spec).collect()
+    }
+
+    /// For tests: makes the steps of the jobs with this name fail, or work again, and wakes them.
+    pub fn inject_failure(&self, name: &str, fails: bool) {
+        for job in self.jobs.lock().iter().filter(|job| job.spec.name == name) {
+            job.has_injected_failure.store(fails, Ordering::Release);
+            job.injection_changed.notify_one();
+        }
+    }
+}
+
+impl FeatureMetrics for JobBoard {
+    fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
+        // Of the jobs that share a name, the worst counts.
+        let mut by_name: OrdMap<&str, (i64, bool)> = OrdMap::new();
+        for job in self.jobs.lock().iter() {
+            let worst = by_name.entry(job.spec.name).or_insert((i64::MAX, false));
+            worst.0 = worst.0.min(job.succeeded_at.load(Ordering::Relaxed));
+            worst.1 |= job.has_failed.load(Ordering::Relaxed);
+        }
+        // Prometheus reserves the label `job`.
+        let times = by_name.iter().map(|(name, (at, _))| ([("name", *name)], *at / 1_000));
+        let help = "Unix time at which a background job last succeeded, or 0 if it has not yet";
+        page.rows("milena_job_last_success_seconds", help, times)?;
+        let failing = by_name.iter().map(|(name, it)| ([("name", *name)], i64::from(it.1)));
+        let help = "1 if the last run of a background job has failed, 0 otherwise";
+        page.rows("milena_job_failing", help, failing)
+    }
+}
+
+struct RunningJob {
+    job: Box<dyn Job>,
+    state: Arc<JobState>,
+    metadata: Arc<MetadataCache>,
+    /// The version of the settings that the job has seen.
+    configs_version: u64,
+    backoff: Backoff,
+}
+
+impl RunningJob {
+    async fn run(mut self) {
+        if self.state.spec.is_delayed {
+            self.wait(None).await;
+        }
+        loop {
+            let retry_after = self.step().await;
+            self.wait(retry_after).await;
+        }
+    }
+
+    /// Runs a step and records its result. Returns the backoff if it is to be retried.
+    async fn step(&mut self) -> Option<Duration> {
+        self.configs_version = self.metadata.configs_version();
+        let result = if self.state.has_injected_failure.load(Ordering::Acquire) {
+            Err(JobError::from(Failure::new(&"an injected failure").permanent()))
+        } else {
+            self.job.step().await
+        };
+        self.state.has_failed.store(result.is_err(), Ordering::Relaxed);
+        if let Err(JobError(failures)) = result {
+            self.state.problems.report(failures);
+            return self.state.spec.has_retries.then(|| self.backoff.next_delay());
+        }
+        self.state.succeeded_at.store(WallClock.now().0, Ordering::Relaxed);
+        self.state.problems.report(Vec::new());
+        self.backoff.reset();
+        None
+    }
+
+    /// Waits until the next step is due.
+    async fn wait(&mut self, mut retry_after: Option<Duration>) {
+        let began_at = Instant::now();
+        loop {
+            let pause = match (self.job.pause(), retry_after) {
+                (Some(pause), Some(retry)) if !pause.is_zero() => Some(pause.min(retry)),
+                (pause, retry) => retry.or(pause),
+            };
+            let paused = async {
+                match pause {
+                    Some(pause) if pause.is_zero() => tasks::yield_now().await,
+                    Some(pause) => sleep(pause.saturating_sub(began_at.elapsed())).await,
+                    None => std::future::pending().await,
+                }
+            };
+            self.configs_version = tokio::select! {
+                biased;
+                () = self.job.woken() => break,
+                () = self.state.injection_changed.notified() => break,
+                () = paused => return,
+                version = self.metadata.configs_changed(self.configs_version) => version,
+            };
+            // The change may have fixed the failure.
+            retry_after = retry_after.and(Some(FIRST_BACKOFF));
+        }
+        self.backoff.reset();
+    }
+}
