@@ -13,6 +13,7 @@ use milena_protocol::partition::TopicIdPartition;
 use milena_replication::replicas::maintenance::MaintenanceContext;
 use milena_replication::replicas::maintenance::scrubber::{scrub_log, throttle};
 use milena_reports::health::DamageReport;
+use milena_runtime::jobs::{Failure, JobError};
 use milena_runtime::system::blocking;
 use milena_storage::{DamagedRange, verify_snapshot};
 use tokio::time::sleep;
@@ -25,23 +26,28 @@ const METADATA_ATTEMPTS: usize = 10;
 const METADATA_PAUSE: Duration = Duration::from_secs(1);
 
 /// Verifies the metadata log and its snapshots, and requests their replacement if they are damaged.
-pub async fn scrub_metadata(context: Arc<MaintenanceContext>, controller: ControllerHandle) {
-    let Some(log) = controller.metadata_log() else { return };
+pub async fn scrub_metadata(
+    context: Arc<MaintenanceContext>,
+    controller: ControllerHandle,
+) -> Result<(), JobError> {
+    let Some(log) = controller.metadata_log() else { return Ok(()) };
     let (board, key) = (
         &context.metrics.observed.damage,
         TopicIdPartition::new(Uuid::METADATA_TOPIC, PartitionIndex(0)),
     );
+    let mut failure = None;
     for attempt in 0..METADATA_ATTEMPTS {
-        let mut damage = scrub_log(&context, log).await.unwrap_or_default();
+        let scrubbed = scrub_log(&context, log).await;
+        failure = scrubbed.as_ref().err().map(|error| format!("the metadata log: {error}"));
+        let mut damage = scrubbed.unwrap_or_default();
         damage.retain(|range| range.offsets.end > log.offsets().log_start_offset);
         let directory = context.config.metadata_location.join(metadata_log::DIRECTORY);
-        match blocking::spawn(move || verify_snapshots(&directory)).await {
-            Ok(Ok((bytes, mut found))) => {
+        match blocking::spawn(move || verify_snapshots(&directory)).await? {
+            Ok((bytes, mut found)) => {
                 damage.append(&mut found);
                 throttle(&context, bytes).await;
             }
-            Ok(Err(error)) => warn!(%error, "cannot scrub the metadata snapshots"),
-            Err(_) => return,
+            Err(error) => failure = Some(format!("the metadata snapshots: {error}")),
         }
         let report = |range: &DamagedRange| DamageReport {
             topic: metadata_log::TOPIC.to_owned(),
@@ -55,7 +61,7 @@ pub async fn scrub_metadata(context: Arc<MaintenanceContext>, controller: Contro
             warn!("a new snapshot has replaced the damaged metadata");
         }
         board.publish(key, damage.iter().map(report).collect());
-        let Some(DamagedRange { path, bytes, kind, .. }) = damage.first() else { return };
+        let Some(DamagedRange { path, bytes, kind, .. }) = damage.first() else { break };
         if attempt == 0 {
             let (path, position) = (path.display(), bytes.start);
             error!(%path, position, cause = %kind, "metadata is damaged on this disk");
@@ -63,6 +69,7 @@ pub async fn scrub_metadata(context: Arc<MaintenanceContext>, controller: Contro
         controller.replace_damaged_metadata();
         sleep(METADATA_PAUSE).await;
     }
+    failure.map_or(Ok(()), |cause| Err(Failure::new(&cause).into()))
 }
 
 /// Verifies the snapshots in a directory and returns their size and damaged ranges. The ranges have

@@ -365,13 +365,13 @@ fn start_background_tasks(
     logs: &Arc<MaintenanceContext>,
     deleted_topics: UnboundedReceiver<Vec<Text>>,
 ) {
-    let tasks = &broker.diagnostics.tasks;
+    let (tasks, jobs) = (&broker.diagnostics.tasks, &broker.diagnostics.jobs);
     tasks.spawn("reachability", reachability::check_other_brokers(broker.clone()));
     tasks.spawn("disk monitor", degraded_disks::watch_disks(broker.clone()));
     tasks::spawn(degraded_disks::redirect_clients(broker.clone()));
     tasks::spawn(degraded_disks::exclude_held_followers(broker.clone()));
     tasks::spawn(orphaned_tokens::expire_orphaned_tokens(broker.clone()));
-    maintenance::spawn_tasks(logs, tasks);
+    maintenance::spawn_tasks(logs, tasks, jobs);
     let peers = broker.peers.questions.apart();
     tasks.spawn(
         "tiering",
@@ -400,8 +400,8 @@ fn start_failure_detection(broker: &Broker) {
 /// Starts the tasks with which a node checks itself: the scrubber and the stall watch.
 fn start_self_checks(broker: &Broker, logs: Arc<MaintenanceContext>) {
     let (context, controller) = (logs.clone(), broker.controllers.local.clone());
-    let metadata_pass = move || scrub_metadata(context.clone(), controller.clone());
-    broker.diagnostics.tasks.spawn("scrubber", scrubber::scrub_logs(logs, metadata_pass));
+    let metadata_pass = move || scrub_metadata(context.clone(), controller.clone()).boxed();
+    scrubber::spawn_jobs(&logs, Box::new(metadata_pass), &broker.diagnostics.jobs);
     stall_watch::start(WatchedNode {
         controller: broker.controllers.local.clone(),
         replicas: broker.replicas.clone(),

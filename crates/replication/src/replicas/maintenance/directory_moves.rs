@@ -10,7 +10,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_cluster::configs::broker_keys;
+use milena_reports::health::ProblemKind;
 use milena_runtime::system::blocking;
+use milena_runtime::telemetry::problems::Failure;
 use milena_storage::{IoThrottle, MoveError, ReadError, StorageError};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -68,16 +70,18 @@ impl RunningMove {
             %partition, to = %path, "moving a replica to another log directory"
         );
         let began = Instant::now();
-        let (mut attempts, mut is_announced, mut is_waiting) = (1, false, false);
+        let (mut attempts, mut is_announced) = (1, false);
+        let board = &self.context.metrics.observed.problems;
+        let problems = board.source(ProblemKind::FailingAuxiliaryJob, "log directory move");
         while let Ok(false) = self.blocking(|moving| Ok(moving.has_ended())).await {
             let next = match self.step(&mut is_announced).await {
-                Ok(next) => next,
+                Ok(next) => {
+                    problems.report(Vec::new());
+                    next
+                }
                 Err(error) if error.is_transient() => {
-                    if !std::mem::replace(&mut is_waiting, true) {
-                        warn!(
-                            %partition, %error, "a log directory move is paused"
-                        );
-                    }
+                    let (topic, index) = (partition.topic(), partition.index());
+                    problems.report(vec![Failure::of_partition(topic, index, &error)]);
                     NextStep::After(RETRY_INTERVAL)
                 }
                 // The partition was deleted, which is logged elsewhere.

@@ -1,16 +1,17 @@
-//! Compacts logs in the background. Each of `log.cleaner.threads` takes the dirtiest log, compacts
-//! it, and takes the next one.
+//! Compacts logs in the background. Whenever one of `log.cleaner.threads` is free, it gets the
+//! dirtiest log.
 //!
 //! `milena_storage` decides which logs are due and how far they may be compacted. The threads share
 //! memory and IO: `log.cleaner.dedupe.buffer.size` and `log.cleaner.io.buffer.size` are divided
 //! among them, `log.cleaner.io.max.bytes.per.second` limits their sum. All settings but
 //! `log.cleaner.enable` can be changed while the broker runs.
 //!
-//! A thread leaves a job behind if its disk hangs, and continues with the other directories.
+//! A thread leaves a pass behind if its disk hangs, and continues with the other directories.
 //!
 //! Before each pass the other replicas are queried, so that it keeps the tombstones and transaction
 //! markers that they lack (`milena_cluster::replica::tombstones`).
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,6 +20,8 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::replica::tombstones::{self, ReplicatedEnd, SafeTombstoneRules};
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::partition::TopicIdPartition;
+use milena_runtime::jobs::{Failure, Job, JobBoard, JobError, JobSpec, Step, Wake};
+use milena_runtime::system::tasks;
 use milena_runtime::telemetry::names::PartitionName;
 use milena_storage::{
     BackgroundPacer, CompactError, CompactionBudget, CompactionHandle, CompactionStats, IoThrottle,
@@ -45,8 +48,6 @@ struct LogCleaner {
     logs: Mutex<CleanerState>,
     brokers: BrokerConnectionPool,
     hung: HungDirectories,
-    /// Held while a thread selects its next log.
-    selecting: tokio::sync::Mutex<()>,
 }
 
 /// A log that no thread compacts.
@@ -61,10 +62,12 @@ struct AssessedLog {
 struct CleanerState {
     /// Logs that are being compacted.
     taken: OrdSet<TopicIdPartition>,
-    /// The logs whose other replicas have not confirmed a sync. They wait until no other is due.
+    /// The logs whose last attempt has failed. They wait until no other is due.
     postponed: OrdSet<TopicIdPartition>,
     /// Logs that cannot be compacted. They are not retried until a repair or a restart.
     uncleanable: OrdSet<TopicIdPartition>,
+    /// Why the last attempt has failed, for each log that still needs a pass.
+    failures: OrdMap<TopicIdPartition, Failure>,
     /// The expired tombstones and markers that the latest pass of a log kept, if any.
     retained: OrdMap<TopicIdPartition, u64>,
     /// Logs whose retained tombstones were logged.
@@ -102,8 +105,8 @@ impl CleanerConfig {
     }
 }
 
-/// Runs the configured number of cleaner threads until the runtime shuts down.
-pub async fn compact(context: Arc<MaintenanceContext>) {
+/// Starts compaction, unless it is disabled.
+pub(super) fn spawn_job(context: &Arc<MaintenanceContext>, jobs: &JobBoard) {
     if !context.config.get(broker_keys::LOG_CLEANER_ENABLE) {
         return;
     }
@@ -114,73 +117,108 @@ pub async fn compact(context: Arc<MaintenanceContext>) {
         logs: Mutex::default(),
         brokers: BrokerConnectionPool::new(connector),
         hung: HungDirectories::default(),
-        selecting: tokio::sync::Mutex::default(),
     });
-    let mut threads = JoinSet::new();
-    loop {
-        let settings = CleanerConfig::now(&context);
-        while threads.len() < settings.threads {
-            threads.spawn(run_cleaner_thread(context.clone(), cleaner.clone(), threads.len()));
-        }
-        tokio::time::sleep(settings.backoff).await;
-        while let Some(ended) = threads.try_join_next() {
-            if let Err(error) = ended {
-                error!(
-                    %error, "compaction has stopped until the node restarts"
-                );
-                return;
-            }
-        }
-    }
+    let job = Compaction {
+        context: context.clone(),
+        cleaner,
+        passes: JoinSet::new(),
+        resumed_at: tokio::time::Instant::now(),
+    };
+    // A pass that fails for lack of space must not keep filling the disk.
+    jobs.spawn(JobSpec::essential("compaction").without_retries(), Box::new(job));
 }
 
-/// Runs one cleaner thread, which exits when the configured number is reduced.
-async fn run_cleaner_thread(
+struct Compaction {
     context: Arc<MaintenanceContext>,
     cleaner: Arc<LogCleaner>,
-    number: usize,
-) {
-    loop {
-        let settings = CleanerConfig::now(&context);
-        if number >= settings.threads {
-            return;
-        }
-        match compact_dirtiest(&context, &cleaner, settings).await {
-            Ok(true) => {}
-            Ok(false) => tokio::time::sleep(settings.backoff).await,
-            Err(error) => {
-                error!(
-                    %error, "compaction has stopped until the node restarts"
-                );
-                return;
+    /// One for each busy thread, with the result of [`compact_log`].
+    passes: JoinSet<bool>,
+    /// When the postponed logs last became eligible again.
+    resumed_at: tokio::time::Instant,
+}
+
+impl Job for Compaction {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(self.start_passes())
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        Some(CleanerConfig::now(&self.context).backoff)
+    }
+
+    fn woken(&mut self) -> Wake<'_> {
+        Box::pin(async move {
+            while let Some(ended) = self.passes.join_next().await {
+                if ended.unwrap_or(false) {
+                    return;
+                }
             }
-        }
+            std::future::pending().await
+        })
     }
 }
 
-/// Compacts the dirtiest log. Returns whether to continue with the next one at once.
-async fn compact_dirtiest(
-    context: &Arc<MaintenanceContext>,
-    cleaner: &Arc<LogCleaner>,
+impl Compaction {
+    /// Gives each free thread a log. Fails while any log cannot be compacted.
+    async fn start_passes(&mut self) -> Result<(), JobError> {
+        let settings = CleanerConfig::now(&self.context);
+        while self.passes.len() < settings.threads {
+            let Some(log) = self.cleaner.take(&self.context).await? else {
+                // Otherwise, two failing passes would restart each other without a pause.
+                if self.passes.is_empty() || self.resumed_at.elapsed() >= settings.backoff {
+                    self.resumed_at = tokio::time::Instant::now();
+                    self.cleaner.logs.lock().postponed.clear();
+                }
+                break;
+            };
+            let pass = compact_log(self.context.clone(), self.cleaner.clone(), settings, log);
+            tasks::spawn_in(&mut self.passes, pass);
+        }
+        JobError::check(self.failures())
+    }
+
+    fn failures(&self) -> Vec<Failure> {
+        let (replicas, damage) = (&self.context.replicas, &self.context.metrics.observed.damage);
+        let mut logs = self.cleaner.logs.lock();
+        // Damage has its own finding.
+        logs.failures.retain(|key, _| {
+            replicas.find(*key).is_some_and(|it| it.is_compacted())
+                && damage.reports_of(*key).is_empty()
+        });
+        logs.failures.values().cloned().collect()
+    }
+}
+
+/// Compacts a log that was taken. Returns whether to continue with the next one at once.
+async fn compact_log(
+    context: Arc<MaintenanceContext>,
+    cleaner: Arc<LogCleaner>,
     settings: CleanerConfig,
-) -> Result<bool, JoinError> {
-    let Some(AssessedLog { partition, compaction, .. }) = cleaner.take(context).await? else {
-        return Ok(false);
-    };
+    log: AssessedLog,
+) -> bool {
+    let AssessedLog { partition, compaction, .. } = log;
     let compaction = compaction.with_synced_end(partition.reader().offsets().high_watermark);
-    if let Err(error) = cleaner.sync_other_replicas(context, &partition).await {
-        debug!(%partition, error, "compaction is postponed");
+    if let Err(error) = cleaner.sync_other_replicas(&context, &partition).await {
+        let cause = format!("another replica does not confirm a sync: {error}");
         let mut logs = cleaner.logs.lock();
         logs.taken.remove(&partition.key());
-        logs.postponed.insert(partition.key());
-        return Ok(true);
+        logs.postpone(&compaction, &cause);
+        return true;
     }
-    let replicated = cleaner.query_replicated_end(context, &partition).await;
-    let (context, shared, pacer) = (context.clone(), cleaner.clone(), partition.reader().pacer());
+    let replicated = cleaner.query_replicated_end(&context, &partition).await;
+    let (shared, pacer) = (cleaner.clone(), partition.reader().pacer());
     let pass = cleaner.hung.run(partition.directory_id(), move |progress| {
         shared.run_pass(&context, &settings, compaction, &replicated, pacer, progress)
     });
-    Ok(pass.await?.unwrap_or(true))
+    match pass.await {
+        Ok(continues) => continues.unwrap_or(true),
+        // After a panic, the log stays taken.
+        Err(error) => {
+            let failure = Failure::of_partition(partition.topic(), partition.index(), &error);
+            cleaner.logs.lock().failures.insert(partition.key(), failure.permanent());
+            false
+        }
+    }
 }
 
 impl LogCleaner {
@@ -213,7 +251,7 @@ impl LogCleaner {
         tombstones::replicated_end::<SafeTombstoneRules>(&others)
     }
 
-    /// Compacts a log that was taken, and releases it. Returns whether it was compacted.
+    /// Compacts a log that was taken, and releases it. Returns whether to continue at once.
     fn run_pass(
         &self,
         context: &MaintenanceContext,
@@ -233,7 +271,10 @@ impl LogCleaner {
             progress.end_step(|| pacer.pause_at_least(rest));
             true
         });
-        let went_well = match result {
+        if result.is_ok() {
+            self.logs.lock().failures.remove(&key);
+        }
+        let continues = match result {
             Ok(Some(done)) => {
                 log_compaction(&compaction, &done, began.elapsed());
                 context.metrics.compacted(&done);
@@ -243,13 +284,13 @@ impl LogCleaner {
             Ok(None) => false,
             Err(error) => {
                 self.failed(key, &compaction, &error);
-                false
+                self.logs.lock().postponed.contains(&key)
             }
         };
         let mut logs = self.logs.lock();
         logs.taken.remove(&key);
         context.metrics.set_uncleanable(logs.uncleanable.len());
-        went_well
+        continues
     }
 
     /// Takes the dirtiest log that is due and that no other thread compacts.
@@ -257,7 +298,6 @@ impl LogCleaner {
         self: &Arc<Self>,
         context: &MaintenanceContext,
     ) -> Result<Option<AssessedLog>, JoinError> {
-        let _alone = self.selecting.lock().await;
         let repairs = context.metrics.observed.damage.changes();
         if std::mem::replace(&mut self.logs.lock().repairs, repairs) != repairs {
             self.logs.lock().uncleanable.clear();
@@ -287,10 +327,7 @@ impl LogCleaner {
         context.metrics.set_retained_expired(logs.retained.values().sum());
         context.metrics.set_uncleanable(logs.uncleanable.len());
         context.metrics.set_dirtiest(dirtiest_ratio);
-        match &dirtiest {
-            Some(log) => _ = logs.taken.insert(log.partition.key()),
-            None => logs.postponed.clear(),
-        }
+        logs.taken.extend(dirtiest.as_ref().map(|log| log.partition.key()));
         Ok(dirtiest)
     }
 
@@ -306,8 +343,11 @@ impl LogCleaner {
             return None;
         }
         let assessed = compaction.roll_if_overdue(now).and_then(|_| compaction.assess(now));
-        let assessment =
-            assessed.inspect_err(|error| self.failed(key, &compaction, error)).ok()??;
+        let assessment = assessed.inspect_err(|error| self.failed(key, &compaction, error)).ok()?;
+        if assessment.as_ref().is_none_or(|it| !it.is_due()) {
+            self.logs.lock().failures.remove(&key);
+        }
+        let assessment = assessment?;
         let (dirty_ratio, is_due) = (assessment.dirty_ratio(), assessment.is_due());
         Some(AssessedLog { partition, compaction, dirty_ratio, is_due })
     }
@@ -340,7 +380,14 @@ impl CleanerState {
         }
     }
 
-    /// Logs why a log was not compacted, and remembers logs that never can be.
+    /// Records a failure, and lets the other logs go first: this one stays the dirtiest.
+    fn postpone(&mut self, log: &CompactionHandle, cause: &dyn Display) {
+        let key = TopicIdPartition::new(log.topic_id(), log.partition());
+        self.postponed.insert(key);
+        self.failures.insert(key, Failure::of_partition(log.topic(), log.partition(), cause));
+    }
+
+    /// Records why a log was not compacted, and remembers logs that never can be.
     fn failed(
         &mut self,
         key: TopicIdPartition,
@@ -351,16 +398,16 @@ impl CleanerState {
         match error {
             CompactError::Damaged { .. } | CompactError::TooLarge { .. } => {
                 self.uncleanable.insert(key);
-                warn!(%partition, %error, "the log cannot be compacted");
+                self.postpone(compaction, error);
             }
             // An offline directory is logged once, not for each of its logs.
-            CompactError::Storage(StorageError::Deleted | StorageError::Offline { .. }) => {}
+            CompactError::Storage(StorageError::Deleted | StorageError::Offline { .. }) => {
+                self.failures.remove(&key);
+            }
             CompactError::Disturbed | CompactError::Stopped => {
                 debug!(%partition, %error, "compaction was interrupted");
             }
-            CompactError::Storage(_) => {
-                warn!(%partition, %error, "compaction failed");
-            }
+            CompactError::Storage(_) => self.postpone(compaction, error),
         }
     }
 }

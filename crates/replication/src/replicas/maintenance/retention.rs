@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
 use milena_protocol::ids::Uuid;
+use milena_runtime::jobs::{Failure, Job, JobBoard, JobError, JobSpec, Step, Wake};
 use milena_runtime::system::blocking;
 use milena_runtime::telemetry::names::TruncatedList;
 use milena_storage::{BackgroundPacer, LogDirectory, SpaceState, StorageError};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use super::context::MaintenanceContext;
 
@@ -19,35 +19,60 @@ const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
 /// The same on a low disk, and how often the others are checked, so that an idle node can sleep.
 const FREE_DISK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Applies retention to all logs every `log.retention.check.interval.ms`, until the runtime shuts
-/// down. Logs on a full disk are checked every second, so that deleted records and changed settings
-/// free space immediately. No directory waits for another.
-pub async fn enforce_retention(context: Arc<MaintenanceContext>) {
-    join_all(context.replicas.directories().iter().map(|it| enforce_in(&context, it))).await;
-}
-
-async fn enforce_in(context: &Arc<MaintenanceContext>, directory: &LogDirectory) {
-    let interval = context.config.get(broker_keys::LOG_RETENTION_CHECK_INTERVAL_MS);
-    let mut due_at = Instant::now() + interval;
-    loop {
-        let pause = if directory.is_full() { FULL_DISK_INTERVAL } else { FREE_DISK_INTERVAL };
-        tokio::time::sleep_until(due_at.min(Instant::now() + pause)).await;
-        if Instant::now() >= due_at {
-            due_at = Instant::now() + interval;
-        } else if directory.space().state == SpaceState::Fine {
-            continue;
-        }
-        let (context, id, pacer) = (context.clone(), directory.id(), directory.pacer());
-        if let Err(error) = blocking::spawn(move || apply_retention(&context, id, pacer)).await {
-            error!(%error, "retention has stopped until the node restarts");
-            return;
-        }
+/// Applies retention to all logs every `log.retention.check.interval.ms`. Logs on a full disk are
+/// checked every second, so that deleted records and changed settings free space immediately. No
+/// directory waits for another.
+pub(super) fn spawn_jobs(context: &Arc<MaintenanceContext>, jobs: &JobBoard) {
+    for directory in context.replicas.directories() {
+        let (context, directory) = (context.clone(), directory.clone());
+        let job = Retention { context, directory, space_checked_at: Instant::now() };
+        jobs.spawn(JobSpec::essential("retention").delayed(), Box::new(job));
     }
 }
 
-fn apply_retention(context: &MaintenanceContext, directory: Uuid, mut pacer: BackgroundPacer) {
+struct Retention {
+    context: Arc<MaintenanceContext>,
+    directory: Arc<LogDirectory>,
+    space_checked_at: Instant,
+}
+
+impl Job for Retention {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(async move {
+            let (context, directory) = (self.context.clone(), &self.directory);
+            let (id, pacer) = (directory.id(), directory.pacer());
+            let failures = blocking::spawn(move || apply_retention(&context, id, pacer)).await?;
+            self.space_checked_at = Instant::now();
+            JobError::check(failures)
+        })
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        Some(self.context.config.get(broker_keys::LOG_RETENTION_CHECK_INTERVAL_MS))
+    }
+
+    fn woken(&mut self) -> Wake<'_> {
+        Box::pin(async move {
+            loop {
+                let is_full = self.directory.is_full();
+                let pause = if is_full { FULL_DISK_INTERVAL } else { FREE_DISK_INTERVAL };
+                sleep_until(self.space_checked_at + pause).await;
+                self.space_checked_at = Instant::now();
+                if self.directory.space().state != SpaceState::Fine {
+                    return;
+                }
+            }
+        })
+    }
+}
+
+fn apply_retention(
+    context: &MaintenanceContext,
+    directory: Uuid,
+    mut pacer: BackgroundPacer,
+) -> Vec<Failure> {
     let now = context.clock.now();
-    let (mut segments, mut partitions) = (0, OrdSet::new());
+    let (mut segments, mut partitions, mut failures) = (0, OrdSet::new(), Vec::new());
     for partition in context.replicas.all() {
         if partition.directory_id() != directory {
             continue;
@@ -60,7 +85,9 @@ fn apply_retention(context: &MaintenanceContext, directory: Uuid, mut pacer: Bac
                 partitions.insert(partition.to_string());
             }
             Err(error) if error.is_offline() => {}
-            Err(error) => warn!(%partition, %error, "retention failed"),
+            Err(error) => {
+                failures.push(Failure::of_partition(partition.topic(), partition.index(), &error));
+            }
         }
     }
     if segments > 0 {
@@ -69,4 +96,5 @@ fn apply_retention(context: &MaintenanceContext, directory: Uuid, mut pacer: Bac
             segments, partitions = count, %which, "retention deleted segments"
         );
     }
+    failures
 }

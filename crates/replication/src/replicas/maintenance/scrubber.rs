@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use milena_base::backoff::Backoff;
 use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
-use milena_runtime::system::blocking;
+use milena_runtime::jobs::{Failure, Job, JobBoard, JobError, JobSpec, Step, Wake};
+use milena_runtime::system::{blocking, tasks};
 use milena_storage::{DamagedRange, LogReader, OffsetComparison, SegmentScrub, StorageError};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -20,7 +21,7 @@ use crate::replicas::partition::Partition;
 
 /// The delay between startup and the first pass, unless the interval is shorter.
 const FIRST_PASS_DELAY: Duration = Duration::from_secs(30);
-/// How often a waiting scrubber checks for changed settings.
+/// The longest pause within a pass, so that a changed rate takes effect.
 const SETTINGS_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The minimum cost of a step, so that many small files are throttled too.
 const MIN_STEP_BYTES: u64 = 128 << 10;
@@ -31,73 +32,149 @@ const UNTHROTTLED: u64 = u64::MAX;
 /// The tries to confirm adopted logs after a start. The pause before each doubles from a second.
 const ADOPTION_ROUNDS: u32 = 12;
 
-/// Starts a pass every `milena.log.scrub.interval.ms`, until the runtime shuts down. Each
-/// directory has its own passes, as has `scrub_metadata`, so that none waits for a hung disk.
-pub async fn scrub_logs<F: Future<Output = ()>>(
-    context: Arc<MaintenanceContext>,
-    scrub_metadata: impl Fn() -> F,
-) {
+/// Starts a pass over the metadata log and its snapshots.
+pub type MetadataPass = Box<dyn Fn() -> Step<'static> + Send + Sync>;
+
+/// Starts a pass every `milena.log.scrub.interval.ms`. Each directory has its own passes, as has
+/// the metadata, so that none waits for a hung disk.
+pub fn spawn_jobs(context: &Arc<MaintenanceContext>, metadata_pass: MetadataPass, jobs: &JobBoard) {
     if milena_client::simulation::is_active() {
         return;
     }
-    let (context, directories) = (&*context, context.replicas.directories());
-    let passed = Mutex::new(OrdSet::new());
-    let note_pass = &|directory: Option<Uuid>| {
-        let mut passed = passed.lock();
-        if settings(context).1 > 0 && passed.insert(directory) && passed.len() > directories.len() {
+    let (mut targets, passed) = (vec![ScrubTarget::Metadata(metadata_pass)], Arc::default());
+    for directory in context.replicas.directories() {
+        let (context, id) = (context.clone(), directory.id());
+        tasks::spawn(async move { adopt_logs(&context, id).await });
+        targets.push(ScrubTarget::Directory(id));
+    }
+    for (index, target) in targets.into_iter().enumerate() {
+        let job = Scrubber {
+            context: context.clone(),
+            target,
+            index,
+            passed: Arc::clone(&passed),
+            began_at: None,
+            elapsed: Duration::ZERO,
+            failed: Vec::new(),
+        };
+        jobs.spawn(JobSpec::auxiliary("scrubber").delayed(), Box::new(job));
+    }
+}
+
+enum ScrubTarget {
+    Metadata(MetadataPass),
+    Directory(Uuid),
+}
+
+struct Scrubber {
+    context: Arc<MaintenanceContext>,
+    target: ScrubTarget,
+    index: usize,
+    /// The indexes of the scrubbers that have ended their part of the node's current pass.
+    passed: Arc<Mutex<OrdSet<usize>>>,
+    /// When the last pass began.
+    began_at: Option<Instant>,
+    /// The time from then to the end of the last step.
+    elapsed: Duration,
+    /// The logs that a retry reads.
+    failed: Vec<(Uuid, PartitionIndex)>,
+}
+
+impl Job for Scrubber {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(self.scrub())
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        let (interval, bytes_per_second) = settings(&self.context);
+        let longest = if self.began_at.is_some() { interval } else { FIRST_PASS_DELAY };
+        (bytes_per_second > 0).then_some(interval.min(longest).saturating_sub(self.elapsed))
+    }
+}
+
+impl Scrubber {
+    /// Runs a pass if one is due, and otherwise repeats what has failed in the last one.
+    async fn scrub(&mut self) -> Result<(), JobError> {
+        let context = &*self.context;
+        let is_due = self.began_at.is_none_or(|at| at.elapsed() >= settings(context).0);
+        if is_due {
+            self.began_at = Some(Instant::now());
+        }
+        let result = match &self.target {
+            ScrubTarget::Metadata(pass) => pass().await,
+            ScrubTarget::Directory(id) => {
+                let failed = std::mem::take(&mut self.failed);
+                let keys = if is_due { logs_of_pass(context, *id) } else { failed };
+                JobError::check(scrub_each(context, keys, &mut self.failed).await)
+            }
+        };
+        if is_due {
+            self.count_pass();
+            if let ScrubTarget::Directory(id) = self.target {
+                confirm_logs(context, id).await;
+            }
+        }
+        self.elapsed = self.began_at.map_or(Duration::ZERO, |at| at.elapsed());
+        result
+    }
+
+    fn count_pass(&self) {
+        let (context, mut passed) = (&self.context, self.passed.lock());
+        let directories = context.replicas.directories().len();
+        if settings(context).1 > 0 && passed.insert(self.index) && passed.len() > directories {
             passed.clear();
             context.metrics.observed.damage.scrub_passes.fetch_add(1, Ordering::Relaxed);
         }
-    };
-    let metadata = run_passes(context, || async {
-        scrub_metadata().await;
-        note_pass(None);
-    });
-    let ids: Vec<Uuid> = directories.iter().map(|directory| directory.id()).collect();
-    let logs = join_all(ids.into_iter().map(|id| async move {
-        let pass = || async move {
-            run_pass(context, id).await;
-            note_pass(Some(id));
-            confirm_logs(context, id).await;
-        };
-        tokio::join!(adopt_logs(context, id), run_passes(context, pass));
-    }));
-    tokio::join!(metadata, logs);
+    }
 }
 
 /// Scans the logs that remain when a replication factor is lowered, while the other replicas can
-/// still repair them. Runs until the runtime shuts down.
-pub(super) async fn scan_remaining_replicas(context: Arc<MaintenanceContext>) {
-    let (context, replicas) = (&*context, &*context.replicas);
-    let ids: Vec<Uuid> = replicas.directories().iter().map(|directory| directory.id()).collect();
-    join_all(ids.into_iter().map(|id| async move {
-        loop {
-            replicas.scan_due.notified().await;
-            let due = replicas.due_scans().into_iter().filter_map(|key| replicas.find(key));
-            let due: Vec<_> = due.filter(|it| it.directory_id() == id).collect();
-            for partition in due {
-                // After an error, the next heartbeat requests the scan again.
-                match scan_log(context, partition.reader(), UNTHROTTLED).await {
-                    Ok(_) => replicas.note_scan(partition.key()),
-                    Err(error) => log_failure(&partition, &error),
+/// still repair them.
+pub(super) fn spawn_reassignment_scans(context: &Arc<MaintenanceContext>, jobs: &JobBoard) {
+    for directory in context.replicas.directories() {
+        let job = ReassignmentScans { context: context.clone(), directory: directory.id() };
+        jobs.spawn(JobSpec::auxiliary("reassignment scans").delayed(), Box::new(job));
+    }
+}
+
+struct ReassignmentScans {
+    context: Arc<MaintenanceContext>,
+    directory: Uuid,
+}
+
+impl Job for ReassignmentScans {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(async move {
+            let (replicas, mut failures) = (&self.context.replicas, Vec::new());
+            for key in replicas.due_scans() {
+                let own = replicas.find(key).filter(|it| it.directory_id() == self.directory);
+                let Some(partition) = own else { continue };
+                match scan_log(&self.context, partition.reader(), UNTHROTTLED).await {
+                    Ok(_) => replicas.note_scan(key),
+                    Err(error) => failures.extend(scan_failure(&partition, &error)),
                 }
             }
-        }
-    }))
-    .await;
+            JobError::check(failures)
+        })
+    }
+
+    fn woken(&mut self) -> Wake<'_> {
+        Box::pin(self.context.replicas.scan_due.notified())
+    }
 }
 
 /// Gives the compacted logs of Apache Kafka or an earlier release their gap witnesses without
 /// waiting for a pass, and compares their offsets. Later passes compare what is left.
 async fn adopt_logs(context: &MaintenanceContext, directory: Uuid) {
     let mut scanned = OrdSet::new();
-    for round in 0..ADOPTION_ROUNDS {
-        sleep(Duration::from_secs(1 << round)).await;
+    let mut pauses = Backoff::new(Duration::from_secs(1), Duration::MAX);
+    for _ in 0..ADOPTION_ROUNDS {
+        sleep(pauses.next_delay()).await;
         for (topic_id, index) in unconfirmed_logs(context, directory).await {
             if let Ok(partition) = context.replicas.hosting(&topic_id, index)
                 && scanned.insert((topic_id, index))
             {
-                // The next pass logs an error.
+                // The next pass reports an error.
                 let _ = scan_log(context, partition.reader(), ADOPTION_SPEEDUP).await;
             }
         }
@@ -131,22 +208,6 @@ async fn confirm_logs(context: &MaintenanceContext, directory: Uuid) {
     }
 }
 
-async fn run_passes<F: Future<Output = ()>>(context: &MaintenanceContext, pass: impl Fn() -> F) {
-    let (mut since, mut longest_wait) = (Instant::now(), FIRST_PASS_DELAY);
-    loop {
-        let (interval, bytes_per_second) = settings(context);
-        let left = interval.min(longest_wait).saturating_sub(since.elapsed());
-        if bytes_per_second == 0 {
-            sleep(SETTINGS_CHECK_INTERVAL).await;
-        } else if !left.is_zero() {
-            sleep(left.min(SETTINGS_CHECK_INTERVAL)).await;
-        } else {
-            (since, longest_wait) = (Instant::now(), Duration::MAX);
-            pass().await;
-        }
-    }
-}
-
 /// Returns the scrub interval and the rate in bytes per second.
 fn settings(context: &MaintenanceContext) -> (Duration, u64) {
     let image = context.metadata.image();
@@ -155,28 +216,39 @@ fn settings(context: &MaintenanceContext) -> (Duration, u64) {
     (resolver.broker(broker_keys::MILENA_LOG_SCRUB_INTERVAL_MS), rate)
 }
 
-async fn run_pass(context: &MaintenanceContext, directory: Uuid) {
+fn logs_of_pass(context: &MaintenanceContext, directory: Uuid) -> Vec<(Uuid, PartitionIndex)> {
     let partitions = partitions_in(context, directory);
     let mut keys: Vec<_> = partitions.into_iter().map(|it| (it.topic_id(), it.index())).collect();
     // A node that restarts before its passes end must not always check the same partitions.
     let first = context.clock.now().0.unsigned_abs() as usize % keys.len().max(1);
     keys.rotate_left(first);
+    keys
+}
+
+/// Scrubs logs, and adds those that it cannot read to `failed`.
+async fn scrub_each(
+    context: &MaintenanceContext,
+    keys: Vec<(Uuid, PartitionIndex)>,
+    failed: &mut Vec<(Uuid, PartitionIndex)>,
+) -> Vec<Failure> {
+    let mut failures = Vec::new();
     for (topic_id, index) in keys {
         let Ok(partition) = context.replicas.hosting(&topic_id, index) else { continue };
         if partition.reader().offsets().log_end_offset == Offset::ZERO {
             continue;
         }
         if let Err(error) = scrub_log(context, partition.reader()).await {
-            log_failure(&partition, &error);
+            failed.push((topic_id, index));
+            failures.extend(scan_failure(&partition, &error));
         }
     }
+    failures
 }
 
-fn log_failure(partition: &Partition, error: &StorageError) {
-    // An offline directory is logged once, not for each of its logs.
-    if !matches!(error, StorageError::Deleted | StorageError::Offline { .. }) {
-        warn!(%partition, %error, "cannot scrub the log");
-    }
+fn scan_failure(partition: &Partition, error: &StorageError) -> Option<Failure> {
+    // An offline log has its own finding.
+    let is_gone = matches!(error, StorageError::Deleted | StorageError::Offline { .. });
+    (!is_gone).then(|| Failure::of_partition(partition.topic(), partition.index(), error))
 }
 
 fn partitions_in(context: &MaintenanceContext, directory: Uuid) -> Vec<Arc<Partition>> {

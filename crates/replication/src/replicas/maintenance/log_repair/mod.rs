@@ -9,10 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use milena_base::backoff::Backoff;
 use milena_base::collections::OrdMap;
 use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_reports::health::{DamageReport, UndecidedTransaction};
+use milena_runtime::jobs::{Failure, Job, JobBoard, JobError, JobSpec, Step, Wake};
 use milena_runtime::system::blocking;
 use milena_storage::{DamagedRange, LogRepair, StorageError, inspect_damage};
 use sources::{RepairOutcome, RepairSources};
@@ -39,21 +41,61 @@ struct PendingLog {
     due_at: Instant,
     /// Attempts without progress.
     failures: u32,
+    backoff: Backoff,
     /// Offsets that an operator has chosen to skip.
     skip: Option<Range<Offset>>,
 }
 
-/// Repairs logs until the runtime shuts down.
-pub async fn repair_logs(context: Arc<MaintenanceContext>) {
-    let board = &context.metrics.observed.damage;
+pub(super) fn spawn_job(context: &Arc<MaintenanceContext>, jobs: &JobBoard) {
     for directory in context.replicas.directories() {
         let metrics = context.metrics.clone();
         directory.on_suspected_log(move || metrics.observed.damage.changed.notify_one());
     }
-    let mut pending: OrdMap<TopicIdPartition, PendingLog> = OrdMap::new();
-    loop {
+    let job = Repairs { context: context.clone(), pending: OrdMap::new(), has_run: false };
+    // Each log has its own backoff.
+    jobs.spawn(JobSpec::essential("log repair").without_retries(), Box::new(job));
+}
+
+struct Repairs {
+    context: Arc<MaintenanceContext>,
+    pending: OrdMap<TopicIdPartition, PendingLog>,
+    has_run: bool,
+}
+
+impl Job for Repairs {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(async move {
+            if std::mem::replace(&mut self.has_run, true) {
+                sleep(ROUND_PAUSE).await;
+            }
+            self.repair_due_logs().await;
+            JobError::check(self.unreported_failures())
+        })
+    }
+
+    fn woken(&mut self) -> Wake<'_> {
+        Box::pin(async move {
+            let changed = &self.context.metrics.observed.damage.changed;
+            let due_at = self.pending.values().map(|log| log.due_at).min();
+            match due_at {
+                Some(due_at) => _ = timeout_at(due_at, changed.notified()).await,
+                None => changed.notified().await,
+            }
+        })
+    }
+}
+
+impl Repairs {
+    async fn repair_due_logs(&mut self) {
+        let (context, pending) = (&*self.context, &mut self.pending);
+        let board = &context.metrics.observed.damage;
         let due_at = Instant::now();
-        let new = || PendingLog { due_at, failures: 0, skip: None };
+        let new = || PendingLog {
+            due_at,
+            failures: 0,
+            backoff: Backoff::new(FIRST_RETRY, LONGEST_RETRY),
+            skip: None,
+        };
         for key in context.replicas.directories().iter().flat_map(|it| it.take_suspected_logs()) {
             pending.entry(key).or_insert_with(new).due_at = due_at;
         }
@@ -62,15 +104,25 @@ pub async fn repair_logs(context: Arc<MaintenanceContext>) {
             (log.due_at, log.skip) = (due_at, Some(offsets));
         }
         for (key, mut log) in pending.extract(|_, log| log.due_at <= due_at) {
-            if attempt(&context, key, &mut log).await {
+            if attempt(context, key, &mut log).await {
                 pending.insert(key, log);
             }
         }
-        match pending.values().map(|log| log.due_at).min() {
-            Some(due_at) => _ = timeout_at(due_at, board.changed.notified()).await,
-            None => board.changed.notified().await,
+    }
+
+    /// Damage has its own finding only once an inspection has located it.
+    fn unreported_failures(&self) -> Vec<Failure> {
+        let (board, mut failures) = (&self.context.metrics.observed.damage, Vec::new());
+        for (key, log) in &self.pending {
+            if log.failures > 0
+                && board.reports_of(*key).is_empty()
+                && let Some(partition) = self.context.replicas.find(*key)
+            {
+                let cause = "the log may be damaged, and cannot be inspected";
+                failures.push(Failure::of_partition(partition.topic(), key.partition, &cause));
+            }
         }
-        sleep(ROUND_PAUSE).await;
+        failures
     }
 }
 
@@ -109,8 +161,9 @@ async fn attempt(
     log.due_at = Instant::now();
     if has_progressed {
         log.failures = 0;
+        log.backoff.reset();
     } else {
-        let pause = FIRST_RETRY.saturating_mul(1 << log.failures.min(16)).min(LONGEST_RETRY);
+        let pause = log.backoff.next_delay();
         let is_persistent = log.failures >= ATTEMPTS_BEFORE_LOSS;
         log.due_at += pause.max(began.elapsed() * if is_persistent { PAUSE_FACTOR } else { 0 });
         log.failures += 1;
