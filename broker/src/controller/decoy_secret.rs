@@ -1,36 +1,52 @@
 //! Gives a cluster with SCRAM users the secret from which the salts of unknown users are derived.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use milena_auth::sasl;
 use milena_cluster::controller::scram::needs_decoy_secret;
+use milena_runtime::jobs::{Failure, Job, JobBoard, JobError, JobSpec, Step, Wake};
 use milena_runtime::metadata::MetadataCache;
-use tokio::time::timeout;
+use tokio::sync::watch;
 
-use super::handle::ControllerHandle;
-
-/// The longest wait before another attempt.
-const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+use super::handle::{ControllerHandle, QuorumView};
 
 /// Stores the secret whenever it is missing and this node is the active controller.
-pub async fn keep_decoy_secret(controller: ControllerHandle, metadata: Arc<MetadataCache>) {
-    let mut quorum = controller.watch();
-    loop {
-        metadata.until(needs_decoy_secret).await;
-        quorum.mark_unchanged();
-        if controller.is_active()
-            && let Ok(random) = sasl::nonce()
-        {
-            let stored =
-                controller.call(|controller, _| controller.create_decoy_secret(random.into()));
-            if let Err(error) = stored.await {
-                debug!(%error, "the secret for SCRAM decoys is not stored yet");
+pub fn spawn_job(controller: ControllerHandle, metadata: Arc<MetadataCache>, jobs: &JobBoard) {
+    let job = DecoySecret { quorum: controller.watch(), controller, metadata, is_missing: false };
+    jobs.spawn(JobSpec::auxiliary("SCRAM decoy secret"), Box::new(job));
+}
+
+struct DecoySecret {
+    controller: ControllerHandle,
+    metadata: Arc<MetadataCache>,
+    quorum: watch::Receiver<QuorumView>,
+    /// Whether the secret was missing before the last step.
+    is_missing: bool,
+}
+
+impl Job for DecoySecret {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(async move {
+            self.quorum.mark_unchanged();
+            self.is_missing = needs_decoy_secret(&self.metadata.image());
+            if !self.is_missing || !self.controller.is_active() {
+                return Ok(());
             }
-        }
-        if let Ok(Err(_)) = timeout(RETRY_INTERVAL, quorum.changed()).await {
-            // The controller has stopped.
-            return;
-        }
+            let random = sasl::nonce().map_err(|error| Failure::new(&error))?;
+            let stored =
+                self.controller.call(|controller, _| controller.create_decoy_secret(random.into()));
+            stored.await.map_err(|error| JobError::from(Failure::new(&error)))
+        })
+    }
+
+    fn woken(&mut self) -> Wake<'_> {
+        Box::pin(async move {
+            if !self.is_missing {
+                self.metadata.until(needs_decoy_secret).await;
+            } else if self.quorum.changed().await.is_err() {
+                // The controller has stopped.
+                std::future::pending::<()>().await;
+            }
+        })
     }
 }

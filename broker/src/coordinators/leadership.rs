@@ -2,36 +2,22 @@
 //! even without client requests.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use milena_base::backoff::Backoff;
 use milena_cluster::coordinator::CoordinatorMachine;
 use milena_coordinators::group::{GroupCoordinator, GroupRequest};
 use milena_protocol::codec::Text;
 use milena_replication::replicas::ReplicaManager;
+use milena_runtime::jobs::{Failure, Job, JobBoard, JobError, JobSpec, Step, Wake};
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::time::timeout;
+use tokio::sync::watch;
 
 use super::shards::CoordinatorShards;
 
-/// The backoff bounds for retrying coordinators that failed to load.
-const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
-const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
-
-/// Loads the coordinators, which have work without a request: the markers of a decided transaction,
-/// or obsolete records to delete. `what` names their state in the log.
-pub async fn load_all<M: CoordinatorMachine>(shards: Arc<CoordinatorShards<M>>, what: &str) {
-    if let Some(code) = shards.all().await.missing {
-        warn!(%code, "cannot load some {what}; the next request retries");
-    }
-}
-
-/// Loads the group coordinators, then removes the offsets of topics as they are deleted.
+/// Removes the offsets of topics as they are deleted.
 pub async fn maintain_groups(
     groups: Arc<CoordinatorShards<GroupCoordinator>>,
     mut deleted: UnboundedReceiver<Vec<Text>>,
 ) {
-    load_all(Arc::clone(&groups), "groups").await;
     while let Some(topics) = deleted.recv().await {
         // A coordinator that cannot be loaded now removes the offsets when it loads.
         for shard in groups.all().await.shards {
@@ -45,26 +31,38 @@ pub async fn maintain_groups(
     }
 }
 
-/// Unloads and loads coordinators as partition leadership moves, until the runtime shuts down.
-/// Failed loads are retried, because a migration may wait for another partition.
-pub async fn follow_leadership<M: CoordinatorMachine>(
-    shards: Arc<CoordinatorShards<M>>,
-    replicas: Arc<ReplicaManager>,
+/// Starts a job that unloads and loads coordinators as partition leadership moves. They have work
+/// without a request: the markers of a decided transaction, or obsolete records to delete.
+pub fn follow_leadership<M: CoordinatorMachine>(
+    name: &'static str,
+    shards: &Arc<CoordinatorShards<M>>,
+    replicas: &Arc<ReplicaManager>,
+    jobs: &JobBoard,
 ) {
-    let mut leadership = replicas.shared().leadership();
-    let mut backoff = Backoff::new(FIRST_RETRY_PAUSE, MAX_RETRY_PAUSE);
-    loop {
-        shards.resign();
-        // Each load logs its own failure.
-        let changed = if shards.all().await.missing.is_some() {
-            timeout(backoff.next_delay(), leadership.changed()).await
-        } else {
-            Ok(leadership.changed().await)
-        };
-        match changed {
-            Ok(Ok(())) => backoff.reset(),
-            Ok(Err(_)) => return,
-            Err(_) => {}
-        }
+    let job =
+        CoordinatorLoading { shards: shards.clone(), leadership: replicas.shared().leadership() };
+    jobs.spawn(JobSpec::essential(name), Box::new(job));
+}
+
+struct CoordinatorLoading<M: CoordinatorMachine> {
+    shards: Arc<CoordinatorShards<M>>,
+    leadership: watch::Receiver<u64>,
+}
+
+impl<M: CoordinatorMachine> Job for CoordinatorLoading<M> {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(async move {
+            self.shards.resign();
+            let Some(code) = self.shards.all().await.missing else { return Ok(()) };
+            let cause = format!("a coordinator cannot be loaded ({code}); see the node's log");
+            Err(JobError::from(Failure::of_topic(self.shards.topic(), &cause)))
+        })
+    }
+
+    fn woken(&mut self) -> Wake<'_> {
+        Box::pin(async move {
+            // The channel stays open, because the job holds the replicas.
+            let _ = self.leadership.changed().await;
+        })
     }
 }

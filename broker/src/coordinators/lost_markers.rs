@@ -28,9 +28,11 @@ use milena_replication::peers::BrokerConnector;
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::partition::Partition;
 use milena_replication::replicas::partition::inherited::InheritedTransaction;
+use milena_runtime::jobs::{Failure, Job, JobBoard, JobError, JobSpec, Step, Wake};
 use milena_runtime::system::blocking::run_in_place_if;
 use milena_runtime::system::clock::WallClock;
-use tokio::time::{sleep, timeout};
+use tokio::sync::watch;
+use tokio::time::sleep;
 
 use super::shards::CoordinatorShards;
 use super::txn_markers::append_marker_with;
@@ -38,8 +40,6 @@ use super::txn_markers::append_marker_with;
 /// The pause after a change of leadership, in which most inherited transactions end by themselves.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const MAX_PAUSE: Duration = Duration::from_secs(5);
-/// The query after which a missing response is logged, about a minute after the first.
-const WARNING_ROUND: u64 = 15;
 /// The most transactions in one request.
 const MAX_TRANSACTIONS: usize = 1_000;
 
@@ -54,45 +54,62 @@ pub(super) struct LostMarkers {
 
 type Inherited = (Arc<Partition>, InheritedTransaction);
 
-impl LostMarkers {
-    /// Runs until the runtime shuts down. It is idle while no inherited transaction is open.
-    pub(super) async fn run(self: Arc<Self>) {
-        let mut leadership = self.replicas.shared().leadership();
-        let mut backoff = Backoff::new(FIRST_PAUSE, MAX_PAUSE);
-        let mut unresolved_rounds = 0_u64;
-        loop {
+struct MarkerSearch {
+    markers: Arc<LostMarkers>,
+    leadership: watch::Receiver<u64>,
+    /// The pauses grow while transactions stay open, which is no failure.
+    pauses: Backoff,
+    pause: Option<Duration>,
+}
+
+impl Job for MarkerSearch {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(async move {
             sleep(FIRST_PAUSE).await;
-            leadership.mark_unchanged();
-            let partitions = self.replicas.select(&|it| it.may_have_inherited_transactions());
-            let is_idle = partitions.is_empty();
-            let mut inherited = Vec::new();
-            for partition in partitions {
-                let open = partition.inherited_transactions().into_iter();
-                inherited.extend(open.map(|it| (Arc::clone(&partition), it)));
-            }
-            let mut unresolved = None;
-            for inherited in inherited.chunks(MAX_TRANSACTIONS) {
-                unresolved = self.end_orphans(inherited).await.or(unresolved);
-            }
-            unresolved_rounds = if unresolved.is_some() { unresolved_rounds + 1 } else { 0 };
-            if let Some(partition) = unresolved.filter(|_| unresolved_rounds == WARNING_ROUND) {
-                warn!(
-                    %partition,
-                    "an open transaction may have lost its marker, and not all transaction \
-                     coordinators respond. Start or upgrade their brokers"
-                );
-            }
-            drop(inherited);
-            let changed = match is_idle {
-                true => Ok(leadership.changed().await),
-                false => timeout(backoff.next_delay(), leadership.changed()).await,
-            };
-            match changed {
-                Ok(Ok(())) => backoff.reset(),
-                Ok(Err(_)) => return,
-                Err(_) => {}
-            }
+            self.leadership.mark_unchanged();
+            let partitions =
+                self.markers.replicas.select(&|it| it.may_have_inherited_transactions());
+            self.pause = (!partitions.is_empty()).then(|| self.pauses.next_delay());
+            self.markers.check(partitions).await
+        })
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        self.pause
+    }
+
+    fn woken(&mut self) -> Wake<'_> {
+        Box::pin(async move {
+            // The channel stays open, because the job holds the replicas.
+            let _ = self.leadership.changed().await;
+            self.pauses.reset();
+        })
+    }
+}
+
+impl LostMarkers {
+    /// Starts a job that is idle while no inherited transaction is open.
+    pub(super) fn spawn_job(self: Arc<Self>, jobs: &JobBoard) {
+        let leadership = self.replicas.shared().leadership();
+        let pauses = Backoff::new(FIRST_PAUSE, MAX_PAUSE);
+        let job = MarkerSearch { markers: self, leadership, pauses, pause: None };
+        jobs.spawn(JobSpec::auxiliary("lost transaction markers").without_retries(), Box::new(job));
+    }
+
+    async fn check(&self, partitions: Vec<Arc<Partition>>) -> Result<(), JobError> {
+        let mut inherited = Vec::new();
+        for partition in partitions {
+            let open = partition.inherited_transactions().into_iter();
+            inherited.extend(open.map(|it| (Arc::clone(&partition), it)));
         }
+        let mut unresolved = None;
+        for inherited in inherited.chunks(MAX_TRANSACTIONS) {
+            unresolved = self.end_orphans(inherited).await.or(unresolved);
+        }
+        let Some(partition) = unresolved else { return Ok(()) };
+        let cause = "an open transaction may have lost its marker, and not all transaction \
+                     coordinators respond; start or upgrade their brokers";
+        Err(Failure::of_partition(partition.topic(), partition.index(), &cause).into())
     }
 
     /// Ends those transactions that no coordinator will end. Returns a partition with one that

@@ -20,7 +20,7 @@ pub mod txn_markers;
 pub mod txn_partition_batch;
 
 pub use internal_topic::InternalTopic;
-pub use leadership::{follow_leadership, load_all};
+pub use leadership::follow_leadership;
 pub use load::each_entry;
 pub use resources::CoordinatorResources;
 pub use shard::CoordinatorShard;

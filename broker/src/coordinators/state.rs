@@ -9,12 +9,13 @@ use milena_protocol::ids::NodeId;
 use milena_replication::peers::{BatchingClient, BrokerConnector, PeerPurpose};
 use milena_replication::replicas::ReplicaManager;
 use milena_runtime::config::Config;
+use milena_runtime::jobs::JobBoard;
 use milena_runtime::request::tracer::Tracer;
 use milena_runtime::system::named_task::TaskBoard;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::groups::group_coordinators;
-use super::leadership::{follow_leadership, load_all, maintain_groups};
+use super::leadership::{follow_leadership, maintain_groups};
 use super::lost_markers::LostMarkers;
 use super::producer_ids::ProducerIds;
 use super::resources::CoordinatorResources;
@@ -78,15 +79,12 @@ impl Coordinators {
         replicas: &Arc<ReplicaManager>,
         deleted_topics: UnboundedReceiver<Vec<Text>>,
         tasks: &TaskBoard,
+        jobs: &JobBoard,
     ) {
         let Self { groups, transactions, .. } = self;
-        tasks.spawn("transaction loading", load_all(transactions.clone(), "transactions"));
-        tasks.spawn(
-            "transaction coordinators",
-            follow_leadership(transactions.clone(), replicas.clone()),
-        );
-        tasks.spawn("lost transaction markers", self.lost_markers.clone().run());
-        tasks.spawn("group coordinators", follow_leadership(groups.clone(), replicas.clone()));
+        follow_leadership("transaction coordinators", transactions, replicas, jobs);
+        self.lost_markers.clone().spawn_job(jobs);
+        follow_leadership("group coordinators", groups, replicas, jobs);
         tasks.spawn("groups", maintain_groups(groups.clone(), deleted_topics));
     }
 }

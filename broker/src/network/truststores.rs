@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use milena_base::collections::OrdSet;
 use milena_runtime::config::{Config, SecureFiles};
+use milena_runtime::jobs::{Failure, Job, JobError, JobSpec, Step};
 use milena_runtime::security::CredentialKind;
 use milena_runtime::system::blocking::run_blocking_in_place;
 
@@ -16,35 +17,56 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// The same where a change can revoke a peer, which has to take effect within a second.
 const REVOCATION_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Watches the files of all truststores. Returns at once on a node without any.
-pub async fn watch_truststores(broker: Arc<Broker>) {
+/// Starts to watch the files of all truststores, if the node has any.
+pub fn spawn_job(broker: &Arc<Broker>) {
     let config = &broker.config;
     if config.truststores().next().is_none() {
         return;
     }
     let interval = if can_revoke_peers(config) { REVOCATION_INTERVAL } else { INTERVAL };
-    let (mut checked_generation, mut reported) = (0, OrdSet::new());
-    loop {
-        tokio::time::sleep(interval).await;
-        run_blocking_in_place(|| {
-            let problems = reload(config);
-            let generation: u64 = config.truststores().map(|store| store.generation()).sum();
-            if generation != checked_generation {
-                checked_generation = generation;
-                info!("a truststore or certificate revocation list has changed");
-                broker.security.sessions.recheck(CredentialKind::Certificate);
-                // A secure cluster revokes nodes through the metadata. After its CA rotation, open
-                // connections may still rest on a server certificate of the previous CA.
-                if config.secure.is_none() {
-                    config.peer_security.brokers.recheck_servers();
-                    config.peer_security.controllers.recheck_servers();
-                }
+    let job = TruststoreWatch { broker: broker.clone(), interval, checked_generation: 0 };
+    let spec = JobSpec::auxiliary("truststores").delayed().without_retries();
+    broker.diagnostics.jobs.spawn(spec, Box::new(job));
+}
+
+struct TruststoreWatch {
+    broker: Arc<Broker>,
+    interval: Duration,
+    checked_generation: u64,
+}
+
+impl Job for TruststoreWatch {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(async move { run_blocking_in_place(|| self.check()) })
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        Some(self.interval)
+    }
+}
+
+impl TruststoreWatch {
+    fn check(&mut self) -> Result<(), JobError> {
+        let (broker, config) = (&self.broker, &self.broker.config);
+        let problems = reload(config);
+        let generation: u64 = config.truststores().map(|store| store.generation()).sum();
+        if generation != self.checked_generation {
+            self.checked_generation = generation;
+            info!("a truststore or certificate revocation list has changed");
+            broker.security.sessions.recheck(CredentialKind::Certificate);
+            // A secure cluster revokes nodes through the metadata. After its CA rotation, open
+            // connections may still rest on a server certificate of the previous CA.
+            if config.secure.is_none() {
+                config.peer_security.brokers.recheck_servers();
+                config.peer_security.controllers.recheck_servers();
             }
-            for problem in problems.difference(&reported) {
-                warn!(problem, "the previous truststore or revocation list stays in use");
-            }
-            reported = problems;
-        });
+        }
+        if problems.is_empty() {
+            return Ok(());
+        }
+        let problems = Vec::from_iter(problems).join("; ");
+        let cause = format!("the previous truststore or revocation list stays in use: {problems}");
+        Err(Failure::new(&cause).permanent().into())
     }
 }
 

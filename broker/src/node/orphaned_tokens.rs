@@ -1,6 +1,6 @@
 //! Expires the delegation tokens that have outlived the password behind them.
 //!
-//! The controller removes tokens together with the password. This task covers the rest: an active
+//! The controller removes tokens together with the password. This job covers the rest: an active
 //! controller of an earlier release or of Apache Kafka, more tokens than one change can remove, and
 //! tokens of users that an earlier release removed.
 
@@ -9,12 +9,14 @@ use std::time::{Duration, Instant};
 
 use milena_auth::sasl::token::TokenKey;
 use milena_cluster::controller::tokens::{orphaned_tokens, tokens_of_unknown_users};
+use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::expire_delegation_token::ExpireDelegationTokenRequest;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
 use milena_runtime::config::{Config, NODE_LISTENER};
+use milena_runtime::jobs::{Failure, Job, JobError, JobSpec, Step, Wake};
 use milena_runtime::request::{ConnectionPeer, ListenerScope, RequestContext};
 use milena_runtime::security::Principal;
 use milena_runtime::security::sasl::SaslMechanism;
@@ -23,36 +25,68 @@ use crate::broker::Broker;
 use crate::handlers::change_delegation_token;
 use crate::request_steps::forward::forward_to_controller;
 
-/// How often the removal of a token is attempted.
-const MAX_ATTEMPTS: usize = 60;
-/// The pause between two attempts.
-const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+/// How often a secure node checks whether it has recovered a lost key.
+const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs until the runtime ends; returns at once if delegation tokens are disabled.
-pub async fn expire_orphaned_tokens(broker: Arc<Broker>) {
-    let mut before = broker.metadata.image_owned();
-    let key = loop {
-        match broker.security.token_key.get() {
-            Some(key) => break key,
-            // A secure node recovers a lost key while it runs.
-            None if broker.config.secure.is_some() => tokio::time::sleep(RETRY_BACKOFF).await,
-            None => return,
-        }
-    };
+/// Starts the job, unless delegation tokens are disabled.
+pub fn spawn_job(broker: &Arc<Broker>) {
+    if broker.security.token_key.get().is_none() && broker.config.secure.is_none() {
+        return;
+    }
+    let (seen, mut orphans) = (broker.metadata.image_owned(), Vec::new());
     if has_only_scram_users(&broker.config) {
         let is_node = |name: &str| Principal::parse(name).is_some_and(|it| it.is_of_nodes());
-        for id in tokens_of_unknown_users(&before, is_node) {
-            expire(&broker, key, &id).await;
-        }
+        orphans = tokens_of_unknown_users(&seen, is_node);
     }
-    loop {
-        broker.metadata.until(|image| image.offset() > before.offset()).await;
-        let after = broker.metadata.image_owned();
-        let orphans = orphaned_tokens(&before, &after);
-        before = after;
-        for id in orphans {
-            expire(&broker, key, &id).await;
+    let job = TokenExpiry { broker: broker.clone(), seen, orphans };
+    broker.diagnostics.jobs.spawn(JobSpec::essential("token expiry"), Box::new(job));
+}
+
+struct TokenExpiry {
+    broker: Arc<Broker>,
+    seen: Arc<MetadataImage>,
+    orphans: Vec<Text>,
+}
+
+impl Job for TokenExpiry {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(self.expire_orphans())
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        let lacks_key = self.broker.security.token_key.get().is_none();
+        (lacks_key && !self.orphans.is_empty()).then_some(KEY_CHECK_INTERVAL)
+    }
+
+    fn woken(&mut self) -> Wake<'_> {
+        Box::pin(async move {
+            let seen = self.seen.offset();
+            self.broker.metadata.until(|image| image.offset() > seen).await;
+        })
+    }
+}
+
+impl TokenExpiry {
+    async fn expire_orphans(&mut self) -> Result<(), JobError> {
+        let image = self.broker.metadata.image_owned();
+        self.orphans.extend(orphaned_tokens(&self.seen, &image));
+        self.seen = image;
+        // A lost key is among the warnings about the CA.
+        let Some(key) = self.broker.security.token_key.get() else { return Ok(()) };
+        let mut error = None;
+        for id in std::mem::take(&mut self.orphans) {
+            if let Err(code) = expire(&self.broker, key, &id).await {
+                debug!(token = %id, %code, "cannot expire a delegation token yet");
+                error = Some(code);
+                self.orphans.push(id);
+            }
         }
+        let Some(code) = error else { return Ok(()) };
+        let cause = format!(
+            "cannot expire a delegation token whose user's password was removed ({code}); run \
+             `milena token expire`"
+        );
+        Err(Failure::new(&cause).into())
     }
 }
 
@@ -69,34 +103,22 @@ fn has_only_scram_users(config: &Config) -> bool {
         })
 }
 
-async fn expire(broker: &Arc<Broker>, key: &TokenKey, id: &Text) {
-    let mut error = ErrorCode::NONE;
-    for _ in 0..MAX_ATTEMPTS {
-        let owner = broker.metadata.image().token(id).and_then(|it| Principal::parse(&it.owner));
-        let Some(owner) = owner else { return };
-        let request = ExpireDelegationTokenRequest {
-            hmac: key.secret_of(id).into(),
-            expiry_time_period_ms: -1,
-        };
-        let context = context_of_owner(owner.clone());
-        let decide = change_delegation_token::expire;
-        error = forward_to_controller(broker.clone(), context, request, decide).await.error_code;
-        match error {
-            ErrorCode::NONE => {
-                info!(%owner, "expired a delegation token whose user's password was removed");
-                return;
-            }
-            // Another node was faster.
-            ErrorCode::DELEGATION_TOKEN_NOT_FOUND => return,
-            _ => tokio::time::sleep(RETRY_BACKOFF).await,
+async fn expire(broker: &Arc<Broker>, key: &TokenKey, id: &Text) -> Result<(), ErrorCode> {
+    let owner = broker.metadata.image().token(id).and_then(|it| Principal::parse(&it.owner));
+    let Some(owner) = owner else { return Ok(()) };
+    let request =
+        ExpireDelegationTokenRequest { hmac: key.secret_of(id).into(), expiry_time_period_ms: -1 };
+    let context = context_of_owner(owner.clone());
+    let decide = change_delegation_token::expire;
+    match forward_to_controller(broker.clone(), context, request, decide).await.error_code {
+        ErrorCode::NONE => {
+            info!(%owner, "expired a delegation token whose user's password was removed");
+            Ok(())
         }
+        // Another node was faster.
+        ErrorCode::DELEGATION_TOKEN_NOT_FOUND => Ok(()),
+        code => Err(code),
     }
-    error!(
-        token = %id,
-        %error,
-        "cannot expire a delegation token whose user's password was removed; run `milena token \
-         expire`"
-    );
 }
 
 /// Other controllers accept the request only from the token's owner or a renewer.

@@ -8,6 +8,7 @@ use milena_client::error::ClientError;
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_cluster::controller::topics::NewTopic;
 use milena_replication::peers::{BrokerConnector, PeerPurpose};
+use milena_runtime::jobs::Failure;
 use milena_runtime::metadata::MetadataCache;
 use milena_runtime::system::entropy::new_uuid;
 
@@ -48,7 +49,14 @@ impl OwnTopic {
     }
 
     /// Makes one attempt to write records, and removes the acknowledged ones.
-    pub async fn write(&mut self, records: &mut VecDeque<NewRecord>) -> Result<(), ClientError> {
+    pub async fn write(&mut self, records: &mut VecDeque<NewRecord>) -> Result<(), Failure> {
+        let Err(error) = self.produce(records).await else { return Ok(()) };
+        let failure = Failure::of_topic(&self.name, &error);
+        let is_rejected = error.code().is_some_and(|code| !code.is_retriable());
+        Err(if is_rejected { failure.permanent() } else { failure })
+    }
+
+    async fn produce(&mut self, records: &mut VecDeque<NewRecord>) -> Result<(), ClientError> {
         self.ensure().await;
         let producer = match self.producer.take() {
             Some(producer) => producer,

@@ -36,10 +36,9 @@ use super::startup_banner::{StartupBanner, StartupMode};
 use super::{audit_topic, client_metrics_export, set_aside};
 use crate::broker::Broker;
 use crate::controller::active_controller::ActiveController;
-use crate::controller::directory_assignments::publish_directory_assignments;
 use crate::controller::failure_detection::{PeerWatch, watch_peers};
 use crate::controller::metadata_scrubber::scrub_metadata;
-use crate::controller::{broker_liveness, decoy_secret};
+use crate::controller::{broker_liveness, decoy_secret, directory_assignments};
 use crate::diagnostics::stall_watch::{self, WatchedNode};
 use crate::membership::registration::{BrokerLifecycle, EndOfLife};
 use crate::membership::{self, degraded_disks, reachability, removal_notice::RemovalNotice};
@@ -47,7 +46,7 @@ use crate::network::listener::{self, BoundListener};
 use crate::network::{truststores, zookeeper};
 use crate::services::backup;
 use crate::services::ca::{certificates, rotation};
-use crate::services::mirror;
+use crate::services::{mirror, tiering};
 use crate::status;
 
 /// How long a broker that stops may take to hand over the partitions that it leads.
@@ -113,7 +112,7 @@ impl Node {
         if !self.is_new {
             write_addresses();
         }
-        let tasks = &broker.diagnostics.tasks;
+        let (tasks, jobs) = (&broker.diagnostics.tasks, &broker.diagnostics.jobs);
         let lifecycle = lifecycle.map(Arc::new);
         let mut removal = pin!(removal(&broker, lifecycle.clone()));
         tasks.spawn("session expiry", broker.security.sessions.clone().end_expired());
@@ -125,7 +124,7 @@ impl Node {
             tasks::spawn(listener::accept(broker.clone(), bound));
         }
         // Before the registration, which may wait long for a quorum.
-        tasks.spawn("truststores", truststores::watch_truststores(broker.clone()));
+        truststores::spawn_job(&broker);
         tasks.spawn("leader contact", reachability::watch_leader_contact(broker.clone()));
         let logs = maintenance_context(&broker);
         let mut registration = None;
@@ -154,7 +153,7 @@ impl Node {
         start_failure_detection(&broker);
         let candidacy = quorum_member
             .and_then(|member| member.take(broker.metadata.clone(), broker.metrics.clone()));
-        tasks.spawn("certificates", certificates::keep_certificates(broker.clone()));
+        certificates::spawn_job(&broker);
         if let Some(files) = &broker.config.secure {
             tokio::select! {
                 () = rotation::await_certificate(&broker, files, self.is_new) => {}
@@ -184,12 +183,7 @@ impl Node {
         }
         // After a restore, which sets where the copies continue.
         tasks.spawn("schedule targets", broker.share.copier.clone().run(broker.replicas.clone()));
-        tasks.spawn("metadata backup", backup::keep_metadata_saved(broker.clone()));
-        if broker.tiering.store().is_some() {
-            tasks.spawn("offsets backup", backup::keep_state_saved(broker.clone()));
-            tasks::spawn(backup::keep_tree_saved(broker.clone()));
-            tasks.spawn("writer token", backup::watch_for_copies(broker.clone()));
-        }
+        backup::spawn_jobs(&broker);
         let (last_known, image) = (self.metadata_offset_at_start, broker.metadata.image_owned());
         for bound in for_clients {
             tasks::spawn(listener::accept(broker.clone(), bound));
@@ -203,21 +197,17 @@ impl Node {
         if !banner.registry.is_empty() {
             broker.registry.start(tasks);
         }
-        tasks::spawn(decoy_secret::keep_decoy_secret(
-            broker.controllers.local.clone(),
-            broker.metadata.clone(),
-        ));
+        decoy_secret::spawn_job(broker.controllers.local.clone(), broker.metadata.clone(), jobs);
         tasks::spawn(secure::complete_administrator(broker.clone()));
         tasks::spawn(broker.security.audit.clone().summarize_suppressed());
-        tasks.spawn("audit topic", audit_topic::write_events(broker.clone()));
-        tasks.spawn("client metrics topic", client_metrics_export::write_to_topic(broker.clone()));
-        tasks::spawn(client_metrics_export::send_to_collector(broker.clone()));
-        tasks.spawn("health sampling", status::sample(broker.clone()));
-        broker.balancer.spawn_tasks(&broker.diagnostics.tasks, &broker.config, self.is_new);
+        audit_topic::spawn_job(&broker);
+        client_metrics_export::spawn_jobs(&broker);
+        status::spawn_samplers(&broker);
+        broker.balancer.spawn_tasks(tasks, jobs, &broker.config, self.is_new);
         if broker.config.process_roles.broker {
             tasks.spawn("mirroring", mirror::drive_links(broker.mirrors.clone()));
         }
-        tasks::spawn(status::export_metrics(broker.clone()));
+        status::spawn_metrics_export(&broker);
         start_self_checks(&broker, logs);
         tasks::spawn(set_aside::review_set_aside(broker.clone(), last_known, image));
         if let Some(tracer) = broker.tracer.clone() {
@@ -352,12 +342,14 @@ fn start_replication(broker: &Arc<Broker>) {
         fetcher::run(lanes, shared.clone(), Arc::new(leaders), rules, broker.tracer.clone()),
     );
     tasks.spawn("partition event digest", async move { shared.digest().notify().await });
-    let controller = ActiveController::new(
-        broker.controllers.local.clone(),
-        &broker.controllers.link.listener,
-        config,
-    );
+    let controller = active_controller(broker);
     tasks.spawn("ISR changes", isr_changes::run(broker.replicas.clone(), Arc::new(controller)));
+}
+
+/// A channel to the active controller with its own connection.
+fn active_controller(broker: &Broker) -> ActiveController {
+    let controllers = &broker.controllers;
+    ActiveController::new(controllers.local.clone(), &controllers.link.listener, &broker.config)
 }
 
 fn start_background_tasks(
@@ -370,20 +362,15 @@ fn start_background_tasks(
     tasks.spawn("disk monitor", degraded_disks::watch_disks(broker.clone()));
     tasks::spawn(degraded_disks::redirect_clients(broker.clone()));
     tasks::spawn(degraded_disks::exclude_held_followers(broker.clone()));
-    tasks::spawn(orphaned_tokens::expire_orphaned_tokens(broker.clone()));
+    orphaned_tokens::spawn_job(broker);
     maintenance::spawn_tasks(logs, tasks, jobs);
     let peers = broker.peers.questions.apart();
-    tasks.spawn(
-        "tiering",
-        crate::services::tiering::drive_partitions(broker.tiering.clone(), peers),
-    );
-    let reporter = broker.clone();
-    tasks.spawn("directory assignments", async move {
-        let (replicas, controller) = (&reporter.replicas, &reporter.controllers.active);
-        publish_directory_assignments(reporter.node_id, replicas, controller).await;
-    });
-    broker.coordinators.spawn_tasks(&broker.replicas, deleted_topics, tasks);
-    broker.share.spawn_tasks(&broker.config, &broker.replicas, tasks);
+    tasks.spawn("tiering", tiering::drive_partitions(broker.tiering.clone(), peers));
+    tiering::spawn_jobs(&broker.tiering, jobs);
+    let (replicas, controller) = (broker.replicas.clone(), active_controller(broker));
+    directory_assignments::spawn_job(broker.node_id, replicas, controller, jobs);
+    broker.coordinators.spawn_tasks(&broker.replicas, deleted_topics, tasks, jobs);
+    broker.share.spawn_jobs(&broker.config, &broker.replicas, jobs);
 }
 
 /// Starts the tasks that detect brokers and controllers that have exited or hang.

@@ -20,5 +20,5 @@ mod space_metrics;
 pub mod visibility;
 
 pub use health_report::{directories, health_report, observations, request_health_report};
-pub use otlp_metrics::export_metrics;
-pub use sampler::sample;
+pub use otlp_metrics::{check_export, spawn_metrics_export};
+pub use sampler::spawn_samplers;

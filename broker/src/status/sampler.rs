@@ -7,6 +7,7 @@ use milena_base::collections::OrdMap;
 use milena_protocol::api::ApiKey;
 use milena_reports::health::PartitionHealth;
 use milena_reports::history::Metric;
+use milena_runtime::jobs::{Job, JobSpec, Step, Wake};
 use milena_runtime::telemetry::history::{GROUP_INTERVAL, INTERVAL};
 use milena_runtime::telemetry::logging::problems_logged;
 use milena_runtime::telemetry::metrics::DURATION_BOUNDS_US;
@@ -18,36 +19,73 @@ use super::group_samples::sample_groups;
 use super::health_report::observe;
 use crate::broker::Broker;
 
-/// Takes samples until the runtime shuts down.
-pub async fn sample(broker: Arc<Broker>) {
+/// Starts to take samples.
+pub fn spawn_samplers(broker: &Arc<Broker>) {
+    let jobs = &broker.diagnostics.jobs;
+    let node = NodeSampler {
+        broker: broker.clone(),
+        ticks: ticks_every(INTERVAL),
+        blocked: BlockedConsumers::default(),
+        previous: None,
+    };
+    jobs.spawn(JobSpec::essential("health sampling"), Box::new(node));
     // Groups depend on other nodes, which must not delay the node's own samples.
-    tokio::join!(sample_node(&broker), sample_lag(&broker));
+    let lag = LagSampler { broker: broker.clone(), ticks: ticks_every(GROUP_INTERVAL) };
+    jobs.spawn(JobSpec::auxiliary("lag sampling").delayed(), Box::new(lag));
 }
 
-async fn sample_node(broker: &Broker) {
-    let mut ticks = ticks_every(INTERVAL);
-    let blocked = BlockedConsumers::default();
-    let mut previous = Counters::read(broker);
-    loop {
-        blocked.sample(broker);
-        broker.metrics.observed.publish(observe(broker, &blocked));
-        ticks.tick().await;
-        let current = Counters::read(broker);
-        let observed = &broker.metrics.observed;
-        observed.history.push_node(&current.metrics_since(&previous, broker));
-        let seconds = (current.at - previous.at).as_secs_f64();
-        observed.rates.sample(read_topics(broker), seconds, |topic| record_bytes(broker, topic));
-        previous = current;
+struct NodeSampler {
+    broker: Arc<Broker>,
+    ticks: Interval,
+    blocked: BlockedConsumers,
+    previous: Option<Counters>,
+}
+
+impl Job for NodeSampler {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(async move {
+            let broker = &*self.broker;
+            let (current, observed) = (Counters::read(broker), &broker.metrics.observed);
+            if let Some(previous) = &self.previous {
+                observed.history.push_node(&current.metrics_since(previous, broker));
+                let (topics, seconds) =
+                    (read_topics(broker), (current.at - previous.at).as_secs_f64());
+                observed.rates.sample(topics, seconds, |topic| record_bytes(broker, topic));
+            }
+            self.previous = Some(current);
+            self.blocked.sample(broker);
+            observed.publish(observe(broker, &self.blocked));
+            Ok(())
+        })
+    }
+
+    fn woken(&mut self) -> Wake<'_> {
+        Box::pin(async move {
+            self.ticks.tick().await;
+        })
     }
 }
 
-async fn sample_lag(broker: &Arc<Broker>) {
-    let mut ticks = ticks_every(GROUP_INTERVAL);
-    loop {
-        ticks.tick().await;
-        broker.share.refresh_reports(&|_| true).await;
-        let sample = sample_groups(broker).await;
-        broker.metrics.observed.history.push_groups(sample);
+struct LagSampler {
+    broker: Arc<Broker>,
+    ticks: Interval,
+}
+
+impl Job for LagSampler {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(async move {
+            let broker = &self.broker;
+            broker.share.refresh_reports(&|_| true).await;
+            let sample = sample_groups(broker).await;
+            broker.metrics.observed.history.push_groups(sample);
+            Ok(())
+        })
+    }
+
+    fn woken(&mut self) -> Wake<'_> {
+        Box::pin(async move {
+            self.ticks.tick().await;
+        })
     }
 }
 

@@ -11,13 +11,14 @@ use milena_cluster::tier::{
     BucketOwner, Checkpoint, SavedTopic, controller_failure, is_bucket_unused, settings_revision,
 };
 use milena_protocol::ids::{Timestamp, Uuid};
+use milena_runtime::jobs::{Job, JobError, Step};
 use milena_runtime::telemetry::backup::BackupTask;
 use milena_tier::TierError;
 use milena_tier::backup::{load_cluster, save_checkpoints};
 use milena_tier::layout::GroupKind;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
-use super::metadata::upload_interval;
+use super::metadata::{note, upload_interval};
 use super::offsets::{led_coordinators, save_changed};
 use crate::broker::Broker;
 
@@ -32,44 +33,67 @@ const CHECKPOINTS_PER_INTERVAL: u32 = 4;
 const OWNER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Saves the offsets periodically if they have changed, and then the checkpoints.
-pub async fn keep_state_saved(broker: Arc<Broker>) {
-    let (board, started_at) = (&broker.metrics.observed.tier_backup, Instant::now());
-    let (mut checked_at, mut noted_at) = (started_at, None::<Instant>);
-    loop {
-        let interval = upload_interval(&broker);
-        if checked_at.elapsed() >= interval.saturating_mul(CHECK_INTERVALS) {
-            // The next save reads every object, and so finds those that are lost or damaged.
+pub(super) struct StateBackup {
+    broker: Arc<Broker>,
+    started_at: Instant,
+    /// When the objects were last compared with the offsets.
+    checked_at: Instant,
+    /// When the checkpoints were last written.
+    noted_at: Option<Instant>,
+}
+
+impl Job for StateBackup {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(self.save())
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        let failure = self.broker.metrics.observed.tier_backup.failure(BackupTask::Offsets);
+        Some(save_pause(upload_interval(&self.broker), self.noted_at.filter(|_| failure.is_none())))
+    }
+}
+
+impl StateBackup {
+    pub(super) fn new(broker: &Arc<Broker>) -> Self {
+        let now = Instant::now();
+        Self { broker: broker.clone(), started_at: now, checked_at: now, noted_at: None }
+    }
+
+    async fn save(&mut self) -> Result<(), JobError> {
+        let broker = &*self.broker;
+        let interval = upload_interval(broker);
+        if self.checked_at.elapsed() >= interval.saturating_mul(CHECK_INTERVALS) {
+            // This save reads every object, and so finds those that are lost or damaged.
             broker.tiering.saved_offsets.lock().await.clear();
-            checked_at = Instant::now();
+            self.checked_at = Instant::now();
         }
-        let has_failed = board.failure(BackupTask::Offsets).is_some();
-        sleep(save_pause(interval, noted_at.filter(|_| !has_failed))).await;
         let (image, now) = (broker.metadata.image_owned(), broker.clock.now());
-        let saved = match save_changed(&broker).await {
+        let saved = match save_changed(broker).await {
             // This also shows an idle broker that it has lost the bucket.
             Ok(true) if BucketOwner::of(&image).is_some() && !is_bucket_unused(&image) => {
-                are_topics_saved(&broker, &image, None).await
+                are_topics_saved(broker, &image, None).await
             }
             Ok(_) => Ok(false),
             Err(error) => Err(error.to_string()),
         };
         let mut error = saved.clone().err();
-        if BucketOwner::of(&image).is_none() && started_at.elapsed() > OWNER_TIMEOUT {
+        if BucketOwner::of(&image).is_none() && self.started_at.elapsed() > OWNER_TIMEOUT {
             let advice = "the active controller does not use the bucket; set milena.tier.url on \
                           every controller, and run `milena cluster features upgrade --all`";
             error = Some(advice.to_owned());
         }
-        board.note(BackupTask::Offsets, error);
+        note(broker, BackupTask::Offsets, error)?;
         // The active controller reports why the metadata is not saved.
         if saved != Ok(true) {
-            continue;
+            return Ok(());
         }
-        note_state_saved(&broker, now);
-        if is_checkpoint_due(interval, noted_at, Instant::now()) {
-            let result = write_checkpoints(&broker).await;
-            noted_at = Some(Instant::now());
-            board.note(BackupTask::Checkpoints, result.err().map(|it| it.to_string()));
+        note_state_saved(broker, now);
+        if is_checkpoint_due(interval, self.noted_at, Instant::now()) {
+            let result = write_checkpoints(broker).await;
+            self.noted_at = Some(Instant::now());
+            note(broker, BackupTask::Checkpoints, result.err().map(|it| it.to_string()))?;
         }
+        Ok(())
     }
 }
 

@@ -8,21 +8,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::collections::OrdMap;
-use milena_cluster::configs::{TopicTiering, broker_keys};
+use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::OWN_FORMATS_LEVEL;
 use milena_cluster::tier::{
     BucketOwner, DeletedTopic, SavedCluster, SavedMetadata, is_bucket_unused, settings_revision,
 };
 use milena_protocol::ids::{Offset, Uuid};
+use milena_runtime::jobs::{Job, JobError, Step};
 use milena_runtime::system::blocking;
 use milena_runtime::system::entropy::new_uuid;
 use milena_runtime::telemetry::backup::BackupTask;
 use milena_tier::TierError;
 use milena_tier::backup::{EmptyBucket, create_cluster, load_cluster, purge_topic, save_cluster};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
-use super::switch_off::SwitchOffWatch;
 use crate::broker::Broker;
 
 /// The longest pause between two checks for changes.
@@ -55,47 +55,88 @@ impl Saved {
     }
 }
 
-/// Does this work whenever this node is the active controller.
-pub async fn keep_metadata_saved(broker: Arc<Broker>) {
-    if broker.tiering.store().is_none() {
-        // A controller that lacks the cluster's URL must report that it saves nothing.
-        broker.metadata.until(TopicTiering::has_bucket).await;
+/// Saves the metadata whenever this node is the active controller.
+pub(super) struct MetadataBackup {
+    broker: Arc<Broker>,
+    saved: Option<Saved>,
+    /// The topics that the saved metadata allows to purge.
+    purgeable: Arc<Mutex<Vec<Uuid>>>,
+}
+
+impl MetadataBackup {
+    pub(super) fn new(broker: &Arc<Broker>) -> Self {
+        Self { broker: broker.clone(), saved: None, purgeable: Arc::default() }
     }
-    let interval = upload_interval(&broker).min(MAX_INTERVAL);
-    let board = &broker.metrics.observed.tier_backup;
-    let purgeable = Mutex::new(Vec::new());
-    let saving = async {
-        let mut saved = None;
-        loop {
+}
+
+impl Job for MetadataBackup {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(async move {
+            let broker = &self.broker;
             let keys =
                 broker.tiering.refresh_credentials(&broker.resolver(&broker.metadata.image()));
-            board.note(BackupTask::Keys, keys.err().map(|error| error.to_string()));
-            if broker.controllers.local.is_active() {
-                let result = save(&broker, &mut saved, &purgeable).await;
-                board.note(BackupTask::Metadata, result.err().map(|error| error.to_string()));
-                let failure =
-                    board.failure(BackupTask::Metadata).or(board.failure(BackupTask::Purge));
-                let failure = failure.map(|failure| format!("node {} {failure}", broker.node_id));
-                let local = &broker.controllers.local;
-                let _ =
-                    local.call(move |controller, _| controller.report_tier_failure(failure)).await;
-            } else {
-                saved = None;
+            let keys = note(broker, BackupTask::Keys, keys.err().map(|error| error.to_string()));
+            let (local, board) = (&broker.controllers.local, &broker.metrics.observed.tier_backup);
+            if !local.is_active() {
+                self.saved = None;
+                return keys;
             }
-            sleep(interval).await;
-        }
-    };
-    // A large topic takes long to purge, which must not delay the next save.
-    let purging = async {
-        let mut repeats = Repeats::new();
-        loop {
-            repeat_purges(&broker, &mut repeats).await;
-            let result = purge(&broker, &purgeable, &mut repeats).await;
-            board.note(BackupTask::Purge, result.err().map(|error| error.to_string()));
-            sleep(interval).await;
-        }
-    };
-    tokio::join!(saving, purging, SwitchOffWatch::default().run(&broker, interval));
+            let error = save(broker, &mut self.saved, &self.purgeable).await.err();
+            let saved = note(broker, BackupTask::Metadata, error.map(|error| error.to_string()));
+            let failure = board.failure(BackupTask::Metadata).or(board.failure(BackupTask::Purge));
+            let failure = failure.map(|failure| format!("node {} {failure}", broker.node_id));
+            let _ = local.call(move |controller, _| controller.report_tier_failure(failure)).await;
+            keys.and(saved)
+        })
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        Some(controller_interval(&self.broker))
+    }
+}
+
+/// A job of its own, because a large topic takes long to purge, which must not delay the next save.
+pub(super) struct TopicPurge {
+    broker: Arc<Broker>,
+    purgeable: Arc<Mutex<Vec<Uuid>>>,
+    repeats: Repeats,
+}
+
+impl TopicPurge {
+    pub(super) fn after(backup: &MetadataBackup) -> Self {
+        let (broker, purgeable) = (backup.broker.clone(), backup.purgeable.clone());
+        Self { broker, purgeable, repeats: Repeats::new() }
+    }
+}
+
+impl Job for TopicPurge {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(async move {
+            repeat_purges(&self.broker, &mut self.repeats).await;
+            let result = purge(&self.broker, &self.purgeable, &mut self.repeats).await;
+            note(&self.broker, BackupTask::Purge, result.err().map(|error| error.to_string()))
+        })
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        Some(controller_interval(&self.broker))
+    }
+}
+
+/// Records the result of an attempt under the findings of the backup.
+pub(super) fn note(
+    broker: &Broker,
+    task: BackupTask,
+    error: Option<String>,
+) -> Result<(), JobError> {
+    let result = if error.is_some() { Err(JobError::already_reported()) } else { Ok(()) };
+    broker.metrics.observed.tier_backup.note(task, error);
+    result
+}
+
+/// The pause between two steps of the active controller's jobs.
+pub(super) fn controller_interval(broker: &Broker) -> Duration {
+    upload_interval(broker).min(MAX_INTERVAL)
 }
 
 pub(super) fn upload_interval(broker: &Broker) -> Duration {

@@ -5,6 +5,7 @@
 mod checkpoint;
 mod copied_node;
 mod flush;
+mod jobs;
 mod metadata;
 mod offsets;
 mod outputs;
@@ -13,10 +14,7 @@ pub mod restore_topic;
 mod switch_off;
 mod zookeeper;
 
-pub use checkpoint::keep_state_saved;
-pub use copied_node::watch_for_copies;
 pub use flush::{flush_before_stopping, flush_report};
-pub use metadata::keep_metadata_saved;
+pub use jobs::spawn_jobs;
 pub use outputs::upload_report;
 pub use restore::finish_restore;
-pub use zookeeper::keep_tree_saved;

@@ -1,6 +1,7 @@
 //! Lets the active controller end a switch-off of tiering once the leaders have cleared their
 //! manifests. From then on, the topic is available without the store.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::collections::OrdMap;
@@ -8,34 +9,54 @@ use milena_cluster::configs::TopicTiering;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::tier::{BucketOwner, PendingSwitchOff, TierPartition};
 use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_runtime::jobs::{Failure, Job, JobError, Step};
 use milena_tier::backup::check_owner;
 use milena_tier::{TierError, load_manifest};
-use tokio::time::sleep;
 
+use super::metadata::controller_interval;
 use crate::broker::Broker;
 
-#[derive(Default)]
 pub(super) struct SwitchOffWatch {
+    broker: Arc<Broker>,
     /// How many of each topic's first partitions are known to be cleared.
     cleared_counts: OrdMap<PendingSwitchOff, usize>,
 }
 
+impl Job for SwitchOffWatch {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(self.end_switch_offs())
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        Some(controller_interval(&self.broker))
+    }
+}
+
 impl SwitchOffWatch {
-    pub(super) async fn run(mut self, broker: &Broker, interval: Duration) {
-        let local = &broker.controllers.local;
-        loop {
-            let image = broker.metadata.image_owned();
-            let all: Vec<_> = PendingSwitchOff::all(&image).filter(|_| local.is_active()).collect();
-            self.cleared_counts.retain(|pending, _| all.contains(pending));
-            for pending in all {
-                // The saves of the metadata report a store that fails.
-                if self.is_over(broker, &image, pending).await == Ok(true) {
+    pub(super) fn new(broker: &Arc<Broker>) -> Self {
+        Self { broker: broker.clone(), cleared_counts: OrdMap::new() }
+    }
+
+    async fn end_switch_offs(&mut self) -> Result<(), JobError> {
+        let broker = Arc::clone(&self.broker);
+        let (local, mut failures) = (&broker.controllers.local, Vec::new());
+        let image = broker.metadata.image_owned();
+        let all: Vec<_> = PendingSwitchOff::all(&image).filter(|_| local.is_active()).collect();
+        self.cleared_counts.retain(|pending, _| all.contains(pending));
+        for pending in all {
+            match self.is_over(&broker, &image, pending).await {
+                Ok(true) => {
                     let _ =
                         local.call(move |controller, _| controller.end_switch_off(pending)).await;
                 }
+                Ok(false) => {}
+                Err(error) => {
+                    let topic = image.topic_by_id(pending.topic_id);
+                    failures.extend(topic.map(|topic| Failure::of_topic(topic.name(), &error)));
+                }
             }
-            sleep(interval).await;
         }
+        JobError::check(failures)
     }
 
     async fn is_over(

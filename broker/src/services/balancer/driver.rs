@@ -9,12 +9,13 @@ use milena_cluster::balance::{BalanceHold, BalanceStep, BalanceWatch, MoveReason
 use milena_cluster::configs::BalanceMode;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{BrokerEpoch, NodeId};
 use milena_runtime::config::Config;
-use milena_runtime::system::log_suppressor::LogSuppressor;
+use milena_runtime::jobs::{Failure, Job, JobBoard, JobError, JobSpec, Step, Wake};
 use milena_runtime::system::named_task::TaskBoard;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
-use super::observer::{broker_states, measure_and_advise, watch_brokers};
+use super::observer::{broker_states, spawn_advisor, watch_brokers};
 use super::removal;
 use super::report::plan_round;
 use super::state::Balancer;
@@ -30,90 +31,127 @@ const REST_FACTOR: u32 = 3;
 
 impl Balancer {
     /// Starts the tasks of this node's roles. `is_new` says that the node has never run before.
-    pub fn spawn_tasks(self: &Arc<Self>, tasks: &TaskBoard, config: &Config, is_new: bool) {
+    pub fn spawn_tasks(
+        self: &Arc<Self>,
+        tasks: &TaskBoard,
+        jobs: &JobBoard,
+        config: &Config,
+        is_new: bool,
+    ) {
         tasks.spawn("broker watch", watch_brokers(self.clone(), is_new));
         if config.process_roles.broker {
-            tasks.spawn("balancer advice", measure_and_advise(self.clone()));
+            spawn_advisor(self.clone(), jobs);
         }
         if config.process_roles.controller {
-            tasks.spawn("balancer", drive(self.clone()));
+            let job = BalanceDriver {
+                balancer: self.clone(),
+                watch: BalanceWatch::default(),
+                seen: None,
+                pause: PRUNE_INTERVAL,
+                pruned_at: Instant::now(),
+            };
+            jobs.spawn(JobSpec::auxiliary("balancer").without_retries(), Box::new(job));
         }
     }
 }
 
-/// Runs until the controller stops.
-async fn drive(balancer: Arc<Balancer>) {
-    let controller = &balancer.controller;
-    let triggers = |image: &MetadataImage| {
-        (BalanceOrders::of(image), balancer.mode(image), broker_states(image))
-    };
-    let (mut quorum, mut watch) = (controller.watch(), BalanceWatch::default());
-    let (mut pruned_at, mut missing_reports) = (Instant::now(), LogSuppressor::default());
-    balancer.metadata.until(ledger::is_available).await;
-    loop {
-        if !controller.is_active() {
-            watch = BalanceWatch::default();
+/// The parts of the metadata whose change starts a round.
+type Triggers = (BalanceOrders, BalanceMode, Vec<(NodeId, BrokerEpoch, bool)>);
+
+fn triggers(balancer: &Balancer, image: &MetadataImage) -> Triggers {
+    (BalanceOrders::of(image), balancer.mode(image), broker_states(image))
+}
+
+struct BalanceDriver {
+    balancer: Arc<Balancer>,
+    watch: BalanceWatch,
+    /// What the last step has seen; `None` if this node could not balance.
+    seen: Option<Triggers>,
+    pause: Duration,
+    pruned_at: Instant,
+}
+
+impl Job for BalanceDriver {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(self.drive())
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        self.seen.is_some().then_some(self.pause)
+    }
+
+    fn woken(&mut self) -> Wake<'_> {
+        Box::pin(async move {
+            let balancer = &*self.balancer;
+            if let Some(seen) = &self.seen {
+                return balancer.metadata.until(|image| triggers(balancer, image) != *seen).await;
+            }
+            balancer.metadata.until(ledger::is_available).await;
+            let mut quorum = balancer.controller.watch();
+            if quorum.wait_for(|view| view.is_leading).await.is_err() {
+                // The controller has stopped.
+                std::future::pending::<()>().await;
+            }
+        })
+    }
+}
+
+impl BalanceDriver {
+    async fn drive(&mut self) -> Result<(), JobError> {
+        let balancer = Arc::clone(&self.balancer);
+        let controller = &balancer.controller;
+        if !controller.is_active() || !ledger::is_available(&balancer.metadata.image()) {
+            (self.watch, self.seen) = (BalanceWatch::default(), None);
+            return Ok(());
         }
-        if quorum.wait_for(|view| view.is_leading).await.is_err() {
-            return;
-        }
-        let seen = triggers(&balancer.metadata.image());
-        let (orders, mode, brokers) = &seen;
-        let mut pause = PRUNE_INTERVAL;
+        let (orders, mode, brokers) =
+            self.seen.insert(triggers(&balancer, &balancer.metadata.image()));
+        let mut result = Ok(());
+        self.pause = PRUNE_INTERVAL;
         if orders.has_work() || (*mode == BalanceMode::On && brokers.len() > 1) {
             let began_at = Instant::now();
-            pause = run_round(&balancer, &mut watch, &mut missing_reports).await;
+            result = self.run_round().await;
             sleep((began_at.elapsed() * REST_FACTOR).min(IDLE_PAUSE)).await;
         }
-        if pruned_at.elapsed() >= PRUNE_INTERVAL {
-            pruned_at = Instant::now();
+        if self.pruned_at.elapsed() >= PRUNE_INTERVAL {
+            self.pruned_at = Instant::now();
             // If this fails, the next active controller prunes.
             let _ = controller.call(|controller, now| controller.prune_balance_ledger(now)).await;
         }
-        let _ = timeout(pause, balancer.metadata.until(|image| triggers(image) != seen)).await;
+        result
     }
-}
 
-/// Plans and applies one step, and returns the pause before the next.
-async fn run_round(
-    balancer: &Balancer,
-    watch: &mut BalanceWatch,
-    missing_reports: &mut LogSuppressor,
-) -> Duration {
-    let Some(planned) = plan_round(balancer, std::mem::take(watch), false).await else {
-        return IDLE_PAUSE;
-    };
-    *watch = planned.watch;
-    let (hold, step) = (planned.round.hold, planned.round.step);
-    // Brokers plan for the reports that users see, and may reach what this node cannot.
-    if let Some(BalanceHold::Unmeasured(brokers)) = &hold
-        && missing_reports.is_news()
-    {
-        warn!(
-            ?brokers,
-            "the balancer waits for brokers to report their disk usage; a dedicated controller \
-             needs their inter.broker.listener.name and its security settings to request it"
-        );
-    }
-    if step.is_empty() {
-        return match hold {
-            _ if step.orders.has_work() => WAITING_PAUSE,
-            Some(BalanceHold::Settling(wait)) => wait.min(IDLE_PAUSE),
-            Some(
-                BalanceHold::BrokersAway(_)
-                | BalanceHold::Unmeasured(_)
-                | BalanceHold::OtherReassignments(_),
-            ) => 2 * WAITING_PAUSE,
-            _ => IDLE_PAUSE,
-        };
-    }
-    match apply(balancer, step).await {
-        Ok(true) => SHORT_PAUSE,
-        Ok(false) => WAITING_PAUSE,
-        Err(error) => {
-            debug!(%error, "a step of the balancer failed; it plans again");
-            WAITING_PAUSE
+    /// Plans and applies one step, and sets the pause before the next.
+    async fn run_round(&mut self) -> Result<(), JobError> {
+        self.pause = IDLE_PAUSE;
+        let planned = plan_round(&self.balancer, std::mem::take(&mut self.watch), false).await;
+        let planned = planned.ok_or_else(|| Failure::new(&"planning was aborted"))?;
+        self.watch = planned.watch;
+        let (hold, step) = (planned.round.hold, planned.round.step);
+        if step.is_empty() {
+            self.pause = match hold {
+                _ if step.orders.has_work() => WAITING_PAUSE,
+                Some(BalanceHold::Settling(wait)) => wait.min(IDLE_PAUSE),
+                Some(
+                    BalanceHold::BrokersAway(_)
+                    | BalanceHold::Unmeasured(_)
+                    | BalanceHold::OtherReassignments(_),
+                ) => 2 * WAITING_PAUSE,
+                _ => IDLE_PAUSE,
+            };
+        } else {
+            let started = apply(&self.balancer, step).await;
+            self.pause = if started == Ok(true) { SHORT_PAUSE } else { WAITING_PAUSE };
+            started.map_err(|code| Failure::new(&format!("cannot apply a step: {code}")))?;
         }
+        // Brokers plan for the reports that users see, and may reach what this node cannot.
+        let Some(BalanceHold::Unmeasured(brokers)) = hold else { return Ok(()) };
+        let brokers: Vec<i32> = brokers.iter().map(|id| id.0).collect();
+        let cause = format!(
+            "brokers {brokers:?} do not report their disk usage; a dedicated controller needs \
+             their inter.broker.listener.name and its security settings to request it"
+        );
+        Err(Failure::new(&cause).into())
     }
 }
 

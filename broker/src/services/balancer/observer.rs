@@ -10,8 +10,9 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
 use milena_protocol::partition::TopicIdPartition;
 use milena_reports::balance::BalanceAdvice;
+use milena_runtime::jobs::{Job, JobBoard, JobError, JobSpec, Step};
 use milena_runtime::system::blocking;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::report::plan_round;
 use super::state::Balancer;
@@ -50,19 +51,39 @@ struct WriteRate {
 }
 
 /// Measures this broker's replicas once a minute. The broker with the lowest id also plans.
-pub async fn measure_and_advise(balancer: Arc<Balancer>) {
-    let (mut rates, mut sampled_at) = (OrdMap::new(), Instant::now());
-    loop {
-        sleep(SAMPLE_INTERVAL).await;
+pub(super) fn spawn_advisor(balancer: Arc<Balancer>, jobs: &JobBoard) {
+    let job = Advisor { balancer, rates: OrdMap::new(), sampled_at: Instant::now() };
+    jobs.spawn(JobSpec::auxiliary("balancer advice").delayed().without_retries(), Box::new(job));
+}
+
+struct Advisor {
+    balancer: Arc<Balancer>,
+    rates: OrdMap<TopicIdPartition, WriteRate>,
+    sampled_at: Instant,
+}
+
+impl Job for Advisor {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(self.measure_and_advise())
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        Some(SAMPLE_INTERVAL)
+    }
+}
+
+impl Advisor {
+    async fn measure_and_advise(&mut self) -> Result<(), JobError> {
+        let (balancer, rates, sampled_at) = (&self.balancer, &mut self.rates, &mut self.sampled_at);
         let image = balancer.metadata.image_owned();
         let mode = balancer.mode(&image);
         let is_needed = mode != BalanceMode::Off && image.brokers().len() > 1;
-        let seconds = std::mem::replace(&mut sampled_at, Instant::now()).elapsed().as_secs_f64();
-        let earlier = std::mem::take(&mut rates);
+        let seconds = std::mem::replace(sampled_at, Instant::now()).elapsed().as_secs_f64();
+        let earlier = std::mem::take(rates);
         if is_needed {
-            let (balancer, image) = (Arc::clone(&balancer), Arc::clone(&image));
+            let (balancer, image) = (Arc::clone(balancer), Arc::clone(&image));
             let sampled = blocking::spawn(move || sample(&balancer, &image, &earlier, seconds));
-            rates = sampled.await.unwrap_or_default();
+            *rates = sampled.await?;
         }
         let measured = rates.iter().filter(|(_, rate)| rate.samples == SAMPLES);
         let measured = measured.map(|(key, rate)| (*key, rate.bytes_per_second as u64)).collect();
@@ -71,11 +92,12 @@ pub async fn measure_and_advise(balancer: Arc<Balancer>) {
         let mut advice = BalanceAdvice::default();
         if is_needed
             && first == Some(balancer.node_id)
-            && let Some(planned) = plan_round(&balancer, BalanceWatch::default(), false).await
+            && let Some(planned) = plan_round(balancer, BalanceWatch::default(), false).await
         {
             advice = BalanceAdvice::of(&planned.round, planned.copy_rate);
         }
         *balancer.advice.lock() = advice;
+        Ok(())
     }
 }
 

@@ -7,9 +7,9 @@ use milena_auth::tls::{AllowedChanges, Validity, ValidityProblem};
 use milena_base::collections::OrdMap;
 use milena_cluster::configs::broker_keys;
 use milena_runtime::config::{Config, SecureFiles};
+use milena_runtime::jobs::{Failure, Job, JobError, JobSpec, Step};
 use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_runtime::system::blocking_calls::check_may_block;
-use milena_runtime::system::log_suppressor::LogSuppressor;
 use tokio::time::Instant;
 
 use super::identity::renew_shared_certificate;
@@ -21,30 +21,47 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const REMINDER: Duration = Duration::from_secs(24 * 3600);
 
 /// Watches the files of keystores: new connections use the key and certificate that a file has now.
-pub async fn keep_certificates(broker: Arc<Broker>) {
-    let config = &broker.config;
-    if config.identities().next().is_none() {
+pub fn spawn_job(broker: &Arc<Broker>) {
+    if broker.config.identities().next().is_none() {
         return;
     }
-    let mut failures = LogSuppressor::default();
-    // The start has told these.
-    let (mut reported, mut reported_at) =
-        (unfit_certificates(config, SystemTime::now()), Instant::now());
-    loop {
-        tokio::time::sleep(INTERVAL).await;
-        match run_blocking_in_place(|| reload(config, None)) {
-            Ok(true) => info!("new connections use a new certificate"),
-            Ok(false) => {}
-            Err(error) if failures.is_news() => {
-                warn!(error, "cannot renew a certificate; the old one stays in use");
-            }
-            Err(_) => {}
+    // The start has logged these.
+    let reported = unfit_certificates(&broker.config, SystemTime::now());
+    let job = KeystoreWatch { broker: broker.clone(), reported, reported_at: Instant::now() };
+    let spec = JobSpec::auxiliary("certificates").delayed().without_retries();
+    broker.diagnostics.jobs.spawn(spec, Box::new(job));
+}
+
+struct KeystoreWatch {
+    broker: Arc<Broker>,
+    reported: Vec<UnfitCertificate>,
+    reported_at: Instant,
+}
+
+impl Job for KeystoreWatch {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(async move { run_blocking_in_place(|| self.check()) })
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        Some(INTERVAL)
+    }
+}
+
+impl KeystoreWatch {
+    fn check(&mut self) -> Result<(), JobError> {
+        let reloaded = reload(&self.broker.config, None);
+        if reloaded == Ok(true) {
+            info!("new connections use a new certificate");
         }
-        let unfit = unfit_certificates(config, SystemTime::now());
-        if unfit != reported || reported_at.elapsed() >= REMINDER {
+        let unfit = unfit_certificates(&self.broker.config, SystemTime::now());
+        if unfit != self.reported || self.reported_at.elapsed() >= REMINDER {
             unfit.iter().for_each(UnfitCertificate::log);
-            (reported, reported_at) = (unfit, Instant::now());
+            (self.reported, self.reported_at) = (unfit, Instant::now());
         }
+        let Err(error) = reloaded else { return Ok(()) };
+        let cause = format!("cannot renew a certificate; the old one stays in use: {error}");
+        Err(Failure::new(&cause).permanent().into())
     }
 }
 
@@ -119,7 +136,7 @@ fn is_renewed_here(config: &Config, keystore: Option<&std::path::Path>) -> bool 
 /// Reads the keystores again: the node's own one in `secure`, or else those of the operator. True
 /// if one has changed. An error of one leaves the others alone.
 pub(super) fn reload(config: &Config, secure: Option<&SecureFiles>) -> Result<bool, String> {
-    // A new certificate may need a new CA. `watch_truststores` reports errors and ends sessions.
+    // A new certificate may need a new CA. `network::truststores` reports errors and ends sessions.
     config.truststores().for_each(|truststore| drop(truststore.reload()));
     let mut outcome = Ok(false);
     for identity in config.identities() {

@@ -11,11 +11,12 @@ use milena_auth::node_certificate::{NodeCertificate, NodeKey};
 use milena_base::backoff::Backoff;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::trust::{CaState, NodeEntry, NodeReport, NodeStanding, RotationStage};
+use milena_reports::health::ProblemKind;
 use milena_runtime::config::SecureFiles;
 use milena_runtime::security::{CredentialKind, TrustView};
 use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_runtime::system::blocking_calls::check_may_block;
-use milena_runtime::system::log_suppressor::LogSuppressor;
+use milena_runtime::telemetry::problems::Failure;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::certificates::reload;
@@ -36,8 +37,6 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 const RETRY_INTERVALS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 /// After so long without the active controller, the node checks whether others still accept it.
 const QUERY_AFTER: Duration = Duration::from_secs(1);
-/// Failures are logged once they have lasted so long. Shorter ones are normal in an election.
-const LOG_AFTER: Duration = Duration::from_secs(10);
 /// How long a node keeps a new key to itself before it reports it, which ends the previous key. Its
 /// connections retire within 1.5 s, and a fetch that is in flight then waits up to 500 ms.
 const RECONNECT_PERIOD: Duration = Duration::from_secs(3);
@@ -69,9 +68,10 @@ pub async fn keep_identity(broker: Arc<Broker>, files: SecureFiles) {
     let (mut registry, mut quorum) =
         (broker.config.nodes.watch(), broker.controllers.local.watch());
     let role = |view: &QuorumView| (view.has_leader_contact, view.is_leading, view.members.clone());
-    let (mut cut_off_since, mut failing_since) = (None, None);
+    let mut cut_off_since = None;
     let mut backoff = Backoff::new(RETRY_INTERVALS.0, RETRY_INTERVALS.1);
-    let mut failures = LogSuppressor::default();
+    let problems =
+        broker.metrics.observed.problems.source(ProblemKind::FailingAuxiliaryJob, "node identity");
     let token_key = TokenKeyFile::default();
     if let Some(advice) = admission_advice(&broker, &files) {
         warn!("{advice}");
@@ -96,18 +96,13 @@ pub async fn keep_identity(broker: Arc<Broker>, files: SecureFiles) {
         };
         let is_pending = match pass.run(is_cut_off).await {
             Ok(is_pending) => {
-                failing_since = None;
+                problems.report(Vec::new());
                 is_pending || !has_contact
             }
             Err(Interruption::Removed) => return,
             Err(Interruption::Failed(error)) => {
-                let has_lasted =
-                    failing_since.get_or_insert_with(Instant::now).elapsed() >= LOG_AFTER;
-                if has_lasted && failures.is_news() {
-                    warn!(error, "cannot update this node's certificate or keys; retrying");
-                } else {
-                    debug!(error, "cannot update this node's certificate or keys yet");
-                }
+                let cause = format!("cannot update this node's certificate or keys: {error}");
+                problems.report(vec![Failure::new(&cause)]);
                 true
             }
         };

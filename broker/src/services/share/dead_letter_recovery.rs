@@ -17,7 +17,9 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::LeaderEpoch;
 use milena_replication::peers::BrokerConnector;
 use milena_replication::replicas::ReplicaManager;
-use tokio::time::{sleep, timeout};
+use milena_runtime::jobs::{Failure, Job, JobBoard, JobError, JobSpec, Step, Wake};
+use tokio::sync::watch;
+use tokio::time::sleep;
 
 use super::context::ShareContext;
 use super::partitions::SharePartitions;
@@ -25,38 +27,59 @@ use super::partitions::SharePartitions;
 /// The delay between a leadership change and the scan, so that one scan covers many changes and the
 /// group's members can go first.
 const SETTLING: Duration = Duration::from_secs(2);
-/// The backoff before groups are queried again after an error.
-const RETRY_AFTER: Duration = Duration::from_secs(30);
 
 /// The share partitions that were loaded, with the leader epoch at that time.
 type ReadPartitions = OrdMap<SharePartitionKey, LeaderEpoch>;
 
-/// Loads the share partitions of groups with dead letters when this broker becomes their leader,
-/// which writes the pending records. Runs until the runtime shuts down.
-pub async fn write_pending_dead_letters(
+/// Starts a job that loads the share partitions of groups with dead letters when this broker
+/// becomes their leader, which writes the pending records.
+pub fn write_pending_dead_letters(
     partitions: Arc<SharePartitions>,
     replicas: Arc<ReplicaManager>,
     network: BrokerConnector,
+    jobs: &JobBoard,
 ) {
-    let context = partitions.context();
-    let mut leadership = replicas.shared().leadership();
-    let mut read = ReadPartitions::new();
-    loop {
-        sleep(SETTLING).await;
-        leadership.mark_unchanged();
-        let groups = groups_with_letters(context, &context.metadata.image());
-        let looked = match groups.is_empty() {
-            true => Ok(()),
-            false => read_all(&partitions, &replicas, &network, groups, &mut read).await,
-        };
-        if let Err(error) = looked {
-            debug!(%error, "cannot check for unwritten dead letters");
-            // The error may clear before the leadership changes again.
-            let _ = timeout(RETRY_AFTER, leadership.changed()).await;
-        } else if leadership.changed().await.is_err() {
-            return;
-        }
+    let (leadership, read) = (replicas.shared().leadership(), ReadPartitions::new());
+    let job = DeadLetterRecovery { partitions, replicas, network, leadership, read };
+    jobs.spawn(JobSpec::auxiliary("pending dead letters"), Box::new(job));
+}
+
+struct DeadLetterRecovery {
+    partitions: Arc<SharePartitions>,
+    replicas: Arc<ReplicaManager>,
+    network: BrokerConnector,
+    leadership: watch::Receiver<u64>,
+    read: ReadPartitions,
+}
+
+impl Job for DeadLetterRecovery {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(async move {
+            let Self { partitions, replicas, network, leadership, read } = self;
+            sleep(SETTLING).await;
+            leadership.mark_unchanged();
+            let context = partitions.context();
+            let groups = groups_with_letters(context, &context.metadata.image());
+            if groups.is_empty() {
+                return Ok(());
+            }
+            read_all(partitions, replicas, network, groups, read).await.map_err(query_error)
+        })
     }
+
+    fn woken(&mut self) -> Wake<'_> {
+        Box::pin(async move {
+            // The channel stays open, because the job holds the replicas.
+            let _ = self.leadership.changed().await;
+        })
+    }
+}
+
+/// Omits the error's message, which may name a group.
+fn query_error(error: ClientError) -> JobError {
+    debug!(%error, "cannot check for unwritten dead letters");
+    let reason = error.code().map_or_else(|| "no response".to_owned(), |code| code.to_string());
+    Failure::new(&format!("cannot query the offsets of share groups: {reason}")).into()
 }
 
 fn groups_with_letters(context: &ShareContext, image: &MetadataImage) -> Vec<Text> {

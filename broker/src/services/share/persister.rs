@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::backoff::Backoff;
 use milena_cluster::finished_ranges::FinishedRanges;
 use milena_coordinators::share::coordinator::{
     ShareCoordinator, ShareStateApi, ShareStateOperation, ShareStateRequest, ShareStateStart,
@@ -158,7 +159,7 @@ impl SharePersister {
     ) -> Result<A::Reply, ErrorCode> {
         let name = key.to_string();
         let deadline = Instant::now() + TIMEOUT;
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
             let leader = self.coordinators.leader_of(&name);
             let requested = self.call_coordinator_once(others, leader, (&name, key), ask.clone());
@@ -171,10 +172,9 @@ impl SharePersister {
                 warn!(share_partition = %name, %code, "no share coordinator responds");
                 return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
             }
-            pause = match timeout(pause, self.moved(&name, leader)).await {
-                Ok(()) => FIRST_PAUSE,
-                Err(_) => LONGEST_PAUSE.min(pause * 2),
-            };
+            if timeout(backoff.next_delay(), self.moved(&name, leader)).await.is_ok() {
+                backoff.reset();
+            }
         }
     }
 

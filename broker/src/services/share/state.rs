@@ -8,8 +8,8 @@ use milena_protocol::ids::NodeId;
 use milena_replication::peers::{BrokerConnector, PeerPurpose};
 use milena_replication::replicas::ReplicaManager;
 use milena_runtime::config::Config;
+use milena_runtime::jobs::JobBoard;
 use milena_runtime::system::clock::{SteadyClock, WallClock};
-use milena_runtime::system::named_task::TaskBoard;
 
 use super::context::ShareContext;
 use super::coordinators::share_coordinators;
@@ -20,7 +20,7 @@ use super::persister::SharePersister;
 use super::proxies::ProxyMembers;
 use super::schedule_copier::ScheduleCopier;
 use super::sessions::ShareSessions;
-use crate::coordinators::{CoordinatorResources, CoordinatorShards, follow_leadership, load_all};
+use crate::coordinators::{CoordinatorResources, CoordinatorShards, follow_leadership};
 use crate::services::tiering::Tiering;
 
 /// The state of share groups on a broker. Their membership belongs to the group coordinators.
@@ -76,15 +76,12 @@ impl ShareGroups {
         }
     }
 
-    /// Starts the tasks that load share coordinators and write pending dead-letter records.
-    pub fn spawn_tasks(&self, config: &Config, replicas: &Arc<ReplicaManager>, tasks: &TaskBoard) {
+    /// Starts the jobs that load share coordinators and write pending dead-letter records.
+    pub fn spawn_jobs(&self, config: &Config, replicas: &Arc<ReplicaManager>, jobs: &JobBoard) {
         let Self { coordinators, partitions, .. } = self;
-        tasks.spawn("share group loading", load_all(coordinators.clone(), "share group states"));
-        tasks
-            .spawn("share coordinators", follow_leadership(coordinators.clone(), replicas.clone()));
+        follow_leadership("share coordinators", coordinators, replicas, jobs);
         let metadata = partitions.context().metadata.clone();
         let network = BrokerConnector::new(PeerPurpose::DeadLetters, config, metadata);
-        let recovery = write_pending_dead_letters(partitions.clone(), replicas.clone(), network);
-        tasks.spawn("pending dead letters", recovery);
+        write_pending_dead_letters(partitions.clone(), replicas.clone(), network, jobs);
     }
 }

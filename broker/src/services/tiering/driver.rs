@@ -6,14 +6,16 @@ use std::time::Duration;
 use milena_base::backoff::Backoff;
 use milena_protocol::partition::TopicIdPartition;
 use milena_replication::peers::BrokerConnectionPool;
+use milena_runtime::jobs::{Job, JobBoard, JobSpec, Step};
 use milena_runtime::system::log_suppressor::LogSuppressor;
 use milena_runtime::system::tasks;
+use milena_tier::TierReader;
 
 use super::error::TieringError;
 use super::follower::TierFollower;
 use super::leader::TierLeader;
 use super::remote_log::RemoteLog;
-use super::scrub::scrub_partitions;
+use super::scrub::BucketScrubber;
 use super::state::Tiering;
 use super::switch_off;
 
@@ -23,20 +25,34 @@ const MAX_BACKOFF: Duration = Duration::from_secs(10);
 /// How often unused blocks are dropped from the cache.
 const CACHE_INTERVAL: Duration = Duration::from_secs(15);
 
+/// Starts the jobs that serve all partitions, if this node has a bucket.
+pub fn spawn_jobs(tiering: &Arc<Tiering>, jobs: &JobBoard) {
+    let Ok(bucket) = tiering.bucket() else { return };
+    let scrubber = BucketScrubber::new(Arc::clone(tiering), bucket.reader.clone());
+    jobs.spawn(JobSpec::auxiliary("bucket scrubber").delayed(), Box::new(scrubber));
+    let eviction = CacheEviction(bucket.reader.clone());
+    jobs.spawn(JobSpec::auxiliary("bucket cache").delayed(), Box::new(eviction));
+}
+
+struct CacheEviction(TierReader);
+
+impl Job for CacheEviction {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(async move {
+            self.0.drop_idle();
+            Ok(())
+        })
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        Some(CACHE_INTERVAL)
+    }
+}
+
 /// Starts and wakes the tasks of partitions as their roles and settings change, until the runtime
 /// shuts down.
 pub async fn drive_partitions(tiering: Arc<Tiering>, peers: BrokerConnectionPool) {
     tiering.peers.get_or_init(|| peers);
-    if let Ok(bucket) = tiering.bucket() {
-        let reader = bucket.reader.clone();
-        tasks::spawn(scrub_partitions(Arc::clone(&tiering), reader.clone()));
-        tasks::spawn(async move {
-            loop {
-                tokio::time::sleep(CACHE_INTERVAL).await;
-                reader.drop_idle();
-            }
-        });
-    }
     let warning = Arc::default();
     loop {
         for key in tiering.replicas.shared().tier_changes().take().await {

@@ -56,7 +56,7 @@ mod token;
 mod upload;
 mod visibility;
 
-pub use driver::drive_partitions;
+pub use driver::{drive_partitions, spawn_jobs};
 pub use planted::TieringBug;
 pub use reader::{RemoteRead, TieredSlice};
 pub use report::{TierSources, tier_problems, tier_report};
