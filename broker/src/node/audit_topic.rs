@@ -13,6 +13,7 @@ use milena_cluster::configs::broker_keys;
 use milena_replication::peers::PeerPurpose;
 use milena_runtime::jobs::{Job, JobError, JobSpec, Step, Wake};
 use milena_runtime::security::audit::AuditEvent;
+use milena_runtime::system::entropy::new_uuid;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::Instant;
 
@@ -69,8 +70,11 @@ impl Job for AuditWriter {
 }
 
 impl AuditWriter {
+    /// A compacted topic rejects records without a key, and keeps only the last one of each key. So
+    /// each event has its own. It is JSON, for consumers that parse keys as they do values.
     fn record_of(&self, event: &AuditEvent) -> NewRecord {
         NewRecord::new(self.topic.name.clone())
+            .key(format!("\"{}\"", new_uuid()))
             .value(event.to_json(self.broker.node_id))
             .timestamp(event.at)
     }

@@ -87,7 +87,11 @@ impl OwnTopic {
             partitions: 1,
             replication_factor: -1,
             assignments: Vec::new(),
-            configs: vec![("retention.ms".into(), Some(self.retention_ms.into()))],
+            configs: vec![
+                // The brokers' default may be compaction, which ignores the retention.
+                ("cleanup.policy".into(), Some("delete".into())),
+                ("retention.ms".into(), Some(self.retention_ms.into())),
+            ],
         };
         match self.controller.create_topic(topic).await {
             Ok(()) => info!(topic = name, "topic created"),

@@ -1,5 +1,7 @@
 //! The audit topic of a cluster.
 
+use std::collections::HashSet;
+
 use milena_harness::command::{CommandLine, stdout};
 use milena_harness::process::broker::{create, delete_topics_request, until, until_some};
 use milena_harness::process::cluster::{Cluster, FindBy, made, quorum, topic};
@@ -25,6 +27,19 @@ fn event(cluster: &Cluster, resource: &str, prefix: &str) -> Value {
         let read = stdout(&cluster.output("topic consume audit --exit"));
         read.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()).find(is_wanted)
     })
+}
+
+#[test]
+fn a_compacted_topic_gets_every_event_under_its_own_key() {
+    let cluster = Cluster::alone(&[SETTING]);
+    let mut connection = cluster.connect();
+    assert!(create(&mut connection, "audit", 1, &[("cleanup.policy", "compact")]).is_none());
+    assert!(create(&mut connection, "orders", 1, &[]).is_none());
+    creation(&cluster, "orders");
+    let keys = cluster.run("topic consume audit --exit --format %k,");
+    let keys: Vec<&str> = keys.trim().split_terminator(',').map(str::trim).collect();
+    assert!(keys.len() > 1, "{keys:?}");
+    assert_eq!(keys.iter().collect::<HashSet<_>>().len(), keys.len(), "{keys:?}");
 }
 
 #[test]
