@@ -2,6 +2,7 @@
 
 mod directory_moves;
 mod embedded;
+mod jobs;
 mod monitoring;
 mod permissions;
 mod share_records;

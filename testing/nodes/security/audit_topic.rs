@@ -5,6 +5,8 @@ use std::collections::HashSet;
 use milena_harness::command::{CommandLine, stdout};
 use milena_harness::process::broker::{create, delete_topics_request, until, until_some};
 use milena_harness::process::cluster::{Cluster, FindBy, made, quorum, topic};
+use milena_harness::rest_client::metric;
+use milena_harness::settings::HTTP;
 use milena_protocol::api::delete_groups::DeleteGroupsRequest;
 use milena_protocol::api::delete_topics::DeleteTopicsRequest;
 use milena_protocol::error_code::ErrorCode;
@@ -40,6 +42,22 @@ fn a_compacted_topic_gets_every_event_under_its_own_key() {
     let keys: Vec<&str> = keys.trim().split_terminator(',').map(str::trim).collect();
     assert!(keys.len() > 1, "{keys:?}");
     assert_eq!(keys.iter().collect::<HashSet<_>>().len(), keys.len(), "{keys:?}");
+}
+
+#[test]
+fn health_fails_while_the_topic_rejects_events() {
+    let cluster = Cluster::alone(&[SETTING, HTTP]);
+    let node = cluster.up().next().unwrap().process();
+    assert!(create(&mut cluster.connect(), "audit", 1, &[("max.message.bytes", "100")]).is_none());
+    until("health names the cause", || {
+        let health = cluster.output("cluster health --json");
+        !health.status.success() && stdout(&health).contains("MESSAGE_TOO_LARGE")
+    });
+    assert_eq!(metric(node, r#"milena_job_failing{name="audit topic"}"#), 1.0);
+    cluster.run("topic alter audit --yes --set max.message.bytes=1000000");
+    creation(&cluster, "audit");
+    until("health passes", || cluster.succeeds("cluster health"));
+    assert!(metric(node, r#"milena_job_last_success_seconds{name="audit topic"}"#) > 1e9);
 }
 
 #[test]

@@ -17,6 +17,41 @@ use crate::telemetry::problems::LASTING_AFTER;
 
 const SECOND: Duration = Duration::from_secs(1);
 
+#[tokio::test(start_paused = true)]
+async fn a_lasting_failure_is_a_problem_until_a_step_succeeds() {
+    let job = Fixture::start(JobSpec::essential("job"), true, None);
+    assert_eq!(job.problems_after(LASTING_AFTER - SECOND).await, 0);
+    assert_eq!(job.problems_after(14 * SECOND).await, 1);
+    job.script.lock().fails = false;
+    assert_eq!(job.problems_after(13 * SECOND).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_job_backs_off_until_a_setting_changes() {
+    let job = Fixture::start(JobSpec::essential("job"), true, None);
+    assert!((11..=14).contains(&job.steps_in(60 * SECOND).await));
+    for _ in 0..2 {
+        job.change_a_setting();
+        assert_eq!(job.steps_in(SECOND).await, 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_without_retries_keeps_its_rate() {
+    let job = Fixture::start(JobSpec::essential("job").without_retries(), true, Some(20 * SECOND));
+    assert_eq!(job.steps_in(50 * SECOND).await, 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_setting_that_shortens_the_pause_ends_it() {
+    let job = Fixture::start(JobSpec::essential("job").delayed(), false, Some(Duration::MAX));
+    job.change_a_setting();
+    assert_eq!(job.steps_in(60 * SECOND).await, 0);
+    job.script.lock().pause = Some(30 * SECOND);
+    job.change_a_setting();
+    assert_eq!(job.steps_in(SECOND).await, 1);
+}
+
 struct Script {
     fails: bool,
     pause: Option<Duration>,
@@ -77,39 +112,4 @@ impl Fixture {
         let (image, changes) = delta.finish();
         self.metadata.publish(Arc::new(image), &changes);
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_lasting_failure_is_a_problem_until_a_step_succeeds() {
-    let job = Fixture::start(JobSpec::essential("job"), true, None);
-    assert_eq!(job.problems_after(LASTING_AFTER - SECOND).await, 0);
-    assert_eq!(job.problems_after(14 * SECOND).await, 1);
-    job.script.lock().fails = false;
-    assert_eq!(job.problems_after(13 * SECOND).await, 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_failing_job_backs_off_until_a_setting_changes() {
-    let job = Fixture::start(JobSpec::essential("job"), true, None);
-    assert!((11..=14).contains(&job.steps_in(60 * SECOND).await));
-    for _ in 0..2 {
-        job.change_a_setting();
-        assert_eq!(job.steps_in(SECOND).await, 1);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_job_without_retries_keeps_its_rate() {
-    let job = Fixture::start(JobSpec::essential("job").without_retries(), true, Some(20 * SECOND));
-    assert_eq!(job.steps_in(50 * SECOND).await, 3);
-}
-
-#[tokio::test(start_paused = true)]
-async fn only_a_setting_that_shortens_the_pause_ends_it() {
-    let job = Fixture::start(JobSpec::essential("job").delayed(), false, Some(Duration::MAX));
-    job.change_a_setting();
-    assert_eq!(job.steps_in(60 * SECOND).await, 0);
-    job.script.lock().pause = Some(30 * SECOND);
-    job.change_a_setting();
-    assert_eq!(job.steps_in(SECOND).await, 1);
 }
