@@ -13,7 +13,7 @@ use super::handle::{ControllerHandle, QuorumView};
 /// Stores the secret whenever it is missing and this node is the active controller.
 pub fn spawn_job(controller: ControllerHandle, metadata: Arc<MetadataCache>, jobs: &JobBoard) {
     let job = DecoySecret { quorum: controller.watch(), controller, metadata, is_missing: false };
-    jobs.spawn(JobSpec::auxiliary("SCRAM decoy secret"), Box::new(job));
+    jobs.spawn(JobSpec::auxiliary("SCRAM decoys"), Box::new(job));
 }
 
 struct DecoySecret {
