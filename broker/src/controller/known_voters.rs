@@ -7,15 +7,13 @@ use std::sync::Arc;
 
 use milena_cluster::quorum::VoterSet;
 use milena_protocol::ids::NodeId;
-use milena_storage::checkpoint::DurabilityLevel;
-use milena_storage::disk::state_file::{Frame, trailer_path};
+use milena_storage::disk::state_file::trailer_path;
+use milena_storage::state_files::QUORUM_VOTERS;
 use milena_storage::{Disk, LogDirectory};
-
-const NAME: &str = "quorum-voters";
 
 /// Whether the file in a directory that is not open yet names more than one voter.
 pub fn has_several_voters(directory: &Path) -> bool {
-    std::fs::read(directory.join(NAME)).is_ok_and(|ids| ids.contains(&b','))
+    std::fs::read(directory.join(QUORUM_VOTERS.name)).is_ok_and(|ids| ids.contains(&b','))
 }
 
 /// The voters as last persisted.
@@ -33,12 +31,12 @@ pub struct KnownVoters {
 impl KnownVoters {
     /// Reads the file; one that is missing or damaged names no voters.
     pub fn read(directory: &LogDirectory, node: NodeId) -> Self {
-        let path = directory.path().join(NAME);
+        let path = directory.path().join(QUORUM_VOTERS.name);
         let disk = Arc::clone(directory.disk());
         let parse = |text: &str| -> Option<Vec<NodeId>> {
             text.trim().split_terminator(',').map(|id| id.parse().ok().map(NodeId)).collect()
         };
-        let read = Frame::Detached.read(&*disk, &path, parse);
+        let read = QUORUM_VOTERS.frame.read(&*disk, &path, parse);
         let is_damaged = read.is_err();
         let is_checked = !is_damaged && trailer_path(&path).exists();
         let ids = read.ok().flatten().unwrap_or_default();
@@ -74,8 +72,8 @@ impl KnownVoters {
         (self.is_damaged, self.is_checked) = (false, true);
         self.ids = voters.ids().collect();
         let ids: Vec<String> = self.ids.iter().map(ToString::to_string).collect();
-        let (text, level) = (format!("{}\n", ids.join(",")), DurabilityLevel::PowerLoss);
-        if let Err(error) = Frame::Detached.replace(&*self.disk, &self.path, &text, level) {
+        let (text, level) = (format!("{}\n", ids.join(",")), QUORUM_VOTERS.survives);
+        if let Err(error) = QUORUM_VOTERS.frame.replace(&*self.disk, &self.path, &text, level) {
             warn!(path = %self.path.display(), %error, "cannot persist the voter set");
         }
     }

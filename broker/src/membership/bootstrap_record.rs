@@ -13,10 +13,9 @@ use std::io;
 use std::path::Path;
 
 use milena_runtime::config::HostPort;
+use milena_storage::state_files::BOOTSTRAP_SERVERS;
 
 use super::property_file;
-
-const NAME: &str = "bootstrap-servers";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BootstrapRecord {
@@ -39,7 +38,7 @@ impl BootstrapRecord {
     /// cluster.
     pub fn read(directory: &Path) -> io::Result<Option<Self>> {
         let advice = "replace its content with the line servers=HOST:PORT of a controller";
-        property_file::read(directory, (NAME, advice), Self::parse)
+        property_file::read(directory, (BOOTSTRAP_SERVERS, advice), Self::parse)
     }
 
     fn parse(text: &str) -> Option<Self> {
@@ -68,7 +67,7 @@ impl BootstrapRecord {
         if let Some(towards) = &self.towards {
             text.push_str(&format!("towards={towards}\n"));
         }
-        property_file::replace(directory, NAME, &text)
+        property_file::replace(directory, BOOTSTRAP_SERVERS, &text)
     }
 
     /// Removes the servers, durably: the node is a cluster of its own from then on. It keeps
@@ -78,7 +77,7 @@ impl BootstrapRecord {
         if found.towards.is_some() {
             return Self { towards: found.towards, ..Self::default() }.write(directory);
         }
-        property_file::remove(directory, NAME)
+        property_file::remove(directory, BOOTSTRAP_SERVERS)
     }
 }
 
@@ -106,7 +105,7 @@ mod tests {
             Some(left),
             "it keeps its address"
         );
-        std::fs::write(directory.path().join(NAME), "").unwrap();
+        std::fs::write(directory.path().join(BOOTSTRAP_SERVERS.name), "").unwrap();
         assert!(
             BootstrapRecord::read(directory.path()).is_err(),
             "a damaged file is not a missing one"

@@ -11,10 +11,9 @@ use std::path::Path;
 
 use milena_cluster::formation::FormationVote;
 use milena_protocol::ids::Uuid;
+use milena_storage::state_files::FORMATION;
 
 use super::property_file;
-
-const NAME: &str = "formation";
 
 /// A new node's vote, and whether the node has bootstrapped the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +30,7 @@ impl FormationBallot {
     pub fn read(directory: &Path) -> io::Result<Option<Self>> {
         let advice = "if the other controllers have formed the cluster, empty this node's \
                       directories and start it again; otherwise empty those of all";
-        property_file::read(directory, (NAME, advice), |text| {
+        property_file::read(directory, (FORMATION, advice), |text| {
             let id = |key: &str| property_file::value(text, key).and_then(Uuid::parse);
             let vote = FormationVote { voter: id("voter")?, candidate: id("candidate")? };
             Some(Self { vote, has_begun: property_file::value(text, "begun")?.parse().ok()? })
@@ -45,12 +44,12 @@ impl FormationBallot {
     pub(super) fn write(&self, directory: &Path) -> io::Result<()> {
         let Self { vote: FormationVote { voter, candidate }, has_begun } = self;
         let text = format!("voter={voter}\ncandidate={candidate}\nbegun={has_begun}\n");
-        property_file::replace(directory, NAME, &text)
+        property_file::replace(directory, FORMATION, &text)
     }
 
     /// Removes the vote of a node that has joined a cluster.
     pub(super) fn remove(directory: &Path) -> io::Result<()> {
-        property_file::remove(directory, NAME)
+        property_file::remove(directory, FORMATION)
     }
 }
 
@@ -68,7 +67,7 @@ mod tests {
         let ballot = FormationBallot { vote, has_begun: true };
         ballot.write(directory.path()).unwrap();
         assert_eq!(FormationBallot::read(directory.path()).unwrap(), Some(ballot));
-        std::fs::write(directory.path().join(NAME), "voter=").unwrap();
+        std::fs::write(directory.path().join(FORMATION.name), "voter=").unwrap();
         assert!(
             FormationBallot::read(directory.path()).is_err(),
             "a damaged file is not a missing one"

@@ -16,11 +16,12 @@ use milena_replication::replicas::replay::each_batch;
 use milena_runtime::system::blocking;
 use milena_runtime::system::blocking_calls::off_worker;
 use milena_storage::LogReader;
+use milena_storage::state_files;
 
 use crate::controller::QuorumView;
 use crate::controller::active_controller::ActiveController;
 
-const NAME: &str = "removed";
+const NAME: &str = state_files::REMOVAL_NOTICE.name;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemovalNotice {

@@ -8,12 +8,13 @@ use std::path::{Path, PathBuf};
 use milena_runtime::config::Config;
 use milena_storage::LogDirectory;
 use milena_storage::checkpoint::{DurabilityLevel, replace_atomically};
+use milena_storage::state_files;
 
 use super::directory_check::check_directory;
 use super::error::StartError;
 use crate::controller::metadata_log;
 
-const POINTER: &str = "metadata-log-dir";
+const POINTER: &str = state_files::METADATA_LOG_DIR.name;
 
 /// Sets [`Config::metadata_location`], and checks that the node can use that directory.
 pub(super) fn locate_metadata(config: &mut Config) -> Result<(), StartError> {
@@ -47,7 +48,8 @@ pub(super) fn point_to_metadata(directory: &LogDirectory, location: &Path) {
 
 fn locate_outside(config: &mut Config) -> Result<PathBuf, StartError> {
     let configured = config.metadata_log_dir.clone();
-    let is_in_use = has_metadata(&configured) && configured.join("loss-witness").exists();
+    let is_in_use =
+        has_metadata(&configured) && configured.join(state_files::LOSS_WITNESS.name).exists();
     let others = || config.log_dirs.iter().filter(|path| !is_same_directory(path, &configured));
     let former_holder = || others().find(|path| !has_metadata(&configured) && had_metadata(path));
     let holder = others().find(|path| has_metadata(path)).or_else(former_holder).cloned();
@@ -88,7 +90,7 @@ fn locate_outside(config: &mut Config) -> Result<PathBuf, StartError> {
 
 /// Whether a directory has a metadata log, a dangling link to one, or the voters of a lost one.
 fn has_metadata(directory: &Path) -> bool {
-    let names = [metadata_log::DIRECTORY, "quorum-voters"];
+    let names = [metadata_log::DIRECTORY, state_files::QUORUM_VOTERS.name];
     names.iter().any(|name| directory.join(name).symlink_metadata().is_ok())
 }
 

@@ -12,7 +12,8 @@ use super::replay::delivery::segment_offsets;
 use super::replay::was_active;
 use super::topic_id::read_topic_id;
 use crate::error::{OpenLogError, StorageError};
-use crate::log::evidence::{IncompleteLog, LOST_RECORDS};
+use crate::log::evidence::IncompleteLog;
+use crate::state_files::LOST_RECORDS;
 
 /// A loss of records that no operator has acknowledged yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -175,7 +176,7 @@ impl LogDirectory {
             topic: topic.to_string(),
             partition: *partition,
             description: describe_latest(""),
-            path: self.log_path(topic, *partition).join(LOST_RECORDS),
+            path: self.log_path(topic, *partition).join(LOST_RECORDS.name),
         });
         reports.collect()
     }

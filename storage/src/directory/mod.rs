@@ -55,6 +55,7 @@ use crate::fast_writes::write_buffer::WriteBuffer;
 use crate::fast_writes::write_options::WriteOptions;
 use crate::marks::LogMark;
 use crate::space::{DirectorySpace, MetadataReserve, SpaceMonitor};
+use crate::state_files;
 use crate::wait_timer::WaitTimer;
 
 mod adoption;
@@ -79,7 +80,7 @@ mod stop;
 mod tests;
 mod topic_id;
 
-const WITNESS: &str = "loss-witness";
+const WITNESS: &str = state_files::LOSS_WITNESS.name;
 /// Kafka writes this file on a clean shutdown, and skips recovery if it finds it at startup.
 const KAFKA_CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 /// How long the previous process's write buffer stays open. Freeing its pages would slow the start.

@@ -5,13 +5,10 @@
 
 use milena_protocol::ids::{NodeId, Offset};
 
-use crate::disk::checkpoint::DurabilityLevel;
-use crate::disk::state_file::Frame;
 use crate::error::StorageError;
 use crate::log::state::LogState;
 use crate::log::writer::Log;
-
-pub(crate) const FILE_NAME: &str = "milena-copy-source";
+use crate::state_files::COPY_SOURCE;
 
 /// Where a log is being copied from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,8 +35,11 @@ impl CopySource {
 
 impl LogState {
     pub(crate) fn copy_source(&self) -> Option<CopySource> {
-        let (disk, path) = (&*self.environment.disk, self.directory.join(FILE_NAME));
-        Frame::Line.read(disk, &path, CopySource::parse).unwrap_or(Some(CopySource::default()))
+        let (disk, path) = (&*self.environment.disk, self.directory.join(COPY_SOURCE.name));
+        COPY_SOURCE
+            .frame
+            .read(disk, &path, CopySource::parse)
+            .unwrap_or(Some(CopySource::default()))
     }
 }
 
@@ -54,11 +54,9 @@ impl Log {
     pub fn set_copy_source(&mut self, source: Option<CopySource>) -> Result<(), StorageError> {
         self.state.ensure_available()?;
         let environment = &*self.state.environment;
-        let (disk, path) = (&*environment.disk, self.state.directory.join(FILE_NAME));
+        let (disk, path) = (&*environment.disk, self.state.directory.join(COPY_SOURCE.name));
         let stored = match source {
-            Some(source) => {
-                Frame::Line.replace(disk, &path, &source.render(), DurabilityLevel::PowerLoss)
-            }
+            Some(source) => COPY_SOURCE.replace(disk, self.path(), &source.render()),
             None if path.exists() => disk.remove_file(&path),
             None => Ok(()),
         };

@@ -20,10 +20,8 @@ use milena_protocol::record::batch::LOG_OVERHEAD_BYTES;
 use crate::disk::state_file::{self, DamagedFile};
 use crate::disk::{DirectoryEntry, Disk, OpenMode};
 use crate::health::is_exhaustion;
-use crate::state_files::{self, INCOMPLETE, REACHED_OFFSET};
+use crate::state_files::{INCOMPLETE, LOST_RECORDS, REACHED_OFFSET, RESERVED_OFFSETS};
 
-pub(crate) const RESERVED_OFFSETS: &str = state_files::RESERVED_OFFSETS.name;
-pub(crate) const LOST_RECORDS: &str = state_files::LOST_RECORDS.name;
 /// The content of `incomplete` for [`IncompleteLog::is_tail_lost`].
 const LOST_TAIL: &str = "tail\n";
 
@@ -180,8 +178,8 @@ impl RecoveryEvidence {
         let name = entry.name.as_str();
         self.has_reached_offset |= name == REACHED_OFFSET.name;
         self.is_marked_incomplete |= name == INCOMPLETE.name;
-        self.has_loss_report |= name == LOST_RECORDS;
-        self.has_reserved_offsets |= name == RESERVED_OFFSETS;
+        self.has_loss_report |= name == LOST_RECORDS.name;
+        self.has_reserved_offsets |= name == RESERVED_OFFSETS.name;
         self.has_deleted_segments |= name.ends_with(".log.deleted");
     }
 

@@ -3,12 +3,10 @@
 
 use milena_protocol::ids::Offset;
 
-use crate::disk::checkpoint::DurabilityLevel;
-use crate::disk::state_file::Frame;
 use crate::error::StorageError;
 use crate::health;
-use crate::log::evidence::RESERVED_OFFSETS;
 use crate::log::writer::Log;
+use crate::state_files::RESERVED_OFFSETS;
 
 impl Log {
     /// The number of offsets that are skipped for a lost tail of unknown length. It exceeds the
@@ -25,10 +23,9 @@ impl Log {
             return Ok(());
         }
         self.reserved_end = Some(end);
-        let (environment, path) =
-            (&self.state.environment, self.state.directory.join(RESERVED_OFFSETS));
+        let environment = &self.state.environment;
         let (disk, text) = (&*environment.disk, end.to_string());
-        let write = || Frame::Line.replace(disk, &path, &text, DurabilityLevel::PowerLoss);
+        let write = || RESERVED_OFFSETS.replace(disk, self.path(), &text);
         environment.with_reserve(|| environment.check_io("reserve lost offsets", write()))
     }
 
@@ -49,15 +46,14 @@ impl Log {
     #[cold]
     fn remove_reservation(&self) {
         // A file that stays can only cause a needless skip.
-        let path = self.state.directory.join(RESERVED_OFFSETS);
+        let path = RESERVED_OFFSETS.path(self.path());
         let _ = self.state.environment.disk.remove_if_present(&path);
     }
 
     /// Reads the reservation of an earlier process. A damaged one has an unknown length.
     pub(crate) fn load_reserved_offsets(&mut self) -> Result<(), StorageError> {
-        let (environment, path) =
-            (&self.state.environment, self.state.directory.join(RESERVED_OFFSETS));
-        let read = Frame::Line.read(&*environment.disk, &path, |text| text.parse().ok());
+        let environment = &self.state.environment;
+        let read = RESERVED_OFFSETS.read(&*environment.disk, self.path(), |text| text.parse().ok());
         self.reserved_end = match read {
             Ok(end) => end.map(Offset),
             Err(file) if health::is_exhaustion(&file.cause) => {

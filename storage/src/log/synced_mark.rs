@@ -6,13 +6,12 @@
 use crate::disk::OpenMode;
 use crate::error::StorageError;
 use crate::log::writer::Log;
-
-pub(crate) const FILE_NAME: &str = "milena-synced";
+use crate::state_files::SYNCED;
 
 impl Log {
     /// Whether a power cut can have taken no record that this replica has acknowledged.
     pub fn has_synced_mark(&self) -> bool {
-        self.path().join(FILE_NAME).exists()
+        SYNCED.path(self.path()).exists()
     }
 
     /// Syncs and marks the log, or removes the mark. The caller sets it once it acknowledges only
@@ -25,7 +24,7 @@ impl Log {
             return Ok(());
         }
         self.state.ensure_available()?;
-        let (environment, path) = (&self.state.environment, self.path().join(FILE_NAME));
+        let (environment, path) = (&self.state.environment, SYNCED.path(self.path()));
         if !is_set {
             environment.check_io("unmark a synced log", environment.disk.remove_file(&path))?;
             return environment.sync_directory(self.path());

@@ -13,12 +13,13 @@ use crate::disk::paths::create_segment_file;
 use crate::disk::{DirectoryEntry, Disk};
 use crate::environment::DirectoryEnvironment;
 use crate::error::StorageError;
-use crate::log::derived::{epochs_check, log_start};
+use crate::log::derived::epochs_check;
 use crate::log::evidence::RecoveryEvidence;
 use crate::segment::SegmentFileKind;
 use crate::segment::holes;
 use crate::segment::manifest::SegmentManifest;
 use crate::segment::replacement;
+use crate::state_files::{LOG_START, TIER_START};
 
 /// Whether a log's directory has anything in it that may be a record.
 pub(crate) fn holds_records(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
@@ -135,8 +136,8 @@ impl LogFiles {
             files.evidence.note_entry(&entry);
             files.kinds.note(&entry.name);
             files.has_epochs_check |= entry.name == epochs_check::FILE_NAME;
-            files.has_log_start |= entry.name == log_start::FILE_NAME;
-            files.has_tier_start |= entry.name == log_start::TIER_FILE_NAME;
+            files.has_log_start |= entry.name == LOG_START.name;
+            files.has_tier_start |= entry.name == TIER_START.name;
             match SegmentFileKind::parse(&entry.name) {
                 Some((offset, SegmentFileKind::Log)) => files.logs.push(offset),
                 Some((offset, SegmentFileKind::Snapshot)) => files.snapshots.push(offset),

@@ -17,8 +17,9 @@ use crate::log::reader::LogReader;
 use crate::log::state::LogState;
 use crate::segment::Segment;
 use crate::segment::gap_witness::GapWitness;
+use crate::state_files;
 
-pub(crate) const UNCONFIRMED_OFFSETS: &str = "unconfirmed-offsets";
+const UNCONFIRMED_OFFSETS: &str = state_files::UNCONFIRMED_OFFSETS.name;
 
 /// Asks for a comparison of the log in `directory`. The caller syncs the directory.
 pub(crate) fn mark_unconfirmed(disk: &dyn Disk, directory: &Path) {

@@ -14,13 +14,14 @@ use std::{fs, io};
 use milena_cluster::tier::TokenHolder;
 use milena_runtime::system::blocking_calls::check_may_block;
 use milena_runtime::system::private_file;
+use milena_storage::state_files;
 use milena_tier::TierError;
 use milena_tier::store::StoreUrl;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-const FILE_NAME: &str = "bucket-writer";
+const FILE_NAME: &str = state_files::BUCKET_WRITER.name;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Identity {

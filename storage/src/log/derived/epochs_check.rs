@@ -11,12 +11,12 @@ use std::path::Path;
 use milena_protocol::ids::Offset;
 
 use crate::disk::checkpoint::DurabilityLevel;
-use crate::disk::state_file::Frame;
 use crate::disk::{Disk, OpenMode, small_file};
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::marks::{LogMark, StoredMarks};
+use crate::state_files;
 
-pub(crate) const FILE_NAME: &str = "leader-epoch-checkpoint.crc";
+pub(crate) const FILE_NAME: &str = state_files::EPOCHS_CHECKSUM.name;
 
 /// Leader epochs that are known to be those of the batches below `end`.
 #[derive(Clone, Debug)]
@@ -70,5 +70,7 @@ pub(crate) fn write(
 }
 
 fn render(epochs: &LeaderEpochHistory) -> String {
-    Frame::Line.encode(&format!("{:08x}", epochs.checksum_below(Offset(i64::MAX))))
+    state_files::EPOCHS_CHECKSUM
+        .frame
+        .encode(&format!("{:08x}", epochs.checksum_below(Offset(i64::MAX))))
 }

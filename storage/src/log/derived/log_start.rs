@@ -12,13 +12,11 @@ use std::path::Path;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 
 use crate::disk::checkpoint::DurabilityLevel;
-use crate::disk::state_file::{DamagedFile, Frame};
+use crate::disk::state_file::DamagedFile;
 use crate::environment::DirectoryEnvironment;
 use crate::error::StorageError;
 use crate::health::is_exhaustion;
-
-pub(crate) const FILE_NAME: &str = "milena-log-start";
-pub(crate) const TIER_FILE_NAME: &str = "milena-tier-start";
+use crate::state_files::{LOG_START, StateFile, TIER_START};
 
 /// Puts the start offset of a valid copy back into the checkpoint, and returns it.
 pub(crate) fn restore(
@@ -27,7 +25,7 @@ pub(crate) fn restore(
     (topic, partition): (&str, PartitionIndex),
     topic_id: Uuid,
 ) -> Result<Option<Offset>, StorageError> {
-    let start = match read(environment, &directory.join(FILE_NAME), topic_id) {
+    let start = match read(environment, &LOG_START, directory, topic_id) {
         // The file may be intact, and without it deleted records would return.
         Err(file) if is_exhaustion(&file.cause) => {
             return environment.check_io("read a log start offset", Err(file.cause));
@@ -48,9 +46,7 @@ pub(crate) fn write(
     topic_id: Uuid,
     start: Offset,
 ) -> Result<(), StorageError> {
-    let (path, text) = (directory.join(FILE_NAME), render(topic_id, start));
-    let durability = DurabilityLevel::ProcessCrash;
-    match Frame::Line.replace(&*environment.disk, &path, &text, durability) {
+    match LOG_START.replace(&*environment.disk, directory, &render(topic_id, start)) {
         // The log was deleted meanwhile.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         written => match environment.check_io("write a log start offset", written) {
@@ -67,7 +63,7 @@ pub(crate) fn write_durably(
     topic_id: Uuid,
     start: Offset,
 ) -> Result<(), StorageError> {
-    write_synced(environment, &directory.join(FILE_NAME), &render(topic_id, start))
+    write_synced(environment, &LOG_START, directory, &render(topic_id, start))
 }
 
 /// Removes the copy, for a log that starts again at another offset.
@@ -75,7 +71,7 @@ pub(crate) fn remove(
     environment: &DirectoryEnvironment,
     directory: &Path,
 ) -> Result<(), StorageError> {
-    let removed = environment.disk.remove_if_present(&directory.join(FILE_NAME));
+    let removed = environment.disk.remove_if_present(&LOG_START.path(directory));
     environment.check_io("remove a log start offset", removed)
 }
 
@@ -85,7 +81,7 @@ pub(crate) fn read_tier_start(
     directory: &Path,
     topic_id: Uuid,
 ) -> Option<Offset> {
-    read(environment, &directory.join(TIER_FILE_NAME), topic_id).ok()?
+    read(environment, &TIER_START, directory, topic_id).ok()?
 }
 
 /// Writes and syncs the start of both tiers.
@@ -95,16 +91,17 @@ pub(crate) fn write_tier_start(
     topic_id: Uuid,
     start: Offset,
 ) -> Result<(), StorageError> {
-    write_synced(environment, &directory.join(TIER_FILE_NAME), &render(topic_id, start))
+    write_synced(environment, &TIER_START, directory, &render(topic_id, start))
 }
 
 fn write_synced(
     environment: &DirectoryEnvironment,
-    path: &Path,
+    file: &StateFile,
+    directory: &Path,
     text: &str,
 ) -> Result<(), StorageError> {
     let durability = DurabilityLevel::PowerLoss;
-    match Frame::Line.replace(&*environment.disk, path, text, durability) {
+    match file.frame.replace(&*environment.disk, &file.path(directory), text, durability) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(StorageError::Deleted),
         written => environment.check_io("write a log start offset", written),
     }
@@ -114,21 +111,22 @@ pub(crate) fn remove_tier_start(
     environment: &DirectoryEnvironment,
     directory: &Path,
 ) -> Result<(), StorageError> {
-    let removed = environment.disk.remove_if_present(&directory.join(TIER_FILE_NAME));
+    let removed = environment.disk.remove_if_present(&TIER_START.path(directory));
     environment.check_io("remove the start of a tiered log", removed)
 }
 
 /// A damaged file has no offset, so nothing is deleted because of it.
 fn read(
     environment: &DirectoryEnvironment,
-    path: &Path,
+    file: &StateFile,
+    directory: &Path,
     topic_id: Uuid,
 ) -> Result<Option<Offset>, DamagedFile> {
     let parse = |text: &str| {
         let (id, start) = text.split_once(' ')?;
         Some((Uuid::parse(id)?, Offset(start.parse().ok()?)))
     };
-    let found = Frame::Line.read(&*environment.disk, path, parse)?;
+    let found = file.read(&*environment.disk, directory, parse)?;
     Ok(found.filter(|(id, _)| *id == topic_id).map(|(_, start)| start))
 }
 

@@ -14,15 +14,12 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_storage::LogDirectory;
-use milena_storage::checkpoint::DurabilityLevel;
-use milena_storage::disk::state_file::Frame;
+use milena_storage::state_files::REMOVED_LOGS;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::data_directories::DataDirectories;
 use crate::replicas::partition::Partition;
-
-const FILE: &str = "removed-logs";
 
 /// The topic and the index, which name a log's directory.
 type LogName = (Text, PartitionIndex);
@@ -134,10 +131,10 @@ impl RemovedLogs {
         let line = |(name, log): (&LogName, &RemovedLog)| format!("{} {}\n", log.topic_id, name.1);
         let text: String = waiting.by_name.iter().map(line).collect();
         drop(waiting);
-        let (disk, path) = (&**self.directory.disk(), self.directory.path().join(FILE));
+        let (disk, path) = (&**self.directory.disk(), REMOVED_LOGS.path(self.directory.path()));
         let written = match text.is_empty() {
             true => disk.remove_if_present(&path),
-            false => Frame::Trailer.replace(disk, &path, &text, DurabilityLevel::ProcessCrash),
+            false => REMOVED_LOGS.replace(disk, self.directory.path(), &text),
         };
         if let Err(error) = written {
             debug!(%error, "cannot list the removed logs; a restart may set them aside");
@@ -151,8 +148,7 @@ impl RemovedLogs {
         directories: &DataDirectories,
         is_hosted: impl Fn(TopicIdPartition) -> bool,
     ) {
-        let listed =
-            Frame::Trailer.read(&**self.directory.disk(), &self.directory.path().join(FILE), parse);
+        let listed = REMOVED_LOGS.read(&**self.directory.disk(), self.directory.path(), parse);
         // A damaged file is no evidence for a deletion.
         let Some(listed) = listed.unwrap_or(Some(OrdSet::new())) else { return };
         // Earlier releases list the logs of all directories in the first.

@@ -8,20 +8,19 @@
 //!
 //! Each is a checkpoint with the lines `topicId partition directoryId` and a trailer.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use milena_base::collections::OrdMap;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_storage::LogDirectory;
-use milena_storage::checkpoint::DurabilityLevel;
 use milena_storage::disk::state_file::Frame;
+use milena_storage::state_files::{DIRECTORY_MOVES, StateFile, WISHED_DIRECTORIES};
 use parking_lot::Mutex;
 
 /// The requested directory of each replica.
 pub(crate) struct RequestedDirectories {
-    place: Option<(Arc<LogDirectory>, PathBuf)>,
+    place: Option<(Arc<LogDirectory>, StateFile)>,
     /// Never held during IO.
     requests: Mutex<OrdMap<TopicIdPartition, Uuid>>,
     writing: Mutex<()>,
@@ -30,19 +29,19 @@ pub(crate) struct RequestedDirectories {
 impl RequestedDirectories {
     /// Loads the directories requested for new replicas before the restart.
     pub(crate) fn of_new_replicas(directories: &[Arc<LogDirectory>]) -> Self {
-        Self::load(directories, "wished-directories")
+        Self::load(directories, WISHED_DIRECTORIES)
     }
 
     /// Loads the move targets requested before the restart.
     pub(crate) fn of_moves(directories: &[Arc<LogDirectory>]) -> Self {
-        Self::load(directories, "directory-moves")
+        Self::load(directories, DIRECTORY_MOVES)
     }
 
-    fn load(directories: &[Arc<LogDirectory>], file: &str) -> Self {
-        let place = directories.first().map(|first| (Arc::clone(first), first.path().join(file)));
+    fn load(directories: &[Arc<LogDirectory>], file: StateFile) -> Self {
+        let place = directories.first().map(|first| (Arc::clone(first), file));
         // A damaged file requests nothing: replicas stay where they are.
-        let stored = place.as_ref().and_then(|(directory, path)| {
-            Frame::OptionalTrailer.read(&**directory.disk(), path, parse).ok()?
+        let stored = place.as_ref().and_then(|(directory, file)| {
+            file.read(&**directory.disk(), directory.path(), parse).ok()?
         });
         Self { place, requests: Mutex::new(stored.unwrap_or_default()), writing: Mutex::new(()) }
     }
@@ -73,7 +72,7 @@ impl RequestedDirectories {
     }
 
     fn write(&self) {
-        let Some((directory, path)) = &self.place else { return };
+        let Some((directory, file)) = &self.place else { return };
         let _alone = self.writing.lock();
         let requests = self.requests.lock().clone();
         let lines = requests.iter().map(|(TopicIdPartition { topic_id, partition }, directory)| {
@@ -83,8 +82,7 @@ impl RequestedDirectories {
         let count = requests.len() + Frame::TRAILER_LINES;
         let text = format!("0\n{count}\n{}", lines.collect::<String>());
         let disk = &**directory.disk();
-        let survives = DurabilityLevel::PowerLoss;
-        if let Err(error) = Frame::OptionalTrailer.replace(disk, path, &text, survives) {
+        if let Err(error) = file.replace(disk, directory.path(), &text) {
             warn!(
                 %error,
                 "cannot persist the pending log directory moves; they are lost on restart"
