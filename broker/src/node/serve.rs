@@ -184,7 +184,7 @@ impl Node {
         // After a restore, which sets where the copies continue.
         tasks.spawn("schedule targets", broker.share.copier.clone().run(broker.replicas.clone()));
         backup::spawn_jobs(&broker);
-        let (last_known, image) = (self.metadata_offset_at_start, broker.metadata.image_owned());
+        let last_known = self.metadata_offset_at_start;
         for bound in for_clients {
             tasks::spawn(listener::accept(broker.clone(), bound));
         }
@@ -209,7 +209,7 @@ impl Node {
         }
         status::spawn_metrics_export(&broker);
         start_self_checks(&broker, logs);
-        tasks::spawn(set_aside::review_set_aside(broker.clone(), last_known, image));
+        tasks::spawn(set_aside::review_set_aside(broker.clone(), last_known));
         if let Some(tracer) = broker.tracer.clone() {
             let resource = broker.config.otlp.resource(&broker.cluster_id, broker.node_id.0);
             tasks::spawn(tracer.export(resource));

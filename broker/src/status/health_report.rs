@@ -100,6 +100,7 @@ pub fn directories(broker: &Broker) -> Vec<DirectoryReport> {
             incoming_replicas: incoming.len(),
             incoming_copied_bytes: incoming.iter().map(|it| it.copied_bytes).sum(),
             incoming_remaining_bytes: incoming.iter().map(|it| it.bytes_left).sum(),
+            paused_copies: broker.replicas.paused_copy_count(directory),
             ..describe_space(directory)
         }
     });

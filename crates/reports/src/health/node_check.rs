@@ -296,5 +296,6 @@ fn describe_disk(node: NodeId, directory: &DirectoryReport) -> String {
     facts.extend(directory.shortage.iter().map(|shortage| format!("short of {shortage}")));
     let seconds = directory.seconds_until_full.filter(|_| directory.is_low());
     facts.extend(seconds.map(|seconds| format!("full in about {}", format_seconds(seconds))));
+    facts.extend((directory.paused_copies > 0).then(|| "copies of replicas are paused".to_owned()));
     format!("{} of node {node} ({})", directory.path, facts.join(", "))
 }

@@ -66,6 +66,8 @@ pub struct DirectoryReport {
     pub incoming_copied_bytes: u64,
     /// The bytes of those replicas that remain to be copied.
     pub incoming_remaining_bytes: u64,
+    /// The number of replicas, from other brokers or directories, that wait for space here.
+    pub paused_copies: usize,
 }
 
 /// What a broker has scrubbed and repaired since it started.

@@ -14,6 +14,7 @@ use crate::log::admission::{self, AdmittedBatch, AppendOrigin, ContentCheck};
 use crate::log::current_location::LogPlace;
 use crate::log::published::PublishedLog;
 use crate::log::state::LogState;
+use crate::space::DirectorySpace;
 
 /// The current offsets of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,6 +107,16 @@ impl LogReader {
     /// Returns whether a segment waits for a repair, or for a scan because it is suspect.
     pub fn may_be_damaged(&self) -> bool {
         self.place.load().segments.load().iter().any(|it| it.integrity.is_doubted())
+    }
+
+    /// Returns the space of its data directory as it was last measured.
+    pub fn directory_space(&self) -> DirectorySpace {
+        self.state().environment.space.current()
+    }
+
+    /// Measures the space of its data directory now. Blocks.
+    pub fn measure_directory_space(&self) -> DirectorySpace {
+        self.state().environment.space.measure()
     }
 
     /// Returns whether its data directory is [full](crate::SpaceState::Full).
