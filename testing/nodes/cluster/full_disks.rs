@@ -77,6 +77,28 @@ fn all_partitions_take_writes_while_one_disk_is_full() {
 }
 
 #[test]
+fn a_replica_with_space_leads_after_a_failover() {
+    let Some((mut cluster, disks)) = start() else { return };
+    cluster.until_created(TOPIC, 1, 3, &[]);
+    until("a write", || takes_writes(&cluster));
+    cluster.until_in_sync(TOPIC, 3);
+    let replicas = cluster.partition(TOPIC).replica_nodes;
+    let (preferred, full, spare) = (replicas[0].0, replicas[1].0, replicas[2].0);
+
+    // Without a further write, the full replica stays in the ISR.
+    disks[full as usize - 1].fill();
+    cluster.until_reported("full disks");
+    cluster.node(preferred).kill();
+
+    until("the replica with space leads", || leads(&cluster, TOPIC, spare));
+    until("a write with acks=1", || {
+        let request = produce_request(TOPIC, large(10_000), 1);
+        let response = cluster.leader(TOPIC).connect().ask(&request, 9);
+        response.responses[0].partition_responses[0].error_code.is_none()
+    });
+}
+
+#[test]
 fn a_disk_that_is_almost_full_is_reported_and_gets_no_new_partitions() {
     let Some((mut cluster, disks)) = start() else { return };
     disks[1].fill();
