@@ -209,7 +209,7 @@ impl Node {
         }
         status::spawn_metrics_export(&broker);
         start_self_checks(&broker, logs);
-        tasks::spawn(set_aside::review_set_aside(broker.clone(), last_known));
+        set_aside::spawn_job(broker.clone(), last_known);
         if let Some(tracer) = broker.tracer.clone() {
             let resource = broker.config.otlp.resource(&broker.cluster_id, broker.node_id.0);
             tasks::spawn(tracer.export(resource));

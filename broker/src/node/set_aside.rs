@@ -20,9 +20,10 @@ use milena_protocol::metadata_record::MetadataRecord;
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::planted::DurabilityBug;
 use milena_reports::health::SetAsideReport;
+use milena_runtime::jobs::{Failure, Job, JobError, JobSpec, Step};
 use milena_runtime::system::blocking;
 use milena_storage::{LogDirectory, ReadLimit, SetAside};
-use tokio::time::sleep;
+use parking_lot::Mutex;
 
 use crate::broker::Broker;
 
@@ -44,23 +45,40 @@ struct SetAsideReview {
     undeletable: OrdSet<PathBuf>,
 }
 
-/// Runs until the runtime shuts down. `last_known` is the last offset that the metadata log had
+/// Starts the periodic reviews. `last_known` is the last offset that the metadata log had
 /// when this process started, unless it had lost records.
-pub(super) async fn review_set_aside(broker: Arc<Broker>, last_known: Option<Offset>) {
+pub(super) fn spawn_job(broker: Arc<Broker>, last_known: Option<Offset>) {
+    let jobs = broker.diagnostics.jobs.clone();
     let (unproven, undeletable) = Default::default();
-    let mut review = SetAsideReview { broker, last_known, unproven, undeletable };
-    let mut pause = FIRST_PAUSE;
-    loop {
-        sleep(pause).await;
-        let reviewed = blocking::spawn(move || (review.run(), review));
-        let Ok(next) = reviewed.await else { return };
-        (pause, review) = next;
+    let review = SetAsideReview { broker, last_known, unproven, undeletable };
+    let job = ReviewJob { review: Arc::new(Mutex::new(review)), pause: FIRST_PAUSE };
+    jobs.spawn(JobSpec::auxiliary("set-aside review").delayed().without_retries(), Box::new(job));
+}
+
+struct ReviewJob {
+    review: Arc<Mutex<SetAsideReview>>,
+    pause: Duration,
+}
+
+impl Job for ReviewJob {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(async move {
+            let (review, mut failures) = (Arc::clone(&self.review), Vec::new());
+            let reviewed = blocking::spawn(move || (review.lock().run(&mut failures), failures));
+            let (pause, failures) = reviewed.await?;
+            self.pause = pause;
+            JobError::check(failures)
+        })
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        Some(self.pause)
     }
 }
 
 impl SetAsideReview {
     /// Reviews all directories, and returns the pause until the next review. Blocks.
-    fn run(&mut self) -> Duration {
+    fn run(&mut self, failures: &mut Vec<Failure>) -> Duration {
         let broker = Arc::clone(&self.broker);
         let replicas = &broker.replicas;
         let mut found: Vec<(&Arc<LogDirectory>, SetAside)> = Vec::new();
@@ -68,7 +86,10 @@ impl SetAsideReview {
         for directory in replicas.all_directories().filter(|it| !it.is_offline()) {
             match directory.review_set_aside(broker.clock.now()) {
                 Ok(listed) => found.extend(listed.into_iter().map(|kept| (directory, kept))),
-                Err(error) => debug!(%error, "cannot list what was set aside"),
+                Err(error) => {
+                    let path = directory.path().display();
+                    failures.push(Failure::new(&format!("cannot list {path}: {error}")));
+                }
             }
         }
         found.stable_sort_by(|(_, a), (_, b)| {

@@ -75,6 +75,7 @@ const MOVED: &[(&str, &str)] = &[
     ("services::share::dead_letter_recovery", "background::left_letters"),
     ("services::share::state_changes", "background::share_states"),
     ("telemetry::broker_loggers", "handlers::broker_loggers"),
+    ("telemetry::problems", "background::problems"),
 ];
 
 const PREFIX: &str = "milena_broker::";
