@@ -71,6 +71,8 @@ const MOVED: &[(&str, &str)] = &[
     ("replicas::maintenance::log_repair", "background::log_repair"),
     ("replicas::maintenance::retention", "background::retention"),
     ("replicas::maintenance::scrubber", "background::scrubber"),
+    ("replicas::partition::lost_records", "replicas::partition::completeness"),
+    ("replicas::partition::tier_cuts", "replicas::partition::remote_tier"),
     ("services::share::coordinators", "drivers::coordinator::share_states"),
     ("services::share::dead_letter_recovery", "background::left_letters"),
     ("services::share::state_changes", "background::share_states"),

@@ -30,7 +30,9 @@ pub(super) async fn start_follower(
     let cut = load_cut(tiering, log, manifest, end).await?;
     let unbacked = first_unbacked(tiering, log, manifest).await?;
     let partition = Arc::clone(&log.partition);
-    if on_disk(log.gate(), move || Ok(partition.follow_from_cut(&cut, unbacked)?)).await? {
+    if on_disk(log.gate(), move || Ok(partition.tier_cuts().follow_from_cut(&cut, unbacked)?))
+        .await?
+    {
         debug!(partition = %log.partition, %end, "following after the uploaded records");
     }
     Ok(())
@@ -61,7 +63,10 @@ pub(super) async fn restart_leader(
     open.retain(|it| it.transaction_start_offset.is_some() && !log.partition.is_mirror());
     list_aborts(log, writer, &open, cut.end).await?;
     let partition = Arc::clone(&log.partition);
-    on_disk(log.gate(), move || Ok(partition.lead_from_cut(epoch, diverged, &cut, &open)?)).await
+    on_disk(log.gate(), move || {
+        Ok(partition.tier_cuts().lead_from_cut(epoch, diverged, &cut, &open)?)
+    })
+    .await
 }
 
 /// The first record on the disk whose object is lost. This replica may have its last copy.
@@ -94,8 +99,10 @@ pub(super) async fn abort_uploaded_transactions(
     epoch: LeaderEpoch,
 ) -> Result<(), TieringError> {
     let partition = Arc::clone(&log.partition);
-    let mut open =
-        on_disk(log.gate(), move || Ok(partition.transactions_open_before_disk())).await?;
+    let mut open = on_disk(log.gate(), move || {
+        Ok(partition.producer_states().transactions_open_before_disk())
+    })
+    .await?;
     let offsets = log.partition.reader().offsets();
     open.retain(|it| must_abort(writer.manifest(), offsets.log_start_offset, transaction_of(it)));
     if open.is_empty() || log.partition.is_mirror() {
@@ -103,7 +110,7 @@ pub(super) async fn abort_uploaded_transactions(
     }
     list_aborts(log, writer, &open, offsets.log_end_offset).await?;
     let partition = Arc::clone(&log.partition);
-    on_disk(log.gate(), move || Ok(partition.abort_before_leading(epoch, &open)?)).await
+    on_disk(log.gate(), move || Ok(partition.tier_cuts().abort_before_leading(epoch, &open)?)).await
 }
 
 /// Lists transactions as aborted in the manifest, with markers from `first_marker` on. Readers get

@@ -48,7 +48,7 @@ pub(super) fn repair(
     let own = (!partition.is_mirror()).then_some(own);
     let entries: Vec<EpochEntry> = epochs.into_iter().chain(own).map(convert).collect();
     // A later epoch is no damage if the partition has entered it meanwhile.
-    if partition.replace_epochs(leading, &entries) {
+    if partition.tier_cuts().replace_epochs(leading, &entries) {
         warn!(%partition, "replaced damaged leader epochs with those in the bucket");
     }
     Ok(())

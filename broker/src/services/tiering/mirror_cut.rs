@@ -52,7 +52,8 @@ async fn keep_on_disk(
         false => manifest.end_offset.min(log.partition.reader().offsets().local_start_offset),
     };
     let mut first = cut.min(missing_end);
-    let may_have_open = log.partition.is_blank() || log.partition.has_undecided_records();
+    let may_have_open =
+        log.partition.is_blank() || log.partition.producer_states().has_undecided_records();
     if may_have_open && first > manifest.log_start {
         let producers = load_cut(tiering, log, manifest, first).await?.producers;
         first = producers.first_open_offset().unwrap_or(first);

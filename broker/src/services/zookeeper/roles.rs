@@ -260,7 +260,7 @@ impl ZooKeeperService {
 
 /// Returns the state of the whole log, unless acknowledged writes are missing. Blocks.
 fn recover(standby: &RwLock<Standby>, partition: &Partition) -> Result<Recovered, String> {
-    if let Some(report) = partition.unacknowledged_loss() {
+    if let Some(report) = partition.lost_records().unacknowledged_loss() {
         return Err(format!(
             "{partition} has lost its latest records; to serve the tree as it was before them, \
              delete {}",

@@ -93,7 +93,7 @@ impl Standby {
     /// Replays a leader's committed records, and returns their end and the tree. It must be
     /// discarded after an error. Blocks.
     pub fn back_up(&mut self, partition: &Partition) -> Result<(Offset, TreeBackup), String> {
-        if partition.unacknowledged_loss().is_some() {
+        if partition.lost_records().unacknowledged_loss().is_some() {
             return Err(format!("{partition} has lost records, which the bucket may still have"));
         }
         let log = partition.reader();

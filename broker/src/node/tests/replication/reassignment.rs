@@ -60,7 +60,7 @@ fn reported(
     let hosted = manager.hosting(&TOPIC_ID, PARTITION).unwrap();
     match condition {
         LogCondition::Intact => {}
-        LogCondition::Incomplete => hosted.mark_incomplete(),
+        LogCondition::Incomplete => hosted.completeness().mark_incomplete(),
         LogCondition::Offline => {
             let append = |value| {
                 hosted.append_as_leader(parsed(&batch(value)), 1, Timestamp(1), None).is_ok()

@@ -109,5 +109,5 @@ fn the_last_logs_of_a_large_topic_are_created_later_and_count_as_complete() {
     assert_eq!((manager.waiting_count(), manager.assigned_count()), (6, 1_030));
     manager.open_next(0);
     let last = manager.leading(&TOPIC_ID, PartitionIndex(PARTITIONS - 1)).unwrap();
-    assert!(last.incomplete().is_none() && manager.waiting_count() == 0);
+    assert!(last.completeness().incomplete().is_none() && manager.waiting_count() == 0);
 }

@@ -258,7 +258,7 @@ impl CopyState {
             source_epoch: route.epoch,
             accepted_gap: self.plan.accepted_gap,
             may_lack_tombstones,
-            has_open_transaction: may_stop && partition.has_undecided_records(),
+            has_open_transaction: may_stop && partition.producer_states().has_undecided_records(),
         }
     }
 

@@ -113,7 +113,7 @@ fn describe(
     if ask.followed_epoch != ask.leadership.epoch {
         let start =
             |it: EpochStart| FetchEpochStart { epoch: it.epoch, start_offset: it.start_offset };
-        replica_log.epochs = hosted.last_epochs().into_iter().map(start).collect();
+        replica_log.epochs = hosted.completeness().last_epochs().into_iter().map(start).collect();
     }
     FetchPartition {
         partition: index,

@@ -149,8 +149,9 @@ impl IncompleteReview {
         let (context, brokers) = (&self.context, &self.brokers);
         let all = context.replicas.all().into_iter();
         let incomplete = all.filter(|it| it.may_lack_records() && !it.gate().is_stalled());
-        let due: Vec<_> =
-            incomplete.filter_map(|it| Some((it.source_of_missing_start()?, it))).collect();
+        let due: Vec<_> = incomplete
+            .filter_map(|it| Some((it.completeness().source_of_missing_start()?, it)))
+            .collect();
         let results =
             join_all(due.into_iter().map(|due| refetch_missing_start(context, brokers, due))).await;
         let (began, reviewer) = (Instant::now(), context.clone());
@@ -173,6 +174,6 @@ async fn refetch_missing_start(
     let synced =
         sync_replica(brokers, &image, partition.key(), (source.leader, source.epoch)).await;
     synced.map_err(|error| Failure::of_partition(partition.topic(), partition.index(), &error))?;
-    _ = blocking::spawn(move || partition.refetch_missing_start(source, now)).await;
+    _ = blocking::spawn(move || partition.completeness().refetch_missing_start(source, now)).await;
     Ok(())
 }

@@ -88,7 +88,6 @@ mod relocation;
 mod remote_tier;
 mod role_changes;
 mod settings;
-mod shortcuts;
 mod tier_cuts;
 
 /// A partition whose log this broker keeps.

@@ -35,16 +35,19 @@ impl ReplicaManager {
         image: &MetadataImage,
         partition: &PartitionImage,
     ) -> Option<IncompleteAction> {
-        if partition.leader != NodeId::NONE && hosted.note_leader() && !hosted.may_lack_records() {
+        if partition.leader != NodeId::NONE
+            && hosted.completeness().note_leader()
+            && !hosted.may_lack_records()
+        {
             self.compare_after_power_loss(hosted, partition);
         }
         if !hosted.may_lack_records() {
             return None;
         }
-        hosted.accept_leaders_start();
+        hosted.completeness().accept_leaders_start();
         let resolver = self.configs.resolver(image);
         let min_isr = resolver.topic(hosted.topic(), topic_keys::MIN_INSYNC_REPLICAS);
-        let (key, own) = (hosted.key(), hosted.own_log(min_isr));
+        let (key, own) = (hosted.key(), hosted.completeness().own_log(min_isr));
         let unclean = resolver.topic(hosted.topic(), topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE);
         // A log that a cut has emptied is copied from its source. If its leader withdrew, only
         // replicas that have missed the cut would be left to lead.
@@ -81,7 +84,7 @@ impl ReplicaManager {
         let ends_comparison =
             matches!(action, IncompleteAction::HandOver { .. } | IncompleteAction::Lead);
         if is_whole_log_lost && has_other_copy && ends_comparison {
-            hosted.forget_lost_tail();
+            hosted.completeness().forget_lost_tail();
         }
         if is_new && is_after_power_loss {
             log_action_after_power_loss(hosted, &action);
@@ -92,7 +95,7 @@ impl ReplicaManager {
             IncompleteAction::HandOver { end_offset, skips_offsets, proposal, .. } if is_due => {
                 if !has_reported_loss {
                     let leader = NextLeader::Other { skips_offsets: *skips_offsets };
-                    hosted.report_loss(*end_offset, leader);
+                    hosted.lost_records().report_loss(*end_offset, leader);
                 }
                 let (topic_id, index, proposal) = (key.topic_id, key.partition, proposal.clone());
                 self.shared.propose(PartitionProposal { topic_id, index, proposal });
@@ -101,15 +104,17 @@ impl ReplicaManager {
             IncompleteAction::Lead if awaits_bucket => {}
             IncompleteAction::Lead | IncompleteAction::Complete => {
                 if action == IncompleteAction::Lead {
-                    hosted.expect_end_before_reboot();
+                    hosted.completeness().expect_end_before_reboot();
                     if partition.replicas.len() == 1 {
-                        hosted.salvage_records(WallClock.now());
+                        hosted.lost_records().salvage_records(WallClock.now());
                     }
-                    let end = hosted.own_log(min_isr).summary.extent.end_offset;
-                    hosted.report_loss(end, NextLeader::This);
-                    hosted.skip_lost_offsets(partition.leader_epoch, WallClock.now());
+                    let end = hosted.completeness().own_log(min_isr).summary.extent.end_offset;
+                    hosted.lost_records().report_loss(end, NextLeader::This);
+                    hosted
+                        .lost_records()
+                        .skip_lost_offsets(partition.leader_epoch, WallClock.now());
                 }
-                hosted.mark_complete();
+                hosted.completeness().mark_complete();
                 return None;
             }
             _ => {}
@@ -143,7 +148,7 @@ impl ReplicaManager {
     fn compare_after_power_loss(&self, hosted: &Partition, partition: &PartitionImage) {
         let now = self.shared.clock().now();
         if let Some(machine) = IncompleteReplica::after_power_loss(self.node, partition, now) {
-            hosted.doubt_log();
+            hosted.completeness().doubt_log();
             let key = hosted.key();
             self.incomplete.with(|replicas| replicas.insert(key, TrackedReplica::new(machine)));
         }
@@ -257,7 +262,7 @@ fn log_action_after_power_loss(partition: &Partition, action: &IncompleteAction)
 }
 
 fn log_action(partition: &Partition, action: &IncompleteAction) {
-    let cause = partition.incomplete().unwrap_or_default();
+    let cause = partition.completeness().incomplete().unwrap_or_default();
     match action {
         IncompleteAction::Follow | IncompleteAction::Reserve { .. } | IncompleteAction::Lead => {}
         IncompleteAction::Withdraw => warn!(

@@ -118,7 +118,7 @@ impl ReplicaManager {
 
     /// Notifies the controller that a replica is in a directory, or is about to be.
     pub fn announce(&self, partition: &Partition, directory: Uuid) {
-        partition.announce_directory(directory);
+        partition.location().announce_directory(directory);
         if !self.is_named(partition, directory) {
             let (topic_id, partition) = (partition.topic_id(), partition.index());
             self.shared.report_directory(DirectoryAssignment { directory, topic_id, partition });

@@ -76,7 +76,7 @@ impl ReplicaManager {
                     || hosted.pending_cut().is_some()
                     || hosted.reader().is_start_assumed()
                     || hosted.reader().latest_epoch() > Some(standing.leader_epoch)
-                    || !hosted.transactions_open_before_disk().is_empty()))
+                    || !hosted.producer_states().transactions_open_before_disk().is_empty()))
     }
 
     /// Stops a leader that lacks uploaded records until it has adopted the bucket. Returns false

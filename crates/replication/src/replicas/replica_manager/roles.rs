@@ -215,7 +215,8 @@ impl ReplicaManager {
         let incomplete = self.step_incomplete(hosted, image, partition);
         let is_lost =
             incomplete == Some(IncompleteAction::Withdraw) || hosted.reader().has_failed();
-        let directory = if is_lost { Uuid::LOST_DIRECTORY } else { hosted.announced_directory() };
+        let directory =
+            if is_lost { Uuid::LOST_DIRECTORY } else { hosted.location().announced_directory() };
         if partition.directory_of(self.node) == Some(directory) {
             self.shared.directory_reported(topic.id(), *index);
         } else {
@@ -324,7 +325,7 @@ impl ReplicaManager {
         self.registry.remove([hosted.key()]);
         self.retire(hosted);
         self.fetch_sessions.release_retired();
-        hosted.mark_incomplete();
+        hosted.completeness().mark_incomplete();
         self.incomplete.with(|replicas| replicas.remove(&hosted.key()));
         if let Some(directory) = self.directories.find(hosted.directory_id()) {
             directory.close_failed_log(hosted.topic(), hosted.index());
@@ -454,10 +455,10 @@ impl ReplicaManager {
         // No leader wrote such an epoch. The other replicas have the records undamaged.
         let has_invalid_epoch = hosted.reader().latest_epoch() > Some(partition.leader_epoch);
         if is_orphan || has_invalid_epoch && partition.replicas.len() > 1 {
-            hosted.mark_incomplete();
+            hosted.completeness().mark_incomplete();
         }
         if assignment.is_expected {
-            hosted.note_restart();
+            hosted.completeness().note_restart();
         }
         if requested.is_some() {
             self.requests.forget(|replica| *replica == key);
@@ -465,7 +466,7 @@ impl ReplicaManager {
         // A move was started before the restart.
         if let Some(target) = copy {
             if partition.directory_of(self.node) == Some(target) {
-                hosted.announce_directory(target);
+                hosted.location().announce_directory(target);
             }
             hosted.compaction().expect_copy(true);
             self.begin_move(&hosted, target);

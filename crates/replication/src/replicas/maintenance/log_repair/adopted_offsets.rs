@@ -37,7 +37,7 @@ pub(crate) async fn compare_offsets<F: Future<Output = ()>>(
     let partition = Arc::clone(partition);
     on_disk(move || {
         for DisputedBatch { here, elsewhere } in disputed {
-            partition.report_damage(&format!(
+            partition.lost_records().report_damage(&format!(
                 "the records at offset {here} may have moved: another replica has them at offset \
                  {elsewhere}"
             ))?;

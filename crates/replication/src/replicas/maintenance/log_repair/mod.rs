@@ -192,7 +192,7 @@ async fn repair_partition(
     let mut reports: Vec<_> = damage.iter().map(|it| report(partition, it, &known)).collect();
     board.publish(key, reports.clone());
     let is_lost = |it: &DamageReport| it.has_no_copy && it.unavailable_replicas.is_empty();
-    partition.note_inspection(!reports.is_empty() && reports.iter().all(is_lost));
+    partition.lost_records().note_inspection(!reports.is_empty() && reports.iter().all(is_lost));
     if damage.is_empty() {
         return None;
     }
