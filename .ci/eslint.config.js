@@ -7,7 +7,7 @@ const globals = require("globals");
 module.exports = [
   js.configs.recommended,
   {
-    files: ["crates/http/src/console/assets/*.js"],
+    files: ["http/src/console/assets/*.js"],
     languageOptions: { sourceType: "script", globals: globals.browser },
   },
   {

@@ -27,7 +27,7 @@ import org.jose4j.keys.EllipticCurves;
  *
  * <pre>
  * java -cp 'KAFKA/libs/*' testing/interop/BearerTokenCases.java \
- *     > crates/auth/tests/fixtures/kafka-bearer-tokens.tsv
+ *     > foundation/auth/tests/fixtures/kafka-bearer-tokens.tsv
  * </pre>
  */
 public final class BearerTokenCases {

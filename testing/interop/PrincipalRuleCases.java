@@ -15,7 +15,7 @@ import org.apache.kafka.common.security.ssl.SslPrincipalMapper;
  * <p>Each line is [RULES, [[SUBJECT, NAME], ...]]. NAME is null if Kafka gives none, and the list
  * is null if Kafka rejects the rules. With Kafka's jars on the class path, {@code java
  * PrincipalRuleCases.java 1 1000} (seed and count) prints
- * crates/auth/tests/fixtures/principal-rules.jsonl.
+ * foundation/auth/tests/fixtures/principal-rules.jsonl.
  */
 public final class PrincipalRuleCases {
     /** Expressions for one character, each followed by characters to try on it. */

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::{fs, io};
 
-/// The folders of the product's crates outside of `crates`.
-pub const TOP_LEVEL_CRATES: [&str; 5] = ["broker", "cli", "client", "protocol", "storage"];
+/// The folders of the product's crates outside of [`CRATE_GROUPS`].
+pub const TOP_LEVEL_CRATES: [&str; 6] = ["broker", "cli", "client", "http", "protocol", "storage"];
+/// The folders that hold several crates.
+pub const CRATE_GROUPS: [&str; 2] = ["crates", "foundation"];
 
 /// Pairs of a crate and one that it depends on.
 type Edges<'a> = BTreeSet<(&'a str, &'a str)>;
@@ -14,8 +16,10 @@ type Edges<'a> = BTreeSet<(&'a str, &'a str)>;
 /// dependency that no arrows lead to.
 pub fn violations(root: &Path) -> io::Result<Vec<String>> {
     let mut folders = Vec::from(TOP_LEVEL_CRATES.map(|name| root.join(name)));
-    for entry in fs::read_dir(root.join("crates"))? {
-        folders.push(entry?.path());
+    for group in CRATE_GROUPS {
+        for entry in fs::read_dir(root.join(group))? {
+            folders.push(entry?.path());
+        }
     }
     let mut manifests = Vec::new();
     for folder in &folders {

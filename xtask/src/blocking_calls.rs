@@ -2,7 +2,7 @@
 //! their function must first leave the runtime's worker, or let the tests check that it has.
 
 const NODE_CRATES: [&str; 4] =
-    ["broker/src/", "crates/http/src/", "crates/replication/src/", "crates/runtime/src/"];
+    ["broker/src/", "http/src/", "crates/replication/src/", "crates/runtime/src/"];
 
 /// Paths within these crates that need no guard.
 const EXEMPT: [&str; 20] = [

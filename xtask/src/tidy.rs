@@ -115,7 +115,7 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
         || source.name.contains("/examples/")
         || source.name.starts_with("testing/");
     let is_example = source.name.contains("/examples/");
-    let others = ["crates/auth", "crates/base", "benches", "xtask"];
+    let others = ["foundation", "benches", "xtask"];
     let uses_base = !others.iter().any(|folder| source.name.starts_with(folder));
     let may_name_services = source.name.strip_prefix("broker/src/").is_none_or(|file| {
         file.starts_with("services/") || SERVICE_REGISTRATIONS.iter().any(|it| file.starts_with(it))
@@ -231,9 +231,9 @@ impl TestRegion {
 }
 
 fn sources(root: &Path) -> io::Result<Vec<SourceFile>> {
-    let crates = arrows::TOP_LEVEL_CRATES.into_iter();
+    let crates = arrows::TOP_LEVEL_CRATES.into_iter().chain(arrows::CRATE_GROUPS);
     let mut found = Vec::new();
-    for folder in crates.chain(["crates", "benches", "testing", "xtask"]) {
+    for folder in crates.chain(["benches", "testing", "xtask"]) {
         collect_rust_files(&root.join(folder), &mut found)?;
     }
     found.sort();

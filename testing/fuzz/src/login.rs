@@ -15,12 +15,12 @@ use milena_auth::token::{KeySet, TokenRules, UnsafeUnsignedTokens};
 use crate::input::FuzzInput;
 
 /// A key set, and tokens that were signed with its keys.
-const TOKENS: &str = include_str!("../../../crates/auth/tests/fixtures/jose4j-tokens.txt");
+const TOKENS: &str = include_str!("../../../foundation/auth/tests/fixtures/jose4j-tokens.txt");
 /// An unencrypted PKCS12 truststore.
 const OPEN_TRUST_STORE: &[u8] =
-    include_bytes!("../../../crates/auth/tests/fixtures/open-trust.p12");
+    include_bytes!("../../../foundation/auth/tests/fixtures/open-trust.p12");
 const PRIVATE_KEY: &str = "-----BEGIN PRIVATE KEY-----\nMAA=\n-----END PRIVATE KEY-----\n";
-const CERTIFICATE: &[u8] = include_bytes!("../../../crates/auth/tests/fixtures/authority.pem");
+const CERTIFICATE: &[u8] = include_bytes!("../../../foundation/auth/tests/fixtures/authority.pem");
 const JAAS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required // comment\n\
                     username=admin password='a\\101' /* more */ user_admin=\"a\\\"b\";";
 /// The time at which the tokens are valid.

@@ -13,7 +13,7 @@ use crate::login::{self, LoginState};
 const MAX_ITERATIONS: u32 = 8;
 /// A key and a certificate that are encrypted with the empty password, in one iteration.
 const ENCRYPTED_PKCS12: &[u8] =
-    include_bytes!("../../../crates/auth/tests/fixtures/one-iteration.p12");
+    include_bytes!("../../../foundation/auth/tests/fixtures/one-iteration.p12");
 const PEM: &str = "text\n-----BEGIN PRIVATE KEY-----\nMAA=\n-----END PRIVATE KEY-----\n\
                    -----BEGIN CERTIFICATE-----\nMAMC\nAQE=\n-----END CERTIFICATE-----\n";
 const PROPERTIES: &str = "# comment\r\na.b = c\\\n  d\\u00e4\\u0000\\n\rkey:ü\n";

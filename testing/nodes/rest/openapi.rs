@@ -197,7 +197,7 @@ fn check_response(document: &Value, operation: &Value, reply: &Reply, what: &str
 
 #[test]
 fn what_is_served_is_documented() {
-    let source = include_str!("../../../crates/http/src/server/routes.rs");
+    let source = include_str!("../../../http/src/server/routes.rs");
     let undocumented = [".route(", ".route_service(", ".nest_service(", ".fallback_service("];
     for call in undocumented {
         assert!(!source.contains(call), "{call} registers a route without documentation");

@@ -372,7 +372,7 @@ fn users_of_scram_log_in_with_their_current_password() {
 
 #[test]
 fn a_token_logs_its_owner_in() {
-    const JOSE4J: &str = include_str!("../../../crates/auth/tests/fixtures/jose4j-tokens.txt");
+    const JOSE4J: &str = include_str!("../../../foundation/auth/tests/fixtures/jose4j-tokens.txt");
     let (keys, tokens) = JOSE4J.split_once('\n').unwrap();
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(file.path(), keys).unwrap();

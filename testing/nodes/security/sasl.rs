@@ -136,7 +136,7 @@ fn a_login_where_none_is_needed_is_rejected() {
 }
 
 /// A key set, and tokens that were signed with its keys and expired in 1970.
-const TOKENS: &str = include_str!("../../../crates/auth/tests/fixtures/jose4j-tokens.txt");
+const TOKENS: &str = include_str!("../../../foundation/auth/tests/fixtures/jose4j-tokens.txt");
 
 /// Users of an identity provider can authenticate, and their clients do not hang after a rejection.
 #[test]

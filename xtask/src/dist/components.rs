@@ -18,7 +18,7 @@ const LIMIT: Duration = Duration::from_secs(300);
 const NAMES: [&str; 4] = ["LICENSE", "LICENCE", "COPYING", "NOTICE"];
 /// The name, version, licence and licence file of each work that is copied into the sources.
 const VENDORED: [[&str; 4]; 3] = [
-    ["uplot", "1.6.32", "MIT", "crates/http/src/console/assets/vendor/uplot.LICENSE"],
+    ["uplot", "1.6.32", "MIT", "http/src/console/assets/vendor/uplot.LICENSE"],
     [
         "protobuf-well-known-types",
         "",

@@ -207,7 +207,8 @@ mod tests {
     use super::*;
 
     /// A key set and tokens as jose4j writes them.
-    const JOSE4J: &str = include_str!("../../../auth/tests/fixtures/jose4j-tokens.txt");
+    const JOSE4J: &str =
+        include_str!("../../../../foundation/auth/tests/fixtures/jose4j-tokens.txt");
 
     /// A verifier whose key set is in `file`, and a token that [`JOSE4J`]'s keys accept.
     fn verifier_of(file: &tempfile::NamedTempFile) -> (Arc<TokenVerifier>, &'static str) {

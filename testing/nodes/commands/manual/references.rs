@@ -30,8 +30,10 @@ fn product_source() -> String {
         }
     }
     let mut source = String::new();
-    let crates = std::fs::read_dir(root().join("crates")).unwrap().map(|it| it.unwrap().path());
-    let others = ["broker", "cli", "client", "protocol", "storage"].map(|it| root().join(it));
+    let groups = ["crates", "foundation"].map(|it| std::fs::read_dir(root().join(it)).unwrap());
+    let crates = groups.into_iter().flatten().map(|it| it.unwrap().path());
+    let others =
+        ["broker", "cli", "client", "http", "protocol", "storage"].map(|it| root().join(it));
     for folder in crates.chain(others) {
         append(&folder.join("src"), &mut source);
     }

@@ -12,7 +12,7 @@ use super::caller_fixture::{ADMIN, AuditedNode};
 
 /// The name of a topic, two groups, and the start of transactional ids that the user may not see.
 const SECRET: &str = "classified";
-const CONSOLE_ROUTES: &str = include_str!("../../../../crates/http/src/console/mod.rs");
+const CONSOLE_ROUTES: &str = include_str!("../../../../http/src/console/mod.rs");
 /// The fields of most forms.
 const FORM: &str = "name=classified&partitions=&replicas=&value=1000&count=3&partition=0&key=k\
                     &topic=classified&to=EARLIEST&confirmed=yes&id=classified-0&node=&rate=1000\
@@ -161,7 +161,7 @@ fn no_route_reveals_or_changes_more_than_the_caller_may() {
 
 #[test]
 fn only_one_module_of_the_http_crate_uses_the_identity_of_the_node() {
-    let mut directories = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/http/src")];
+    let mut directories = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("../http/src")];
     let mut users = Vec::new();
     while let Some(directory) = directories.pop() {
         for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
