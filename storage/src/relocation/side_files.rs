@@ -5,11 +5,13 @@ use std::path::Path;
 
 use super::error::{MoveError, log_error};
 use crate::disk::checkpoint::{self, DurabilityLevel};
+use crate::disk::state_file::remove_trailer;
+use crate::error::StorageError;
 use crate::health;
 use crate::log::quarantine;
 use crate::log::state::LogState;
 use crate::space::Purpose;
-use crate::state_files::{self, FileScope, OnMove};
+use crate::state_files::{self, FileScope, INCOMPLETE, OnMove, StateFile};
 
 /// Copies the quarantined records that only an operator may delete. They may be large.
 pub(super) fn copy_quarantined(source: &LogState, copy: &LogState) -> Result<(), MoveError> {
@@ -30,13 +32,18 @@ pub(super) fn copy_quarantined(source: &LogState, copy: &LogState) -> Result<(),
     Ok(())
 }
 
-/// Copies the state files that are declared as [`OnMove::Copied`].
+/// Copies the state files that are declared as [`OnMove::Copied`], and removes outdated ones. The
+/// caller then marks the copy as incomplete if the log is.
 pub(super) fn copy_markers(source: &LogState, copy: &LogState) -> Result<(), MoveError> {
     let environment = &copy.environment;
+    remove_outdated(copy, &INCOMPLETE).map_err(MoveError::Target)?;
     for file in state_files::ALL.iter().filter(|it| it.scope == FileScope::Log(OnMove::Copied)) {
         let (from, to) = (file.path(&source.directory), file.path(&copy.directory));
         let content = match std::fs::read(&from) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                remove_outdated(copy, file).map_err(MoveError::Target)?;
+                continue;
+            }
             read => read.map_err(|error| failure(source, &from, &error))?,
         };
         let durability = DurabilityLevel::PowerLoss;
@@ -44,6 +51,18 @@ pub(super) fn copy_markers(source: &LogState, copy: &LogState) -> Result<(), Mov
         environment.check_io("copy a log's marker", written).map_err(MoveError::Target)?;
     }
     Ok(())
+}
+
+/// Durably removes a file that an interrupted attempt to take over has left in the copy.
+fn remove_outdated(copy: &LogState, file: &StateFile) -> Result<(), StorageError> {
+    let (environment, path) = (&copy.environment, file.path(&copy.directory));
+    if !environment.check_io("find a log's marker", path.try_exists())? {
+        return Ok(());
+    }
+    let disk = &*environment.disk;
+    let removed = remove_trailer(disk, &path).and_then(|()| disk.remove_file(&path));
+    environment.check_io("remove a log's marker", removed)?;
+    environment.sync_directory(&copy.directory)
 }
 
 fn failure(source: &LogState, path: &Path, error: &io::Error) -> MoveError {

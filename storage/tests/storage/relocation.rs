@@ -320,3 +320,23 @@ fn a_moved_log_still_knows_that_it_has_lost_only_unsynced_records() {
     assert!(moving.take_over(&mut node.log, NOW).unwrap());
     assert!(node.log.has_lost_only_unsynced());
 }
+
+/// An outdated `milena-synced` or `lost-unsynced` would understate what a power cut has taken.
+#[test]
+fn state_files_of_an_interrupted_takeover_do_not_return_with_the_copy() {
+    let root = tempfile::tempdir().unwrap();
+    let (disk, mut node, _) = begin(root.path());
+    let [from, to] = [0, 1].map(|index| Arc::clone(&node.directories[index]));
+    let mut moving = LogRelocation::begin(&node.log.reader(), from, to).unwrap();
+    while moving.copy(4096, NOW).unwrap() > 0 {}
+    moving.settle().unwrap();
+    let outdated = [state_files::SYNCED, state_files::LOST_UNSYNCED, state_files::INCOMPLETE];
+    for file in outdated {
+        file.replace(&*disk, &root.path().join("b/orders-0"), "20").unwrap();
+    }
+
+    assert!(moving.take_over(&mut node.log, NOW).unwrap());
+    for file in outdated {
+        assert!(!file.path(node.log.path()).exists(), "{}", file.name);
+    }
+}
