@@ -10,6 +10,7 @@ use clap::{Args, value_parser};
 use milena_cluster::balance::{
     BrokerModel, BrokerRole, BrokerTotals, ClusterModel, Mobility, PartitionModel, PlanScope, plan,
 };
+use milena_cluster::eligibility::ConditionSet;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicPartition;
 use serde_json::json;
@@ -68,7 +69,7 @@ fn generate_cluster(arguments: &Plan) -> ClusterModel {
         rack: Some((id % 5).to_string().into()),
         role: BrokerRole::Open,
         disk: None,
-        is_short: false,
+        conditions: ConditionSet::default(),
     });
     let filled = u64::from(arguments.brokers) * 4 / 5;
     let partitions = (0..arguments.replicas.div_ceil(REPLICATION_FACTOR as u32)).map(|index| {

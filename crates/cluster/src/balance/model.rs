@@ -4,6 +4,8 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{NodeId, Uuid};
 use milena_protocol::partition::TopicPartition;
 
+use crate::eligibility::ConditionSet;
+
 /// A cluster as it will be once all reassignments in progress are complete.
 #[derive(Clone, Debug)]
 pub struct ClusterModel {
@@ -24,8 +26,8 @@ pub struct BrokerModel {
     pub role: BrokerRole,
     /// `None` if the broker has not reported it.
     pub disk: Option<DiskSpace>,
-    /// Whether one of its directories is low on space or full.
-    pub is_short: bool,
+    /// It counts as low if any of its directories is low on space or full.
+    pub conditions: ConditionSet,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -32,6 +32,14 @@ pub struct BrokerLoad {
     pub replicas: OrdMap<String, OrdMap<i32, ReplicaLoad>>,
 }
 
+impl BrokerLoad {
+    fn conditions(&self) -> ConditionSet {
+        ConditionSet::default()
+            .with_if(ReplicaCondition::Low, !self.short_directories.is_empty())
+            .with_if(ReplicaCondition::Held, self.is_degraded)
+    }
+}
+
 /// The size of a replica's local log in bytes, and the bytes per second that it has written in the
 /// last 15 minutes, if it has been in sync for that long.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -179,9 +187,8 @@ impl<'a> Survey<'a> {
         let brokers = self.totals.keys().map(|id| {
             let registered = image.broker(*id);
             let is_active = registered.is_some_and(|broker| broker.is_active());
-            let is_held = input.loads.get(id).is_some_and(|it| it.is_degraded);
             let conditions = ConditionSet::of_registration(registered)
-                .with_if(ReplicaCondition::Held, is_held)
+                .union(input.loads.get(id).map(BrokerLoad::conditions).unwrap_or_default())
                 .with_if(ReplicaCondition::Drained, orders.drains.contains_key(id));
             let role = match (orders.drains.get(id), registered) {
                 (Some(drain), _) if !drain.is_complete => {
@@ -201,9 +208,8 @@ impl<'a> Survey<'a> {
                     + self.arriving.get(id).unwrap_or(&0),
                 leaving: self.leaving.get(id).copied().unwrap_or(0),
             });
-            let is_short = input.loads.get(id).is_some_and(|it| !it.short_directories.is_empty());
             let rack = registered.and_then(|it| it.rack.clone());
-            BrokerModel { id: *id, rack, role, disk, is_short }
+            BrokerModel { id: *id, rack, role, disk, conditions }
         });
         let percent = resolver.broker(broker_keys::MILENA_BALANCE_DISK_LIMIT_PERCENT);
         ClusterModel {

@@ -18,7 +18,7 @@ pub enum Duty {
     StayInSync { others: usize, min_in_sync: usize },
     /// To get a replica of a new partition, or one that a command adds.
     ReceiveReplica,
-    /// To get a replica from the balancer, which plans disk space in bytes.
+    /// To get a replica from the balancer. A last resort gets only those that have to move.
     ReceiveMove,
     /// To copy the leader's records.
     CatchUp,
@@ -65,7 +65,9 @@ pub fn judge(conditions: ConditionSet, duty: Duty) -> Verdict {
         Duty::ReceiveReplica => {
             const { Rule::unfit(&[Cordoned]).avoiding(&[Low, Slow, Full, Hung, Drained]) }
         }
-        Duty::ReceiveMove => const { Rule::unfit(&[Held, Drained, Cordoned]) },
+        Duty::ReceiveMove => {
+            const { Rule::unfit(&[Held, Drained, Cordoned]).avoiding(&[Low, Full]) }
+        }
         Duty::CatchUp => const { Rule::unfit(&[CopyPaused, Full, Hung]) },
         Duty::Replace => {
             const RULE: Rule =

@@ -11,6 +11,7 @@ use crate::balance::model::{
     BalanceMove, BalancePlan, BalanceRule, BrokerRole, BrokerTotals, ClusterModel, Mobility,
     MoveReason, Obstacle,
 };
+use crate::eligibility::{Duty, Verdict, judge};
 
 /// A drain is an operator's decision, so it may fill disks beyond the usual limit.
 const DRAIN_DISK_LIMIT: f64 = 0.95;
@@ -147,6 +148,10 @@ impl<'a> Layout<'a> {
         self.model.partitions[partition].short_replicas.contains(&self.model.brokers[broker].id)
     }
 
+    pub(super) fn verdict(&self, broker: usize, duty: Duty) -> Verdict {
+        judge(self.model.brokers[broker].conditions, duty)
+    }
+
     pub(super) fn is_same_rack(&self, one: usize, other: usize) -> bool {
         self.brokers[one].rack == self.brokers[other].rack
     }
@@ -205,7 +210,7 @@ impl<'a> Layout<'a> {
         };
         let target = &self.brokers[to];
         if target.peak + self.value(partition, Metric::Bytes) > limit * target.capacity
-            || goal > MoveReason::DeadBroker && self.model.brokers[to].is_short
+            || goal > MoveReason::DeadBroker && self.verdict(to, Duty::ReceiveMove) != Verdict::Fit
         {
             return Err(BalanceRule::DiskLimit);
         }

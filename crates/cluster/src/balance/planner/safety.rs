@@ -7,6 +7,7 @@ use milena_base::sort::StableSort;
 
 use super::layout::{Layout, Metric};
 use crate::balance::model::{BalanceRule, BrokerRole, MoveReason};
+use crate::eligibility::{Duty, ReplicaCondition};
 
 /// How far a disk may exceed the limit before it is relieved. Without this margin, a disk that a
 /// move has just filled to the limit would have to give the replica away again.
@@ -80,8 +81,8 @@ fn best_target(
     open.filter(|to| layout.may_move(partition, (from, *to), goal).is_ok()).min_by_key(|to| {
         let bytes = layout.load(*to, Metric::Bytes) / layout.weight(*to, Metric::Bytes);
         let in_rack = layout.in_rack(partition, *to, from);
-        let (is_short, count) = (layout.model.brokers[*to].is_short, layout.replica_count(*to));
-        (in_rack, is_short, count, bytes as u64, layout.topic_count(partition, *to))
+        let (verdict, count) = (layout.verdict(*to, Duty::ReceiveMove), layout.replica_count(*to));
+        (in_rack, verdict, count, bytes as u64, layout.topic_count(partition, *to))
     })
 }
 
@@ -118,7 +119,7 @@ pub(super) fn relieve_short_directories(layout: &mut Layout<'_>) {
     let goal = MoveReason::FullDisk;
     for from in layout.open.clone() {
         let broker = &layout.model.brokers[from];
-        if !broker.is_short {
+        if !broker.conditions.contains(ReplicaCondition::Low) {
             continue;
         }
         let leaving = broker.disk.map_or(0.0, |disk| disk.leaving as f64);

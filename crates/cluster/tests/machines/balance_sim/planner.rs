@@ -5,6 +5,7 @@ use milena_cluster::balance::{
     BalancePlan, BalanceRule, BrokerModel, BrokerRole, BrokerTotals, ClusterModel, DiskSpace,
     Mobility, MoveReason, PartitionModel, PlanScope, plan,
 };
+use milena_cluster::eligibility::{ConditionSet, ReplicaCondition};
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicPartition;
 use milena_seeds::{Rng, quick_or_long};
@@ -19,7 +20,7 @@ fn cluster(racks: &[Option<u64>], partitions: Vec<(Vec<i32>, u64)>) -> ClusterMo
         rack: rack.map(|rack| rack.to_string().into()),
         role: BrokerRole::Open,
         disk: None,
-        is_short: false,
+        conditions: ConditionSet::default(),
     });
     let partitions = (0..).zip(partitions).map(|(index, (replicas, bytes))| PartitionModel {
         id: TopicPartition::new("topic", PartitionIndex(index)),
@@ -108,7 +109,7 @@ fn a_directory_that_is_short_of_space_gives_replicas_away_and_gets_none() {
     for mobility in [Mobility::Free, Mobility::OutOfSpace] {
         let partitions = (0..6).map(|index| (vec![index % 3, (index + 1) % 3], GIB));
         let mut model = cluster(&[None; 3], partitions.collect());
-        model.brokers[0].is_short = true;
+        model.brokers[0].conditions = ConditionSet::of(&[ReplicaCondition::Low]);
         (model.partitions[3].short_replicas, model.partitions[3].mobility) =
             (vec![NodeId(0)], mobility);
         let planned = plan(&model, PlanScope::IfUneven);
