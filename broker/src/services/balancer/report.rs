@@ -37,7 +37,9 @@ pub struct PlannedRound {
 
 pub fn own_load(balancer: &Balancer) -> BrokerLoad {
     let is_degraded = balancer.controller.disks().hold_of(balancer.node_id).is_some();
-    let mut load = BrokerLoad { is_degraded, ..BrokerLoad::default() };
+    let online = balancer.replicas.directories().iter().filter(|it| !it.is_offline());
+    let pauses_copies = online.map(|it| it.space().copy_bytes()).max() == Some(0);
+    let mut load = BrokerLoad { is_degraded, pauses_copies, ..BrokerLoad::default() };
     for usage in balancer.replicas.directories().iter().map(|directory| directory.usage()) {
         if let Some(space) = usage.space.filter(|_| usage.offline_reason.is_none()) {
             load.total_bytes += space.capacity_bytes();

@@ -28,6 +28,8 @@ pub struct BrokerLoad {
     pub short_directories: OrdSet<String>,
     /// Whether one of its directories is degraded, so that it gets no replicas.
     pub is_degraded: bool,
+    /// Whether none of its directories has space for copies. Releases up to 0.5.0 omit it.
+    pub pauses_copies: bool,
     /// By topic and partition.
     pub replicas: OrdMap<String, OrdMap<i32, ReplicaLoad>>,
 }
@@ -37,6 +39,7 @@ impl BrokerLoad {
         ConditionSet::default()
             .with_if(ReplicaCondition::Low, !self.short_directories.is_empty())
             .with_if(ReplicaCondition::Held, self.is_degraded)
+            .with_if(ReplicaCondition::CopyPaused, self.pauses_copies)
     }
 }
 

@@ -210,6 +210,7 @@ impl<'a> Layout<'a> {
         };
         let target = &self.brokers[to];
         if target.peak + self.value(partition, Metric::Bytes) > limit * target.capacity
+            || !self.verdict(to, Duty::CatchUp).is_eligible()
             || goal > MoveReason::DeadBroker && self.verdict(to, Duty::ReceiveMove) != Verdict::Fit
         {
             return Err(BalanceRule::DiskLimit);

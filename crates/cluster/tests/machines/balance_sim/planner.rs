@@ -121,6 +121,17 @@ fn a_directory_that_is_short_of_space_gives_replicas_away_and_gets_none() {
 }
 
 #[test]
+fn a_drain_gives_nothing_to_a_broker_that_would_pause_the_copy() {
+    for (condition, target) in [(ReplicaCondition::Low, 2), (ReplicaCondition::CopyPaused, 3)] {
+        let mut model = cluster(&[0, 1, 0, 1].map(Some), vec![(vec![0, 1], GIB)]);
+        model.brokers[0].role = BrokerRole::Draining { may_shrink: false, is_active: true };
+        model.brokers[2].conditions = ConditionSet::of(&[ReplicaCondition::Low, condition]);
+        let planned = plan(&model, PlanScope::IfUneven);
+        assert_eq!(Vec::from_iter(planned.moves[0].added()), [NodeId(target)], "{condition:?}");
+    }
+}
+
+#[test]
 fn an_empty_broker_with_a_full_disk_is_not_reported_as_a_lack_of_brokers() {
     let partitions = (0..8).map(|index| (vec![index % 2, 1 - index % 2], GIB));
     let mut model = cluster(&[None; 3], partitions.collect());
