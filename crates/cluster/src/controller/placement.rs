@@ -1,6 +1,7 @@
 //! Which brokers the controller offers to the placement of new partitions.
 
 use milena_base::collections::OrdMap;
+use milena_base::sort::StableSort;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 
@@ -8,7 +9,7 @@ use super::machine::{Controller, ControllerError};
 use super::schema_validation::REGISTRY_TOPIC;
 use crate::balance::ledger::BalanceOrders;
 use crate::configs::{BalanceMode, broker_keys};
-use crate::eligibility::{Duty, ReplicaCondition, judge};
+use crate::eligibility::{Duty, ReplicaCondition, Verdict, judge};
 use crate::metadata::image::{BrokerImage, INTERNAL_TOPICS};
 use crate::placement::{BrokerState, PlacementError, emptiest_position, place_partitions};
 
@@ -19,16 +20,22 @@ impl Controller {
     }
 
     /// The brokers that are not cordoned. Only those with the best verdict count as live, so the
-    /// others get a replica only if these are too few.
-    fn placement_brokers(&self) -> Vec<BrokerState> {
+    /// others get a replica only if these are too few. If `factor` brokers are eligible, any that
+    /// is worse than all of them is left out.
+    fn placement_brokers(&self, factor: usize) -> Vec<BrokerState> {
         let drains = BalanceOrders::of(&self.image).drains;
         let verdict = |broker: &BrokerImage| {
             let conditions = self.reports.of_new_replica(Some(broker));
             let is_drained = drains.contains_key(&broker.id);
             judge(conditions.with_if(ReplicaCondition::Drained, is_drained), Duty::ReceiveReplica)
         };
-        let best = self.image.brokers().map(verdict).filter(|it| it.is_eligible()).min();
-        let brokers = self.image.brokers().filter(|broker| broker.takes_new_replicas());
+        let mut eligible: Vec<Verdict> =
+            self.image.brokers().map(verdict).filter(|it| it.is_eligible()).collect();
+        eligible.stable_sort();
+        let (best, worst) = (eligible.first().copied(), eligible.get(factor.saturating_sub(1)));
+        let brokers = self.image.brokers().filter(|broker| {
+            broker.takes_new_replicas() && worst.is_none_or(|worst| verdict(broker) <= *worst)
+        });
         let brokers = brokers.map(|broker| BrokerState {
             id: broker.id,
             rack: broker.rack.clone(),
@@ -39,7 +46,7 @@ impl Controller {
 
     /// The brokers that should get a new replica only if no other can take it.
     pub(crate) fn avoided_brokers(&self) -> Vec<NodeId> {
-        let offered = self.placement_brokers();
+        let offered = self.placement_brokers(1);
         let is_avoided = |id: &NodeId| !offered.iter().any(|it| it.id == *id && it.is_live);
         self.image.brokers().map(|broker| broker.id).filter(is_avoided).collect()
     }
@@ -54,7 +61,7 @@ impl Controller {
         for (_, partition) in self.image.topics().flat_map(|topic| topic.partitions()) {
             partition.target_replicas().for_each(|id| *counts.entry(id).or_default() += 1);
         }
-        Some(emptiest_position(&self.placement_brokers(), |id| {
+        Some(emptiest_position(&self.placement_brokers(1), |id| {
             counts.get(&id).copied().unwrap_or(0)
         }))
     }
@@ -67,7 +74,7 @@ impl Controller {
         factor: usize,
         start: usize,
     ) -> Result<Vec<Vec<NodeId>>, ControllerError> {
-        let mut brokers = self.placement_brokers();
+        let mut brokers = self.placement_brokers(factor);
         // A cordon must neither stop groups and transactions, nor cost their state a replica.
         if INTERNAL_TOPICS.contains(&topic) || topic == REGISTRY_TOPIC {
             let cordoned = self.image.brokers().filter(|broker| !broker.takes_new_replicas());

@@ -186,3 +186,11 @@ fn a_full_leader_that_its_isr_needs_becomes_a_follower() {
     let partition = after(&controller, &records);
     assert_eq!((partition.leader, partition.isr), (IDS[2], IDS[1..].to_vec()));
 }
+
+#[test]
+fn a_new_partition_gets_a_slow_broker_rather_than_a_fenced_one() {
+    let controller = controller([Member::InSync, Member::InSync, Member::Fenced], LEADER);
+    let sessions = sessions(&controller, [Disk::Fine, Disk::Slow, Disk::Fine]);
+    let placed = controller.with_reports(&sessions).place("new", 2, 2, 0).unwrap();
+    assert_eq!(placed, [[IDS[0], IDS[1]]; 2]);
+}
