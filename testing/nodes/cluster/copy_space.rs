@@ -11,6 +11,17 @@ const DISK_MEGABYTES: u32 = 64;
 const BATCH_BYTES: usize = 512 << 10;
 const WAITING: &str = "1 replica waiting for space";
 
+/// Starts three nodes, the last one on `disk`.
+fn start(disk: &SmallDisk) -> Cluster {
+    let mut cluster = Cluster::listed(3, &["min.insync.replicas=1"]);
+    in_parallel(cluster.nodes.iter_mut(), |node| match node.id {
+        3 => node.start_on(disk),
+        _ => node.start(),
+    });
+    cluster.until_live(&[1, 2, 3]);
+    cluster
+}
+
 fn write_megabytes(cluster: &Cluster, topic: &str, megabytes: usize) {
     for _ in 0..(megabytes << 20) / BATCH_BYTES {
         cluster.write(topic, large(BATCH_BYTES));
@@ -20,12 +31,7 @@ fn write_megabytes(cluster: &Cluster, topic: &str, megabytes: usize) {
 #[test]
 fn a_reassignment_leaves_space_for_other_topics_and_resumes_by_itself() {
     let Some(disk) = SmallDisk::make(DISK_MEGABYTES) else { return };
-    let mut cluster = Cluster::listed(3, &["min.insync.replicas=1"]);
-    in_parallel(cluster.nodes.iter_mut(), |node| match node.id {
-        3 => node.start_on(&disk),
-        _ => node.start(),
-    });
-    cluster.until_live(&[1, 2, 3]);
+    let mut cluster = start(&disk);
     for (topic, broker) in [("large", 1), ("other", 3)] {
         cluster.until_created(topic, 1, 1, &[]);
         cluster.until_success(&format!("topic move {topic} --to {broker}"));
@@ -45,6 +51,26 @@ fn a_reassignment_leaves_space_for_other_topics_and_resumes_by_itself() {
     assert_eq!(command.exit_code(), Some(0));
     cluster.until_in_sync("large", 3);
     assert!(!cluster.run("cluster disks").contains(WAITING));
+}
+
+#[test]
+fn a_rebuilt_replica_pauses_before_its_disk_is_full_and_resumes_by_itself() {
+    let Some(disk) = SmallDisk::make(DISK_MEGABYTES) else { return };
+    let mut cluster = start(&disk);
+    cluster.until_voters(&[1, 2, 3]);
+    cluster.until_created("large", 1, 3, &[]);
+    write_megabytes(&cluster, "large", 16);
+    cluster.until_in_sync("large", 3);
+    cluster.node(3).stop();
+    cluster.until_in_sync("large", 2);
+    std::fs::remove_dir_all(disk.seen_from_outside().join("data/large-0")).unwrap();
+    disk.occupy(48);
+
+    cluster.node(3).start_on(&disk);
+    cluster.until_prints("cluster disks", &format!("almost full, {WAITING}"));
+
+    disk.free();
+    cluster.until_in_sync("large", 3);
 }
 
 #[test]

@@ -12,6 +12,7 @@ use milena_protocol::record::Batch;
 use milena_protocol::record::batch::BatchError;
 use milena_replication::replicas::partition::ProduceError;
 use milena_replication::replicas::partition::mirror::MirrorAppend;
+use milena_replication::replicas::throttle::copy_pause::space_for_copies;
 use milena_runtime::system::blocking::run_in_place_if;
 use milena_storage::{AppendError, StorageError};
 use tokio::time::Instant;
@@ -190,7 +191,7 @@ impl ResponseStep<'_> {
     fn append(&mut self, records: &[u8], at: MirrorAppend, last: Option<BatchHeader>) -> bool {
         let partition = &self.copy.partition;
         let is_backlog = last.is_some_and(|last| Some(last.end_offset) < self.state.source_end);
-        let copy_bytes = || partition.reader().measure_directory_space().copy_bytes();
+        let copy_bytes = || space_for_copies(partition.reader());
         // A log that starts again frees its space.
         if is_backlog && at.restart_at.is_none() && partition.gate().run(copy_bytes) == 0 {
             let detail = "the disk has too little free space for the backlog".to_owned();

@@ -173,7 +173,7 @@ fn take_as_copy(
     // Once it has caught up, the leader's acknowledgements may wait for it.
     if requested.fetch_offset >= responded.high_watermark || !responded.error_code.is_none() {
         pause.resume();
-    } else if !pause.admit(&partition.reader().measure_directory_space(), time.now) {
+    } else if !pause.admit(partition.reader(), time.now) {
         let offsets = FetchPartitionResponse { records: None, ..responded.clone() };
         return partition.take(requested, &offsets, time).map(|after| match after {
             AfterResponse::Fetch(_) => AfterResponse::Settle(FetchFollowUp::default()),

@@ -1,5 +1,5 @@
 //! Pauses a follower that is a [bulk copy](is_bulk_copy) while its data directory has no
-//! [space for copies](DirectorySpace::copy_bytes).
+//! [space for copies](space_for_copies).
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -8,12 +8,25 @@ use milena_cluster::metadata::image::PartitionImage;
 use milena_cluster::replica::bulk_copy::is_bulk_copy;
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::NodeId;
-use milena_storage::{DirectorySpace, LogReader};
+use milena_storage::LogReader;
 
 /// How often a paused copy looks at the space. The directory measures it as often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often it fetches nevertheless, so that it deletes the records that its leader has deleted.
 const FETCH_INTERVAL: Duration = Duration::from_secs(30);
+/// More than a disk writes between two of its directory's own measurements.
+const AMPLE_BYTES: u64 = 16 << 30;
+
+/// Returns the bytes that bulk copies may add to a log's directory. It blocks to measure the disk
+/// only if they could have run out since the last measurement.
+pub fn space_for_copies(log: &LogReader) -> u64 {
+    let bytes = log.directory_space().copy_bytes();
+    // Measuring a full directory may write a probe file.
+    if bytes >= AMPLE_BYTES || log.is_directory_full() {
+        return bytes;
+    }
+    log.measure_directory_space().copy_bytes()
+}
 
 /// Whether one replica waits for disk space. It needs no lock.
 #[derive(Debug, Default)]
@@ -56,8 +69,8 @@ impl CopyPause {
     }
 
     /// Returns whether the copy may append a part of its backlog, and pauses it if not.
-    pub(crate) fn admit(&self, space: &DirectorySpace, now: MonotonicTime) -> bool {
-        let has_space = space.copy_bytes() > 0;
+    pub(crate) fn admit(&self, log: &LogReader, now: MonotonicTime) -> bool {
+        let has_space = space_for_copies(log) > 0;
         let fetch_at = if has_space { 0 } else { now.plus(FETCH_INTERVAL).0 };
         self.fetch_at.store(fetch_at, Ordering::Release);
         has_space
