@@ -11,4 +11,6 @@ pub use milena_cluster::placement::{ClusterSnapshot, PlacementGoal, PlannedMove}
 pub use plan::{build_snapshot, move_goal, reassignment};
 pub use run::{MigrationError, MigrationObserver, ReplicaMigration, start_moves};
 pub use throttle::{RATE_KEYS, REPLICA_LIST_KEYS, ReplicationThrottle, remove_limits, set_rates};
-pub use verdicts::{ReassignmentWaits, WaitReason};
+pub use verdicts::{
+    ControllerVerdicts, PartitionWait, ReassignmentWaits, WaitReason, avoided_brokers,
+};

@@ -4,9 +4,7 @@ use std::time::{Duration, Instant};
 
 use milena_base::collections::OrdMap;
 use milena_client::admin::Admin;
-use milena_protocol::api::node_reassignments::{
-    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
-};
+use milena_protocol::api::node_reassignments::ListPartitionReassignmentsRequest;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicPartition;
 use tokio::time::timeout;
@@ -16,6 +14,44 @@ use crate::brokers::RESPONSE_TIMEOUT;
 /// The shortest time between two queries. It exceeds a heartbeat interval, which even a healthy
 /// reassignment may wait for.
 const QUERY_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The verdicts at one time. Apache Kafka and releases up to 0.5.0 give none.
+#[derive(Debug, Default)]
+pub struct ControllerVerdicts {
+    /// The brokers that should get a new replica only if no other can take it.
+    pub avoided: Vec<NodeId>,
+    /// The reassignments that cannot complete yet.
+    pub waits: OrdMap<TopicPartition, PartitionWait>,
+}
+
+/// What the reassignment of one partition waits for.
+#[derive(Clone, Debug)]
+pub struct PartitionWait {
+    /// The reason, for display. It names no topic.
+    pub reason: String,
+    /// Whether it is a fault, rather than a usual step of a reassignment.
+    pub is_blocked: bool,
+    replicas: Vec<NodeId>,
+}
+
+impl ControllerVerdicts {
+    /// Queries the active controller. Verdicts only advise, so any failure gives `None`.
+    pub async fn query(admin: &Admin) -> Option<Self> {
+        let request =
+            ListPartitionReassignmentsRequest { include_verdicts: true, ..Default::default() };
+        let response = timeout(RESPONSE_TIMEOUT, admin.client().ask_any(&request)).await;
+        let response = response.ok()?.ok().filter(|it| it.error_code.is_none())?;
+        let mut waits = OrdMap::new();
+        for topic in response.topics {
+            for it in topic.partitions.into_iter().filter(|it| !it.wait_reason.is_empty()) {
+                let id = TopicPartition::new(topic.name.clone(), it.partition_index);
+                let (reason, is_blocked) = (it.wait_reason.to_string(), it.is_blocked);
+                waits.insert(id, PartitionWait { reason, is_blocked, replicas: it.replicas });
+            }
+        }
+        Some(Self { avoided: response.avoided_brokers, waits })
+    }
+}
 
 /// A reason for which reassignments wait.
 #[derive(Debug)]
@@ -45,16 +81,13 @@ impl ReassignmentWaits {
         if self.queried_at.is_some_and(|at| at.elapsed() < QUERY_INTERVAL) {
             return Vec::new();
         }
-        let response = query(admin).await;
+        let verdicts = ControllerVerdicts::query(admin).await.unwrap_or_default();
         self.queried_at = Some(Instant::now());
         let mut waiting: OrdMap<String, (TopicPartition, bool, usize)> = OrdMap::new();
-        for topic in &response.topics {
-            for it in topic.partitions.iter().filter(|it| !it.wait_reason.is_empty()) {
-                let id = TopicPartition::new(topic.name.clone(), it.partition_index);
-                if is_selected(&id, &it.replicas) {
-                    let entry = waiting.entry(it.wait_reason.to_string());
-                    entry.and_modify(|(.., more)| *more += 1).or_insert((id, it.is_blocked, 0));
-                }
+        for (id, wait) in verdicts.waits {
+            if is_selected(&id, &wait.replicas) {
+                let entry = waiting.entry(wait.reason);
+                entry.and_modify(|(.., more)| *more += 1).or_insert((id, wait.is_blocked, 0));
             }
         }
         let (earlier, mut news) = (std::mem::take(&mut self.streaks), Vec::new());
@@ -74,14 +107,6 @@ impl ReassignmentWaits {
 }
 
 /// The brokers that should get a new replica only if no other can take it, as far as is known.
-pub(super) async fn avoided_brokers(admin: &Admin) -> Vec<NodeId> {
-    query(admin).await.avoided_brokers
-}
-
-/// Verdicts only advise, so a failure gives an empty response.
-async fn query(admin: &Admin) -> ListPartitionReassignmentsResponse {
-    let request =
-        ListPartitionReassignmentsRequest { include_verdicts: true, ..Default::default() };
-    let response = timeout(RESPONSE_TIMEOUT, admin.client().ask_any(&request)).await;
-    response.ok().and_then(Result::ok).unwrap_or_default()
+pub async fn avoided_brokers(admin: &Admin) -> Vec<NodeId> {
+    ControllerVerdicts::query(admin).await.unwrap_or_default().avoided
 }
