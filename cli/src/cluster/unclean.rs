@@ -5,7 +5,7 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_admin::reassignment::{ClusterSnapshot, build_snapshot};
+use milena_admin::reassignment::{ClusterSnapshot, avoided_brokers, build_snapshot};
 use milena_client::admin::{Admin, Election, Move};
 use milena_client::metadata::Partition;
 use milena_client::settings::ProfileName;
@@ -66,11 +66,12 @@ pub async fn elect(
     json: bool,
     out: &mut impl Write,
 ) -> CliResult {
-    let seen = build_snapshot(
+    let mut seen = build_snapshot(
         &admin.describe_cluster().await?.brokers,
         &admin.list_topics().await?,
         &await_controller(admin, admin.reassignments()).await?,
     );
+    seen.avoided = avoided_brokers(admin).await;
     let lost = lost(selected, &seen)?;
     if lost.is_empty() {
         return report_elections(&Vec::new(), "a leader", json, out);

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use clap::Args;
 use milena_admin::reassignment::{
-    ReplicaMigration, ReplicationThrottle, build_snapshot, move_goal,
+    ReplicaMigration, ReplicationThrottle, avoided_brokers, build_snapshot, move_goal,
 };
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use serde_json::json;
@@ -42,11 +42,12 @@ pub struct Relocate {
 pub fn run(arguments: &Relocate, out: &mut impl Write) -> CliResult {
     let Relocate { name, json, .. } = arguments;
     let moved = arguments.connect.run(async |admin| {
-        let seen = build_snapshot(
+        let mut seen = build_snapshot(
             &admin.describe_cluster().await?.brokers,
             &[admin.describe_topic(name).await?],
             &await_controller(&admin, admin.reassignments()).await?,
         );
+        seen.avoided = avoided_brokers(&admin).await;
         let nodes: Vec<NodeId> = arguments.to.iter().copied().map(NodeId).collect();
         let partition = arguments.partition.map(PartitionIndex);
         let goal = move_goal(&seen, name, partition, &nodes).map_err(CliError::Cannot)?;

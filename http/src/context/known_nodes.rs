@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_admin::reassignment::ControllerVerdicts;
 use milena_admin::transactions::CoordinatedTransactions;
 use milena_base::collections::OrdMap;
 use milena_broker::monitoring::{ClientSummary, TopicRate};
@@ -32,6 +33,8 @@ pub struct KnownNodes {
     pub sizes: ResponseCache<ReplicaSizes>,
     /// The rates at which those replicas grow.
     pub speeds: MoveSpeeds,
+    /// The active controller's verdicts on reassignments. The key is `NodeId::NONE`.
+    pub verdicts: ResponseCache<ControllerVerdicts>,
 }
 
 /// A broker's health report, with the times of its request and its response.

@@ -59,7 +59,7 @@ fn form<'a>(
 pub async fn preview(context: HttpRequestContext, node: NodeId, query: TableQuery) -> PageResult {
     context.check(RequestedApi::Http("/console/nodes/{id}/drain"), DESCRIBE_CLUSTER)?;
     let may_shrink = !query.text("fewer").is_empty();
-    let cluster = ClusterSnapshot::of(&context.broker.metadata.image_owned());
+    let cluster = context.placement_snapshot().await;
     let migration = migration(node, may_shrink);
     let plan = cluster.plan(&migration.goal, |_| false);
     let checked = migration.check(&cluster, &plan).map_err(|why| context.visibility().redact(&why));

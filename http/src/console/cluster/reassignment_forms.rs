@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_admin::balance::BalanceCommand;
-use milena_admin::reassignment::{ClusterSnapshot, ReplicaMigration, move_goal};
+use milena_admin::reassignment::{ReplicaMigration, move_goal};
 use milena_cluster::balance::ledger::BalanceOrders;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::{NodeId, PartitionIndex};
@@ -93,7 +93,7 @@ async fn submit(
         input.parse("partition", |text| read_partition(text, topic.partition_count()))?;
     let nodes = input.parse("nodes", read_nodes)?;
     let rate = read_throttle(context, input)?;
-    let cluster = ClusterSnapshot::of(&context.broker.metadata.image_owned());
+    let cluster = context.placement_snapshot().await;
     let name = topic.name().as_str();
     let goal = move_goal(&cluster, name, partition, &nodes);
     let goal = goal.map_err(|message| FormError::invalid("nodes", message))?;

@@ -91,7 +91,7 @@ impl Submissions {
         rate: Option<i64>,
     ) -> Result<(), Failure> {
         let mut throttle = self.throttle.lock(caller).await?;
-        let cluster = ClusterSnapshot::of(&caller.broker.metadata.image_owned());
+        let cluster = caller.placement_snapshot().await;
         let moves = plan_moves(caller, &migration, &cluster)?;
         throttle.authorize(&moves)?;
         if let Some(rate) = rate {
