@@ -1,11 +1,11 @@
-//! The progress of reassignments: bytes copied, speed and remaining time.
+//! The progress of reassignments: bytes copied, speed, remaining time, and what they wait for.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use milena_admin::join::join_all;
-use milena_admin::reassignment::reassignment;
+use milena_admin::reassignment::{PartitionWait, reassignment};
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::Reassignment;
 use milena_protocol::ids::NodeId;
@@ -24,6 +24,8 @@ pub struct MovingPartition {
     pub in_sync: Vec<NodeId>,
     /// The copy progress; `None` if it was not measured or a node does not respond.
     pub copied: Option<CopiedBytes>,
+    /// `None` if it is about to complete, or the active controller gives no reason.
+    pub wait: Option<PartitionWait>,
 }
 
 /// The progress of a copy.
@@ -67,9 +69,14 @@ impl HttpRequestContext {
                     moved: reassignment(topic.name(), index, one),
                     in_sync: one.isr.clone(),
                     copied: None,
+                    wait: None,
                 });
             }
         }
+        let verdicts = match moving.is_empty() {
+            true => Arc::default(),
+            false => self.controller_verdicts(TIMEOUT).await,
+        };
         let measured = || moving.iter().zip(&leaders).take(MAX_MEASURED);
         let adding = measured().flat_map(|(one, _)| one.moved.adding.iter().copied());
         let asked: OrdSet<NodeId> =
@@ -96,6 +103,7 @@ impl HttpRequestContext {
             let place = TopicPartition::new(&*one.moved.topic, one.moved.partition);
             let speed = speeds.get(&place).copied();
             one.copied = copied.get(&place).map(|copied| CopiedBytes { speed, ..*copied });
+            one.wait = verdicts.waits.get(&place).cloned();
         }
         moving
     }

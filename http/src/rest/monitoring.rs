@@ -33,6 +33,10 @@ pub struct ReassignmentProgress {
     bytes_per_second: Option<f64>,
     /// The remaining time at that speed; null if the copy makes no progress.
     remaining_seconds: Option<u64>,
+    /// What it waits for, for display; null if it is about to complete, or that is not known.
+    wait_reason: Option<String>,
+    /// Whether that reason is a fault, rather than a usual step of a reassignment.
+    is_blocked: bool,
 }
 
 /// Returns the cluster's throughput, requests, latency and errors in the last hour.
@@ -129,6 +133,8 @@ pub async fn reassignment_progress(
         total_bytes: it.copied.map(|copied| copied.all),
         bytes_per_second: it.copied.and_then(|copied| copied.speed),
         remaining_seconds: it.copied.and_then(|it| it.time_left()).map(|left| left.as_secs()),
+        is_blocked: it.wait.as_ref().is_some_and(|wait| wait.is_blocked),
+        wait_reason: it.wait.map(|wait| wait.reason),
     });
     let kind = "KafkaReassignmentProgressList";
     Ok(Json(request.list(kind, "/reassignment-progress", progress.collect())))

@@ -13,6 +13,7 @@ mod console_schemas;
 mod console_topics;
 mod errors;
 mod fixture;
+mod full_broker;
 mod groups;
 mod hung_reads;
 mod lags;

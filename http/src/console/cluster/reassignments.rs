@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use maud::{Markup, html};
+use milena_base::collections::OrdSet;
 use milena_base::sort::StableSort;
 use milena_broker::access::{AclResource, RequestedApi};
 use milena_cluster::balance::ledger::{copy_rate, is_own_move};
@@ -15,7 +16,8 @@ use super::submissions::Submissions;
 use crate::console::topics::header::partition_link;
 use crate::console::ui::format::{NONE, byte_rate, number, percent, size};
 use crate::console::ui::{
-    ButtonStyle, FormInput, PageResult, Stat, Table, TableQuery, Tone, alert, progress, stats,
+    ButtonStyle, FormInput, PageResult, Stat, Table, TableQuery, Tone, alert, progress, sentence,
+    stats,
 };
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
@@ -79,6 +81,9 @@ fn summary(moving: &[MovingPartition], rates: &[i64]) -> Markup {
     let is_stalled = total.is_some_and(|total| {
         total.done < total.all && total.speed.is_some_and(|speed| speed < 1.0)
     });
+    let waits = moving.iter().filter_map(|partition| partition.wait.as_ref());
+    let faults: OrdSet<&str> =
+        waits.filter(|wait| wait.is_blocked).map(|wait| wait.reason.as_str()).collect();
     let throttle: Vec<String> = rates.iter().map(|rate| byte_rate(*rate as f64)).collect();
     let throttle = if rates.is_empty() { "Unthrottled".to_owned() } else { throttle.join(", ") };
     let copied = match &total {
@@ -94,6 +99,10 @@ fn summary(moving: &[MovingPartition], rates: &[i64]) -> Markup {
         @if !rates.is_empty() && moving.is_empty() {
             (alert(Tone::Warning, "A throttle is set, but nothing is being reassigned", &html! {
                 p { "If this persists, an interrupted command left it behind. Remove it." }
+            }))
+        } @else if !faults.is_empty() {
+            (alert(Tone::Warning, "Some reassignments are blocked", &html! {
+                @for reason in &faults { p { (sentence(reason)) } }
             }))
         } @else if !rates.is_empty() && is_stalled {
             (alert(Tone::Warning, "The reassignments are not making progress", &html! {
@@ -143,6 +152,7 @@ fn table(
                     @if let Some(copied) = &row.copied {
                         (progress("Copied", fraction(copied))) span.sub { (copied_bytes(copied)) }
                     } @else { (NONE) }
+                    @if let Some(wait) = &row.wait { span.sub { (sentence(&wait.reason)) } }
                 },
                 html! { (speed(row.copied)) },
                 html! { (time_left(row.copied)) },
