@@ -126,7 +126,7 @@ fn a_drain_gives_nothing_to_a_broker_that_would_pause_the_copy() {
         let mut model = cluster(&[0, 1, 0, 1].map(Some), vec![(vec![0, 1], GIB)]);
         model.brokers[0].role = BrokerRole::Draining { may_shrink: false, is_active: true };
         model.brokers[2].conditions = ConditionSet::of(&[ReplicaCondition::Low, condition]);
-        let planned = plan(&model, PlanScope::IfUneven);
+        let planned = plan(&model, PlanScope::Evacuate);
         assert_eq!(Vec::from_iter(planned.moves[0].added()), [NodeId(target)], "{condition:?}");
     }
 }
