@@ -1,18 +1,15 @@
 //! Registers the endpoints of a controller in the metadata (KIP-919).
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use milena_cluster::controller::brokers::ControllerRegistration;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::quorum::Voter;
 use milena_protocol::ids::Uuid;
 use milena_runtime::metadata::MetadataCache;
+use milena_runtime::system::retries::ADMISSION_PAUSE;
 
 use crate::controller::active_controller::ActiveController;
-
-/// The pause after an attempt.
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Keeps this controller's endpoints and features up to date in the metadata while it is one of
 /// several voters. `directory_id` is the directory of its metadata log.
@@ -36,7 +33,7 @@ pub async fn keep_registered(
             if let Err(code) = channel.decided(registration.to_request()).await {
                 debug!(%code, "the controller is not registered yet");
             }
-            tokio::time::sleep(RETRY_INTERVAL).await;
+            tokio::time::sleep(ADMISSION_PAUSE).await;
         } else if view.changed().await.is_err() {
             return;
         }

@@ -30,6 +30,7 @@ use milena_runtime::security::{
     AclOperation, AclResource, AuditLog, AuthenticationGuard, Authorizer, RequestOrigin,
 };
 use milena_runtime::system::log_suppressor::LogSuppressor;
+use milena_runtime::system::retries::ACCEPT_PAUSE;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -46,8 +47,6 @@ const MAX_REQUEST_BYTES: usize = 1024;
 /// The number of connections that are served at a time; further ones wait.
 const MAX_CONNECTIONS: usize = 64;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause after a connection could not be accepted, for example for lack of descriptors.
-const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The state that this node advertises to other new nodes.
 #[derive(Clone, Copy, Debug)]
@@ -146,7 +145,7 @@ async fn accept(listener: Arc<TcpListener>, name: Arc<str>, desk: Arc<FormationD
             connections.join_next().await;
         }
         let Ok((stream, remote)) = listener.accept().await else {
-            tokio::time::sleep(ACCEPT_RETRY_INTERVAL).await;
+            tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };
         let Ok(local) = stream.local_addr() else { continue };

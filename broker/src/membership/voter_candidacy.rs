@@ -15,6 +15,7 @@ use milena_protocol::ids::{NodeId, Offset, Uuid};
 use milena_runtime::config::HostPort;
 use milena_runtime::system::clock::SteadyClock;
 use milena_runtime::system::entropy::new_uuid;
+use milena_runtime::system::retries::ADMISSION_PAUSE;
 use tokio::time::Instant;
 
 use super::bootstrap_record::BootstrapRecord;
@@ -23,8 +24,6 @@ use super::duplicate_node_id::DuplicateIdWatch;
 use crate::controller::QuorumView;
 use crate::controller::active_controller::ActiveController;
 
-/// The shortest pause between two attempts.
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How many fetch timeouts a voter with this node's id must be silent before this node replaces it.
 const SILENT_FETCH_TIMEOUTS: u32 = 2;
 /// How long a leader that gives up its vote waits for another leader.
@@ -87,7 +86,7 @@ async fn apply(candidacy: VoterCandidacy, is_missed: &AtomicBool) -> Result<(), 
         }
         // Jitter keeps nodes that started together from retrying in lockstep.
         let random = u32::from(new_uuid().0[0]);
-        tokio::time::sleep(RETRY_INTERVAL + RETRY_INTERVAL * random / 256).await;
+        tokio::time::sleep(ADMISSION_PAUSE + ADMISSION_PAUSE * random / 256).await;
     }
 }
 
@@ -214,7 +213,7 @@ impl VoterCandidacy {
             }
             match policy.decide(snapshot, clock.now()) {
                 VoterAction::Stay => return Ok(true),
-                VoterAction::Wait => tokio::time::sleep(RETRY_INTERVAL).await,
+                VoterAction::Wait => tokio::time::sleep(ADMISSION_PAUSE).await,
                 VoterAction::HandOver => self.channel.local().resign(HAND_OVER_TIMEOUT).await,
                 VoterAction::StepDown => {
                     progress.has_left = true;

@@ -15,6 +15,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use milena_runtime::system::retries::ACCEPT_PAUSE;
 use milena_runtime::system::tasks;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
@@ -27,7 +28,6 @@ use crate::context::error::Failure;
 
 const MAX_BODY_BYTES: usize = 64 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 const ROUTES: &str = "the routes are GET /cluster; POST /nodes/ID/ACTION; GET, POST and DELETE \
                       /faults; and GET and DELETE /faults/ID";
 
@@ -37,7 +37,7 @@ pub fn serve_dev_control(listener: TcpListener, control: Arc<dyn DevControl>) {
         loop {
             match listener.accept().await {
                 Ok((stream, _)) => drop(tasks::spawn(serve(stream, control.clone()))),
-                Err(_) => sleep(ACCEPT_RETRY_DELAY).await,
+                Err(_) => sleep(ACCEPT_PAUSE).await,
             }
         }
     });

@@ -26,6 +26,7 @@ use milena_broker::server::Node;
 use milena_runtime::config::{HttpListener, ListenerSecurity};
 use milena_runtime::system::descriptors::{self, DescriptorAllocation};
 use milena_runtime::system::log_suppressor::LogSuppressor;
+use milena_runtime::system::retries::ACCEPT_PAUSE;
 use milena_runtime::system::tasks;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
@@ -44,8 +45,6 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
 const BUFFER_BYTES: usize = 64 << 10;
 /// The timeout for the last response on a connection that is evicted for a new client.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long to pause after accepting a connection fails.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// State shared by all connections of a listener.
 struct ListenerContext {
@@ -119,7 +118,7 @@ async fn accept(
                 if descriptors::are_exhausted(&error) {
                     quotas.close_one();
                 }
-                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+                tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
     }

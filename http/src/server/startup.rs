@@ -16,6 +16,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use milena_broker::server::BoundHttpListener;
 use milena_runtime::config::{Config, ListenerSecurity};
+use milena_runtime::system::retries::ACCEPT_PAUSE;
 use milena_runtime::system::tasks;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -34,7 +35,6 @@ const MAX_CONNECTIONS: usize = 64;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum size of a request head, in bytes.
 const BUFFER_BYTES: usize = 16 << 10;
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A temporary server that accepts connections until it is dropped.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ async fn accept(
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
         let Ok((stream, _)) = listener.accept().await else {
-            sleep(ACCEPT_RETRY_DELAY).await;
+            sleep(ACCEPT_PAUSE).await;
             continue;
         };
         let served = timeout(CONNECTION_TIMEOUT, serve(stream, security.clone()));

@@ -26,6 +26,7 @@ use milena_replication::replicas::planted::DurabilityBug;
 use milena_runtime::config::{is_cordoned, unknown_cordoned_dirs};
 use milena_runtime::metadata::MetadataCache;
 use milena_runtime::system::blocking_calls::off_worker;
+use milena_runtime::system::retries::ADMISSION_PAUSE;
 use milena_runtime::telemetry::names::TruncatedList;
 use milena_storage::{LogDirectory, SpaceState, StorageError};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -36,8 +37,6 @@ use crate::membership::removal_notice::{NodeMembership, RemovalNotice};
 
 pub use error::{EndOfLife, JoinError, StaleRegistration};
 
-/// The pause before the next heartbeat while the broker is fenced, or finds no controller.
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a stopping broker checks whether all its partitions have new leaders.
 const HAND_OVER_INTERVAL: Duration = Duration::from_millis(20);
 /// How long registration may fail before it is logged. After a restart the previous run's session
@@ -88,7 +87,7 @@ impl BrokerLifecycle {
         self.write_to_directories(|directory| directory.persist_broker_epoch(epoch))?;
         while !self.metadata.image().is_live(self.registration.id) {
             let pause = match self.send_heartbeat(epoch, false).await {
-                Ok(_) => RETRY_INTERVAL,
+                Ok(_) => ADMISSION_PAUSE,
                 Err(ErrorCode::STALE_BROKER_EPOCH) => {
                     return Err(JoinError::Ended(self.reason_of_end(epoch).await));
                 }
@@ -372,7 +371,7 @@ impl BrokerLifecycle {
         match code {
             ErrorCode::NOT_CONTROLLER | ErrorCode::BROKER_NOT_AVAILABLE => {
                 debug!(%code, "no response to a heartbeat");
-                self.heartbeat_interval.min(RETRY_INTERVAL)
+                self.heartbeat_interval.min(ADMISSION_PAUSE)
             }
             code => {
                 warn!(%code, "the controller rejected a heartbeat");

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::backoff::Backoff;
 use milena_base::collections::OrdMap;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::OWN_FORMATS_LEVEL;
@@ -34,8 +35,8 @@ const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const FIRST_REPEAT_PAUSE: Duration = Duration::from_secs(2);
 const MAX_REPEAT_PAUSE: Duration = Duration::from_secs(3600);
 
-/// For each purged topic, the start and length of the pause before its next purge.
-type Repeats = OrdMap<Uuid, (Instant, Duration)>;
+/// For each purged topic, the start and length of the pause before its next purge, and the rest.
+type Repeats = OrdMap<Uuid, (Instant, Duration, Backoff)>;
 
 /// What this controller has last saved.
 struct Saved {
@@ -232,7 +233,8 @@ async fn purge(
         }
         match purge_topic(&*broker.tiering.probed_store().await?, topic_id).await {
             Ok(0) => {
-                repeats.insert(topic_id, (Instant::now(), FIRST_REPEAT_PAUSE));
+                let mut pauses = Backoff::new(FIRST_REPEAT_PAUSE, Duration::MAX);
+                repeats.insert(topic_id, (Instant::now(), pauses.next_delay(), pauses));
                 maintain(broker, vec![topic_id]).await;
             }
             Ok(objects) => {
@@ -248,16 +250,16 @@ async fn purge(
 /// A purged topic never returns, so this is safe even on an inactive controller.
 async fn repeat_purges(broker: &Broker, repeats: &mut Repeats) {
     let Some(store) = broker.tiering.store() else { return };
-    for (topic_id, (since, pause)) in repeats.iter_mut() {
+    for (topic_id, (since, pause, pauses)) in repeats.iter_mut() {
         if since.elapsed() < *pause {
             continue;
         }
         if purge_topic(&*store, *topic_id).await.is_err() {
             break;
         }
-        (*since, *pause) = (Instant::now(), *pause * 2);
+        (*since, *pause) = (Instant::now(), pauses.next_delay());
     }
-    repeats.retain(|_, (_, pause)| *pause <= MAX_REPEAT_PAUSE);
+    repeats.retain(|_, (_, pause, _)| *pause <= MAX_REPEAT_PAUSE);
 }
 
 async fn maintain(broker: &Broker, purged: Vec<Uuid>) {

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use milena_base::backoff::Backoff;
 use milena_coordinators::key_migration::LogEntry;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::run::Batches;
 use milena_runtime::system::named_task::TaskBoard;
+use milena_runtime::system::retries::failover_backoff;
 use milena_runtime::system::{blocking, tasks};
 use milena_schemas::registry::forwarding::LogEnd;
 use milena_schemas::registry::{Change, LookupCache, Registry};
@@ -25,9 +25,6 @@ use super::service::{RegistrySnapshot, SchemaRegistry};
 use super::topic::{NO_LEADER, Placement};
 use crate::coordinators::each_entry;
 
-/// The bounds of the backoff after a read has failed.
-const MIN_RETRY_PAUSE: Duration = Duration::from_millis(5);
-const MAX_RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// How long a node tries to record the ids of lost schemas. Its next change does so too.
 const LOSS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Larger chunks are replayed on a thread that may block.
@@ -58,7 +55,7 @@ impl SchemaRegistry {
 
     async fn follow(self: Arc<Self>) {
         let (mut replay, mut connection, mut revision) = (Replay::default(), None, 0);
-        let mut backoff = Backoff::new(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE);
+        let mut backoff = failover_backoff();
         loop {
             let placement = self.placement();
             self.adopt_placement(&mut replay, placement);

@@ -7,7 +7,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::backoff::Backoff;
 use milena_cluster::finished_ranges::FinishedRanges;
 use milena_coordinators::share::coordinator::{
     ShareCoordinator, ShareStateApi, ShareStateOperation, ShareStateRequest, ShareStateStart,
@@ -20,6 +19,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 use milena_replication::peers::BatchingClient;
 use milena_runtime::config::Config;
 use milena_runtime::metadata::MetadataCache;
+use milena_runtime::system::retries::failover_backoff;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::state_clients::{ShareStateBatch, ShareStateClients};
@@ -28,9 +28,6 @@ use crate::coordinators::CoordinatorShards;
 /// How long a call waits for a coordinator: longer than it takes to fence a stopped broker, and
 /// shorter than clients' request timeout.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// The initial backoff for a coordinator that the metadata names but that is not ready.
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
 /// The limit in bytes that omits no finished ranges.
 pub const ALL_RANGES: i32 = i32::MAX;
@@ -159,7 +156,7 @@ impl SharePersister {
     ) -> Result<A::Reply, ErrorCode> {
         let name = key.to_string();
         let deadline = Instant::now() + TIMEOUT;
-        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        let mut backoff = failover_backoff();
         loop {
             let leader = self.coordinators.leader_of(&name);
             let requested = self.call_coordinator_once(others, leader, (&name, key), ask.clone());

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::backoff::Backoff;
 use milena_protocol::partition::TopicIdPartition;
 use milena_replication::peers::BrokerConnectionPool;
 use milena_runtime::jobs::{Job, JobBoard, JobSpec, Step};
 use milena_runtime::system::log_suppressor::LogSuppressor;
+use milena_runtime::system::retries::{MAX_BACKOFF, background_backoff};
 use milena_runtime::system::tasks;
 use milena_tier::TierReader;
 
@@ -19,9 +19,6 @@ use super::scrub::BucketScrubber;
 use super::state::Tiering;
 use super::switch_off;
 
-/// The pause after a failed step. It doubles with each further one.
-const FIRST_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
 /// How often unused blocks are dropped from the cache.
 const CACHE_INTERVAL: Duration = Duration::from_secs(15);
 
@@ -82,7 +79,7 @@ fn start_or_wake(tiering: &Arc<Tiering>, key: TopicIdPartition, warning: &Shared
 
 async fn drive(tiering: Arc<Tiering>, log: Arc<RemoteLog>, warning: SharedWarning) {
     let (mut leader, mut follower) = (None, TierFollower::default());
-    let mut backoff = Backoff::new(FIRST_BACKOFF, MAX_BACKOFF);
+    let mut backoff = background_backoff();
     while !forget_if_done(&tiering, &log) {
         // A step takes the partition's lock, and would wait for it with a thread.
         log.partition.gate().wait_while(|| log.partition.is_blocked()).await;

@@ -15,14 +15,11 @@ use super::job::{Job, JobError, JobSpec};
 use crate::metadata::MetadataCache;
 use crate::system::clock::WallClock;
 use crate::system::named_task::TaskBoard;
+use crate::system::retries::{FIRST_BACKOFF, background_backoff};
 use crate::system::tasks;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::problems::{Failure, ProblemSource};
 use crate::telemetry::scrape::page::{FeatureMetrics, MetricsPage};
-
-/// The bounds of the pause after a failed step, unless the job's own pause is shorter.
-const FIRST_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The jobs of a node.
 #[derive(Debug)]
@@ -66,7 +63,7 @@ impl JobBoard {
             state,
             metadata: Arc::clone(&self.metadata),
             configs_version: self.metadata.configs_version(),
-            backoff: Backoff::new(FIRST_BACKOFF, MAX_BACKOFF),
+            backoff: background_backoff(),
         };
         self.tasks.spawn(spec.name, running.run());
     }

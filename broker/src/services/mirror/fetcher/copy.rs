@@ -17,6 +17,8 @@ use tokio::time::Instant;
 
 use super::freshness::Freshness;
 
+/// The pause of a partition whose source is unavailable, or that has too few replicas here.
+pub(super) const UNAVAILABLE_PAUSE: Duration = Duration::from_millis(200);
 /// How often a stopped partition checks whether the cause is gone.
 pub(super) const STOPPED_PAUSE: Duration = Duration::from_secs(2);
 /// How long offsets are reported that the source has deleted before they were copied.

@@ -23,7 +23,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::super::source::{self, EARLIEST, LATEST, MIN_FETCH_VERSION, sentence};
-use super::copy::STOPPED_PAUSE;
+use super::copy::{STOPPED_PAUSE, UNAVAILABLE_PAUSE};
 use super::link::LinkFetcher;
 use super::response::{FetchMode, ParsedBatches, ResponseStep};
 use super::session::{Assignment, LanePlan, LaneSession, PROBE_BYTES};
@@ -50,7 +50,6 @@ const ALONE_PER_TURN: usize = 32;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// Before 3.8, Apache Kafka gives a read from its remote tier only the fetch's own wait.
 const REMOTE_WAIT_MS: i32 = 2000;
-const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 
 /// The router's end of a lane.
 #[derive(Default)]
@@ -99,7 +98,7 @@ impl Lane {
             session: LaneSession::default(),
             channel: None,
             has_worked: false,
-            backoff: Backoff::new(RECONNECT_PAUSE, STOPPED_PAUSE),
+            backoff: Backoff::new(UNAVAILABLE_PAUSE, STOPPED_PAUSE),
             parsed: ParsedBatches::default(),
             response_bytes: FIRST_RESPONSE_BYTES,
             swept_at: Instant::now(),

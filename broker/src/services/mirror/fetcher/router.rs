@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::super::source::{self, STARTUP_GRACE, sentence};
-use super::copy::{PartitionCopy, Route, TopicPlan};
+use super::copy::{PartitionCopy, Route, STOPPED_PAUSE, TopicPlan, UNAVAILABLE_PAUSE};
 use super::lane::{Lane, LaneInbox};
 use super::link::LinkFetcher;
 use super::session::Assignment;
@@ -32,9 +32,6 @@ use super::session::Assignment;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
 /// The shortest pause between two reads of the metadata.
 const MIN_PAUSE: Duration = Duration::from_millis(20);
-/// The pause of a partition that has no leader at the source, or too few replicas here.
-const UNAVAILABLE_PAUSE: Duration = Duration::from_millis(200);
-const MAX_BACKOFF: Duration = Duration::from_secs(2);
 /// How often at most the client properties are read again because a lane cannot connect.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(5);
 /// An election at the source may take this long before it is reported.
@@ -59,7 +56,7 @@ struct Router {
 
 impl Router {
     async fn run(mut self) {
-        let mut backoff = Backoff::new(UNAVAILABLE_PAUSE, MAX_BACKOFF);
+        let mut backoff = Backoff::new(UNAVAILABLE_PAUSE, STOPPED_PAUSE);
         loop {
             let (link, began_at) = (self.link.link(), Instant::now());
             let mut copies: Vec<_> = self.link.copies().values().cloned().collect();
@@ -79,7 +76,7 @@ impl Router {
                 continue;
             };
             backoff.reset();
-            sleep(began_at.elapsed().clamp(MIN_PAUSE, MAX_BACKOFF)).await;
+            sleep(began_at.elapsed().clamp(MIN_PAUSE, STOPPED_PAUSE)).await;
             let _ = timeout_at(next_at, self.link.changed.notified()).await;
         }
     }
