@@ -118,6 +118,8 @@ impl RunningJob {
         loop {
             let retry_after = self.step().await;
             self.wait(retry_after).await;
+            // A job that always has work must not keep its thread.
+            tokio::task::coop::consume_budget().await;
         }
     }
 
@@ -155,9 +157,11 @@ impl RunningJob {
                     None => std::future::pending().await,
                 }
             };
+            // An injected failure skips the step, which would lose the work that woke the job.
+            let takes_work = !self.state.has_injected_failure.load(Ordering::Acquire);
             self.configs_version = tokio::select! {
                 biased;
-                () = self.job.woken() => break,
+                () = self.job.woken(), if takes_work => break,
                 () = self.state.injection_changed.notified() => break,
                 () = paused => return,
                 version = self.metadata.configs_changed(self.configs_version) => version,

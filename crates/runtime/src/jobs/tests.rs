@@ -52,7 +52,20 @@ async fn only_a_setting_that_shortens_the_pause_ends_it() {
     assert_eq!(job.steps_in(SECOND).await, 1);
 }
 
+#[tokio::test]
+async fn a_job_that_always_has_work_lets_other_tasks_run() {
+    let job = Fixture::start(JobSpec::essential("job"), false, None);
+    job.script.lock().wakes = 1_000_000;
+    while job.script.lock().steps == 0 {
+        tokio::task::yield_now().await;
+    }
+    assert!(job.script.lock().wakes > 0);
+}
+
+#[derive(Default)]
 struct Script {
+    /// How many more times the job is woken at once.
+    wakes: usize,
     fails: bool,
     pause: Option<Duration>,
     steps: usize,
@@ -71,6 +84,15 @@ impl Job for ScriptedJob {
     fn pause(&self) -> Option<Duration> {
         self.0.lock().pause
     }
+
+    fn woken(&mut self) -> Wake<'_> {
+        let mut script = self.0.lock();
+        let Some(left) = script.wakes.checked_sub(1) else {
+            return Box::pin(std::future::pending());
+        };
+        script.wakes = left;
+        Box::pin(std::future::ready(()))
+    }
 }
 
 struct Fixture {
@@ -81,7 +103,7 @@ struct Fixture {
 
 impl Fixture {
     fn start(spec: JobSpec, fails: bool, pause: Option<Duration>) -> Self {
-        let script = Arc::new(Mutex::new(Script { fails, pause, steps: 0 }));
+        let script = Arc::new(Mutex::new(Script { fails, pause, ..Script::default() }));
         let metadata = Arc::new(MetadataCache::new(Arc::new(MetadataImage::default())));
         let metrics = Metrics::new();
         let jobs = JobBoard::new(Arc::default(), metadata.clone(), metrics.clone());
