@@ -26,7 +26,9 @@ pub fn spawn_job(
     jobs: &JobBoard,
 ) {
     let job = DirectoryReports { node, replicas, controller, taken: Vec::new(), due_at: None };
-    jobs.spawn(JobSpec::essential("directory assignments").without_retries(), Box::new(job));
+    // Failed assignments may be withdrawn from the queue.
+    let spec = JobSpec::essential("directory assignments");
+    jobs.spawn(spec.forgetting_after(2 * REPORT_RETRY_INTERVAL), Box::new(job));
 }
 
 struct DirectoryReports {
@@ -41,11 +43,6 @@ struct DirectoryReports {
 impl Job for DirectoryReports {
     fn step(&mut self) -> Step<'_> {
         Box::pin(self.report())
-    }
-
-    /// The assignments may be withdrawn meanwhile. A step without any then ends the failure.
-    fn pause(&self) -> Option<Duration> {
-        self.due_at.map(|_| 2 * REPORT_RETRY_INTERVAL)
     }
 
     fn woken(&mut self) -> Wake<'_> {

@@ -11,11 +11,12 @@ use std::time::Duration;
 use milena_client::producer::NewRecord;
 use milena_cluster::configs::broker_keys;
 use milena_replication::peers::PeerPurpose;
-use milena_runtime::jobs::{Job, JobError, JobSpec, Step, Wake};
+use milena_runtime::jobs::{Job, JobError, Step, Wake};
 use milena_runtime::telemetry::client_metrics::PushedMetrics;
 use milena_runtime::telemetry::otlp::exporter::OtlpExporter;
 use tokio::time::{Instant, sleep_until};
 
+use super::export_spec::export_spec;
 use super::own_topic::OwnTopic;
 use crate::broker::Broker;
 use crate::status::check_export;
@@ -33,13 +34,13 @@ pub fn spawn_jobs(broker: &Arc<Broker>) {
         clients.for_topic.open();
         let topic = OwnTopic::new(broker, &topic, RETENTION_MS, PeerPurpose::Metrics);
         let job = TopicWriter { broker: broker.clone(), topic, batch: Vec::new() };
-        jobs.spawn(JobSpec::auxiliary("client metrics topic").without_retries(), Box::new(job));
+        jobs.spawn(export_spec("client metrics topic"), Box::new(job));
     }
     if let Some(exporter) = broker.config.otlp.metrics.clone() {
         clients.for_collector.open();
         let (batch, due_at) = (Vec::new(), Instant::now());
         let job = CollectorSender { broker: broker.clone(), exporter, batch, due_at };
-        jobs.spawn(JobSpec::auxiliary("client metrics export").without_retries(), Box::new(job));
+        jobs.spawn(export_spec("client metrics export"), Box::new(job));
     }
 }
 

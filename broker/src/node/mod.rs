@@ -6,6 +6,7 @@ mod client_metrics_export;
 pub mod debug;
 mod directory_check;
 mod error;
+mod export_spec;
 mod initial_levels;
 mod join;
 mod log_export;

@@ -35,7 +35,7 @@ fn spawn_controller_jobs(broker: &Arc<Broker>) {
     let (jobs, backup) = (&broker.diagnostics.jobs, MetadataBackup::new(broker));
     let purge = TopicPurge::after(&backup);
     jobs.spawn(spec("metadata backup"), Box::new(backup));
-    jobs.spawn(spec("topic purge"), Box::new(purge));
+    jobs.spawn(spec("topic purge").with_long_steps(), Box::new(purge));
     jobs.spawn(spec("tiering switch-off"), Box::new(SwitchOffWatch::new(broker)));
 }
 

@@ -26,7 +26,10 @@ const CACHE_INTERVAL: Duration = Duration::from_secs(15);
 pub fn spawn_jobs(tiering: &Arc<Tiering>, jobs: &JobBoard) {
     let Ok(bucket) = tiering.bucket() else { return };
     let scrubber = BucketScrubber::new(Arc::clone(tiering), bucket.reader.clone());
-    jobs.spawn(JobSpec::auxiliary("bucket scrubber").delayed(), Box::new(scrubber));
+    jobs.spawn(
+        JobSpec::auxiliary("bucket scrubber").with_long_steps().delayed(),
+        Box::new(scrubber),
+    );
     let eviction = CacheEviction(bucket.reader.clone());
     jobs.spawn(JobSpec::auxiliary("bucket cache").delayed(), Box::new(eviction));
 }

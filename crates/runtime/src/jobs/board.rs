@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use milena_base::backoff::Backoff;
 use milena_base::collections::OrdMap;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use super::job::{Job, JobError, JobSpec};
+use super::job::{HUNG_AFTER, Job, JobError, JobSpec};
 use crate::metadata::MetadataCache;
 use crate::system::clock::WallClock;
 use crate::system::named_task::TaskBoard;
@@ -49,6 +50,11 @@ impl JobBoard {
 
     /// Runs a job on its own task, until the runtime shuts down.
     pub fn spawn(&self, spec: JobSpec, job: Box<dyn Job>) {
+        self.tasks.spawn(spec.name, self.run(spec, job));
+    }
+
+    /// Registers a job, and returns its endless loop for the caller's task to run.
+    pub fn run(&self, spec: JobSpec, job: Box<dyn Job>) -> BoxFuture<'static, ()> {
         let state = Arc::new(JobState {
             spec,
             problems: self.metrics.observed.problems.source(spec.kind, spec.name),
@@ -65,7 +71,7 @@ impl JobBoard {
             configs_version: self.metadata.configs_version(),
             backoff: background_backoff(),
         };
-        self.tasks.spawn(spec.name, running.run());
+        Box::pin(running.run())
     }
 
     /// All jobs, in the order in which they began.
@@ -89,14 +95,14 @@ impl FeatureMetrics for JobBoard {
         for job in self.jobs.lock().iter() {
             let worst = by_name.entry(job.spec.name).or_insert((i64::MAX, false));
             worst.0 = worst.0.min(job.succeeded_at.load(Ordering::Relaxed));
-            worst.1 |= job.has_failed.load(Ordering::Relaxed);
+            worst.1 |= job.has_failed.load(Ordering::Relaxed) || job.problems.is_overdue();
         }
         // Prometheus reserves the label `job`.
         let times = by_name.iter().map(|(name, (at, _))| ([("name", *name)], *at / 1_000));
         let help = "Unix time at which a background job last succeeded, or 0 if it has not yet";
         page.rows("milena_job_last_success_seconds", help, times)?;
         let failing = by_name.iter().map(|(name, it)| ([("name", *name)], i64::from(it.1)));
-        let help = "1 if the last run of a background job has failed, 0 otherwise";
+        let help = "1 if the last run of a background job has failed or hangs, 0 otherwise";
         page.rows("milena_job_failing", help, failing)
     }
 }
@@ -123,9 +129,13 @@ impl RunningJob {
         }
     }
 
-    /// Runs a step and records its result. Returns the backoff if it is to be retried.
+    /// Runs a step and records its result. After a failure, returns when to run the next.
     async fn step(&mut self) -> Option<Duration> {
         self.configs_version = self.metadata.configs_version();
+        let spec = self.state.spec;
+        if !spec.has_long_steps {
+            self.state.problems.expect_report_within(HUNG_AFTER);
+        }
         let result = if self.state.has_injected_failure.load(Ordering::Acquire) {
             Err(JobError::from(Failure::new(&"an injected failure").permanent()))
         } else {
@@ -134,7 +144,7 @@ impl RunningJob {
         self.state.has_failed.store(result.is_err(), Ordering::Relaxed);
         if let Err(JobError(failures)) = result {
             self.state.problems.report(failures);
-            return self.state.spec.has_retries.then(|| self.backoff.next_delay());
+            return spec.has_retries.then(|| self.backoff.next_delay()).or(spec.forgets_after);
         }
         self.state.succeeded_at.store(WallClock.now().0, Ordering::Relaxed);
         self.state.problems.report(Vec::new());
@@ -167,7 +177,9 @@ impl RunningJob {
                 version = self.metadata.configs_changed(self.configs_version) => version,
             };
             // The change may have fixed the failure.
-            retry_after = retry_after.and(Some(FIRST_BACKOFF));
+            if self.state.spec.has_retries {
+                retry_after = retry_after.and(Some(FIRST_BACKOFF));
+            }
         }
         self.backoff.reset();
     }

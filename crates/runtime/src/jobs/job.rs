@@ -8,6 +8,9 @@ use tokio::task::JoinError;
 
 use crate::telemetry::problems::Failure;
 
+/// A step that has run for this long counts as hung.
+pub(super) const HUNG_AFTER: Duration = Duration::from_secs(600);
+
 /// The future of [`Job::step`].
 pub type Step<'a> = BoxFuture<'a, Result<(), JobError>>;
 /// The future of [`Job::woken`].
@@ -32,7 +35,8 @@ pub trait Job: Send {
     }
 }
 
-/// How a job is run. By default it starts at once, and a failed step is retried with a backoff.
+/// How a job is run. By default it starts at once, a failed step is retried with a backoff, and a
+/// step that takes ten minutes is a problem.
 #[derive(Clone, Copy, Debug)]
 pub struct JobSpec {
     /// Its name in health, metrics and the log. The jobs of several directories share one.
@@ -41,12 +45,21 @@ pub struct JobSpec {
     pub kind: ProblemKind,
     pub(super) is_delayed: bool,
     pub(super) has_retries: bool,
+    pub(super) has_long_steps: bool,
+    pub(super) forgets_after: Option<Duration>,
 }
 
 impl JobSpec {
     /// A job whose lasting failure makes the cluster unhealthy.
     pub fn essential(name: &'static str) -> Self {
-        Self { name, kind: ProblemKind::FailingJob, is_delayed: false, has_retries: true }
+        Self {
+            name,
+            kind: ProblemKind::FailingJob,
+            is_delayed: false,
+            has_retries: true,
+            has_long_steps: false,
+            forgets_after: None,
+        }
     }
 
     /// A job whose lasting failure is a warning.
@@ -64,6 +77,19 @@ impl JobSpec {
     #[must_use]
     pub fn without_retries(self) -> Self {
         Self { has_retries: false, ..self }
+    }
+
+    /// For a job that does not keep the work of a failed step. If no new work wakes it for this
+    /// long, it gets a step without any, whose success ends the failure.
+    #[must_use]
+    pub fn forgetting_after(self, idle: Duration) -> Self {
+        Self { forgets_after: Some(idle), ..self.without_retries() }
+    }
+
+    /// Lets a step take any time, because that grows with the amount of data.
+    #[must_use]
+    pub fn with_long_steps(self) -> Self {
+        Self { has_long_steps: true, ..self }
     }
 }
 

@@ -10,6 +10,7 @@ use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
+use super::job::HUNG_AFTER;
 use super::*;
 use crate::metadata::MetadataCache;
 use crate::telemetry::metrics::Metrics;
@@ -62,8 +63,31 @@ async fn a_job_that_always_has_work_lets_other_tasks_run() {
     assert!(job.script.lock().wakes > 0);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_hung_step_is_a_problem_until_it_ends() {
+    let spec = JobSpec::essential("job");
+    for (spec, expected) in [(spec, 1), (spec.with_long_steps(), 0)] {
+        let job = Fixture::start(spec, false, None);
+        job.script.lock().step_time = Some(2 * HUNG_AFTER);
+        assert_eq!(job.problems_after(HUNG_AFTER - SECOND).await, 0);
+        assert_eq!(job.problems_after(2 * SECOND).await, expected);
+        assert_eq!(job.problems_after(3 * HUNG_AFTER).await, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_drops_its_work_gets_one_idle_step_after_a_failure() {
+    let job = Fixture::start(JobSpec::essential("job").forgetting_after(60 * SECOND), true, None);
+    assert_eq!(job.steps_in(SECOND).await, 1);
+    job.script.lock().fails = false;
+    job.change_a_setting();
+    assert_eq!(job.steps_in(50 * SECOND).await, 0);
+    assert_eq!(job.steps_in(600 * SECOND).await, 1);
+}
+
 #[derive(Default)]
 struct Script {
+    step_time: Option<Duration>,
     /// How many more times the job is woken at once.
     wakes: usize,
     fails: bool,
@@ -78,7 +102,13 @@ impl Job for ScriptedJob {
         let mut script = self.0.lock();
         script.steps += 1;
         let failures = Vec::from_iter(script.fails.then(|| Failure::new(&"no space")));
-        Box::pin(std::future::ready(JobError::check(failures)))
+        let step_time = script.step_time;
+        Box::pin(async move {
+            if let Some(time) = step_time {
+                sleep(time).await;
+            }
+            JobError::check(failures)
+        })
     }
 
     fn pause(&self) -> Option<Duration> {

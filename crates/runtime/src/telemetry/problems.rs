@@ -59,7 +59,8 @@ pub struct ProblemBoard(Mutex<Vec<Weak<ProblemSource>>>);
 impl ProblemBoard {
     /// Adds a source. Its problems end when it is dropped.
     pub fn source(&self, kind: ProblemKind, name: &'static str) -> Arc<ProblemSource> {
-        let source = Arc::new(ProblemSource { kind, name, episodes: Mutex::default() });
+        let (episodes, deadline) = Default::default();
+        let source = Arc::new(ProblemSource { kind, name, episodes, deadline });
         let mut sources = self.0.lock();
         sources.retain(|source| source.strong_count() > 0);
         sources.push(Arc::downgrade(&source));
@@ -79,6 +80,8 @@ pub struct ProblemSource {
     kind: ProblemKind,
     name: &'static str,
     episodes: Mutex<OrdMap<Option<ProblemResource>, Episode>>,
+    /// When the running attempt counts as hung.
+    deadline: Mutex<Option<Instant>>,
 }
 
 /// The consecutive failures for one resource.
@@ -90,9 +93,21 @@ struct Episode {
 }
 
 impl ProblemSource {
+    /// Makes it a problem if the next report takes longer. Readers check that, so it needs no
+    /// timer, and also covers a thread that blocks.
+    pub fn expect_report_within(&self, limit: Duration) {
+        *self.deadline.lock() = Some(Instant::now() + limit);
+    }
+
+    /// Whether an expected report is late.
+    pub fn is_overdue(&self) -> bool {
+        self.deadline.lock().is_some_and(|deadline| deadline <= Instant::now())
+    }
+
     /// Records all failures of the latest attempt, one for each resource. Other resources have
     /// recovered. A failure becomes a problem in the first call after [`LASTING_AFTER`].
     pub fn report(&self, failures: Vec<Failure>) {
+        *self.deadline.lock() = None;
         let (name, count) = (self.name, failures.len());
         let mut episodes = self.episodes.lock();
         let earlier = std::mem::take(&mut *episodes);
@@ -125,6 +140,12 @@ impl ProblemSource {
     }
 
     fn problems(&self) -> Vec<Problem> {
+        let hang = self.is_overdue().then(|| Problem {
+            kind: self.kind,
+            source: self.name.to_owned(),
+            resource: None,
+            cause: "its current run does not end; see `milena debug`".to_owned(),
+        });
         let episodes = self.episodes.lock();
         let lasting = episodes.iter().filter(|(_, episode)| episode.is_problem).take(MAX_LISTED);
         let problems = lasting.map(|(resource, episode)| Problem {
@@ -133,7 +154,7 @@ impl ProblemSource {
             resource: resource.clone(),
             cause: episode.cause.clone(),
         });
-        problems.collect()
+        problems.chain(hang).collect()
     }
 }
 

@@ -49,7 +49,7 @@ pub async fn report_offline_logs(context: Arc<MaintenanceContext>) {
 pub(super) fn spawn_jobs(context: &Arc<MaintenanceContext>, jobs: &JobBoard) {
     for directory in 0..context.replicas.queues.len() {
         let loading = LogLoading { context: context.clone(), directory, has_new_logs: true };
-        jobs.spawn(JobSpec::essential("log loading"), Box::new(loading));
+        jobs.spawn(JobSpec::essential("log loading").with_long_steps(), Box::new(loading));
         let deletion = LogDeletion { context: context.clone(), directory };
         jobs.spawn(JobSpec::essential("log deletion"), Box::new(deletion));
     }

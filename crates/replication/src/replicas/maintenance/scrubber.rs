@@ -57,7 +57,7 @@ pub fn spawn_jobs(context: &Arc<MaintenanceContext>, metadata_pass: MetadataPass
             elapsed: Duration::ZERO,
             failed: Vec::new(),
         };
-        jobs.spawn(JobSpec::auxiliary("scrubber").delayed(), Box::new(job));
+        jobs.spawn(JobSpec::auxiliary("scrubber").with_long_steps().delayed(), Box::new(job));
     }
 }
 
@@ -133,7 +133,10 @@ impl Scrubber {
 pub(super) fn spawn_reassignment_scans(context: &Arc<MaintenanceContext>, jobs: &JobBoard) {
     for directory in context.replicas.directories() {
         let job = ReassignmentScans { context: context.clone(), directory: directory.id() };
-        jobs.spawn(JobSpec::auxiliary("reassignment scans").delayed(), Box::new(job));
+        jobs.spawn(
+            JobSpec::auxiliary("reassignment scans").with_long_steps().delayed(),
+            Box::new(job),
+        );
     }
 }
 

@@ -53,7 +53,7 @@ pub(super) fn spawn_job(context: &Arc<MaintenanceContext>, jobs: &JobBoard) {
     }
     let job = Repairs { context: context.clone(), pending: OrdMap::new(), has_run: false };
     // Each log has its own backoff.
-    jobs.spawn(JobSpec::essential("log repair").without_retries(), Box::new(job));
+    jobs.spawn(JobSpec::essential("log repair").with_long_steps().without_retries(), Box::new(job));
 }
 
 struct Repairs {
