@@ -41,11 +41,11 @@ impl Job for DecoySecret {
 
     fn woken(&mut self) -> Wake<'_> {
         Box::pin(async move {
-            if !self.is_missing {
-                self.metadata.until(needs_decoy_secret).await;
-            } else if self.quorum.changed().await.is_err() {
-                // The controller has stopped.
-                std::future::pending::<()>().await;
+            let was_missing = self.is_missing;
+            tokio::select! {
+                biased;
+                () = self.metadata.until(|image| needs_decoy_secret(image) != was_missing) => {}
+                Ok(()) = self.quorum.changed(), if was_missing => {}
             }
         })
     }

@@ -23,6 +23,8 @@ use crate::broker::Broker;
 const MAX_BATCH: usize = 500;
 /// How long events may hold up newer ones: longer than a rolling restart of a cluster takes.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(600);
+/// The longest pause between two attempts, because the queue fills meanwhile.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The retention of an auto-created audit topic, in milliseconds: 90 days.
 const RETENTION_MS: &str = "7776000000";
 
@@ -55,6 +57,10 @@ struct AuditWriter {
 impl Job for AuditWriter {
     fn step(&mut self) -> Step<'_> {
         Box::pin(self.write_batch())
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        (!self.batch.is_empty()).then_some(RETRY_INTERVAL)
     }
 
     fn woken(&mut self) -> Wake<'_> {

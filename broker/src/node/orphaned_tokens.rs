@@ -115,8 +115,8 @@ async fn expire(broker: &Arc<Broker>, key: &TokenKey, id: &Text) -> Result<(), E
             info!(%owner, "expired a delegation token whose user's password was removed");
             Ok(())
         }
-        // Another node was faster.
-        ErrorCode::DELEGATION_TOKEN_NOT_FOUND => Ok(()),
+        // Another node was faster, or its lifetime has ended.
+        ErrorCode::DELEGATION_TOKEN_NOT_FOUND | ErrorCode::DELEGATION_TOKEN_EXPIRED => Ok(()),
         code => Err(code),
     }
 }

@@ -65,6 +65,11 @@ impl BucketScrubber {
         let (failed, mut failures) = (std::mem::take(&mut self.failed), Vec::new());
         let logs = if is_due { self.all_logs() } else { failed };
         for log in logs {
+            // Each request is billed, so a retry ends with its first failure.
+            if !is_due && !failures.is_empty() {
+                self.failed.push(log);
+                continue;
+            }
             let Some(log) = log.upgrade() else { continue };
             let partition = &log.partition;
             if partition.is_leading()
