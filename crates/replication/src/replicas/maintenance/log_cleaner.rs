@@ -62,8 +62,10 @@ struct AssessedLog {
 struct CleanerState {
     /// Logs that are being compacted.
     taken: OrdSet<TopicIdPartition>,
-    /// The logs whose last attempt has failed. They wait until no other is due.
+    /// The logs whose last attempt has failed. They wait for the others.
     postponed: OrdSet<TopicIdPartition>,
+    /// Whether a pass has succeeded since they last became eligible.
+    has_compacted: bool,
     /// Logs that cannot be compacted. They are not retried until a repair or a restart.
     uncleanable: OrdSet<TopicIdPartition>,
     /// Why the last attempt has failed, for each log that still needs a pass.
@@ -162,12 +164,15 @@ impl Compaction {
     /// Gives each free thread a log. Fails while any log cannot be compacted.
     async fn start_passes(&mut self) -> Result<(), JobError> {
         let settings = CleanerConfig::now(&self.context);
+        // On a busy broker, another log is always due.
+        if self.resumed_at.elapsed() >= settings.backoff && self.cleaner.logs.lock().has_compacted {
+            self.resume_postponed();
+        }
         while self.passes.len() < settings.threads {
             let Some(log) = self.cleaner.take(&self.context).await? else {
                 // Otherwise, two failing passes would restart each other without a pause.
                 if self.passes.is_empty() || self.resumed_at.elapsed() >= settings.backoff {
-                    self.resumed_at = tokio::time::Instant::now();
-                    self.cleaner.logs.lock().postponed.clear();
+                    self.resume_postponed();
                 }
                 break;
             };
@@ -175,6 +180,13 @@ impl Compaction {
             tasks::spawn_in(&mut self.passes, pass);
         }
         JobError::check(self.failures())
+    }
+
+    fn resume_postponed(&mut self) {
+        self.resumed_at = tokio::time::Instant::now();
+        let mut logs = self.cleaner.logs.lock();
+        logs.postponed.clear();
+        logs.has_compacted = false;
     }
 
     fn failures(&self) -> Vec<Failure> {
@@ -278,7 +290,9 @@ impl LogCleaner {
             Ok(Some(done)) => {
                 log_compaction(&compaction, &done, began.elapsed());
                 context.metrics.compacted(&done);
-                self.logs.lock().note_retained(&compaction, done.retained_expired, replicated);
+                let mut logs = self.logs.lock();
+                logs.has_compacted = true;
+                logs.note_retained(&compaction, done.retained_expired, replicated);
                 true
             }
             Ok(None) => false,
