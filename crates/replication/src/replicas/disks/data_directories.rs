@@ -279,13 +279,6 @@ impl DataDirectories {
         }
     }
 
-    /// Deletes the log of a partition that is not open, in the directories that have one.
-    pub(crate) fn delete_unopened_log(&self, topic: &str, index: PartitionIndex) {
-        for directory in self.all.iter().filter(|it| it.has_log(topic, index)) {
-            self.delete_log(directory.id(), topic, index);
-        }
-    }
-
     /// Renames an unopened log to `-stray`.
     pub(crate) fn quarantine_log(
         &self,

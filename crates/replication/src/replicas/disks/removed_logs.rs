@@ -13,8 +13,9 @@ use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
-use milena_storage::LogDirectory;
+use milena_runtime::jobs::Failure;
 use milena_storage::state_files::REMOVED_LOGS;
+use milena_storage::{LogDirectory, StorageError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -31,9 +32,20 @@ struct RemovedLog {
     partition: Option<Arc<Partition>>,
 }
 
+impl RemovedLog {
+    fn is_in(&self, directory: &LogDirectory, name: &LogName) -> bool {
+        match &self.partition {
+            Some(partition) => partition.directory_id() == directory.id(),
+            None => directory.has_log(&name.0, name.1),
+        }
+    }
+}
+
 #[derive(Default)]
 struct WaitingLogs {
     by_name: OrdMap<LogName, RemovedLog>,
+    /// Those that are skipped until the next retry, for lack of space, descriptors or memory.
+    failed: OrdMap<LogName, StorageError>,
     /// Whether the file lacks some of them, or remains although none is left.
     is_file_outdated: bool,
 }
@@ -90,16 +102,46 @@ impl RemovedLogs {
         let mut pacer = self.directory.pacer();
         for _ in 0..count {
             self.write_file();
-            let next = self.waiting.lock().by_name.keys().next().cloned();
-            let Some(name) = next else { return false };
-            self.delete(directories, &name);
+            let Some(name) = self.next_name() else { return false };
+            self.delete_with(directories, &name, &|directory| {
+                match directory.delete_log(&name.0, name.1) {
+                    Err(error) if error.is_transient() => Err(error),
+                    // An offline directory has its own finding.
+                    _ => Ok(()),
+                }
+            });
             pacer.pause();
         }
         true
     }
 
-    /// Deletes the waiting log of this name, if there is one. Blocks only then.
+    fn next_name(&self) -> Option<LogName> {
+        let waiting = self.waiting.lock();
+        waiting.by_name.keys().find(|name| !waiting.failed.contains_key(*name)).cloned()
+    }
+
+    /// Returns why logs were skipped, and lets [`Self::delete_next`] try them again.
+    pub(crate) fn take_failures(&self) -> Vec<Failure> {
+        let failed = std::mem::take(&mut self.waiting.lock().failed);
+        failed.iter().map(|(name, error)| Failure::of_partition(&name.0, name.1, error)).collect()
+    }
+
+    /// Deletes the waiting log of this name, if there is one. Blocks only then. A failure is not
+    /// retried, because that would delete the log that takes the name.
     pub(crate) fn delete(&self, directories: &DataDirectories, name: &LogName) {
+        self.delete_with(directories, name, &|directory| {
+            directories.delete_log(directory.id(), &name.0, name.1);
+            Ok(())
+        });
+    }
+
+    /// Calls `delete` for the directories of a waiting log. After an error, the log keeps waiting.
+    fn delete_with(
+        &self,
+        directories: &DataDirectories,
+        name: &LogName,
+        delete: &dyn Fn(&LogDirectory) -> Result<(), StorageError>,
+    ) {
         let find = || self.waiting.lock().by_name.get(name).cloned();
         if find().is_none() {
             return;
@@ -107,9 +149,11 @@ impl RemovedLogs {
         let deleting = self.deleting.lock();
         // Another thread may have deleted it, and a new log may have the name by now.
         let Some(log) = find() else { return };
-        match &log.partition {
-            Some(partition) => directories.delete_log(partition.directory_id(), &name.0, name.1),
-            None => directories.delete_unopened_log(&name.0, name.1),
+        for directory in directories.all().iter().filter(|it| log.is_in(it, name)) {
+            if let Err(error) = delete(directory) {
+                self.waiting.lock().failed.insert(name.clone(), error);
+                return;
+            }
         }
         let mut waiting = self.waiting.lock();
         waiting.by_name.remove(name);

@@ -51,7 +51,7 @@ pub(super) fn spawn_jobs(context: &Arc<MaintenanceContext>, jobs: &JobBoard) {
         let loading = LogLoading { context: context.clone(), directory, has_new_logs: true };
         jobs.spawn(JobSpec::essential("log loading").with_long_steps(), Box::new(loading));
         let deletion = LogDeletion { context: context.clone(), directory };
-        jobs.spawn(JobSpec::essential("log deletion"), Box::new(deletion));
+        jobs.spawn(JobSpec::essential("log deletion").with_long_steps(), Box::new(deletion));
     }
     let metadata = Arc::clone(&context.metadata);
     let connector = BrokerConnector::new(PeerPurpose::Repair, &context.config, metadata);
@@ -115,7 +115,7 @@ impl Job for LogDeletion {
                 let (replicas, directory) = (self.context.replicas.clone(), self.directory);
                 has_more = blocking::spawn(move || replicas.delete_next(directory)).await?;
             }
-            Ok(())
+            JobError::check(self.context.replicas.queues[self.directory].removed.take_failures())
         })
     }
 

@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
-use milena_protocol::ids::Uuid;
 use milena_runtime::jobs::{Failure, Job, JobBoard, JobError, JobSpec, Step, Wake};
 use milena_runtime::system::blocking;
 use milena_runtime::telemetry::names::TruncatedList;
-use milena_storage::{BackgroundPacer, LogDirectory, SpaceState, StorageError};
+use milena_storage::{LogDirectory, SpaceState, StorageError};
 use tokio::time::{Instant, sleep_until};
 
 use super::context::MaintenanceContext;
@@ -39,9 +38,8 @@ struct Retention {
 impl Job for Retention {
     fn step(&mut self) -> Step<'_> {
         Box::pin(async move {
-            let (context, directory) = (self.context.clone(), &self.directory);
-            let (id, pacer) = (directory.id(), directory.pacer());
-            let failures = blocking::spawn(move || apply_retention(&context, id, pacer)).await?;
+            let (context, directory) = (self.context.clone(), self.directory.clone());
+            let failures = blocking::spawn(move || apply_retention(&context, &directory)).await?;
             self.space_checked_at = Instant::now();
             JobError::check(failures)
         })
@@ -66,15 +64,11 @@ impl Job for Retention {
     }
 }
 
-fn apply_retention(
-    context: &MaintenanceContext,
-    directory: Uuid,
-    mut pacer: BackgroundPacer,
-) -> Vec<Failure> {
-    let now = context.clock.now();
+fn apply_retention(context: &MaintenanceContext, directory: &LogDirectory) -> Vec<Failure> {
+    let (now, mut pacer) = (context.clock.now(), directory.pacer());
     let (mut segments, mut partitions, mut failures) = (0, OrdSet::new(), Vec::new());
     for partition in context.replicas.all() {
-        if partition.directory_id() != directory {
+        if partition.directory_id() != directory.id() {
             continue;
         }
         pacer.pause();
@@ -95,6 +89,12 @@ fn apply_retention(
         info!(
             segments, partitions = count, %which, "retention deleted segments"
         );
+    }
+    if let Err(error) = directory.retry_unlinks() {
+        // The name of the file would reveal its topic.
+        let path = directory.path().display();
+        let cause = format!("cannot remove *.deleted or *-delete below {path}: {error}");
+        failures.push(Failure::new(&cause));
     }
     failures
 }
