@@ -21,6 +21,7 @@ use milena_protocol::api::alter_partition_reassignments::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_runtime::jobs::{Failure, Job, JobError, JobSpec, Step};
 use milena_runtime::system::entropy::new_uuid;
 use milena_schemas::topic::TOPIC as SCHEMAS_TOPIC;
 use tokio::time::Instant;
@@ -30,9 +31,9 @@ use crate::coordinators::InternalTopic;
 
 /// The shortest pause between two checks: longer than all brokers take to read a change.
 const REST: Duration = Duration::from_millis(500);
-/// The task ends after this many consecutive checks without a missing replica.
+/// The job is done after this many consecutive checks without a missing replica.
 const QUIET_CHECKS: usize = 2;
-/// How long the task keeps retrying while partitions have too few replicas.
+/// How long the job requests replicas. After that, it only reports those that are missing.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for the controller to start the reassignments.
 const TIMEOUT_MS: i32 = 30_000;
@@ -40,12 +41,11 @@ const TIMEOUT_MS: i32 = 30_000;
 /// A topic, and the number of replicas that its partitions need.
 type ReplicationTarget<'a> = (&'a str, i16);
 
-/// Adds this node as a replica of the brokers' own topics where there are too few. Returns once the
-/// reassignments have started.
+/// Starts to add this node as a replica of the brokers' own topics where there are too few.
 ///
 /// If several nodes are new at the same time, the last request for a partition wins. So each node
 /// checks again after its request.
-pub async fn replicate_internal_topics(broker: Arc<Broker>) {
+pub fn replicate_internal_topics(broker: &Arc<Broker>) {
     let config = &broker.config;
     let mut wanted: Vec<ReplicationTarget<'_>> = vec![
         (
@@ -86,29 +86,57 @@ pub async fn replicate_internal_topics(broker: Arc<Broker>) {
             None => wanted.push((topic, factor)),
         }
     }
-    let deadline = Instant::now() + TIMEOUT;
-    let mut refused = ErrorCode::NONE;
-    let mut quiet_checks = 0;
-    while quiet_checks < QUIET_CHECKS {
-        let topics = additions(&broker.metadata.image(), broker.node_id, &wanted);
+    let job = ReplicaAdditions {
+        broker: broker.clone(),
+        wanted: wanted.into_iter().map(|(topic, copies)| (topic.to_owned(), copies)).collect(),
+        deadline: Instant::now() + TIMEOUT,
+        last_error: None,
+        quiet_checks: 0,
+        pause: None,
+    };
+    broker.diagnostics.jobs.spawn(JobSpec::auxiliary("internal topic replication"), Box::new(job));
+}
+
+struct ReplicaAdditions {
+    broker: Arc<Broker>,
+    wanted: Vec<(String, i16)>,
+    deadline: Instant,
+    last_error: Option<ErrorCode>,
+    quiet_checks: usize,
+    pause: Option<Duration>,
+}
+
+impl Job for ReplicaAdditions {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(self.add())
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        self.pause
+    }
+}
+
+impl ReplicaAdditions {
+    async fn add(&mut self) -> Result<(), JobError> {
+        self.pause = None;
+        let wanted: Vec<_> = self.wanted.iter().map(|it| (it.0.as_str(), it.1)).collect();
+        let topics = additions(&self.broker.metadata.image(), self.broker.node_id, &wanted);
         if topics.is_empty() {
-            quiet_checks += 1;
-        } else if Instant::now() < deadline {
-            quiet_checks = 0;
-            refused = begin(&broker, topics).await.err().unwrap_or(ErrorCode::NONE);
+            self.quiet_checks += 1;
+        } else if Instant::now() < self.deadline {
+            self.quiet_checks = 0;
+            self.last_error = begin(&self.broker, topics).await.err();
         } else {
-            let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
-            warn!(
-                partitions,
-                %refused,
-                "partitions of internal topics still have too few replicas: reassign them to more \
-                 brokers"
-            );
-            return;
+            let error = self.last_error.map(|code| format!(" ({code})")).unwrap_or_default();
+            let cause =
+                format!("it still has too few replicas{error}; reassign it to more brokers");
+            let failures = topics.iter().map(|it| Failure::of_topic(&it.name, &cause).permanent());
+            return JobError::check(failures.collect());
         }
         // Jitter keeps nodes that started together from retrying in lockstep.
         let chance = u32::from(new_uuid().0[0]);
-        tokio::time::sleep(REST + REST * chance / 256).await;
+        self.pause = (self.quiet_checks < QUIET_CHECKS).then_some(REST + REST * chance / 256);
+        Ok(())
     }
 }
 

@@ -3,23 +3,34 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use milena_runtime::jobs::{Job, Step, Wake};
 use milena_runtime::telemetry::levels::LogLevel;
 use milena_runtime::telemetry::otlp::logs::export::{LogExports, LogSender, Priority};
 use milena_runtime::telemetry::otlp::logs::record::LogRecord;
+use tokio::task::JoinHandle;
 
+use super::export_spec::export_spec;
 use crate::broker::Broker;
+use crate::status::check_export;
 
 /// The tasks that send the logs of `milena.otlp.logs`.
 pub(super) struct LogSenders {
     exports: Arc<LogExports>,
-    senders: Vec<LogSender>,
+    senders: Vec<JoinHandle<()>>,
 }
 
 impl LogSenders {
     pub(super) fn start(broker: &Broker) -> Self {
         let settings = &broker.config.otlp;
         let resource = || settings.resource(&broker.cluster_id, broker.node_id.0);
-        let senders = settings.logs.iter().map(|export| export.start(resource())).collect();
+        let (diagnostics, mut senders) = (&broker.diagnostics, Vec::new());
+        let LogExports { node, audit } = &*settings.logs;
+        for (name, export) in [("log export", node), ("audit log export", audit)] {
+            let Some(export) = export else { continue };
+            let job = Box::new(LogJob(export.sender(resource())));
+            let running = diagnostics.jobs.run(export_spec(name), job);
+            senders.push(diagnostics.tasks.spawn(name, running));
+        }
         Self { exports: settings.logs.clone(), senders }
     }
 
@@ -30,6 +41,20 @@ impl LogSenders {
             record.set_body(error);
             export.push(record, Priority::High);
         }
-        join_all(self.senders.into_iter().map(LogSender::flush)).await;
+        let flushes: Vec<_> = self.exports.iter().map(|export| export.flush()).collect();
+        join_all(flushes).await;
+        self.senders.iter().for_each(JoinHandle::abort);
+    }
+}
+
+struct LogJob(LogSender);
+
+impl Job for LogJob {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(async move { check_export(self.0.send_batch().await) })
+    }
+
+    fn woken(&mut self) -> Wake<'_> {
+        Box::pin(self.0.wait_for_record())
     }
 }

@@ -23,6 +23,7 @@ mod serve;
 mod set_aside;
 mod start;
 mod startup_banner;
+mod trace_export;
 
 pub use error::{ServeError, StartError};
 pub use ports::BoundHttpListener;

@@ -12,6 +12,7 @@ use milena_cluster::quorum::{
 use milena_cluster::wire::WireContext;
 use milena_protocol::ids::{Timestamp, Uuid};
 use milena_runtime::config::{Config, ConfiguredVoter, HostPort};
+use milena_runtime::jobs::JobBoard;
 use milena_runtime::metadata::MetadataCache;
 use milena_runtime::request::ListenerScope;
 use milena_runtime::system::clock::WallClock;
@@ -66,13 +67,15 @@ impl QuorumMember {
         self,
         metadata: Arc<MetadataCache>,
         metrics: Metrics,
+        jobs: &JobBoard,
     ) -> Option<JoinHandle<membership::JoinError>> {
-        tasks::spawn(membership::keep_registered(
+        membership::keep_registered(
             self.registration,
             self.directory_id,
             self.registrar,
             metadata,
-        ));
+            jobs,
+        );
         let candidacy = self.candidacy?;
         Some(tasks::spawn(async move {
             match membership::run_candidacy(candidacy, &metrics.observed.is_joining_voters).await {

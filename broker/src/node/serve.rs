@@ -33,7 +33,7 @@ use super::ports::endpoint;
 use super::secure;
 use super::start::Node;
 use super::startup_banner::{StartupBanner, StartupMode};
-use super::{audit_topic, client_metrics_export, set_aside};
+use super::{audit_topic, client_metrics_export, set_aside, trace_export};
 use crate::broker::Broker;
 use crate::controller::active_controller::ActiveController;
 use crate::controller::failure_detection::{PeerWatch, watch_peers};
@@ -140,10 +140,7 @@ impl Node {
             start_replication(&broker);
             start_background_tasks(&broker, &logs, deleted_topics);
             if self.is_new {
-                tasks.spawn(
-                    "internal topic replication",
-                    membership::replicate_internal_topics(broker.clone()),
-                );
+                membership::replicate_internal_topics(&broker);
             }
         } else if broker.controllers.local.quorum().is_leading {
             // The only voter syncs its first records with its first event, which on a combined node
@@ -152,7 +149,7 @@ impl Node {
         }
         start_failure_detection(&broker);
         let candidacy = quorum_member
-            .and_then(|member| member.take(broker.metadata.clone(), broker.metrics.clone()));
+            .and_then(|member| member.take(broker.metadata.clone(), broker.metrics.clone(), jobs));
         certificates::spawn_job(&broker);
         if let Some(files) = &broker.config.secure {
             tokio::select! {
@@ -210,10 +207,7 @@ impl Node {
         status::spawn_metrics_export(&broker);
         start_self_checks(&broker, logs);
         set_aside::spawn_job(broker.clone(), last_known);
-        if let Some(tracer) = broker.tracer.clone() {
-            let resource = broker.config.otlp.resource(&broker.cluster_id, broker.node_id.0);
-            tasks::spawn(tracer.export(resource));
-        }
+        trace_export::spawn_job(&broker);
         if !self.is_new {
             banner.start = StartupMode::Recovered {
                 partitions: broker.replicas.count(),
@@ -342,8 +336,8 @@ fn start_replication(broker: &Arc<Broker>) {
         fetcher::run(lanes, shared.clone(), Arc::new(leaders), rules, broker.tracer.clone()),
     );
     tasks.spawn("partition event digest", async move { shared.digest().notify().await });
-    let controller = active_controller(broker);
-    tasks.spawn("ISR changes", isr_changes::run(broker.replicas.clone(), Arc::new(controller)));
+    let (controller, jobs) = (Arc::new(active_controller(broker)), broker.diagnostics.jobs.clone());
+    tasks.spawn("ISR changes", isr_changes::run(broker.replicas.clone(), controller, jobs));
 }
 
 /// A channel to the active controller with its own connection.

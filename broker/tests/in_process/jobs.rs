@@ -36,14 +36,14 @@ async fn each_job_is_in_health_while_it_fails() {
         fail_each(&jobs, &Admin::new(Client::connect(options).await.unwrap())).await;
     };
     tokio::select! {
-    served = serving => panic!("the node has stopped: {served:?}"),
-    () = checking => {}
+        served = serving => panic!("the node has stopped: {served:?}"),
+        () = checking => {}
     }
 }
 
 async fn fail_each(jobs: &JobBoard, admin: &Admin) {
     let specs = jobs.specs();
-    for name in ["audit topic", "retention", "compaction"] {
+    for name in ["audit topic", "retention", "compaction", "ISR changes"] {
         let spec = specs.iter().find(|spec| spec.name == name);
         assert_eq!(spec.map(|spec| spec.kind), Some(ProblemKind::FailingJob), "{name}");
     }

@@ -19,7 +19,7 @@ pub type Wake<'a> = BoxFuture<'a, ()>;
 /// Recurring background work.
 pub trait Job: Send {
     /// Does the work that is due, which may be none. It does not wait for new work, and only the
-    /// end of the runtime cancels it.
+    /// end of the node cancels it.
     fn step(&mut self) -> Step<'_>;
 
     /// The longest time from the end of a step to the next one; `None` for no limit. It is

@@ -63,7 +63,7 @@ impl FetchTimes {
 }
 
 impl Tracer {
-    /// A tracer whose spans [`Tracer::export`] sends to `exporter`.
+    /// A tracer whose spans its [`SpanSender`] sends to `exporter`.
     pub fn new(exporter: Arc<OtlpExporter>, sampling: Sampling) -> Self {
         let (queue, finished) = mpsc::channel(MAX_WAITING);
         let finished = Mutex::new(Some(finished));
@@ -160,29 +160,50 @@ impl Tracer {
         span
     }
 
-    /// Sends spans to the collector until the runtime shuts down.
-    pub async fn export(self: Arc<Self>, resource: Value) {
-        let Some(mut finished) = self.finished.lock().take() else { return };
-        let mut spans: Vec<Value> = Vec::new();
-        while let Some(first) = finished.recv().await {
-            spans.extend(first.to_messages());
-            if finished.len() < MAX_BATCH / 4 {
-                tokio::time::sleep(COLLECT_FOR).await;
-            }
-            while spans.len() + MAX_MESSAGES <= MAX_BATCH
-                && let Ok(span) = finished.try_recv()
-            {
-                spans.extend(span.to_messages());
-            }
-            let message = json!({ "resourceSpans": [{
-                "resource": resource,
-                "scopeSpans": [{
-                    "scope": { "name": "milena" },
-                    "spans": std::mem::take(&mut spans),
-                }],
-            }] });
-            self.exporter.export(message).await;
+    /// Returns the sender of the spans, to the first caller only. `resource` describes the node.
+    pub fn take_sender(&self, resource: Value) -> Option<SpanSender> {
+        let (finished, exporter) = (self.finished.lock().take()?, self.exporter.clone());
+        Some(SpanSender { finished, exporter, resource, batch: Vec::new() })
+    }
+}
+
+/// Sends the spans of a [`Tracer`] to the collector.
+#[derive(Debug)]
+pub struct SpanSender {
+    finished: mpsc::Receiver<FinishedSpan>,
+    exporter: Arc<OtlpExporter>,
+    resource: Value,
+    batch: Vec<Value>,
+}
+
+impl SpanSender {
+    /// Waits for the first span of a batch. A cancelled call loses none.
+    pub async fn wait_for_span(&mut self) {
+        match self.finished.recv().await {
+            Some(first) => self.batch.extend(first.to_messages()),
+            None => std::future::pending().await,
         }
+    }
+
+    /// Completes and sends the batch, if one was begun. Returns false if the export has failed.
+    pub async fn send_batch(&mut self) -> bool {
+        let mut spans = std::mem::take(&mut self.batch);
+        if spans.is_empty() {
+            return true;
+        }
+        if self.finished.len() < MAX_BATCH / 4 {
+            tokio::time::sleep(COLLECT_FOR).await;
+        }
+        while spans.len() + MAX_MESSAGES <= MAX_BATCH
+            && let Ok(span) = self.finished.try_recv()
+        {
+            spans.extend(span.to_messages());
+        }
+        let message = json!({ "resourceSpans": [{
+            "resource": self.resource,
+            "scopeSpans": [{ "scope": { "name": "milena" }, "spans": std::mem::take(&mut spans) }],
+        }] });
+        self.exporter.export(message).await
     }
 }
 

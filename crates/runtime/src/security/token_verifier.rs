@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::future::select_ok;
 use milena_auth::token::{KeySet, KeySetSchedule, TokenError, TokenOwner, TokenRules};
 use milena_protocol::ids::Timestamp;
+use milena_reports::health::ProblemKind;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -18,6 +19,7 @@ use super::key_set_source::KeySetSource;
 use super::{Credential, CredentialKind, Sessions};
 use crate::system::clock::WallClock;
 use crate::system::log_suppressor::LogSuppressor;
+use crate::telemetry::problems::{Failure, ProblemBoard};
 
 /// How long an authentication waits for a key set with the key of its token: the longest pause
 /// between two fetches on demand, and time for the fetch.
@@ -147,7 +149,11 @@ impl TokenVerifier {
 
     /// Fetches the key set whenever it is due, until the verifier is used nowhere else. Call it
     /// once.
-    pub fn keep_keys_current(self: Arc<Self>) -> impl Future<Output = ()> {
+    pub fn keep_keys_current(
+        self: Arc<Self>,
+        board: &ProblemBoard,
+    ) -> impl Future<Output = ()> + use<> {
+        let problems = board.source(ProblemKind::FailingAuxiliaryJob, "OAuth key set");
         let (verifier, demand) = (Arc::downgrade(&self), Arc::clone(&self.demand));
         drop(self);
         async move {
@@ -161,11 +167,15 @@ impl TokenVerifier {
                         () = tokio::time::sleep(Duration::from_millis(wait_ms)) => {}
                         () = demand.notified() => {}
                     }
-                } else if let Err(error) = verifier.fetch_keys().await
-                    && failures.is_news()
-                {
-                    let source = verifier.source.to_string();
-                    warn!(source, error, "cannot fetch the OAuth key set; retrying");
+                } else if let Err(error) = verifier.fetch_keys().await {
+                    if failures.is_news() {
+                        let source = verifier.source.to_string();
+                        warn!(source, error, "cannot fetch the OAuth key set; retrying");
+                    }
+                    let cause = "it cannot be fetched; the node's log has the reason";
+                    problems.report(vec![Failure::new(&cause)]);
+                } else {
+                    problems.report(Vec::new());
                 }
             }
         }
@@ -228,12 +238,23 @@ mod tests {
     async fn an_authentication_waits_for_the_first_key_set() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let (verifier, token) = verifier_of(&file);
+        let fetching = verifier.clone().keep_keys_current(&ProblemBoard::default());
         let owner = tokio::select! {
             biased;
             owner = verifier.check(token) => owner,
-            () = verifier.clone().keep_keys_current() => unreachable!(),
+            () = fetching => unreachable!(),
         };
         assert_eq!(owner.unwrap().name, "alice");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unreadable_key_set_is_a_problem() {
+        let (file, board) = (tempfile::NamedTempFile::new().unwrap(), ProblemBoard::default());
+        let (verifier, _) = verifier_of(&file);
+        drop(file);
+        tokio::spawn(verifier.clone().keep_keys_current(&board));
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        assert_eq!(board.current().len(), 1);
     }
 
     #[tokio::test]

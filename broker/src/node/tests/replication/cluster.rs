@@ -422,7 +422,8 @@ impl ReplicationCluster {
             }
         }
         let controller = Arc::new(CallController(network()));
-        tasks.spawn(isr_changes::run(broker.replicas.clone(), controller));
+        let jobs = broker.diagnostics.jobs.clone();
+        tasks.spawn(isr_changes::run(broker.replicas.clone(), controller, jobs));
         self.tasks.insert(node, tasks);
     }
 

@@ -17,6 +17,9 @@ use milena_protocol::metadata_record::{
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::leader::isr_changes::{self, ControllerChannel};
 use milena_replication::replicas::partition::{AppendReceipt, Partition};
+use milena_runtime::jobs::JobBoard;
+use milena_runtime::metadata::MetadataCache;
+use milena_runtime::telemetry::metrics::Metrics;
 use milena_storage::disk::{DiskCalls, DiskStall, FaultDisk};
 use milena_storage::{DirectoryOptions, LogDirectory, RecordValidation};
 
@@ -237,7 +240,9 @@ async fn an_isr_response_for_the_hung_directory_holds_up_no_other() {
     let _hang = node.hang_in_append();
     node.manager.shared().register(BrokerEpoch(1));
     let (sender, mut requests) = tokio::sync::mpsc::unbounded_channel();
-    tokio::spawn(isr_changes::run(node.manager.clone(), Arc::new(FailingController(sender))));
+    let metadata = Arc::new(MetadataCache::new(Arc::default()));
+    let jobs = Arc::new(JobBoard::new(Arc::default(), metadata, Metrics::new()));
+    tokio::spawn(isr_changes::run(node.manager.clone(), Arc::new(FailingController(sender)), jobs));
     for _ in 0..3 {
         let request = tokio::time::timeout(TIMEOUT, requests.recv()).await;
         request.expect("the healthy leader has stopped proposing");

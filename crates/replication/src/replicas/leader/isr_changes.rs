@@ -20,6 +20,7 @@ use milena_cluster::wire::{alter_partition_request, altered};
 use milena_protocol::api::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, PartitionIndex, Uuid};
+use milena_runtime::jobs::{Failure, Job, JobBoard, JobError, JobSpec, Step, Wake};
 use milena_runtime::system::blocking;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -30,6 +31,8 @@ use crate::replicas::partition::Partition;
 
 /// The shortest time between two checks of the leaders' deadlines.
 const MIN_TICK: Duration = Duration::from_millis(50);
+/// A leader repeats a failed proposal much sooner, unless it no longer wants the change.
+const FORGET_AFTER: Duration = Duration::from_secs(5);
 
 /// A channel to the active controller.
 pub trait ControllerChannel: Send + Sync + 'static {
@@ -50,31 +53,60 @@ struct DirectoryInbox {
 }
 
 /// Drives the leaders' proposals and sends them to the controller, until the runtime shuts down.
-pub async fn run<C: ControllerChannel>(replicas: Arc<ReplicaManager>, controller: Arc<C>) {
+pub async fn run<C: ControllerChannel>(
+    replicas: Arc<ReplicaManager>,
+    controller: Arc<C>,
+    jobs: Arc<JobBoard>,
+) {
     let inbox = |id| DirectoryInbox { id, responses: Mutex::default(), arrived: Notify::new() };
-    let inboxes: Vec<_> = replicas.directories().iter().map(|it| inbox(it.id())).collect();
+    let inboxes: Arc<[DirectoryInbox]> =
+        replicas.directories().iter().map(|it| inbox(it.id())).collect();
     let leaders = join_all(inboxes.iter().map(|inbox| drive_leaders(&replicas, inbox)));
-    tokio::join!(carry(&replicas, &*controller, &inboxes), leaders);
+    let sender = ProposalSender {
+        replicas: replicas.clone(),
+        controller,
+        inboxes: inboxes.clone(),
+        proposals: Vec::new(),
+    };
+    let spec = JobSpec::essential("ISR changes").forgetting_after(FORGET_AFTER);
+    tokio::join!(jobs.run(spec, Box::new(sender)), leaders);
 }
 
-async fn carry<C: ControllerChannel>(
-    replicas: &ReplicaManager,
-    controller: &C,
-    inboxes: &[DirectoryInbox],
-) {
-    let shared = replicas.shared();
-    loop {
-        let proposals = shared.proposals().await;
+struct ProposalSender<C> {
+    replicas: Arc<ReplicaManager>,
+    controller: Arc<C>,
+    inboxes: Arc<[DirectoryInbox]>,
+    proposals: Vec<PartitionProposal>,
+}
+
+impl<C: ControllerChannel> Job for ProposalSender<C> {
+    fn step(&mut self) -> Step<'_> {
+        Box::pin(self.send())
+    }
+
+    fn woken(&mut self) -> Wake<'_> {
+        Box::pin(async move {
+            self.proposals = self.replicas.shared().proposals().await;
+        })
+    }
+}
+
+impl<C: ControllerChannel> ProposalSender<C> {
+    /// Fails only with the whole request. The controller may have reasons to reject a proposal.
+    async fn send(&mut self) -> Result<(), JobError> {
+        let (shared, proposals) = (self.replicas.shared(), std::mem::take(&mut self.proposals));
+        if proposals.is_empty() {
+            return Ok(());
+        }
         let broker_epoch = shared.broker_epoch().await;
         let request = request(shared, broker_epoch, &proposals);
-        let reply = controller.alter_partition(request).await;
+        let reply = self.controller.alter_partition(request).await;
         let reply = reply.and_then(|response| responses(&response));
-        if let Err(code) = &reply {
-            debug!(%code, proposals = proposals.len(), "no response from the controller");
-        }
         for proposed in &proposals {
-            notify(replicas, inboxes, proposed, verdict(proposed, &reply));
+            notify(&self.replicas, &self.inboxes, proposed, verdict(proposed, &reply));
         }
+        let Err(code) = reply else { return Ok(()) };
+        Err(Failure::new(&format!("the controller does not accept them: {code}")).into())
     }
 }
 

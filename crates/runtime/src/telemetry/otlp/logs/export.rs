@@ -10,12 +10,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::Notify;
-use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::record::{LogRecord, export_request};
 use crate::system::log_suppressor::LogSuppressor;
-use crate::system::tasks;
 use crate::telemetry::otlp::exporter::OtlpExporter;
 
 /// The memory for the queued records of one log.
@@ -73,6 +71,8 @@ pub struct LogExport {
     queue: Mutex<RecordQueue>,
     /// Wakes the task that sends.
     changed: Notify,
+    /// Wakes a flush.
+    sent: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -91,17 +91,25 @@ impl RecordQueue {
     }
 }
 
-/// The task that sends the records of a log.
+/// Sends the records of a log.
 #[derive(Debug)]
 pub struct LogSender {
     export: Arc<LogExport>,
-    task: JoinHandle<()>,
+    resource: Arc<Value>,
+    overflows: LogSuppressor,
+    seen_overflowed: u64,
 }
 
 impl LogExport {
-    /// An export that queues records until it is started.
+    /// An export that queues records until its sender takes them.
     pub fn new(name: &'static str, exporter: Arc<OtlpExporter>) -> Self {
-        Self { name, exporter, queue: Mutex::default(), changed: Notify::new() }
+        Self {
+            name,
+            exporter,
+            queue: Mutex::default(),
+            changed: Notify::new(),
+            sent: Notify::new(),
+        }
     }
 
     /// Queues a record, or drops and counts it if the queue is full.
@@ -129,38 +137,36 @@ impl LogExport {
         self.queue.lock().counts
     }
 
-    /// Starts to send, on the current runtime. `resource` describes the node.
-    pub fn start(self: &Arc<Self>, resource: Value) -> LogSender {
+    /// Returns the sender, of which only one may be in use. `resource` describes the node.
+    pub fn sender(self: &Arc<Self>, resource: Value) -> LogSender {
         self.queue.lock().is_flushing = false;
-        let task = tasks::spawn(self.clone().send_until_flushed(Arc::new(resource)));
-        LogSender { export: self.clone(), task }
+        let (resource, overflows) = (Arc::new(resource), LogSuppressor::default());
+        LogSender { export: self.clone(), resource, overflows, seen_overflowed: 0 }
     }
 
-    async fn send_until_flushed(self: Arc<Self>, resource: Arc<Value>) {
-        let (mut overflows, mut seen_overflowed) = (LogSuppressor::default(), 0);
-        loop {
-            self.wait_until(|queue| !queue.records.is_empty()).await;
-            let _ = timeout(COLLECT_FOR, self.wait_until(RecordQueue::has_full_batch)).await;
-            let batch = self.take_batch();
-            if batch.is_empty() {
-                return;
+    /// Waits until the sender has sent all records. After a second, it gives up with a warning.
+    pub async fn flush(&self) {
+        self.queue.lock().is_flushing = true;
+        self.changed.notify_one();
+        let emptied = async {
+            while self.unsent_count() > 0 {
+                self.sent.notified().await;
             }
-            self.send(batch, resource.clone()).await;
-            let overflowed = self.counts().overflowed;
-            if overflowed > seen_overflowed && overflows.is_news() {
-                let (log, records) = (self.name, overflowed - seen_overflowed);
-                warn!(log, records, "log records are dropped, because the OTLP queue is full");
-            }
-            seen_overflowed = overflowed;
-        }
-    }
-
-    /// Waits for a condition, or for a flush.
-    async fn wait_until(&self, condition: fn(&RecordQueue) -> bool) {
-        let is_over = || {
-            let queue = self.queue.lock();
-            queue.is_flushing || condition(&queue)
         };
+        if timeout(FLUSH_TIMEOUT, emptied).await.is_ok() {
+            return;
+        }
+        let (log, records) = (self.name, self.unsent_count());
+        warn!(log, records, "the node stops before the OTLP collector has accepted its last logs");
+    }
+
+    fn unsent_count(&self) -> usize {
+        let queue = self.queue.lock();
+        queue.records.len() + queue.sending_count
+    }
+
+    async fn wait_until(&self, condition: fn(&RecordQueue) -> bool) {
+        let is_over = || condition(&self.queue.lock());
         while !is_over() {
             self.changed.notified().await;
         }
@@ -181,7 +187,7 @@ impl LogExport {
         batch
     }
 
-    async fn send(&self, batch: Vec<LogRecord>, resource: Arc<Value>) {
+    async fn send(&self, batch: Vec<LogRecord>, resource: Arc<Value>) -> bool {
         let count = batch.len() as u64;
         let rejected = self.exporter.export_with(move || export_request(&resource, &batch)).await;
         let failed = rejected.map_or(count, |rejected| rejected.min(count));
@@ -189,24 +195,33 @@ impl LogExport {
         queue.sending_count = 0;
         queue.counts.failed += failed;
         queue.counts.exported += count - failed;
+        drop(queue);
+        self.sent.notify_one();
+        rejected.is_some()
     }
 }
 
 impl LogSender {
-    /// Sends the remaining records and ends the task. After a second, it drops them with a warning.
-    pub async fn flush(self) {
-        let Self { export, mut task } = self;
-        export.queue.lock().is_flushing = true;
-        export.changed.notify_one();
-        if timeout(FLUSH_TIMEOUT, &mut task).await.is_ok() {
-            return;
+    /// Waits until a record is queued.
+    pub async fn wait_for_record(&self) {
+        self.export.wait_until(|queue| !queue.records.is_empty()).await;
+    }
+
+    /// Collects and sends a batch, if a record is queued. Returns false if the export has failed.
+    pub async fn send_batch(&mut self) -> bool {
+        let export = &*self.export;
+        if export.queue.lock().records.is_empty() {
+            return true;
         }
-        task.abort();
-        let records = {
-            let queue = export.queue.lock();
-            queue.records.len() + queue.sending_count
-        };
-        let log = export.name;
-        warn!(log, records, "the node stops before the OTLP collector has accepted its last logs");
+        let collected = export.wait_until(|queue| queue.is_flushing || queue.has_full_batch());
+        let _ = timeout(COLLECT_FOR, collected).await;
+        let is_accepted = export.send(export.take_batch(), self.resource.clone()).await;
+        let overflowed = export.counts().overflowed;
+        if overflowed > self.seen_overflowed && self.overflows.is_news() {
+            let (log, records) = (export.name, overflowed - self.seen_overflowed);
+            warn!(log, records, "log records are dropped, because the OTLP queue is full");
+        }
+        self.seen_overflowed = overflowed;
+        is_accepted
     }
 }
