@@ -391,7 +391,7 @@ fn start_self_checks(broker: &Broker, logs: Arc<MaintenanceContext>) {
     });
 }
 
-fn maintenance_context(broker: &Broker) -> Arc<MaintenanceContext> {
+pub(super) fn maintenance_context(broker: &Broker) -> Arc<MaintenanceContext> {
     Arc::new(MaintenanceContext {
         node_id: broker.node_id,
         config: broker.config.clone(),

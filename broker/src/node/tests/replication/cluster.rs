@@ -160,7 +160,7 @@ impl SimulatedNetwork {
     }
 }
 
-fn publish(broker: &Broker, image: &MetadataImage, changes: &MetadataChanges) {
+pub(super) fn publish(broker: &Broker, image: &MetadataImage, changes: &MetadataChanges) {
     let image = Arc::new(image.clone());
     broker.replicas.apply(&image, changes);
     while broker.replicas.delete_next(0) {}
@@ -283,7 +283,11 @@ impl ControllerChannel for CallController {
     }
 }
 
-fn broker(node: NodeId, directories: Vec<Arc<LogDirectory>>, max_lag: Duration) -> Arc<Broker> {
+pub(super) fn broker(
+    node: NodeId,
+    directories: Vec<Arc<LogDirectory>>,
+    max_lag: Duration,
+) -> Arc<Broker> {
     let mut config = Config::default();
     config.fetch_max_bytes = 1 << 20;
     config.is_read_by_rack = true;

@@ -4,6 +4,7 @@
 mod blocked_appends;
 pub(super) mod cluster;
 mod directories;
+mod failing_jobs;
 mod hung_directory;
 mod lanes;
 mod reassignment;
