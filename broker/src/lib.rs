@@ -90,7 +90,9 @@ pub mod monitoring {
     pub use crate::status::marker_lag::clear_marker_lags;
     pub use crate::status::offset_ranges::OffsetRanges;
     pub use crate::status::visibility::{hide_in_client, hide_in_client_details};
-    pub use crate::status::{directories, health_report, node_state, request_health_report};
+    pub use crate::status::{
+        check_readiness, directories, health_report, node_state, request_health_report,
+    };
     pub use milena_runtime::telemetry::client_metrics::{
         ClientDetails, ClientQuery, ClientSummary, ClientsQuery, ReportedValue, connected_clients,
         merge_details,

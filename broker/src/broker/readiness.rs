@@ -72,9 +72,13 @@ impl Readiness {
         self.reached_at.send_replace(Some(Instant::now()));
     }
 
+    /// Whether another broker has reached this one recently.
+    pub fn was_reached(&self) -> bool {
+        is_recent(&self.reached_at.borrow())
+    }
+
     /// Whether another broker has reached this one recently, or does so within a moment.
     pub async fn is_reached(&self) -> bool {
-        let is_recent = |at: &Option<Instant>| at.is_some_and(|at| at.elapsed() < CHECK_VALIDITY);
         let mut reached_at = self.reached_at.subscribe();
         timeout(CHECK_WAIT, reached_at.wait_for(is_recent)).await.is_ok()
     }
@@ -99,4 +103,8 @@ impl Readiness {
     pub fn is_cut_off(&self) -> bool {
         self.is_cut_off.load(Ordering::Relaxed)
     }
+}
+
+fn is_recent(reached_at: &Option<Instant>) -> bool {
+    reached_at.is_some_and(|at| at.elapsed() < CHECK_VALIDITY)
 }

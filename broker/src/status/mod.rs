@@ -17,8 +17,10 @@ mod otlp_metrics;
 mod sampler;
 pub mod share_lag;
 mod space_metrics;
+mod unreadiness;
 pub mod visibility;
 
 pub use health_report::{directories, health_report, observations, request_health_report};
 pub use otlp_metrics::{check_export, spawn_metrics_export};
 pub use sampler::spawn_samplers;
+pub use unreadiness::check_readiness;

@@ -8,13 +8,11 @@ use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::response::IntoResponse;
 use milena_broker::access::{AclOperation, AclResource, RequestedApi};
 use milena_broker::monitoring::{
-    ExpositionFormat, LabelFilter, Metrics, NodeState, directories, node_state,
+    ExpositionFormat, LabelFilter, Metrics, NodeState, check_readiness, directories, node_state,
 };
-use milena_cluster::liveness::ClientService;
-use milena_cluster::reachability;
 use milena_protocol::ids::NodeId;
 use milena_reports::format::counts::counted;
-use milena_reports::health::{Finding, OfflineStorage, full_disks};
+use milena_reports::health::{Finding, full_disks};
 use milena_runtime::system::blocking;
 use serde::Serialize;
 use tokio::sync::Semaphore;
@@ -51,34 +49,7 @@ impl HttpRequestContext {
     /// The reason why the node is not ready.
     async fn readiness(&self) -> Result<Vec<Finding>, String> {
         let broker = &self.broker;
-        let is_broker = broker.config.process_roles.broker;
-        if let Some((path, cause)) = self.offline_storage().directories.first_key_value() {
-            return Err(format!(
-                "a data directory is offline: {path} ({cause}); fix the cause and restart the node"
-            ));
-        }
-        if !broker.readiness.is_ready() {
-            return Err("this node is not registered yet".to_owned());
-        }
-        if is_broker && !broker.metadata.image().is_live(broker.node_id) {
-            return Err("this broker is fenced; see its log for why its heartbeats fail".to_owned());
-        }
-        if broker.readiness.client_service() != ClientService::Full {
-            return Err("this broker cannot apply metadata, because a disk is degraded".to_owned());
-        }
-        if broker.readiness.is_cut_off()
-            || !is_broker && !broker.controllers.local.quorum().has_leader_contact
-        {
-            return Err("this node knows no leader of the metadata quorum".to_owned());
-        }
-        let is_checked = reachability::is_checked(&broker.metadata.image(), broker.node_id);
-        if is_checked && !broker.readiness.is_reached().await {
-            return Err(
-                "no other broker can reach this one; check its advertised.listeners, name \
-                 resolution and firewalls"
-                    .to_owned(),
-            );
-        }
+        check_readiness(broker).await?;
         Ok(full_disks(broker.node_id, &directories(broker)).into_iter().collect())
     }
 
@@ -110,10 +81,6 @@ impl HttpRequestContext {
                 Err(format!("this broker is still catching up on {}", counted(count, "partition")))
             }
         }
-    }
-
-    fn offline_storage(&self) -> OfflineStorage {
-        self.broker.replicas.storage_failures().into_iter().collect()
     }
 }
 
