@@ -1,4 +1,4 @@
-//! `milena cluster health` with limited permissions.
+//! `milena cluster health` with dedicated controllers, and with limited permissions.
 
 use milena_harness::command::{CommandLine, assert_contains, stdout};
 use milena_harness::process::broker::until;
@@ -35,4 +35,12 @@ fn a_hidden_topic_counts_for_a_caller_with_all_permissions_on_the_cluster() {
     let verdict = cluster.output("cluster can-stop 2");
     assert!(!verdict.status.success());
     assert_contains(&stdout(&verdict), &["would fall below min.insync.replicas"]);
+}
+
+#[test]
+fn two_brokers_are_advised_to_keep_two_replicas() {
+    let cluster = Cluster::split(1, 2, FindBy::Voters, &[]);
+    cluster.until_live(&[2, 3]);
+    cluster.run("topic create t -r 1");
+    cluster.until_prints("cluster health", "--replicas 2");
 }

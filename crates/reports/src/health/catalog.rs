@@ -341,6 +341,13 @@ pub(super) const MISSING_BROKERS: FindingKind = FindingKind {
     command: Some("milena serve --join HOST:PORT"),
 };
 
+pub(super) const NO_BROKERS: FindingKind = FindingKind {
+    id: "no brokers",
+    one: "The cluster has no broker, so it cannot serve clients",
+    advice: "Start a node that has broker in its process.roles.",
+    ..MISSING_BROKERS
+};
+
 pub(super) const JOINING_VOTERS: FindingKind = FindingKind {
     id: "joining voters",
     one: "1 node is waiting to become a voter",
@@ -504,6 +511,11 @@ pub(super) const LOW_REPLICATION_FACTOR: FindingKind = FindingKind {
     many: "topics have a lower replication factor than the cluster allows",
     advice: "A broker failure can make such a topic unavailable or lose its records. Add replicas.",
     command: Some("milena topic alter TOPIC --replicas 3"),
+};
+
+pub(super) const LOW_FACTOR_ON_TWO_BROKERS: FindingKind = FindingKind {
+    command: Some("milena topic alter TOPIC --replicas 2"),
+    ..LOW_REPLICATION_FACTOR
 };
 
 pub(super) const NOT_PREFERRED_LEADER: FindingKind = FindingKind {

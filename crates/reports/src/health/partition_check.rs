@@ -5,8 +5,8 @@ use milena_cluster::configs::SAFE_REPLICATION_FACTOR;
 use milena_protocol::ids::NodeId;
 
 use super::catalog::{
-    FindingKind, LOW_REPLICATION_FACTOR, NOT_PREFERRED_LEADER, OFFLINE_PARTITIONS, OUT_OF_SYNC,
-    UNDER_MIN_ISR, UNDER_REPLICATED,
+    FindingKind, LOW_FACTOR_ON_TWO_BROKERS, LOW_REPLICATION_FACTOR, NOT_PREFERRED_LEADER,
+    OFFLINE_PARTITIONS, OUT_OF_SYNC, UNDER_MIN_ISR, UNDER_REPLICATED,
 };
 use super::finding::{AffectedItems, Finding};
 use super::partition::{PartitionHealth, PartitionState};
@@ -113,9 +113,11 @@ impl PartitionCheck {
         findings.filter(|finding| finding.count > 0).collect()
     }
 
-    pub fn into_hints(self) -> Vec<Finding> {
+    /// Returns the hints for a cluster with this many unfenced brokers.
+    pub fn into_hints(self, brokers: usize) -> Vec<Finding> {
+        let low = if brokers == 2 { &LOW_FACTOR_ON_TWO_BROKERS } else { &LOW_REPLICATION_FACTOR };
         vec![
-            self.low_replication_factor.into_finding(&LOW_REPLICATION_FACTOR),
+            self.low_replication_factor.into_finding(low),
             self.not_preferred.into_finding(&NOT_PREFERRED_LEADER),
         ]
     }

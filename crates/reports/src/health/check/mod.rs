@@ -2,7 +2,9 @@
 
 use milena_client::admin::QuorumStatus;
 
+use super::catalog::NO_BROKERS;
 use super::diagnosis::Diagnosis;
+use super::finding::Finding;
 use super::node_check::{NodeCheck, ObservedName};
 use super::partition::PartitionState;
 use super::partition_check::PartitionCheck;
@@ -63,6 +65,9 @@ impl<'a> ClusterHealthCheck<'a> {
         }
         let nodes = nodes.into_findings(&survey.unavailable);
         let mut findings = Vec::from(survey.unavailable.findings(quorum));
+        if survey.unfenced == 0 && survey.unavailable.fenced.is_empty() {
+            findings.push(Finding::counting(&NO_BROKERS, 1, Vec::new()));
+        }
         findings.extend(nodes.failures);
         findings.extend(partitions.findings());
         findings.push(nodes.full_disks);
@@ -77,7 +82,7 @@ impl<'a> ClusterHealthCheck<'a> {
         }
         let causes = RootCauses::new(survey, quorum, &partitions, &nodes.faults).explain(&findings);
         let reassignments = partitions.reassigning;
-        let mut hints = partitions.into_hints();
+        let mut hints = partitions.into_hints(survey.unfenced);
         hints.extend([nodes.balance_hint, nodes.quarantine_hint]);
         hints.extend(nodes.mirror_hints);
         hints.retain(|hint| hint.count > 0);

@@ -417,3 +417,9 @@ fn a_degraded_disk_is_named_once_whichever_brokers_report_it() {
     assert!(!diagnosis.healthy);
     assert_eq!(diagnosis.findings[0].which, ["/data of node 3: slow"]);
 }
+
+#[test]
+fn a_cluster_without_brokers_is_not_healthy() {
+    let diagnosis = Cluster { survey: BrokerSurvey::default(), ..Cluster::healthy() }.diagnose(&[]);
+    assert_eq!(findings(&diagnosis), ["no brokers: "]);
+}
