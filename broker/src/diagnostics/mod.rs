@@ -3,6 +3,7 @@
 
 pub mod clients;
 pub mod flight_recorder;
+mod service_state;
 pub mod stall_watch;
 mod state;
 

@@ -18,6 +18,7 @@ use tokio::time::timeout;
 
 use super::blocked_consumers::BlockedConsumers;
 use super::disk_latency::degraded_disks;
+use super::service_check::check_service;
 use crate::broker::Broker;
 use crate::services::ca::certificates::expiring_certificates;
 use crate::services::tiering::tier_problems;
@@ -56,6 +57,7 @@ pub async fn request_health_report(broker: &Broker, node: NodeId) -> Option<Brok
 
 /// Returns the problems that only this node can detect.
 pub fn observations(broker: &Broker) -> NodeObservations {
+    check_service(broker);
     NodeObservations {
         // Not from the last sample: a node that has just started must not seem healthy.
         offline_storage: broker.replicas.storage_failures().into_iter().collect(),

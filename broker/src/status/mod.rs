@@ -15,6 +15,7 @@ pub mod node_state;
 pub mod offset_ranges;
 mod otlp_metrics;
 mod sampler;
+mod service_check;
 pub mod share_lag;
 mod space_metrics;
 mod unreadiness;

@@ -17,6 +17,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use super::blocked_consumers::BlockedConsumers;
 use super::group_samples::sample_groups;
 use super::health_report::observe;
+use super::service_check::check_service;
 use crate::broker::Broker;
 
 /// Starts to take samples.
@@ -53,6 +54,7 @@ impl Job for NodeSampler {
                 observed.rates.sample(topics, seconds, |topic| record_bytes(broker, topic));
             }
             self.previous = Some(current);
+            check_service(broker);
             self.blocked.sample(broker);
             observed.publish(observe(broker, &self.blocked));
             Ok(())

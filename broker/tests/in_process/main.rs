@@ -5,5 +5,6 @@ mod embedded;
 mod jobs;
 mod monitoring;
 mod permissions;
+mod service_check;
 mod share_records;
 mod share_states;

@@ -27,6 +27,7 @@ mod slot_signals;
 pub mod sweep;
 pub mod throttle;
 pub mod tier_link;
+pub mod write_watch;
 
 #[doc(hidden)]
 pub use crate::replicas::disks::removed_logs::parse as parse_removed_logs;

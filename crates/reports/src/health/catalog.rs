@@ -164,6 +164,24 @@ pub(super) const FAILING_AUXILIARY_JOBS: FindingKind = FindingKind {
     ..FAILING_JOBS
 };
 
+pub(super) const UNREADY_NODES: FindingKind = FindingKind {
+    id: "nodes that are not ready",
+    one: "1 node is not ready",
+    many: "nodes are not ready",
+    advice: "The readiness probe, /readyz, keeps failing. Fix the cause, or inspect the node on \
+             its machine.",
+    command: Some("milena debug"),
+};
+
+pub(super) const BLOCKED_WRITES: FindingKind = FindingKind {
+    id: "partitions that reject or stall writes",
+    one: "1 partition rejects or stalls writes",
+    many: "partitions reject or stall writes",
+    advice: "Check the leader's log, its disks, and the network to its followers. Before you \
+             restart it, save a diagnostic report on its machine.",
+    command: Some("milena debug"),
+};
+
 pub(super) const OTHER_PROBLEMS: FindingKind = FindingKind {
     id: "other problems",
     one: "1 problem is of a kind that only a later release knows",

@@ -8,7 +8,10 @@ use milena_base::collections::OrdMap;
 use milena_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::catalog::{FAILING_AUXILIARY_JOBS, FAILING_JOBS, FindingKind, OTHER_PROBLEMS};
+use super::catalog::{
+    BLOCKED_WRITES, FAILING_AUXILIARY_JOBS, FAILING_JOBS, FindingKind, OTHER_PROBLEMS,
+    UNREADY_NODES,
+};
 use super::finding::Finding;
 
 /// The finding under which a problem is listed. The names are sent between releases.
@@ -19,6 +22,10 @@ pub enum ProblemKind {
     FailingJob,
     /// Other background work. This is only a warning.
     FailingAuxiliaryJob,
+    /// The node's readiness probe fails.
+    UnreadyNode,
+    /// A partition's leader rejects or stalls the writes of all producers.
+    BlockedWrites,
     /// A kind of a later release.
     #[serde(other)]
     Other,
@@ -29,6 +36,8 @@ impl ProblemKind {
         match self {
             Self::FailingJob => &FAILING_JOBS,
             Self::FailingAuxiliaryJob => &FAILING_AUXILIARY_JOBS,
+            Self::UnreadyNode => &UNREADY_NODES,
+            Self::BlockedWrites => &BLOCKED_WRITES,
             Self::Other => &OTHER_PROBLEMS,
         }
     }

@@ -10,8 +10,9 @@ use milena_client::admin::QuorumStatus;
 use milena_protocol::ids::NodeId;
 
 use super::catalog::{
-    FENCED_BROKERS, LAGGING_VOTERS, OFFLINE_PARTITIONS, OUT_OF_SYNC, QUORUM, SILENT_BROKERS,
-    UNDER_MIN_ISR, UNDER_REPLICATED,
+    AWAITED_BUCKET, BLOCKED_WRITES, DEGRADED_DISKS, EXHAUSTED_NODES, FENCED_BROKERS, FULL_DISKS,
+    HUNG_NODES, LAGGING_VOTERS, OFFLINE_DIRECTORIES, OFFLINE_LOGS, OFFLINE_PARTITIONS, OUT_OF_SYNC,
+    QUORUM, SILENT_BROKERS, UNDER_MIN_ISR, UNDER_REPLICATED, UNREADY_NODES, WAITING_FOR_REPLICAS,
 };
 use super::cause::Cause;
 use super::finding::Finding;
@@ -24,6 +25,21 @@ use crate::format::duration::format_seconds;
 use crate::format::node_ids::join_ids;
 
 const MAX_EXAMPLES: usize = 3;
+/// The findings that say why nodes are not ready, or why writes are blocked.
+const OUTAGE_CAUSES: [&str; 12] = [
+    FENCED_BROKERS.id,
+    SILENT_BROKERS.id,
+    QUORUM.id,
+    HUNG_NODES.id,
+    EXHAUSTED_NODES.id,
+    OFFLINE_DIRECTORIES.id,
+    OFFLINE_LOGS.id,
+    FULL_DISKS.id,
+    DEGRADED_DISKS.id,
+    UNDER_MIN_ISR.id,
+    WAITING_FOR_REPLICAS.id,
+    AWAITED_BUCKET.id,
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NodeFailure {
@@ -250,6 +266,14 @@ impl<'a> RootCauses<'a> {
             _ => return (start, None),
         };
         (step, Some(command))
+    }
+}
+
+/// Omits unready nodes and blocked writes while a finding with better advice may explain them.
+/// That finding keeps the cluster unhealthy.
+pub(super) fn omit_symptoms(findings: &mut Vec<Finding>) {
+    if findings.iter().any(|finding| OUTAGE_CAUSES.contains(&finding.kind)) {
+        findings.retain(|finding| ![UNREADY_NODES.id, BLOCKED_WRITES.id].contains(&finding.kind));
     }
 }
 

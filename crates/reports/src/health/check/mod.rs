@@ -9,7 +9,7 @@ use super::node_check::{NodeCheck, ObservedName};
 use super::partition::PartitionState;
 use super::partition_check::PartitionCheck;
 use super::quorum::{loopback_finding, quorum_finding};
-use super::root_causes::RootCauses;
+use super::root_causes::{RootCauses, omit_symptoms};
 use super::survey::BrokerSurvey;
 
 /// A health check in progress: give it every topic, then request the diagnosis.
@@ -75,6 +75,7 @@ impl<'a> ClusterHealthCheck<'a> {
         findings.extend(quorum.map(loopback_finding));
         findings.extend(nodes.losses);
         findings.retain(|finding| finding.count > 0);
+        omit_symptoms(&mut findings);
         let mut warnings = nodes.warnings;
         warnings.retain(|warning| warning.count > 0);
         for item in findings.iter_mut().chain(&mut warnings).flat_map(|it| &mut it.which) {

@@ -423,3 +423,12 @@ fn a_cluster_without_brokers_is_not_healthy() {
     let diagnosis = Cluster { survey: BrokerSurvey::default(), ..Cluster::healthy() }.diagnose(&[]);
     assert_eq!(findings(&diagnosis), ["no brokers: "]);
 }
+
+#[test]
+fn a_symptom_is_a_finding_only_without_a_known_cause() {
+    for kind in ["unready_node", "blocked_writes"] {
+        assert!(!with_problem(kind).diagnose(&[]).healthy, "{kind}");
+        let diagnosis = with_problem(kind).with_fenced(3).diagnose(&[]);
+        assert_eq!(titles(&diagnosis), ["Node 3 is down or unreachable"]);
+    }
+}
