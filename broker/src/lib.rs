@@ -91,7 +91,8 @@ pub mod monitoring {
     pub use crate::status::offset_ranges::OffsetRanges;
     pub use crate::status::visibility::{hide_in_client, hide_in_client_details};
     pub use crate::status::{
-        check_readiness, directories, health_report, node_state, request_health_report,
+        check_readiness, controller_problems, directories, health_report, node_state,
+        request_health_report,
     };
     pub use milena_runtime::telemetry::client_metrics::{
         ClientDetails, ClientQuery, ClientSummary, ClientsQuery, ReportedValue, connected_clients,

@@ -5,7 +5,7 @@ use futures_util::future::BoxFuture;
 use milena_client::ClientError;
 use milena_protocol::ids::NodeId;
 use milena_reports::balance::BalanceQuery;
-use milena_reports::health::{BrokerReport, HealthQuery, ObservationsQuery};
+use milena_reports::health::{BrokerReport, ControllerQuery, HealthQuery, ObservationsQuery};
 use milena_reports::history::{GroupHistoryQuery, NodeHistoryQuery, TopicHistoryQuery};
 use milena_reports::mirror::{MirrorProgressQuery, MirrorsQuery, SourceCheckQuery};
 use milena_reports::queue::QueueQuery;
@@ -26,7 +26,7 @@ use crate::services::ca::{CaStatus, CaStatusQuery};
 use crate::services::mirror;
 use crate::services::tiering;
 use crate::services::zookeeper;
-use crate::status::{health_report, observations, visibility};
+use crate::status::{controller_problems, health_report, observations, visibility};
 
 /// A query with a row in the table. `name` is the topic, group or client that it is about.
 pub trait ServedQuery: StatusQuery {
@@ -105,6 +105,10 @@ reports! {
     }
     Observations: ObservationsQuery {
         build: observations(broker),
+        hide: visibility::hide_in_problems(view, report),
+    }
+    Controller: ControllerQuery<'_> {
+        build: controller_problems(broker, NodeId(name.parse().ok()?)).await?,
         hide: visibility::hide_in_problems(view, report),
     }
     TopicRates: TopicRatesQuery {

@@ -42,6 +42,7 @@ mod restore;
 mod shared_detector;
 mod snapshot_schedule;
 mod state;
+pub mod status_client;
 #[cfg(test)]
 mod tests;
 mod thread;

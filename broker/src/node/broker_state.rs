@@ -24,6 +24,7 @@ use crate::broker::readiness::Readiness;
 use crate::broker::{Broker, Subsystems};
 use crate::controller::active_controller::ActiveController;
 use crate::controller::metadata_publisher::PublishTargets;
+use crate::controller::status_client::ControllerStatusClient;
 use crate::controller::{ControllerHandle, Controllers};
 use crate::coordinators::{CoordinatorResources, Coordinators};
 use crate::diagnostics::Diagnostics;
@@ -115,6 +116,7 @@ pub(super) fn new_broker(
         controllers: Controllers {
             local: controller.clone(),
             active: to_controller(),
+            status: ControllerStatusClient::new(config),
             link: link.clone(),
         },
         metadata,

@@ -60,11 +60,13 @@ pub enum StatusKind {
     Queue = 20,
     /// Like `TierFlush` for one topic, but saves no group offsets.
     TierUpload = 21,
+    /// The problems of a dedicated controller, which the broker requests from it.
+    Controller = 22,
 }
 
 impl StatusKind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 23] = [
         Self::Health,
         Self::Observations,
         Self::TopicRates,
@@ -87,6 +89,7 @@ impl StatusKind {
         Self::DiskCheck,
         Self::Queue,
         Self::TierUpload,
+        Self::Controller,
     ];
 
     /// Whether it makes the broker write, or send requests to another system, and so needs ALTER on
@@ -133,6 +136,7 @@ impl StatusKind {
             | Self::GroupHistory
             | Self::TopicSizes
             | Self::Load
+            | Self::Controller
             | Self::Balance => None,
         }
     }

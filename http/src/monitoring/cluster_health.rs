@@ -4,15 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
+use futures_util::future::join_all;
 use milena_broker::access::{AclOperation, AclResource, RequestedApi};
 use milena_broker::api::Broker;
-use milena_broker::monitoring::{health_report, request_health_report};
+use milena_broker::monitoring::{controller_problems, health_report, request_health_report};
 use milena_client::admin::QuorumStatus;
 use milena_cluster::configs::topic_keys;
 use milena_protocol::ids::NodeId;
 use milena_reports::health::{
     BrokerReport, BrokerResponse, BrokerSurvey, ClusterHealthCheck, Diagnosis, ObservedName,
-    PartitionState, RESPONSE_TIMEOUT, Responsiveness, survey_brokers,
+    PartitionState, RESPONSE_TIMEOUT, Responsiveness, survey_brokers, unsurveyed_controllers,
 };
 use tokio::time::Instant;
 
@@ -68,6 +69,22 @@ impl HttpRequestContext {
         BrokerResponse { report: cached.response.map(|it| it.report.clone()), state }
     }
 
+    /// Returns a dedicated controller's latest report, waiting at most `timeout` for a new one.
+    async fn query_controller(
+        &self,
+        node: NodeId,
+        timeout: Duration,
+    ) -> Option<(NodeId, Arc<BrokerReport>)> {
+        let request = |broker: Arc<Broker>, node| async move {
+            let sent_at = Instant::now();
+            let observations = controller_problems(&broker, node).await.unwrap_or_default();
+            let report = Arc::new(BrokerReport { observations, ..BrokerReport::default() });
+            Some(ReceivedReport { report, sent_at, received_at: Instant::now() })
+        };
+        let cached = self.nodes.reports.refresh(node, timeout, &self.broker, request).await;
+        cached.response.map(|received| (node, received.report.clone()))
+    }
+
     /// Queries the leader of the metadata quorum, waiting at most `timeout`.
     pub async fn query_quorum(&self, timeout: Duration) -> CachedResponse<QuorumStatus> {
         let request = |context: Self, _| async move { context.quorum_status().await.ok() };
@@ -86,6 +103,12 @@ impl HttpRequestContext {
         let mut survey = survey?;
         survey.is_controller_pending = quorum.response.is_none() && quorum.silent_for.is_none();
         let quorum = quorum.current();
+        let mut queries = Vec::new();
+        for node in unsurveyed_controllers(&survey, quorum.as_deref()) {
+            queries.push(self.query_controller(node, timeout));
+        }
+        let controllers = join_all(queries).await;
+        survey.reports.extend(controllers.into_iter().flatten());
         let mut check = ClusterHealthCheck::new(&survey);
         self.check_topics(&mut check);
         let may_see = |name: ObservedName<'_>| {

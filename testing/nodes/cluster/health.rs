@@ -44,3 +44,12 @@ fn two_brokers_are_advised_to_keep_two_replicas() {
     cluster.run("topic create t -r 1");
     cluster.until_prints("cluster health", "--replicas 2");
 }
+
+#[test]
+fn a_failing_job_of_a_dedicated_controller_is_reported() {
+    let cluster = Cluster::split(1, 1, FindBy::Voters, &["milena.audit.topic=events"]);
+    cluster.until_live(&[2]);
+    // The controller cannot write the event about this creation.
+    cluster.create("events", 1, 1, &[("max.message.bytes", "100")]);
+    cluster.until_reported("audit topic on node 1");
+}

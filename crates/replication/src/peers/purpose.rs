@@ -25,6 +25,8 @@ pub enum PeerPurpose {
     ActiveController,
     /// Probes of an active controller that has become silent.
     ControllerProbe,
+    /// Requests for the problems of dedicated controllers.
+    ControllerStatus,
     /// Probes of a broker that has become silent.
     BrokerProbe,
     /// Fetches of partitions that this broker follows.
@@ -138,7 +140,7 @@ impl PeerPurpose {
             | Self::VoterCheck
             | Self::VoterSearch
             | Self::Formation => &config.peer_security.controllers,
-            Self::ControllerProbe => &config.peer_security.controllers,
+            Self::ControllerProbe | Self::ControllerStatus => &config.peer_security.controllers,
             // Without `--join` the servers are the controllers that the configuration names.
             Self::Join if config.join.is_none() => &config.peer_security.controllers,
             _ => &config.peer_security.brokers,
@@ -155,6 +157,7 @@ impl PeerPurpose {
             Self::Quorum => Self::QUORUM_CLIENT_ID.to_owned(),
             Self::ActiveController => Self::controller_client_id(node),
             Self::ControllerProbe | Self::BrokerProbe => format!("broker-{node}-probe"),
+            Self::ControllerStatus => format!("broker-{node}-status"),
             Self::Replication => format!("broker-{node}-fetcher"),
             Self::LogCleaner => format!("broker-{node}-log-cleaner"),
             Self::Repair => format!("broker-{node}-repair"),
@@ -186,7 +189,9 @@ impl PeerPurpose {
             Self::Quorum => config.get(broker_keys::CONTROLLER_QUORUM_REQUEST_TIMEOUT_MS),
             Self::ActiveController => config.get(broker_keys::REQUEST_TIMEOUT_MS),
             Self::Replication => config.get(broker_keys::REPLICA_SOCKET_TIMEOUT_MS),
-            Self::LogCleaner | Self::KeyMigration => Duration::from_secs(5),
+            Self::LogCleaner | Self::KeyMigration | Self::ControllerStatus => {
+                Duration::from_secs(5)
+            }
             // A leader waits 10 s itself until markers are replicated.
             Self::TxnMarkers => Duration::from_secs(15),
             Self::TxnPartitions | Self::HttpRequests | Self::Join | Self::Reachability => {

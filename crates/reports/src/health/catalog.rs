@@ -182,6 +182,15 @@ pub(super) const BLOCKED_WRITES: FindingKind = FindingKind {
     command: Some("milena debug"),
 };
 
+pub(super) const UNCHECKED_CONTROLLERS: FindingKind = FindingKind {
+    id: "controllers that cannot be checked",
+    one: "1 controller cannot be checked",
+    many: "controllers cannot be checked",
+    advice: "Failures on such a node are not reported. Check that the brokers reach its controller \
+             listener, and that they are in its super.users.",
+    command: Some("milena cluster voters"),
+};
+
 pub(super) const OTHER_PROBLEMS: FindingKind = FindingKind {
     id: "other problems",
     one: "1 problem is of a kind that only a later release knows",

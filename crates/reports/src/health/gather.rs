@@ -16,13 +16,16 @@ use tokio::time::{sleep, timeout};
 
 use super::catalog::{MISSING_BROKERS, MISSING_VOTERS};
 use super::check::ClusterHealthCheck;
+use super::controllers::{ControllerQuery, unsurveyed_controllers};
 use super::diagnosis::Diagnosis;
 use super::observations::NodeObservations;
 use super::partition::PartitionState;
 use super::quorum::lagging_voters;
 use super::report::{BrokerReport, ObservationsQuery};
 use super::stop_check::{StopCheck, StopVerdict};
-use super::survey::{BrokerResponse, RESPONSE_TIMEOUT, Responsiveness, survey_brokers};
+use super::survey::{
+    BrokerResponse, BrokerSurvey, RESPONSE_TIMEOUT, Responsiveness, survey_brokers,
+};
 use super::unavailable::CONCLUSIVE_SILENCE;
 use crate::status;
 
@@ -80,6 +83,12 @@ pub async fn check_cluster(admin: &Admin) -> Result<ClusterHealth, ClientError> 
             broker.silent_for = Some(CONCLUSIVE_SILENCE);
         }
     }
+    let mut queries = Vec::new();
+    for node in unsurveyed_controllers(&survey, quorum.as_ref()) {
+        queries.push(query_through_brokers(admin, &survey, node));
+    }
+    let relayed = join_all(queries).await;
+    survey.reports.extend(relayed.into_iter().flatten());
     let voters = match &quorum {
         Some(quorum) => quorum.voters.len(),
         None => count_known_voters(admin).await,
@@ -190,6 +199,27 @@ async fn query_broker(admin: &Admin, node: NodeId) -> BrokerResponse {
         Ok(Err(_)) | Err(_) => (None, Responsiveness::Silent(None)),
     };
     BrokerResponse { report, state }
+}
+
+/// Requests a dedicated controller's report from the first broker that relays it. Earlier releases
+/// and Apache Kafka do not.
+#[inline]
+async fn query_through_brokers(
+    admin: &Admin,
+    survey: &BrokerSurvey,
+    controller: NodeId,
+) -> Option<(NodeId, Arc<BrokerReport>)> {
+    // A slow controller must not delay the reports of the others.
+    let (separate, name) = (Admin::new(admin.client().apart()), controller.to_string());
+    let query = ControllerQuery(&name);
+    for (broker, _) in &survey.reports {
+        let response = timeout(RESPONSE_TIMEOUT, status::query(&separate, *broker, &query)).await;
+        if let Ok(Ok(Some(observations))) = response {
+            let report = BrokerReport { observations, ..BrokerReport::default() };
+            return Some((controller, Arc::new(report)));
+        }
+    }
+    None
 }
 
 /// Requests the quorum status and the reassignments, which only the active controller knows.

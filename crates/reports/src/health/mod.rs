@@ -9,6 +9,7 @@ mod catalog;
 mod cause;
 mod check;
 mod clocks;
+mod controllers;
 mod damage;
 mod diagnosis;
 mod finding;
@@ -34,6 +35,7 @@ mod unavailable;
 
 pub use cause::Cause;
 pub use check::ClusterHealthCheck;
+pub use controllers::{ControllerQuery, unsurveyed_controllers};
 pub use damage::{DamageReport, UndecidedTransaction};
 pub use diagnosis::Diagnosis;
 pub use finding::Finding;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::catalog::{
     BLOCKED_WRITES, FAILING_AUXILIARY_JOBS, FAILING_JOBS, FindingKind, OTHER_PROBLEMS,
-    UNREADY_NODES,
+    UNCHECKED_CONTROLLERS, UNREADY_NODES,
 };
 use super::finding::Finding;
 
@@ -26,6 +26,8 @@ pub enum ProblemKind {
     UnreadyNode,
     /// A partition's leader rejects or stalls the writes of all producers.
     BlockedWrites,
+    /// A dedicated controller has not sent its report. This is only a warning.
+    UncheckedController,
     /// A kind of a later release.
     #[serde(other)]
     Other,
@@ -38,12 +40,13 @@ impl ProblemKind {
             Self::FailingAuxiliaryJob => &FAILING_AUXILIARY_JOBS,
             Self::UnreadyNode => &UNREADY_NODES,
             Self::BlockedWrites => &BLOCKED_WRITES,
+            Self::UncheckedController => &UNCHECKED_CONTROLLERS,
             Self::Other => &OTHER_PROBLEMS,
         }
     }
 
     fn is_warning(self) -> bool {
-        self == Self::FailingAuxiliaryJob
+        matches!(self, Self::FailingAuxiliaryJob | Self::UncheckedController)
     }
 }
 

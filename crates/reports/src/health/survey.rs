@@ -45,7 +45,7 @@ pub struct BrokerSurvey {
     pub pending: Vec<NodeId>,
     /// Whether the response of the active controller is still outstanding.
     pub is_controller_pending: bool,
-    /// The latest report of each broker that has sent one.
+    /// The latest report of each broker that has sent one. A health check adds the controllers.
     pub reports: Vec<(NodeId, Arc<BrokerReport>)>,
 }
 
