@@ -11,6 +11,7 @@ use tokio::time::Instant;
 pub struct ServiceState {
     pub started_at: Instant,
     pub readiness: Arc<ProblemSource>,
+    pub metadata: Arc<ProblemSource>,
     pub writes: Arc<ProblemSource>,
     pub write_watch: WriteWatch,
 }
@@ -20,6 +21,7 @@ impl ServiceState {
         Self {
             started_at: Instant::now(),
             readiness: board.source(ProblemKind::UnreadyNode, "readiness"),
+            metadata: board.source(ProblemKind::UnreadableMetadata, "metadata parsing"),
             writes: board.source(ProblemKind::BlockedWrites, "writing"),
             write_watch: WriteWatch::default(),
         }

@@ -3,10 +3,16 @@
 //! The sampler runs the check, which tells how long a failure has lasted. So does each health
 //! report, so that a problem ends with its cause.
 
+use milena_base::collections::OrdMap;
+use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::unreadable::unreadable_entries;
 use milena_runtime::telemetry::problems::{Failure, LASTING_AFTER};
 
 use super::unreadiness::Unreadiness;
 use crate::broker::Broker;
+
+/// The most unreadable entries that one problem names.
+const MAX_NAMED_ENTRIES: usize = 10;
 
 /// Updates the node's problems. Waits for no disk and no partition.
 pub(super) fn check_service(broker: &Broker) {
@@ -23,4 +29,20 @@ pub(super) fn check_service(broker: &Broker) {
     let image = broker.metadata.image_owned();
     let blocked = state.write_watch.check(&broker.replicas, &image);
     state.writes.report(blocked);
+    state.metadata.report(metadata_failures(&image));
+}
+
+/// Returns one failure for each topic with unreadable entries, and one for all other such entries.
+fn metadata_failures(image: &MetadataImage) -> Vec<Failure> {
+    let mut by_topic: OrdMap<Option<&str>, Vec<String>> = OrdMap::new();
+    for entry in unreadable_entries(image) {
+        let topic = entry.topic_id.and_then(|id| image.topic_by_id(id));
+        by_topic.entry(topic.map(|it| it.name().as_str())).or_default().push(entry.description);
+    }
+    let failures = by_topic.into_iter().map(|(topic, mut entries)| {
+        entries.truncate(MAX_NAMED_ENTRIES);
+        let cause = format!("cannot read {}", entries.join(", "));
+        topic.map_or_else(|| Failure::new(&cause), |topic| Failure::of_topic(topic, &cause))
+    });
+    failures.map(Failure::permanent).collect()
 }

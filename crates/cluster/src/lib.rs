@@ -39,4 +39,5 @@ pub mod request_limits;
 pub mod tier;
 pub mod time;
 pub mod trust;
+pub mod unreadable;
 pub mod wire;

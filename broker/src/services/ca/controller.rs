@@ -85,6 +85,9 @@ pub(super) fn describe_ca(ca: &Authority) -> NewCa {
 /// When this node is no longer the active controller, or cannot read the CA.
 pub async fn lead(broker: &Broker, files: &SecureFiles) -> Result<bool, String> {
     let view = broker.config.nodes.view();
+    if view.registry.has_unreadable_ca() {
+        return Err("the CA in the metadata cannot be read".to_owned());
+    }
     let mut nodes = cluster_nodes(broker).await.map_err(|code| code.to_string())?;
     let Some(ca) = &view.registry.ca else {
         let ca = describe_ca(&identity::read(files).map_err(|error| error.to_string())?);

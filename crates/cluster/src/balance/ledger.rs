@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::configs::{ConfigResolver, broker_keys};
 use crate::metadata::image::{MetadataImage, OWN_FORMATS_LEVEL, PartitionImage};
-use crate::metadata::private::BALANCER;
+use crate::metadata::private::{BALANCER, UnreadableEntry, from_json};
 
 const RUN: &str = "run";
 const PINNED: &str = "pinned";
@@ -94,9 +94,12 @@ impl BalanceOrders {
         for (key, value) in BALANCER.entries(image) {
             match key.parse() {
                 Ok(id) => {
-                    orders.drains.extend(serde_json::from_str(value).map(|it| (NodeId(id), it)))
+                    // With an unreadable drain, a broker neither receives nor loses replicas.
+                    let closed = Drain { is_complete: true, ..Drain::default() };
+                    orders.drains.insert(NodeId(id), from_json(value).unwrap_or(closed));
                 }
-                Err(_) if key == RUN => orders.run = serde_json::from_str(value).ok(),
+                // An unreadable order permits no moves.
+                Err(_) if key == RUN => orders.run = from_json(value),
                 Err(_) => {}
             }
         }
@@ -128,6 +131,22 @@ impl TopicLedger {
     }
 }
 
+pub(crate) fn list_unreadable(image: &MetadataImage, found: &mut Vec<UnreadableEntry>) {
+    for (key, value) in BALANCER.entries(image) {
+        if key == RUN && from_json::<BalanceRun>(value).is_none() {
+            found.push(UnreadableEntry::new("the balancer's run"));
+        } else if key.parse::<i32>().is_ok() && from_json::<Drain>(value).is_none() {
+            found.push(UnreadableEntry::new(&format!("the drain of broker {key}")));
+        }
+    }
+    for (id, entries) in BALANCER.siblings(image) {
+        let mut moves = entries.iter().filter(|(key, _)| key.parse::<i32>().is_ok());
+        if moves.any(|(_, value)| from_json::<StartedMove>(value).is_none()) {
+            found.push(UnreadableEntry::of_topic("a reassignment of the balancer", id));
+        }
+    }
+}
+
 /// Whether all nodes understand the ledger.
 pub fn is_available(image: &MetadataImage) -> bool {
     image.milena_version() >= OWN_FORMATS_LEVEL
@@ -138,13 +157,13 @@ pub fn is_pinned(image: &MetadataImage, topic_id: Uuid) -> bool {
     BALANCER.sibling(&topic_id.to_string()).text(image, PINNED).is_some()
 }
 
-/// Whether the partition's reassignment in progress is the balancer's.
+/// Whether the partition's reassignment in progress is the balancer's. One with an unreadable entry
+/// counts as an operator's, which the balancer leaves alone.
 pub fn is_own_move(image: &MetadataImage, topic_id: Uuid, index: PartitionIndex) -> bool {
     let partition = image.partition(topic_id, index).filter(|it| it.is_reassigning());
     partition.is_some_and(|partition| {
-        let started: Option<StartedMove> =
-            BALANCER.sibling(&topic_id.to_string()).json(image, &index.to_string());
-        started.is_some_and(|started| started.stands(partition))
+        let json = BALANCER.sibling(&topic_id.to_string()).text(image, &index.to_string());
+        json.and_then(from_json::<StartedMove>).is_some_and(|started| started.stands(partition))
     })
 }
 

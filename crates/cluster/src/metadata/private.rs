@@ -2,10 +2,14 @@
 //!
 //! It is stored as config records of resources that no API can read or change. Earlier releases
 //! keep such records without reading them. Kafka's resource types are powers of two.
+//!
+//! A value that cannot be read is damaged, or of a later release. Its reader substitutes the value
+//! that permits the least, and `crate::unreadable` lists it for the health check.
 
 use std::sync::Arc;
 
 use milena_protocol::codec::Text;
+use milena_protocol::ids::Uuid;
 use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -62,11 +66,6 @@ impl PrivateResource<'_> {
         image.config_entry(self.kind, self.name, key)
     }
 
-    /// The value of a key that holds JSON; `None` if it is missing or not a `T`.
-    pub fn json<T: DeserializeOwned>(self, image: &MetadataImage, key: &str) -> Option<T> {
-        serde_json::from_str(self.text(image, key)?).ok()
-    }
-
     /// The record that sets a key, or removes it.
     pub fn text_record(self, key: &str, value: Option<&str>) -> MetadataRecord {
         MetadataRecord::Config(ConfigRecord {
@@ -81,6 +80,30 @@ impl PrivateResource<'_> {
     pub fn json_record(self, key: &str, value: Option<impl Serialize>) -> MetadataRecord {
         self.text_record(key, value.as_ref().map(to_json).as_deref())
     }
+}
+
+/// An entry whose value this release cannot read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnreadableEntry {
+    /// What it is, such as `the read-only fence`. It has no value, secret or topic name.
+    pub description: String,
+    /// The topic that it is about, which may be deleted.
+    pub topic_id: Option<Uuid>,
+}
+
+impl UnreadableEntry {
+    pub(crate) fn new(description: &str) -> Self {
+        Self { description: description.to_owned(), topic_id: None }
+    }
+
+    pub(crate) fn of_topic(description: &str, topic_id: &str) -> Self {
+        Self { topic_id: Uuid::parse(topic_id), ..Self::new(description) }
+    }
+}
+
+/// Returns `None` if the value is unreadable, which the caller must not take for absent.
+pub(crate) fn from_json<T: DeserializeOwned>(json: &str) -> Option<T> {
+    serde_json::from_str(json).ok()
 }
 
 pub(crate) fn to_json(value: &impl Serialize) -> String {

@@ -14,17 +14,18 @@ use std::sync::Arc;
 use milena_base::collections::OrdMap;
 use milena_protocol::ids::Uuid;
 use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::settings::LinkSettings;
 use crate::metadata::image::{ConfigOverrides, MIRROR_LEVEL, MetadataImage};
-use crate::metadata::private::{MIRROR, PrivateResource, to_json};
+use crate::metadata::private::{MIRROR, PrivateResource, UnreadableEntry, from_json, to_json};
 
 const LINKS: PrivateResource<'_> = MIRROR.sibling("links");
 const TOPICS: PrivateResource<'_> = MIRROR.sibling("topics");
 const FENCES: PrivateResource<'_> = MIRROR.sibling("fences");
 const PRODUCER_IDS: &str = "producer.ids";
+/// Stands for the cluster or the link of an unreadable entry.
+const UNKNOWN: &str = "(unknown)";
 /// The hidden topic setting whose value is a [`TopicLinkage`] in JSON.
 pub const LINKAGE_SETTING: &str = "milena.mirror";
 
@@ -290,8 +291,10 @@ impl ProducerIdRanges {
         Self { earlier_end: next_id, base: i64::try_from(base).unwrap_or(0).max(next_id) }
     }
 
+    /// If the entry is unreadable, the source may use any id.
     pub fn of(image: &MetadataImage) -> Option<Self> {
-        MIRROR.json(image, PRODUCER_IDS)
+        let json = MIRROR.text(image, PRODUCER_IDS)?;
+        Some(from_json(json).unwrap_or(Self { earlier_end: i64::MAX, base: 0 }))
     }
 
     pub fn record(self) -> MetadataRecord {
@@ -331,12 +334,20 @@ pub fn has_links(image: &MetadataImage) -> bool {
 }
 
 pub fn links(image: &MetadataImage) -> OrdMap<String, Link> {
-    let parse = |(name, json): (&str, &str)| Some((name.to_owned(), from_json(json)?));
-    LINKS.entries(image).filter_map(parse).collect()
+    LINKS.entries(image).map(|(name, json)| (name.to_owned(), parse_link(json))).collect()
 }
 
 pub fn link(image: &MetadataImage, name: &str) -> Option<Link> {
-    LINKS.json(image, name)
+    LINKS.text(image, name).map(parse_link)
+}
+
+/// An entry that cannot be read stands for a paused link that accepts no source.
+fn parse_link(json: &str) -> Link {
+    from_json(json).unwrap_or_else(|| Link {
+        source_cluster_id: UNKNOWN.to_owned(),
+        is_paused: true,
+        ..Link::default()
+    })
 }
 
 /// All entries, including those of deleted topics.
@@ -356,11 +367,36 @@ fn parse_topic(json: &str) -> MirroredTopic {
 
 /// All fences, including those of deleted topics.
 pub fn fences(image: &MetadataImage) -> impl Iterator<Item = (Uuid, ReadOnlyFence)> {
-    FENCES.entries(image).filter_map(|(id, json)| Some((Uuid::parse(id)?, from_json(json)?)))
+    FENCES.entries(image).filter_map(|(id, json)| Some((Uuid::parse(id)?, parse_fence(json))))
 }
 
 pub fn fence(image: &MetadataImage, topic_id: Uuid) -> Option<ReadOnlyFence> {
-    FENCES.json(image, &topic_id.to_string())
+    FENCES.text(image, &topic_id.to_string()).map(parse_fence)
+}
+
+/// An entry that cannot be read stands for a fence that only an operator can release.
+fn parse_fence(json: &str) -> ReadOnlyFence {
+    from_json(json).unwrap_or_else(|| ReadOnlyFence {
+        cluster_id: UNKNOWN.to_owned(),
+        link: UNKNOWN.to_owned(),
+        attempt: 0,
+    })
+}
+
+pub(crate) fn list_unreadable(image: &MetadataImage, found: &mut Vec<UnreadableEntry>) {
+    let ranges = MIRROR.text(image, PRODUCER_IDS);
+    if ranges.is_some_and(|json| from_json::<ProducerIdRanges>(json).is_none()) {
+        found.push(UnreadableEntry::new("the ranges of producer ids"));
+    }
+    for (name, _) in LINKS.entries(image).filter(|it| from_json::<Link>(it.1).is_none()) {
+        found.push(UnreadableEntry::new(&format!("link {name}")));
+    }
+    for (id, _) in TOPICS.entries(image).filter(|it| from_json::<MirroredTopic>(it.1).is_none()) {
+        found.push(UnreadableEntry::of_topic("the state of a mirror", id));
+    }
+    for (id, _) in FENCES.entries(image).filter(|it| from_json::<ReadOnlyFence>(it.1).is_none()) {
+        found.push(UnreadableEntry::of_topic("a read-only fence", id));
+    }
 }
 
 /// The keys of the ACLs, quotas and group offsets that a link removes if its source does.
@@ -397,8 +433,9 @@ pub fn paused(mut record: ConfigRecord) -> ConfigRecord {
         && let Some(link) = from_json::<Link>(value)
     {
         record.value = Some(to_json(&Link { is_paused: true, ..link }).into());
-    } else if TOPICS.owns(&record) {
-        let mut topic = parse_topic(value);
+    } else if TOPICS.owns(&record)
+        && let Some(mut topic) = from_json::<MirroredTopic>(value)
+    {
         if topic.is_mirror() {
             (topic.phase, topic.current_at) = (MirrorPhase::Paused, None);
         }
@@ -409,8 +446,4 @@ pub fn paused(mut record: ConfigRecord) -> ConfigRecord {
 
 fn copied_resource(link: &str) -> String {
     format!("copied:{link}")
-}
-
-fn from_json<T: DeserializeOwned>(json: &str) -> Option<T> {
-    serde_json::from_str(json).ok()
 }

@@ -36,7 +36,9 @@ pub use registry::{
     BucketOwner, DeletedTopic, PendingSwitchOff, controller_failure, is_bucket_unused,
     missing_replicas, settings_revision,
 };
-pub(crate) use registry::{failure_record, replicas_record, revision_record, unused_record};
+pub(crate) use registry::{
+    failure_record, list_unreadable, replicas_record, revision_record, unused_record,
+};
 pub use saved_cluster::{SavedCluster, SavedMetadata, SavedOffset};
 pub use saved_topic::SavedTopic;
 pub use schedule::{RemoteCompaction, RemoteRetention, UploadBacklog, UploadPlan, UploadPolicy};

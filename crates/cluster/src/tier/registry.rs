@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::saved_topic::SavedTopic;
 use crate::configs::{BUCKET_OWNER_KEY, SWITCHED_OFF_KEY};
 use crate::metadata::image::MetadataImage;
-use crate::metadata::private::BUCKET;
+use crate::metadata::private::{BUCKET, UnreadableEntry};
 
 pub(super) const DELETED: &str = "deleted.";
 const OWNER: &str = BUCKET_OWNER_KEY;
@@ -25,6 +25,7 @@ const UNUSED: &str = "unused";
 const FAILURE: &str = "failure";
 const REVISION: &str = "revision";
 const REPLICAS: &str = "replicas.";
+const DONE: &str = "done";
 /// The limit of a string in a metadata record.
 const MAX_VALUE_BYTES: usize = i16::MAX as usize;
 
@@ -39,9 +40,14 @@ pub struct BucketOwner {
 }
 
 impl BucketOwner {
-    /// This cluster, once it has used a bucket.
+    /// This cluster, once it has used a bucket. An unreadable entry stands for an owner that no
+    /// bucket has, so that the cluster neither writes there nor takes a new identity.
     pub fn of(image: &MetadataImage) -> Option<Self> {
-        let (incarnation, id) = BUCKET.text(image, OWNER)?.split_once(':')?;
+        Some(Self::parse(BUCKET.text(image, OWNER)?).unwrap_or_default())
+    }
+
+    fn parse(value: &str) -> Option<Self> {
+        let (incarnation, id) = value.split_once(':')?;
         Some(Self { incarnation: incarnation.parse().ok()?, id: Uuid::parse(id)? })
     }
 
@@ -59,8 +65,8 @@ pub(crate) fn unused_record(is_unused: bool) -> MetadataRecord {
     BUCKET.json_record(UNUSED, is_unused.then_some(true))
 }
 
-/// Why the active controller cannot do its work in the bucket. It is in the metadata because health
-/// checks reach only brokers.
+/// Why the active controller cannot do its work in the bucket. It is in the metadata so that every
+/// broker can report it.
 pub fn controller_failure(image: &MetadataImage) -> Option<&str> {
     BUCKET.text(image, FAILURE)
 }
@@ -80,15 +86,22 @@ pub struct DeletedTopic {
 }
 
 impl DeletedTopic {
-    /// All of them, in the order of their ids.
+    /// All of them, in the order of their ids. Unreadable ones are neither purged nor restored.
     pub fn all(image: &MetadataImage) -> impl Iterator<Item = Self> {
-        entries(image, DELETED).filter_map(|(_, value)| {
-            let json: Value = serde_json::from_str(value).ok()?;
-            Some(Self {
-                topic: SavedTopic::from_json(&json)?,
-                deleted_at: json["deleted_at"].as_i64().map(Timestamp),
-                is_purging: json["purging"].as_bool()?,
-            })
+        entries(image, DELETED).filter_map(|(_, value)| Self::parse(value))
+    }
+
+    /// The ids of all of them, including the unreadable ones.
+    pub fn ids(image: &MetadataImage) -> impl Iterator<Item = Uuid> {
+        entries(image, DELETED).filter_map(|(id, _)| Uuid::parse(id))
+    }
+
+    fn parse(value: &str) -> Option<Self> {
+        let json: Value = serde_json::from_str(value).ok()?;
+        Some(Self {
+            topic: SavedTopic::from_json(&json)?,
+            deleted_at: json["deleted_at"].as_i64().map(Timestamp),
+            is_purging: json["purging"].as_bool()?,
         })
     }
 
@@ -128,7 +141,8 @@ pub(crate) fn replicas_record(topic_id: Uuid, factor: Option<usize>) -> Metadata
 /// records; −1 without any. Earlier metadata could delete records that the cluster needs.
 pub fn settings_revision(image: &MetadataImage) -> Offset {
     let value = BUCKET.text(image, REVISION);
-    value.and_then(|it| it.parse().ok()).map_or(Offset::NONE, Offset)
+    // If it is unreadable, the latest record may have been that change.
+    value.map_or(Offset::NONE, |it| it.parse().map_or(image.offset(), Offset))
 }
 
 pub(crate) fn revision_record(offset: Offset) -> MetadataRecord {
@@ -150,7 +164,9 @@ impl PendingSwitchOff {
 
     pub fn of(image: &MetadataImage, topic_id: Uuid) -> Option<Self> {
         let value = BUCKET.text(image, &Self::key(topic_id))?;
-        Some(Self { topic_id, offset: Offset(value.parse().ok()?) })
+        // An unreadable one is pending until the bucket proves otherwise.
+        (value != DONE)
+            .then(|| Self { topic_id, offset: value.parse().map_or(Offset::NONE, Offset) })
     }
 
     pub(crate) fn record(self) -> MetadataRecord {
@@ -158,7 +174,7 @@ impl PendingSwitchOff {
     }
 
     pub(crate) fn completion(self) -> MetadataRecord {
-        BUCKET.text_record(&Self::key(self.topic_id), Some("done"))
+        BUCKET.text_record(&Self::key(self.topic_id), Some(DONE))
     }
 
     pub(crate) fn removal(topic_id: Uuid) -> MetadataRecord {
@@ -167,6 +183,23 @@ impl PendingSwitchOff {
 
     fn key(topic_id: Uuid) -> String {
         format!("{SWITCHED_OFF_KEY}{topic_id}")
+    }
+}
+
+pub(crate) fn list_unreadable(image: &MetadataImage, found: &mut Vec<UnreadableEntry>) {
+    for (key, value) in BUCKET.entries(image) {
+        let (kind, id) = key.split_at(key.find('.').map_or(key.len(), |dot| dot + 1));
+        let description = match kind {
+            OWNER if BucketOwner::parse(value).is_none() => "the owner of the bucket",
+            REVISION if value.parse::<i64>().is_err() => "the revision of the tiering settings",
+            DELETED if DeletedTopic::parse(value).is_none() => "a deleted topic in the bucket",
+            REPLICAS if value.parse::<usize>().is_err() => "a replication factor to restore",
+            SWITCHED_OFF_KEY if value != DONE && value.parse::<i64>().is_err() => {
+                "a switch-off of tiering"
+            }
+            _ => continue,
+        };
+        found.push(UnreadableEntry::of_topic(description, id));
     }
 }
 

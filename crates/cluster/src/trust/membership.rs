@@ -88,7 +88,8 @@ impl TrustRegistry {
     /// Checks a certificate. `node` is the id that it names, `None` for the shared identity.
     pub fn standing(&self, node: Option<i32>, key: &str) -> NodeStanding {
         let Some(node) = node else {
-            let is_accepted = self.ca.as_ref().is_none_or(|ca| ca.accepts_shared_identity);
+            let is_accepted = !self.has_unreadable_ca()
+                && self.ca.as_ref().is_none_or(|ca| ca.accepts_shared_identity);
             return if is_accepted { NodeStanding::Member } else { NodeStanding::Revoked };
         };
         if self.revoked.contains_key(key) {
@@ -260,7 +261,8 @@ impl TrustRegistry {
 
     /// An id that no node has or had, so that logs and ACL reviews do not confuse two machines.
     fn free_id(&self) -> i32 {
-        let highest = self.nodes.keys().chain(self.revoked.values()).max();
+        let known = self.nodes.keys().chain(self.revoked.values()).copied();
+        let highest = known.chain(self.unreadable_nodes()).max();
         let next = highest.map_or(Some(1), |id| id.checked_add(1));
         next.or_else(|| (1..i32::MAX).find(|id| !self.nodes.contains_key(id))).unwrap_or(1)
     }

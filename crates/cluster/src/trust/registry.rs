@@ -17,7 +17,7 @@ use milena_protocol::metadata_record::MetadataRecord;
 use serde::{Deserialize, Serialize};
 
 use crate::metadata::image::{ConfigOverrides, MetadataImage};
-use crate::metadata::private::{TRUST, to_json};
+use crate::metadata::private::{TRUST, UnreadableEntry, to_json};
 
 /// The level of `milena.version` from which each node of a secure cluster has its own identity.
 pub const NODE_IDENTITY_LEVEL: i16 = 2;
@@ -33,6 +33,8 @@ pub struct TrustRegistry {
     pub tokens: OrdMap<String, JoinTokenEntry>,
     /// The key fingerprints of removed nodes, with their node ids.
     pub revoked: OrdMap<String, i32>,
+    /// The keys of the entries that cannot be read. Such a node or token is not accepted.
+    unreadable: OrdSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -163,15 +165,35 @@ impl TrustRegistry {
     pub fn read(image: &MetadataImage) -> Self {
         let mut registry = Self::default();
         for (key, value) in TRUST.entries(image) {
-            // Only `entries` writes these, so a value that does not parse is of a later release.
-            let _ = registry.read_entry(key, value);
+            if registry.read_entry(key, value).is_none() {
+                registry.unreadable.insert(key.to_owned());
+            }
         }
         registry
     }
 
+    /// Whether the metadata has a CA that cannot be read.
+    pub fn has_unreadable_ca(&self) -> bool {
+        self.unreadable.iter().any(|key| key == "ca")
+    }
+
+    /// The nodes whose entries cannot be read.
+    pub(super) fn unreadable_nodes(&self) -> impl Iterator<Item = i32> {
+        self.unreadable.iter().filter_map(|key| key.strip_prefix("node.")?.parse().ok())
+    }
+
+    pub(crate) fn list_unreadable(&self, found: &mut Vec<UnreadableEntry>) {
+        found.extend(self.unreadable.iter().map(|key| match key.split_once('.') {
+            Some(("node", id)) => UnreadableEntry::new(&format!("the identity of node {id}")),
+            Some(("token", _)) => UnreadableEntry::new("a join token"),
+            Some(("revoked", _)) => UnreadableEntry::new("a revoked key"),
+            _ => UnreadableEntry::new("the CA"),
+        }));
+    }
+
     fn read_entry(&mut self, key: &str, value: &str) -> Option<()> {
         match key.split_once('.').unwrap_or((key, "")) {
-            ("ca", _) => self.ca = serde_json::from_str(value).ok(),
+            ("ca", _) => self.ca = Some(serde_json::from_str(value).ok()?),
             ("node", id) => {
                 self.nodes.insert(id.parse().ok()?, serde_json::from_str(value).ok()?);
             }
@@ -179,7 +201,10 @@ impl TrustRegistry {
                 self.tokens.insert(hash.to_owned(), serde_json::from_str(value).ok()?);
             }
             ("revoked", key) => {
-                self.revoked.insert(key.to_owned(), value.parse().ok()?);
+                // The key is revoked whichever node had it.
+                let node: Option<i32> = value.parse().ok();
+                self.revoked.insert(key.to_owned(), node.unwrap_or(0));
+                node?;
             }
             _ => {}
         }

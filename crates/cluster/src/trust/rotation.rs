@@ -48,7 +48,7 @@ impl TrustRegistry {
     /// Creates the registry of a cluster whose nodes share one identity and all have the CA's key.
     /// Does nothing if there is one.
     pub fn initialize(&mut self, ca: NewCa, nodes: impl IntoIterator<Item = i32>) {
-        if self.ca.is_some() {
+        if self.ca.is_some() || self.has_unreadable_ca() {
             return;
         }
         let chain = vec![ca.certificate.clone()];

@@ -191,6 +191,15 @@ pub(super) const UNCHECKED_CONTROLLERS: FindingKind = FindingKind {
     command: Some("milena cluster voters"),
 };
 
+pub(super) const UNREADABLE_METADATA: FindingKind = FindingKind {
+    id: "unreadable metadata",
+    one: "1 report names metadata that a node cannot read",
+    many: "reports name metadata that nodes cannot read",
+    advice: "If a later release has written it, upgrade the nodes. See \"Unreadable metadata\" in \
+             docs/operate/troubleshooting.md.",
+    command: None,
+};
+
 pub(super) const OTHER_PROBLEMS: FindingKind = FindingKind {
     id: "other problems",
     one: "1 problem is of a kind that only a later release knows",

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::catalog::{
     BLOCKED_WRITES, FAILING_AUXILIARY_JOBS, FAILING_JOBS, FindingKind, OTHER_PROBLEMS,
-    UNCHECKED_CONTROLLERS, UNREADY_NODES,
+    UNCHECKED_CONTROLLERS, UNREADABLE_METADATA, UNREADY_NODES,
 };
 use super::finding::Finding;
 
@@ -28,6 +28,8 @@ pub enum ProblemKind {
     BlockedWrites,
     /// A dedicated controller has not sent its report. This is only a warning.
     UncheckedController,
+    /// Private metadata that the node cannot read.
+    UnreadableMetadata,
     /// A kind of a later release.
     #[serde(other)]
     Other,
@@ -41,6 +43,7 @@ impl ProblemKind {
             Self::UnreadyNode => &UNREADY_NODES,
             Self::BlockedWrites => &BLOCKED_WRITES,
             Self::UncheckedController => &UNCHECKED_CONTROLLERS,
+            Self::UnreadableMetadata => &UNREADABLE_METADATA,
             Self::Other => &OTHER_PROBLEMS,
         }
     }

@@ -62,7 +62,11 @@ impl NodeDirectory {
         if current.is_committed && is_same && is_enabled == current.is_enabled {
             return false;
         }
-        let registry = TrustRegistry::read(image);
+        let mut registry = TrustRegistry::read(image);
+        if registry.has_unreadable_ca() {
+            // Later revocations must still take effect.
+            registry.ca.clone_from(&current.registry.ca);
+        }
         if revision(&registry) < current.min_revision {
             return false;
         }

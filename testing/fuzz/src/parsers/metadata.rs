@@ -126,7 +126,7 @@ fn read_snapshot(file: &[u8]) -> Outcome {
 }
 
 /// The ledgers of mirroring, tiering, the CA and the balancer. An entry that cannot be read is
-/// skipped, so every input with a key is accepted.
+/// reported, so every input with a key is accepted.
 pub fn entries() -> Harness {
     let seeds = ENTRIES.map(|(_, entry)| entry.replace("ID", TOPIC_ID_TEXT));
     Harness::indexed(seeds.into_iter().enumerate(), |index, bytes| {
@@ -143,6 +143,7 @@ pub fn entries() -> Harness {
         let _ = (BucketOwner::of(image), DeletedTopic::all(image).count());
         let _ = (missing_replicas(image).count(), PendingSwitchOff::all(image).count());
         let _ = (BalanceOrders::of(image), TopicLedger::of(image, TOPIC_ID));
+        let _ = milena_cluster::unreadable::unreadable_entries(image);
         Ok(true)
     })
 }
