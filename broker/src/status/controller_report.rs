@@ -40,6 +40,7 @@ fn own_problems(observed: NodeObservations) -> NodeObservations {
         stalled_seconds: observed.stalled_seconds,
         offline_storage: observed.offline_storage,
         damaged_ranges: observed.damaged_ranges,
+        replica_losses: observed.replica_losses,
         certificates: observed.certificates,
         is_joining_voters: observed.is_joining_voters,
         ..NodeObservations::default()
