@@ -1,7 +1,9 @@
-//! Finds import cycles among the files and among the top-level modules of a crate. Every path into
-//! the same crate counts as an import, except in tests.
+//! Finds import cycles among the members of each folder of a crate, which includes every cycle of
+//! files. Every path into the same crate counts as an import, except in tests.
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use crate::test_region::lines_outside_tests;
 
 /// A module's path within its crate; empty for the root.
 type ModulePath = Vec<String>;
@@ -28,23 +30,25 @@ impl ModuleGraph {
         self.texts.insert(path, strip_non_code(text));
     }
 
-    /// Returns the cycles among files, each as a list of module names.
-    pub fn file_cycles(&self) -> Vec<Vec<String>> {
-        cycles(&self.imports())
-    }
-
-    /// Returns the cycles among top-level modules. Such a module is a file, or a folder with all
-    /// its files.
-    pub fn top_level_cycles(&self) -> Vec<Vec<String>> {
-        let mut top_level = Imports::new();
-        for (path, targets) in self.imports() {
-            // The root imports modules to export them.
-            let Some(name) = path.first() else { continue };
-            let others = targets.iter().filter_map(|target| target.first());
-            let others = others.filter(|other| *other != name).map(|other| vec![other.clone()]);
-            top_level.entry(vec![name.clone()]).or_default().extend(others);
+    /// Returns the cycles among the members of a folder, at any depth. A member is a file, or a
+    /// folder with all its files. Each cycle lists one import for each of its edges.
+    pub fn cycles(&self) -> Vec<Vec<String>> {
+        let (mut members, mut examples) = (Imports::new(), BTreeMap::new());
+        for (file, targets) in self.imports() {
+            for target in targets {
+                let (from, to) = sibling_members(&file, &target);
+                members.entry(from.clone()).or_default().insert(to.clone());
+                let import = format!("{} -> {}", display_module(&file), display_module(&target));
+                examples.insert((from, to), import);
+            }
         }
-        cycles(&top_level)
+        let imports_within = |cycle: Vec<&ModulePath>| {
+            let edges = examples
+                .iter()
+                .filter(|((from, to), _)| cycle.contains(&from) && cycle.contains(&to));
+            edges.map(|(_, import)| import.clone()).collect()
+        };
+        cycles(&members).into_iter().map(imports_within).collect()
     }
 
     fn imports(&self) -> Imports {
@@ -68,8 +72,18 @@ impl ModuleGraph {
     }
 }
 
+/// Returns the members that contain two different files, in the innermost folder that has both.
+fn sibling_members(one: &[String], other: &[String]) -> (ModulePath, ModulePath) {
+    let depth = one.iter().zip(other).take_while(|(one, other)| one == other).count();
+    // A folder's `mod.rs` is a member too, so that a re-export hides no cycle.
+    let member = |file: &[String]| -> ModulePath {
+        file.iter().cloned().chain(["mod".to_owned()]).take(depth + 1).collect()
+    };
+    (member(one), member(other))
+}
+
 /// Returns the groups of modules that all import each other, directly or transitively.
-fn cycles(imports: &Imports) -> Vec<Vec<String>> {
+fn cycles(imports: &Imports) -> Vec<Vec<&ModulePath>> {
     let mut cycles = Vec::new();
     let mut reported: BTreeSet<&ModulePath> = BTreeSet::new();
     let reached: BTreeMap<_, _> = imports.keys().map(|it| (it, reachable(imports, it))).collect();
@@ -78,7 +92,7 @@ fn cycles(imports: &Imports) -> Vec<Vec<String>> {
             ahead.iter().copied().filter(|other| reached[other].contains(path)).collect();
         if !ring.is_empty() && reported.insert(path) {
             reported.extend(&ring);
-            cycles.push(ring.into_iter().map(display_module).collect());
+            cycles.push(ring);
         }
     }
     cycles
@@ -107,62 +121,48 @@ fn display_module(path: &ModulePath) -> String {
 fn strip_non_code(text: &str) -> String {
     // A visibility is no import.
     let text = text.replace("pub(in crate::", "pub(");
-    let lines = text.lines().take_while(|line| line.trim() != "#[cfg(test)]");
-    let lines = lines.filter(|line| !line.starts_with("    use super::"));
+    let lines = lines_outside_tests(&text).filter(|line| !line.starts_with("    use super::"));
     lines.map(|line| line.split("//").next().unwrap_or_default()).collect::<Vec<_>>().join("\n")
 }
 
 /// Returns every module of the same crate that the code references.
 fn referenced_modules(module: &ModulePath, code: &str) -> Vec<ModulePath> {
     let mut found = Vec::new();
-    for start in ["crate::", "super::", "self::"] {
-        for (at, _) in code.match_indices(start) {
-            let before = code.get(..at).unwrap_or_default().chars().next_back();
-            let is_inside = before.is_some_and(|one| one.is_alphanumeric() || "_:$".contains(one));
-            if !is_inside {
-                let rest = code.get(at..).unwrap_or_default();
-                expand_use_path(module, rest, &mut found);
-            }
+    for start in ["crate", "super", "self"].into_iter().chain(declared_modules(code)) {
+        for text in paths_starting_with(code, &format!("{start}::")) {
+            expand_use_path(module, text, &mut found);
         }
-    }
-    for module_name in declared_modules(code) {
-        let mut child = module.clone();
-        child.push(module_name);
-        found.push(child);
     }
     found
 }
 
-/// Returns the modules that the file both declares and uses.
-fn declared_modules(code: &str) -> Vec<String> {
-    let names = code.lines().filter_map(|line| {
-        let name = line.trim().strip_suffix(';')?.rsplit_once("mod ")?.1;
-        code.contains(&format!("{name}::")).then(|| name.to_owned())
-    });
-    names.collect()
+/// Returns the rest of the code from each path that begins with `start`.
+fn paths_starting_with<'a>(code: &'a str, start: &str) -> impl Iterator<Item = &'a str> {
+    let is_in_path = |one: char| one.is_alphanumeric() || "_:$".contains(one);
+    let splits = code.match_indices(start).map(|(at, _)| code.split_at(at));
+    splits.filter(move |(before, _)| !before.ends_with(is_in_path)).map(|(_, rest)| rest)
+}
+
+/// Returns the names of the modules that the file declares.
+fn declared_modules(code: &str) -> impl Iterator<Item = &str> {
+    code.lines().filter_map(|line| Some(line.trim().strip_suffix(';')?.rsplit_once("mod ")?.1))
 }
 
 /// Parses one path from the start of `text`, expanding its braces.
 fn expand_use_path(module: &ModulePath, text: &str, found: &mut Vec<ModulePath>) {
-    let mut path: ModulePath = Vec::new();
-    let mut is_first = true;
+    let mut path = module.clone();
     let mut rest = text;
     loop {
         let end = rest.find(|one: char| !(one.is_alphanumeric() || one == '_'));
         let name = rest.get(..end.unwrap_or(rest.len())).unwrap_or_default();
         match name {
-            "crate" if is_first => path.clear(),
-            "self" if is_first => path.clone_from(module),
+            "crate" => path.clear(),
             "super" => {
-                if is_first {
-                    path.clone_from(module);
-                }
                 path.pop();
             }
-            "" => {}
+            "self" | "" => {}
             name => path.push(name.to_owned()),
         }
-        is_first = false;
         rest = rest.get(name.len()..).unwrap_or_default();
         let Some(next) = rest.strip_prefix("::") else { break };
         rest = next;
@@ -201,16 +201,12 @@ fn split_use_branches(inner: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn graph(files: &[(&str, &str)]) -> ModuleGraph {
+    fn rings(files: &[(&str, &str)]) -> Vec<Vec<String>> {
         let mut modules = ModuleGraph::default();
         for (file, text) in files {
             modules.add(file, text);
         }
-        modules
-    }
-
-    fn rings(files: &[(&str, &str)]) -> Vec<Vec<String>> {
-        graph(files).file_cycles()
+        modules.cycles()
     }
 
     #[test]
@@ -222,9 +218,9 @@ mod tests {
             ("b.rs", "fn f() { super::c::g() }"),
             ("c.rs", "use crate::{a::A, x};"),
         ];
-        assert_eq!(rings(&ring), [["a", "b", "c"]]);
+        assert_eq!(rings(&ring), [["a -> b", "b -> c", "c -> a"]]);
         let parent = [("p/mod.rs", "mod c;\npub use c::C;"), ("p/c.rs", "use super::P;")];
-        assert_eq!(rings(&parent), [["p", "p::c"]]);
+        assert_eq!(rings(&parent), [["p::c -> p", "p -> p::c"]]);
         let test = [("a.rs", "use crate::b;"), ("b.rs", "#[cfg(test)]\nuse crate::a;")];
         assert!(rings(&test).is_empty());
     }
@@ -241,7 +237,44 @@ mod tests {
             ("b/tests.rs", "use crate::c::C;"),
             ("c.rs", "use crate::b::one::B;"),
         ];
-        assert!(graph(&files).file_cycles().is_empty());
-        assert_eq!(graph(&files).top_level_cycles(), [["a", "b"]]);
+        assert_eq!(rings(&files), [["a::one -> b::one", "b::two -> a::two"]]);
+    }
+
+    #[test]
+    fn an_import_after_an_item_for_tests_counts() {
+        let parent = "mod c;\n#[cfg(test)]\nmod tests;\npub use c::C;";
+        assert_eq!(
+            rings(&[("p/mod.rs", parent), ("p/c.rs", "use super::P;")]),
+            [["p::c -> p", "p -> p::c"]]
+        );
+    }
+
+    #[test]
+    fn rings_of_nested_folders_are_found() {
+        let files = [
+            ("p/a/one.rs", "use crate::p::b::B;"),
+            ("p/b.rs", "use super::a::two::A;"),
+            ("p/a/two.rs", "use crate::p::c::C;"),
+            ("p/c.rs", "pub struct C;"),
+        ];
+        assert_eq!(rings(&files), [["p::a::one -> p::b", "p::b -> p::a::two"]]);
+    }
+
+    #[test]
+    fn a_re_export_hides_no_ring_of_folders() {
+        let files = [
+            ("p/mod.rs", "mod b;\npub use b::B;"),
+            ("p/a/one.rs", "use crate::p::B;"),
+            ("p/a/two.rs", "pub struct A;"),
+            ("p/b.rs", "use super::a::two::A;"),
+        ];
+        let ring = ["p::a::one -> p", "p::b -> p::a::two", "p -> p::b"];
+        assert_eq!(rings(&files), [ring]);
+    }
+
+    #[test]
+    fn a_module_is_not_imported_by_a_longer_name() {
+        let parent = "mod logs;\nfn f() { idle_logs::park() }";
+        assert!(rings(&[("p/mod.rs", parent), ("p/logs.rs", "use super::P;")]).is_empty());
     }
 }

@@ -11,4 +11,5 @@ pub mod features;
 pub mod long_build;
 pub mod mutants;
 pub mod sim;
+pub mod test_region;
 pub mod tidy;

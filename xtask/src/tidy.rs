@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use crate::blocking_calls::BlockingCallRule;
 use crate::cycles::ModuleGraph;
+use crate::test_region::TestRegion;
 use crate::{arrows, features};
 
 /// The maximum line width.
@@ -72,13 +73,8 @@ pub fn find_violations(root: &Path) -> io::Result<Vec<String>> {
                 add_module(&mut modules, file, &source.text);
             }
         }
-        for (kind, cycles) in
-            [("files", modules.file_cycles()), ("folders", modules.top_level_cycles())]
-        {
-            let reported = |cycle: Vec<String>| {
-                format!("{folder}: {kind} import each other: {}", cycle.join(", "))
-            };
-            faults.extend(cycles.into_iter().map(reported));
+        for cycle in modules.cycles() {
+            faults.push(format!("{folder}: these imports form a cycle: {}", cycle.join(", ")));
         }
     }
     Ok(faults)
@@ -197,43 +193,9 @@ fn is_called(code: &str, name: &str) -> bool {
     })
 }
 
-/// The position of a line relative to an item with `#[cfg(test)]`. Such an item ends with the next
-/// line that has the same indentation as its first one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum TestRegion {
-    Outside,
-    /// At the attributes of such an item.
-    Begin,
-    /// In such an item, whose first line has this indentation.
-    Within {
-        indent: usize,
-    },
-    /// At its last line.
-    End,
-}
-
-impl TestRegion {
-    fn after_line(self, line: &str) -> Self {
-        let code = line.trim();
-        let indent = line.len() - line.trim_start().len();
-        match self {
-            Self::Outside | Self::End if code == "#[cfg(test)]" => Self::Begin,
-            Self::Outside | Self::End => Self::Outside,
-            Self::Begin if code.starts_with("#[") || code.starts_with("//") => Self::Begin,
-            Self::Begin if code.ends_with([';', '}']) => Self::End,
-            Self::Begin => Self::Within { indent },
-            Self::Within { indent: first } if indent == first && code.starts_with(['}', ')']) => {
-                Self::End
-            }
-            within => within,
-        }
-    }
-}
-
 fn sources(root: &Path) -> io::Result<Vec<SourceFile>> {
-    let crates = arrows::TOP_LEVEL_CRATES.into_iter().chain(arrows::CRATE_GROUPS);
     let mut found = Vec::new();
-    for folder in crates.chain(["benches", "testing", "xtask"]) {
+    for folder in arrows::LAYERS.into_iter().chain(["benches", "testing", "xtask"]) {
         collect_rust_files(&root.join(folder), &mut found)?;
     }
     found.sort();
@@ -306,7 +268,7 @@ mod tests {
         let mut modules = ModuleGraph::default();
         add_module(&mut modules, "services/a/one.rs", "use crate::services::b::one::B;");
         add_module(&mut modules, "services/b/one.rs", "use crate::services::a::one::A;");
-        assert_eq!(modules.top_level_cycles(), [["a", "b"]]);
+        assert_eq!(modules.cycles(), [["a::one -> b::one", "b::one -> a::one"]]);
     }
 
     #[test]
