@@ -11,7 +11,7 @@ use milena_runtime::config::{Config, ListenerSecurity, NODE_LISTENER};
 use milena_runtime::limits::memory_budget::MemoryBudget;
 use milena_runtime::request::{ConnectionPeer, ListenerScope};
 use milena_runtime::system::log_suppressor::LogSuppressor;
-use milena_runtime::system::{descriptors, tasks};
+use milena_runtime::system::{descriptors, retries, tasks};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
 use super::admission::{self, AdmissionError, AdmittedConnection, LOGIN_BUDGET_BYTES};
@@ -21,9 +21,6 @@ use super::rejected_clients::RejectedClients;
 use crate::broker::Broker;
 use crate::client_stream::ClientStream;
 use crate::services::ca::node_gate::NodeGate;
-
-/// The pause after an error; new clients wait in the backlog.
-const FAILED_PAUSE: Duration = Duration::from_millis(100);
 
 /// The time without traffic after which TCP probes whether the client is still there.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
@@ -127,7 +124,7 @@ pub async fn accept(broker: Arc<Broker>, mut bound: BoundListener) -> io::Result
     let context = Arc::new(context);
     if let Some(tokens) = context.security.sasl.as_ref().and_then(|sasl| sasl.tokens.clone()) {
         tasks::spawn(tokens.revoke_with_keys(broker.security.sessions.clone()));
-        tasks::spawn(async move { tokens.keep_keys_current().await });
+        tasks::spawn(tokens.keep_keys_current(&broker.metrics.observed.problems));
     }
     let mut failures = LogSuppressor::default();
     loop {
@@ -142,7 +139,7 @@ pub async fn accept(broker: Arc<Broker>, mut bound: BoundListener) -> io::Result
                 if descriptors::are_exhausted(&error) {
                     broker.limits.connections().close_one();
                 }
-                tokio::time::sleep(FAILED_PAUSE).await;
+                tokio::time::sleep(retries::ACCEPT_PAUSE).await;
             }
         }
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use milena_client::tcp::TcpStream;
 use milena_runtime::system::log_suppressor::LogSuppressor;
-use milena_runtime::system::{descriptors, tasks};
+use milena_runtime::system::{descriptors, retries, tasks};
 use milena_zookeeper::Client;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -23,8 +23,6 @@ use crate::services::zookeeper::connection::{self, NewConnection};
 pub const LISTENER_NAME: &str = "ZOOKEEPER";
 /// The time for the TLS handshake and the first frame together.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause after an error; new clients wait in the backlog.
-const FAILED_PAUSE: Duration = Duration::from_millis(100);
 
 /// Accepts connections until the runtime shuts down.
 pub async fn accept(
@@ -44,7 +42,7 @@ pub async fn accept(
                 if descriptors::are_exhausted(&error) {
                     broker.limits.connections().close_one();
                 }
-                sleep(FAILED_PAUSE).await;
+                sleep(retries::ACCEPT_PAUSE).await;
                 continue;
             }
         };

@@ -91,6 +91,8 @@ struct PendingUnlinks {
     directories: HashMap<PathBuf, Instant>,
     /// `.deleted` files of logs. A name that is used again counts from the last time.
     files: HashMap<PathBuf, Instant>,
+    /// The paths of either kind whose unlink has failed.
+    failed: OrdSet<PathBuf>,
 }
 
 impl LogRegistry {
@@ -474,11 +476,12 @@ impl LogRegistry {
             }
             !is_late
         };
-        // What cannot be unlinked is found again at the next start.
         let files_done = files.iter().take_while(|(path, _)| prepare(path));
-        let files_done = files_done.inspect(|(path, _)| _ = disk.remove_file(path)).count();
+        let files_done = files_done
+            .inspect(|(path, _)| _ = self.note_unlink(path, disk.remove_file(path)))
+            .count();
         let is_done = |(path, _): &&(PathBuf, Instant)| {
-            remove_log_while(disk, path, &mut prepare).unwrap_or(true)
+            self.note_unlink(path, remove_log_while(disk, path, &mut prepare)).unwrap_or(true)
         };
         let directories_done = directories.iter().take_while(is_done).count();
         self.unlinks.lock().files.extend(files.drain(files_done..));
@@ -486,6 +489,26 @@ impl LogRegistry {
         if is_short {
             self.environment.space.measure();
         }
+    }
+
+    /// Passes on the result of an unlink, and remembers a path that is left.
+    fn note_unlink<T>(&self, path: &Path, result: io::Result<T>) -> io::Result<T> {
+        if result.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::NotFound) {
+            self.unlinks.lock().failed.insert(path.to_owned());
+        }
+        result
+    }
+
+    /// Repeats the unlinks that have failed, and returns the last error.
+    pub(crate) fn retry_unlinks(&self) -> io::Result<()> {
+        let failed = std::mem::take(&mut self.unlinks.lock().failed);
+        let (disk, mut result) = (&*self.environment.disk, Ok(()));
+        for path in &failed {
+            let removed =
+                if path.is_dir() { remove_log(disk, path) } else { disk.remove_if_present(path) };
+            result = self.note_unlink(path, removed).and(result);
+        }
+        result
     }
 
     /// Notes whether background work has to yield. The metadata log grows on an idle node too.

@@ -453,6 +453,14 @@ impl LogDirectory {
         self.registry.environment.health.listen(listener);
     }
 
+    /// Repeats the failed unlinks of deleted segments and logs, unless it is offline. Blocks.
+    ///
+    /// # Errors
+    /// If any is still left. The next call, or the next start, tries again.
+    pub fn retry_unlinks(&self) -> io::Result<()> {
+        if self.is_offline() { Ok(()) } else { self.registry.retry_unlinks() }
+    }
+
     /// Runs the periodic work of the directory's threads now: reads ahead, syncs, saves, parks
     /// and releases idle logs, writes the checkpoints and unlinks files that are due.
     pub fn maintain(&self) -> Result<(), StorageError> {
