@@ -230,7 +230,7 @@ impl LedgerEdit<'_> {
     /// long as its link, which would otherwise mirror it again.
     pub(super) fn forget_deleted_topics(&mut self) {
         let image = self.image;
-        let restorable: OrdSet<Uuid> = DeletedTopic::all(image).map(|it| it.topic.id).collect();
+        let restorable: OrdSet<Uuid> = DeletedTopic::ids(image).collect();
         let is_gone = |id: Uuid| image.topic_by_id(id).is_none() && !restorable.contains(&id);
         for (id, entry) in ledger::topics(image).filter(|(id, _)| is_gone(*id)) {
             if ledger::link(image, &entry.link).is_none_or(|link| !entry.has_left(&link)) {
