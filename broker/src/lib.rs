@@ -100,8 +100,8 @@ pub mod monitoring {
     };
     pub use milena_runtime::telemetry::logging;
     pub use milena_runtime::telemetry::metrics::Metrics;
+    pub use milena_runtime::telemetry::scrape::state::{NodeState, ThrottledClient};
     pub use milena_runtime::telemetry::scrape::{ExpositionFormat, LabelFilter};
-    pub use milena_runtime::telemetry::state::{NodeState, ThrottledClient};
     pub use milena_runtime::telemetry::topic_rates::{
         RecentTopicRatesQuery, TopicRate, TopicRatesQuery, TopicSizesQuery,
     };

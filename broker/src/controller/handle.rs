@@ -15,8 +15,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_runtime::system::erased::Erased;
-use milena_runtime::telemetry::stages;
-use milena_runtime::telemetry::state::QuorumPerformance;
+use milena_runtime::telemetry::otlp::stages;
+use milena_runtime::telemetry::scrape::state::QuorumPerformance;
 use milena_storage::LogReader;
 use tokio::sync::{oneshot, watch};
 

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use milena_protocol::ids::Offset;
-use milena_runtime::telemetry::state::{LatencyStats, QuorumPerformance};
+use milena_runtime::telemetry::scrape::state::{LatencyStats, QuorumPerformance};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

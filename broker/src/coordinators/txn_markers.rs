@@ -34,7 +34,7 @@ use milena_runtime::system::clock::WallClock;
 use milena_runtime::system::tasks;
 use milena_runtime::telemetry::names::PartitionName;
 use milena_runtime::telemetry::otlp::span::SpanKind;
-use milena_runtime::telemetry::stages;
+use milena_runtime::telemetry::otlp::stages;
 use tokio::time::{Instant, timeout_at};
 
 use super::shard::CoordinatorShard;

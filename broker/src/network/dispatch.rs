@@ -30,7 +30,7 @@ use milena_runtime::request::{
 };
 use milena_runtime::system::tasks;
 use milena_runtime::telemetry::otlp::span::OpenSpan;
-use milena_runtime::telemetry::stages;
+use milena_runtime::telemetry::otlp::stages;
 
 use crate::broker::readiness::Readiness;
 use crate::broker::{Broker, Subsystems};

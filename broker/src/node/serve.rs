@@ -13,7 +13,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::BrokerEpoch;
 use milena_replication::peers::{BrokerConnector, PeerPurpose};
 use milena_replication::replicas::fetcher::{self, FetchRules};
-use milena_replication::replicas::leader::isr_changes;
+use milena_replication::replicas::isr_changes;
 use milena_replication::replicas::maintenance::{self, MaintenanceContext, scrubber};
 use milena_runtime::config::ListenerSecurity;
 use milena_runtime::request::ListenerScope;

@@ -13,7 +13,7 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::security::audit::{AuditLog, AuditedChange, changes_in};
 use milena_runtime::system::erased::Erased;
 use milena_runtime::system::tasks;
-use milena_runtime::telemetry::stages;
+use milena_runtime::telemetry::otlp::stages;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 

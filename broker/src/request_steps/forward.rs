@@ -14,7 +14,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::audit::AuditedChange;
-use milena_runtime::telemetry::stages;
+use milena_runtime::telemetry::otlp::stages;
 use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;

@@ -18,7 +18,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 use milena_reports::lag::PartitionLag;
 use milena_runtime::system::{blocking, tasks};
-use milena_runtime::telemetry::state::{GroupPartitionState, GroupState, GroupsState};
+use milena_runtime::telemetry::scrape::state::{GroupPartitionState, GroupState, GroupsState};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::group_lag::{GroupOffset, local_range, read_age};

@@ -13,7 +13,7 @@ use milena_cluster::quorum::{QuorumRequest, QuorumResponse, ReplicaDescription, 
 use milena_protocol::ids::NodeId;
 use milena_reports::health::PartitionHealth;
 use milena_runtime::config::Config;
-use milena_runtime::telemetry::state::{
+use milena_runtime::telemetry::scrape::state::{
     CertificateState, GroupsState, LogDirectoryState, NodeState, PartitionState,
     QuorumReplicaState, QuorumState,
 };

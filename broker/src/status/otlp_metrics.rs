@@ -5,7 +5,7 @@ use std::sync::Arc;
 use milena_runtime::jobs::{Failure, Job, JobError, JobSpec, Step, Wake};
 use milena_runtime::system::blocking;
 use milena_runtime::telemetry::otlp::exporter::OtlpExporter;
-use milena_runtime::telemetry::state::NodeState;
+use milena_runtime::telemetry::scrape::state::NodeState;
 use serde_json::json;
 use tokio::time::{Interval, MissedTickBehavior};
 

@@ -63,8 +63,6 @@ const MOVED: &[(&str, &str)] = &[
     ("replicas::disks::disk_failures", "replicas::disk_failures"),
     ("replicas::disks::full_disks", "replicas::full_disks"),
     ("replicas::disks::removed_logs", "replicas::removed_logs"),
-    ("replicas::follower::follower_step", "replicas::follower_step"),
-    ("replicas::leader::isr_changes", "replicas::isr_changes"),
     ("replicas::maintenance::directory_moves", "background::directory_moves"),
     ("replicas::maintenance::log_cleaner", "background::log_cleaner"),
     ("replicas::maintenance::log_directories", "background::log_directories"),

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use super::fields::PathName;
 use super::records::list::{inline_data, record_path};
-use super::topics::header::{TopicTab, topic_page, topic_path};
+use super::topic_header::{TopicTab, topic_page, topic_path};
 use super::ui::format::{count, number};
 use super::ui::{
     ButtonStyle, Field, Form, FormInput, Page, PageResult, Table, TableQuery, Tone, alert, command,

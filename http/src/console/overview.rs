@@ -12,8 +12,8 @@ use super::health::{anomalies, finding, problems};
 use super::series::{
     SERIES_TIMEOUT, latency_chart, missing_note, throughput_chart, throughput_stat,
 };
+use super::topic_header::topic_path;
 use super::topics::create;
-use super::topics::header::topic_path;
 use super::ui::format::{byte_rate, count, decimal, number};
 use super::ui::{
     ButtonStyle, FormInput, Page, PageResult, Section, Stat, Table, TableQuery, Tone, alert, grid,

@@ -14,7 +14,7 @@ use milena_runtime::system::tasks;
 use tokio::time::timeout;
 
 use super::{ActiveController, listener_address};
-use crate::controller::QuorumView;
+use crate::controller::handle::QuorumView;
 
 /// How long each voter has to respond to a heartbeat.
 const VOTER_TIMEOUT: Duration = Duration::from_secs(2);

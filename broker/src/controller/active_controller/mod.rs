@@ -21,7 +21,7 @@ use milena_runtime::system::log_suppressor::LogSuppressor;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::controller::{ControllerHandle, QuorumView};
+use crate::controller::handle::{ControllerHandle, QuorumView};
 
 /// The pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);

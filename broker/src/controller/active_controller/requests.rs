@@ -9,11 +9,11 @@ use milena_protocol::api::create_topics::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::BrokerEpoch;
-use milena_replication::replicas::leader::isr_changes::ControllerChannel;
+use milena_replication::replicas::isr_changes::ControllerChannel;
 use milena_runtime::system::entropy::new_uuid;
 
 use super::ActiveController;
-use crate::controller::DecisionContext;
+use crate::controller::handle::DecisionContext;
 
 /// How long the controller may take to create a topic.
 const TIMEOUT_MS: i32 = 30_000;

@@ -27,7 +27,7 @@ use milena_runtime::system::blocking::run_in_place_if;
 use milena_runtime::system::clock::WallClock;
 use milena_runtime::system::tasks;
 use milena_runtime::system::yielding_lock::YieldingMutex;
-use milena_runtime::telemetry::stages;
+use milena_runtime::telemetry::otlp::stages;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 

@@ -15,7 +15,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use milena_replication::replicas::event_digest::PartitionEvent;
 use milena_replication::replicas::partition::Partition;
 use milena_runtime::system::{blocking, tasks};
-use milena_runtime::telemetry::stages;
+use milena_runtime::telemetry::otlp::stages;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 

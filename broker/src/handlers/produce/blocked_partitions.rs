@@ -10,7 +10,7 @@ use milena_replication::replicas::error_codes::AppendFault;
 use milena_replication::replicas::partition::Partition;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
-use milena_runtime::telemetry::stages;
+use milena_runtime::telemetry::otlp::stages;
 
 use super::batches::{FIRST_BY_ID, PartitionSlot, ProducedBatches};
 use crate::broker::Broker;

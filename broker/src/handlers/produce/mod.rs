@@ -43,7 +43,7 @@ use milena_runtime::request::{ConnectionPeer, RequestContext};
 use milena_runtime::security::AclOperation;
 use milena_runtime::system::blocking::{run_blocking_in_place, run_in_place_if};
 use milena_runtime::system::task_timer;
-use milena_runtime::telemetry::stages;
+use milena_runtime::telemetry::otlp::stages;
 use milena_storage::{AppendError, ContentCheck, StorageError};
 use schema_checks::{SchemaChecks, SchemaVerdict};
 use tokio::time::Instant;

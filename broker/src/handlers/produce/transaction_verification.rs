@@ -22,7 +22,7 @@ use milena_protocol::record::Batch;
 use milena_replication::replicas::partition::Partition;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
-use milena_runtime::telemetry::stages;
+use milena_runtime::telemetry::otlp::stages;
 
 use super::batches::{FIRST_BY_ID, PartitionBatch, PartitionSlot, ProducedBatches};
 use crate::broker::Broker;

@@ -16,7 +16,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use milena_replication::peers::BrokerConnector;
 use milena_runtime::system::entropy::new_uuid;
-use milena_runtime::telemetry::state::DeadLetterCounts;
+use milena_runtime::telemetry::scrape::state::DeadLetterCounts;
 use tokio::sync::Mutex;
 
 use super::dead_letter_records::GivenUpRecord;

@@ -8,7 +8,7 @@ use milena_protocol::api::describe_quorum::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 
-use super::{PARTITION, TOPIC};
+use super::metadata_partition::{PARTITION, TOPIC};
 use crate::formation::FormationVote;
 
 /// The error that marks a new node's response.

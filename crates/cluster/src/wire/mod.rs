@@ -25,6 +25,7 @@ mod election_response;
 mod epoch;
 mod fetch;
 mod formation;
+mod metadata_partition;
 mod partitions;
 mod placements;
 mod snapshot;
@@ -36,21 +37,18 @@ mod vote;
 use milena_protocol::api::Request;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 
 pub use self::brokers::{broker_epoch, producer_ids, producer_ids_request};
 pub use self::controller_api::ControllerApi;
 pub use self::formation::{formation_vote_response, vote_of};
+use self::metadata_partition::{PARTITION, is_metadata_log};
+pub use self::metadata_partition::{TOPIC, TOPIC_ID};
 pub use self::partitions::{AlteredPartition, alter_partition_request, altered};
 pub use self::placements::{
     assign_replicas_request, directory_assignment_results, list_reassignments,
 };
 use crate::quorum::{QuorumEndpoint, QuorumResponse, ResponseBody};
-
-pub const TOPIC: &str = "__cluster_metadata";
-/// Its topic id, the same in every cluster.
-pub const TOPIC_ID: Uuid = Uuid::from_u128(1);
-const PARTITION: PartitionIndex = PartitionIndex(0);
 
 /// What the sender and the receiver of a message both know.
 #[derive(Clone, Debug)]
@@ -117,10 +115,6 @@ fn only<T>(list: Vec<T>) -> Option<T> {
     let mut list = list.into_iter();
     let first = list.next()?;
     list.next().is_none().then_some(first)
-}
-
-fn is_metadata_log(topic: &str, partition: PartitionIndex) -> bool {
-    topic == TOPIC && partition == PARTITION
 }
 
 fn other_topic() -> BadQuorumResponse {

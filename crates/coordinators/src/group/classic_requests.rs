@@ -8,7 +8,8 @@ use milena_protocol::codec::Text;
 
 use super::classic;
 use super::coordinator::{GroupCoordinator, GroupOutputs};
-use super::request::{GroupRequestContext, Reply};
+use super::request::Reply;
+use super::request_context::GroupRequestContext;
 
 impl GroupCoordinator {
     /// Handles JoinGroup for a consumer group, responding immediately.

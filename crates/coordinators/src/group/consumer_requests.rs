@@ -12,7 +12,7 @@ use super::consumer;
 use super::coordinator::{GroupCoordinator, GroupOutputs};
 use super::membership::GroupProtocol;
 use super::registry::HostedGroup;
-use super::request::GroupRequestContext;
+use super::request_context::GroupRequestContext;
 
 impl GroupCoordinator {
     pub(super) fn consumer_heartbeat(

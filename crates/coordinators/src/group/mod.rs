@@ -19,6 +19,7 @@ mod progress;
 pub mod record;
 mod registry;
 mod request;
+mod request_context;
 mod settings;
 pub mod share;
 mod share_requests;
@@ -31,9 +32,10 @@ pub use coordinator::GroupCoordinator;
 pub use decision::{GroupDecision, GroupError};
 pub use membership::{MemberState, MembershipSettings, OffsetCommitter};
 pub use request::{
-    CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest, GroupRequestContext,
-    OffsetCommitResults, Reply, SharePartitions,
+    CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest, OffsetCommitResults, Reply,
+    SharePartitions,
 };
+pub use request_context::GroupRequestContext;
 pub use settings::GroupSettings;
 pub use states_change::{GroupEffect, ShareStatesChange, ShareStatesEffect, ShareStatesReport};
 pub use topic_filter::TopicFilter;

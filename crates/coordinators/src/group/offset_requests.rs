@@ -26,7 +26,8 @@ use super::membership::OffsetCommitter;
 use super::offsets::StoredOffset;
 use super::record;
 use super::registry::HostedGroup;
-use super::request::{GroupRequestContext, OffsetCommitResults, Reply};
+use super::request::{OffsetCommitResults, Reply};
+use super::request_context::GroupRequestContext;
 
 /// The first version of OffsetCommit with its own error for a missing group.
 const NAMES_MISSING_GROUPS: i16 = 9;

@@ -16,7 +16,8 @@ use super::coordinator::{GroupCoordinator, GroupOutputs, append};
 use super::offsets::StoredOffset;
 use super::record;
 use super::registry::HostedGroup;
-use super::request::{GroupRequestContext, Reply};
+use super::request::Reply;
+use super::request_context::GroupRequestContext;
 
 /// The first version of DescribeGroups with an error for a missing group (KIP-1043).
 const NAMES_MISSING_GROUPS: i16 = 6;

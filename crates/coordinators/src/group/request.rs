@@ -34,22 +34,9 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 
+use super::request_context::GroupRequestContext;
 use super::states_change::ShareStatesReport;
 use super::streams::StreamsHeartbeatResult;
-use super::topic_filter::TopicFilter;
-
-#[derive(Clone, Debug, Default)]
-pub struct GroupRequestContext {
-    pub client_id: Text,
-    /// The client's host, as in Kafka: `/127.0.0.1`.
-    pub host: Text,
-    pub version: i16,
-    /// An unused id for a new member.
-    pub fresh_id: Uuid,
-    /// The topics that the client may describe.
-    pub visible_topics: TopicFilter,
-    pub is_librdkafka: bool,
-}
 
 #[derive(Clone, Debug)]
 pub enum GroupRequest {

@@ -18,7 +18,8 @@ use super::coordinator::{GroupCoordinator, GroupOutputs, append};
 use super::decision::GroupError;
 use super::membership::GroupProtocol;
 use super::registry::HostedGroup;
-use super::request::{GroupRequestContext, Reply, SharePartitions};
+use super::request::{Reply, SharePartitions};
+use super::request_context::GroupRequestContext;
 use super::share::{self, ShareGroup, ShareGroupSettings, ShareGroupStep};
 use super::states_change::{GroupEffect, ShareStatesReport};
 

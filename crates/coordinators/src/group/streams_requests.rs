@@ -17,7 +17,7 @@ use super::decision::GroupError;
 use super::membership::GroupProtocol;
 use super::record;
 use super::registry::HostedGroup;
-use super::request::GroupRequestContext;
+use super::request_context::GroupRequestContext;
 use super::streams::{self, StreamsGroup, StreamsHeartbeatResult};
 
 impl GroupCoordinator {

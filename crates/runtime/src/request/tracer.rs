@@ -16,8 +16,8 @@ use crate::telemetry::otlp::attribute::{attribute, number};
 use crate::telemetry::otlp::exporter::OtlpExporter;
 use crate::telemetry::otlp::sampler::{Sampler, Sampling};
 use crate::telemetry::otlp::span::{Delivery, FinishedSpan, MAX_MESSAGES, OpenSpan, SpanKind};
+use crate::telemetry::otlp::stages;
 use crate::telemetry::otlp::trace_parent::{MAX_PARENTS, SpanId, trace_parents};
-use crate::telemetry::stages;
 
 /// Spans that wait for the collector. Further ones are dropped.
 const MAX_WAITING: usize = 4_000;

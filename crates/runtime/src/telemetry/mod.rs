@@ -14,8 +14,6 @@ pub mod otlp;
 pub mod problems;
 pub mod process;
 pub mod scrape;
-pub mod stages;
 pub mod stalls;
-pub mod state;
 pub mod topic_rates;
 pub mod trend;

@@ -11,7 +11,7 @@ use milena_reports::format::duration::format_seconds;
 use super::header::{
     BALANCE, REASSIGNMENTS, cluster_page, node_link, unavailable_nodes, unresponsive_alert,
 };
-use crate::console::topics::header::{partition_link, topic_path};
+use crate::console::topic_header::{partition_link, topic_path};
 use crate::console::ui::format::{NONE, byte_rate, count, number, size};
 use crate::console::ui::{
     ButtonStyle, Form, FormInput, PageResult, Stat, Table, TableQuery, Tone, alert, badge,

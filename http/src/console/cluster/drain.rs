@@ -15,7 +15,7 @@ use milena_reports::format::node_ids::join_ids;
 use super::header::{BALANCE, node_path};
 use super::reassignment_forms::{read_throttle, throttle_field};
 use super::submissions::{NewSubmission, Submissions, plan_moves};
-use crate::console::topics::header::partition_link;
+use crate::console::topic_header::partition_link;
 use crate::console::ui::format::{count, number};
 use crate::console::ui::{
     ButtonStyle, Form, FormError, FormInput, Page, PageResult, Section, Table, TableQuery, Tone,

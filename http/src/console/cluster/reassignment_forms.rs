@@ -13,7 +13,7 @@ use milena_reports::format::setting::parse_size;
 use super::header::{ALTER_CONFIGS, REASSIGNMENTS, cluster_page};
 use super::submissions::{NewSubmission, Submissions};
 use crate::console::fields::read_partition;
-use crate::console::topics::lookup::find_topic;
+use crate::console::topic_lookup::find_topic;
 use crate::console::ui::{Field, Form, FormError, FormInput, PageResult, redirect};
 use crate::context::error::Failure;
 use crate::context::permissions::ALTER_CLUSTER;

@@ -13,7 +13,7 @@ use milena_reports::format::node_ids::join_ids;
 use super::header::{REASSIGNMENTS, cluster_page};
 use super::reassignment_forms::{cancel_form, start_form, throttle_form};
 use super::submissions::Submissions;
-use crate::console::topics::header::partition_link;
+use crate::console::topic_header::partition_link;
 use crate::console::ui::format::{NONE, byte_rate, number, percent, size};
 use crate::console::ui::{
     ButtonStyle, FormInput, PageResult, Stat, Table, TableQuery, Tone, alert, progress, sentence,

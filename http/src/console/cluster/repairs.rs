@@ -8,7 +8,7 @@ use milena_protocol::ids::NodeId;
 use milena_reports::health::{BrokerSurvey, DamageReport};
 
 use super::header::{REPAIRS, cluster_page, node_link, unavailable_nodes, unresponsive_alert};
-use crate::console::topics::header::partition_link;
+use crate::console::topic_header::partition_link;
 use crate::console::ui::format::{number, size};
 use crate::console::ui::{PageResult, Table, TableQuery, Tone, badge, progress, section, sentence};
 use crate::context::permissions::DESCRIBE_CLUSTER;

@@ -10,8 +10,8 @@ use milena_reports::format::setting::{missing_unit_warning, remove_unit};
 
 use super::header::{GroupTab, group_page, settings_path};
 use crate::console::fields::PathName;
+use crate::console::setting_field::{display_value, editable_value};
 use crate::console::setting_forms::SettingForms;
-use crate::console::topics::setting_field::{display_value, editable_value};
 use crate::console::ui::command;
 use crate::console::ui::{
     ButtonStyle, Field, FormError, FormInput, PageResult, Table, TableQuery, Tone, badge,

@@ -9,7 +9,7 @@ use super::actions::with_actions;
 use super::display::{format_age, format_records, is_switched, lag_cells, link_page, state_badge};
 use crate::console::cluster::header::{node_link, unresponsive_alert};
 use crate::console::fields::PathName;
-use crate::console::topics::header::{partition_link, topic_path};
+use crate::console::topic_header::{partition_link, topic_path};
 use crate::console::ui::format::{NONE, count, number, size};
 use crate::console::ui::{
     PageResult, Stat, Table, TableQuery, Tone, alert, command, section, sentence, stats, user_link,

@@ -9,7 +9,7 @@ use super::create;
 use super::display::{format_age, lag_cells, link_path, state_badge};
 use super::reverse;
 use crate::console::cluster::header::{MIRRORING, cluster_page, unresponsive_alert};
-use crate::console::topics::header::topic_path;
+use crate::console::topic_header::topic_path;
 use crate::console::ui::format::number;
 use crate::console::ui::{
     ButtonStyle, FormInput, PageResult, Table, TableQuery, prose, section, user_link, user_text,

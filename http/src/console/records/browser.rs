@@ -11,7 +11,7 @@ use super::selection::{
 };
 use super::{export, list, produce, search_form, tail};
 use crate::console::fields::PathName;
-use crate::console::topics::header::{TopicTab, topic_page, topic_path};
+use crate::console::topic_header::{TopicTab, topic_page, topic_path};
 use crate::console::ui::format::{count, number};
 use crate::console::ui::{
     ButtonStyle, FormInput, PageResult, Tone, alert, empty_state, link_button,

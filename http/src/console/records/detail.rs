@@ -11,7 +11,7 @@ use super::json_tree;
 use super::list::{format_time, inline_data, record_path, schema_note, transaction_badge};
 use super::selection::{readable_topic, records_path};
 use crate::console::fields::{PathName, read_offset, read_partition};
-use crate::console::topics::header::{TopicTab, topic_page};
+use crate::console::topic_header::{TopicTab, topic_page};
 use crate::console::ui::format::{count, number, size};
 use crate::console::ui::{
     ButtonStyle, FormInput, PageResult, Tone, badge, card, command, escape, link_button, long_text,

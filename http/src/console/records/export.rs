@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use super::search_form;
 use super::selection::{Selection, Start, readable_topic, records_path};
 use crate::console::fields::{PathName, read_count};
-use crate::console::topics::header::{TopicTab, topic_page};
+use crate::console::topic_header::{TopicTab, topic_page};
 use crate::console::ui::{FormInput, PageResult};
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;

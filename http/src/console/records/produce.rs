@@ -16,8 +16,8 @@ use super::schema_fields;
 use super::selection::{query_of, records_path};
 use crate::console::fields::PathName;
 use crate::console::schemas::registry::Availability;
-use crate::console::topics::header::{TopicTab, topic_page};
-use crate::console::topics::lookup::find_topic;
+use crate::console::topic_header::{TopicTab, topic_page};
+use crate::console::topic_lookup::find_topic;
 use crate::console::ui::format::size;
 use crate::console::ui::{
     ButtonStyle, Field, Form, FormError, FormInput, MAX_FORM_BYTES, Page, PageResult, link_button,

@@ -13,8 +13,8 @@ use milena_reports::format::timestamp;
 use milena_schemas::filter::Conditions;
 
 use crate::console::fields::{read_offset, read_partition, read_time};
-use crate::console::topics::header::topic_path;
-use crate::console::topics::lookup::find_topic;
+use crate::console::topic_header::topic_path;
+use crate::console::topic_lookup::find_topic;
 use crate::console::ui::{FormError, FormInput};
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;

@@ -7,7 +7,7 @@ use super::cursor::{self, Cursor};
 use super::list;
 use super::selection::{Selection, readable_topic, records_path};
 use crate::console::fields::PathName;
-use crate::console::topics::header::{TopicTab, topic_page};
+use crate::console::topic_header::{TopicTab, topic_page};
 use crate::console::ui::format::count;
 use crate::console::ui::{FormInput, PageResult};
 use crate::context::error::Failure;

@@ -9,8 +9,8 @@ use super::header::{SubjectTab, availability_notice, subject_page, subject_path}
 use super::registry::{self, Availability, Subject};
 use super::usage::TopicPart;
 use crate::console::fields::PathName;
-use crate::console::topics::header::{TopicTab, topic_page, topic_path};
-use crate::console::topics::lookup::find_topic;
+use crate::console::topic_header::{TopicTab, topic_page, topic_path};
+use crate::console::topic_lookup::find_topic;
 use crate::console::ui::{
     ButtonStyle, PageResult, Table, TableQuery, command, link_button, prose, user_link,
 };

@@ -4,11 +4,11 @@ use milena_broker::access::{AclOperation, AclResource};
 use milena_cluster::metadata::image::TopicImage;
 use milena_protocol::api::ApiKey;
 
-use super::header::{TopicTab, topic_page, topic_path};
-use super::lookup::{find_topic, reject_internal};
 use super::replication::TopicReplication;
 use super::trim;
 use crate::console::fields::{PathName, read_count};
+use crate::console::topic_header::{TopicTab, topic_page, topic_path};
+use crate::console::topic_lookup::{find_topic, reject_internal};
 use crate::console::ui::format::count;
 use crate::console::ui::{
     ButtonStyle, Field, Form, FormError, FormInput, Page, PageResult, Section, Tone, badge,

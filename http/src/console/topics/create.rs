@@ -5,9 +5,9 @@ use milena_client::admin::NewTopic;
 use milena_cluster::configs::{self, broker_keys};
 use milena_protocol::error_code::ErrorCode;
 
-use super::header::topic_path;
-use super::setting_field::{display_value, read_setting, setting_field};
 use crate::console::fields::read_count;
+use crate::console::setting_field::{display_value, read_setting, setting_field};
+use crate::console::topic_header::topic_path;
 use crate::console::ui::{Field, Form, FormError, FormInput, Page, PageResult, Section, redirect};
 use crate::context::request_context::HttpRequestContext;
 

@@ -10,12 +10,12 @@ use milena_client::admin::{Admin, ListedGroup};
 use tokio::time::{Instant, timeout_at};
 
 use super::actions::page_with_actions;
-use super::header::TopicTab;
-use super::lookup::find_topic;
 use crate::console::fields::PathName;
 use crate::console::groups::header::{group_path, state_badge};
 use crate::console::groups::offsets::GroupOffsets;
 use crate::console::groups::progress::TimeLag;
+use crate::console::topic_header::TopicTab;
+use crate::console::topic_lookup::find_topic;
 use crate::console::ui::format::{count, number};
 use crate::console::ui::{PageResult, Table, TableQuery, Tone, alert, user_link};
 use crate::context::error::Failure;

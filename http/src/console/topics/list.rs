@@ -8,9 +8,9 @@ use milena_cluster::metadata::image::TopicImage;
 use milena_cluster::mirror::ledger;
 
 use super::create;
-use super::header::topic_path;
 use super::replication::{TopicReplication, replication_factor};
 use crate::console::cluster::header::unresponsive_alert;
+use crate::console::topic_header::topic_path;
 use crate::console::ui::format::{NONE, byte_rate, count, decimal, number, size};
 use crate::console::ui::{
     ButtonStyle, FormInput, Page, PageResult, Section, Table, TableQuery, Tone, badge, link_button,

@@ -6,16 +6,16 @@ use milena_client::admin::ConfigDetails;
 use milena_reports::history::Metric;
 
 use super::actions::page_with_actions;
-use super::header::{TopicTab, topic_path};
-use super::lookup::find_topic;
 use super::mirror::mirror_note;
 use super::replication::replication_factor;
-use super::setting_field::display_value;
 use super::tier::tier_status;
 use crate::console::fields::PathName;
 use crate::console::series::{
     SERIES_TIMEOUT, chart, latest, missing_note, throughput_chart, throughput_stat,
 };
+use crate::console::setting_field::display_value;
+use crate::console::topic_header::{TopicTab, topic_path};
+use crate::console::topic_lookup::find_topic;
 use crate::console::ui::format::{NONE, number, size};
 use crate::console::ui::{
     PageResult, Stat, Unit, card, command, grid, properties, stats, user_text,

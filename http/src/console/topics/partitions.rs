@@ -9,12 +9,12 @@ use milena_reports::format::node_ids::join_ids;
 use milena_reports::lag::OffsetRange;
 
 use super::actions::page_with_actions;
-use super::header::{TopicTab, topic_path};
-use super::lookup::find_topic;
 use super::replication::Replication;
 use crate::console::cluster::header::node_link;
 use crate::console::cluster::reassignment_forms::start_form;
 use crate::console::fields::PathName;
+use crate::console::topic_header::{TopicTab, topic_path};
+use crate::console::topic_lookup::find_topic;
 use crate::console::ui::format::{NONE, count, number, size};
 use crate::console::ui::{ButtonStyle, FormInput, PageResult, Table, TableQuery, command, section};
 use crate::context::request_context::HttpRequestContext;

@@ -9,12 +9,12 @@ use milena_cluster::configs;
 use milena_protocol::api::ApiKey;
 
 use super::actions::page_with_actions;
-use super::header::{TopicTab, topic_page, topic_path};
-use super::lookup::find_topic;
-use super::setting_field::{display_value, editable_value, read_setting, setting_field};
 use crate::console::fields::PathName;
 use crate::console::schemas::warnings;
+use crate::console::setting_field::{display_value, editable_value, read_setting, setting_field};
 use crate::console::setting_forms::SettingForms;
+use crate::console::topic_header::{TopicTab, topic_page, topic_path};
+use crate::console::topic_lookup::find_topic;
 use crate::console::ui::command;
 use crate::console::ui::{
     ButtonStyle, Field, FormError, FormInput, PageResult, Table, TableQuery, Tone, badge,

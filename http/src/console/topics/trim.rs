@@ -6,9 +6,9 @@ use milena_broker::access::{AclOperation, AclResource};
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::{Offset, PartitionIndex};
 
-use super::header::{TopicTab, topic_page, topic_path};
-use super::lookup::{find_topic, reject_internal};
 use crate::console::fields::{PathName, read_offset, read_partition, read_time};
+use crate::console::topic_header::{TopicTab, topic_page, topic_path};
+use crate::console::topic_lookup::{find_topic, reject_internal};
 use crate::console::ui::format::count;
 use crate::console::ui::{
     Field, Form, FormError, FormInput, PageResult, Tone, alert, command, redirect,

@@ -34,8 +34,8 @@ use milena_replication::replicas::fetcher::FetchRules;
 use milena_replication::replicas::fetcher::network::{
     LeaderChannel, LeaderConnector, LeaderUnreachable,
 };
-use milena_replication::replicas::leader::isr_changes;
-use milena_replication::replicas::leader::isr_changes::ControllerChannel;
+use milena_replication::replicas::isr_changes;
+use milena_replication::replicas::isr_changes::ControllerChannel;
 use milena_replication::replicas::partition::{AppendReceipt, Partition};
 use milena_replication::replicas::{ReplicaManager, fetcher};
 use milena_runtime::config::Config;

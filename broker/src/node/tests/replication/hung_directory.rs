@@ -15,7 +15,7 @@ use milena_protocol::metadata_record::{
     ConfigRecord, MetadataRecord, PartitionRecord, TopicRecord,
 };
 use milena_replication::replicas::ReplicaManager;
-use milena_replication::replicas::leader::isr_changes::{self, ControllerChannel};
+use milena_replication::replicas::isr_changes::{self, ControllerChannel};
 use milena_replication::replicas::partition::{AppendReceipt, Partition};
 use milena_runtime::jobs::JobBoard;
 use milena_runtime::metadata::MetadataCache;

@@ -16,7 +16,8 @@ use super::group::{
     join_error_response, millis, respond, sync_error_response,
 };
 use super::member::{ClassicGroupMember, metadata_bytes};
-use crate::group::request::{GroupRequestContext, Reply};
+use crate::group::request::Reply;
+use crate::group::request_context::GroupRequestContext;
 use crate::group::settings::GroupSettings;
 
 /// The first version in which a new member gets its id first, and then joins with it (KIP-394).

@@ -29,7 +29,7 @@ use super::rules::ConsumerGroupRules;
 use super::settings::{ConsumerGroupSettings, GroupMigrationPolicy};
 use crate::group::decision::{GroupDecision, GroupError, MAX_KEY_TEXT};
 use crate::group::membership::{MemberState, unknown_member, updated_timeout};
-use crate::group::request::GroupRequestContext;
+use crate::group::request_context::GroupRequestContext;
 
 const CONSUMER: &str = "consumer";
 /// The first version of JoinGroup that assigns a member id before the member joins (KIP-394).

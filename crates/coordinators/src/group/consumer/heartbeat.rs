@@ -29,7 +29,7 @@ use crate::group::membership::{
     MetadataSize, check_epoch_fields, check_id_lengths, check_not_blank, invalid_request,
     unknown_member, unreleased_instance, updated_text, updated_timeout,
 };
-use crate::group::request::GroupRequestContext;
+use crate::group::request_context::GroupRequestContext;
 
 /// The first version in which members generate their own id.
 const MEMBERS_NAME_THEMSELVES: i16 = 1;

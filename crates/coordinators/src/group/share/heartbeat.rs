@@ -19,7 +19,7 @@ use crate::group::membership::{
     GroupProtocol, LEAVE_GROUP_MEMBER_EPOCH, MetadataSize, check_not_blank, invalid_request,
     unknown_member, updated_text,
 };
-use crate::group::request::GroupRequestContext;
+use crate::group::request_context::GroupRequestContext;
 
 /// The longest member id: a UUID with hyphens.
 const MAX_MEMBER_ID: usize = 36;

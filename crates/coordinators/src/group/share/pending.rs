@@ -14,7 +14,7 @@ use milena_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
 
 use super::settings::ShareGroupSettings;
 use super::states::StatesByTopic;
-use crate::group::request::GroupRequestContext;
+use crate::group::request_context::GroupRequestContext;
 
 /// The maximum time that a member waits for its partitions before it gets a response without them.
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(5);

@@ -19,7 +19,8 @@ use super::states::{PartitionStates, StatesByTopic};
 use super::step::ShareGroupStep;
 use crate::group::decision::GroupError;
 use crate::group::membership::{LEAVE_GROUP_MEMBER_EPOCH, UNUSED_EPOCH};
-use crate::group::request::{GroupRequestContext, Reply};
+use crate::group::request::Reply;
+use crate::group::request_context::GroupRequestContext;
 use crate::group::states_change::{ShareStatesChange, ShareStatesEffect, ShareStatesReport};
 
 impl ShareGroup {

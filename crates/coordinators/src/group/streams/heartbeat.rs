@@ -26,7 +26,7 @@ use crate::group::membership::{
     GroupProtocol, LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH, to_millis,
     unknown_member, unreleased_instance, updated_text, updated_timeout,
 };
-use crate::group::request::GroupRequestContext;
+use crate::group::request_context::GroupRequestContext;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StreamsHeartbeatResult {

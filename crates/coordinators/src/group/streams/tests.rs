@@ -18,7 +18,7 @@ use milena_protocol::ids::Timestamp;
 use super::fixture::{create, names, topics};
 use super::task::by_subtopology;
 use super::*;
-use crate::group::request::GroupRequestContext;
+use crate::group::request_context::GroupRequestContext;
 
 /// A thread of the application, with the tasks that it runs.
 #[derive(Clone, Debug)]

@@ -352,7 +352,7 @@ mod tests {
     use milena_storage::{DirectoryOptions, LogConfig, LogDirectory, RealDisk};
 
     use super::*;
-    use crate::replicas::follower::follower_step::{FetchFollowUp, FetchResponseTiming};
+    use crate::replicas::follower_step::{FetchFollowUp, FetchResponseTiming};
     use crate::replicas::partition::follow::AfterResponse;
 
     const LEADER: NodeId = NodeId(2);

@@ -12,16 +12,14 @@ use milena_runtime::system::clock::WallClock;
 use milena_runtime::system::disk_gate::DiskGate;
 use milena_runtime::system::simulated_waits::{self, DiskWork};
 use milena_runtime::system::tasks;
-use milena_runtime::telemetry::stages;
+use milena_runtime::telemetry::otlp::stages;
 use tokio::time::Instant;
 
 use super::super::partition::Partition;
 use super::super::partition::follow::AfterResponse;
 use super::super::role::ReplicaFetch;
 use super::plan::FetchPlan;
-use crate::replicas::follower::follower_step::{
-    FetchFollowUp, FetchResponseTiming, is_costly, records_of,
-};
+use crate::replicas::follower_step::{FetchFollowUp, FetchResponseTiming, is_costly, records_of};
 
 /// Appending this many bytes of one partition takes a millisecond or more, which is worth handing
 /// the thread's other tasks to another one.

@@ -17,7 +17,7 @@ use milena_runtime::request::tracer::Tracer;
 use milena_runtime::system::clock::SteadyClock;
 use milena_runtime::system::{blocking, tasks};
 use milena_runtime::telemetry::otlp::span::{OpenSpan, SpanKind};
-use milena_runtime::telemetry::stages;
+use milena_runtime::telemetry::otlp::stages;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 

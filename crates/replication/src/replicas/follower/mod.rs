@@ -1,5 +1,4 @@
-//! What a follower does with the responses of its leader, or without them.
+//! The state that only followers need.
 
-pub mod follower_step;
 pub(crate) mod initial_copy;
 pub mod unreachable_leaders;

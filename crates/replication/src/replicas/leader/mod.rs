@@ -2,7 +2,6 @@
 
 pub(crate) mod append_result;
 pub(crate) mod fence;
-pub mod isr_changes;
 pub mod leadership;
 pub(crate) mod pending_acks;
 pub(crate) mod promotion;

@@ -17,7 +17,7 @@ use super::super::planted::DurabilityBug;
 use super::super::replica_state::ReplicaState;
 use super::super::role::{NextFetch, ReplicaFetch, ReplicaRole};
 use super::Partition;
-use crate::replicas::follower::follower_step::{
+use crate::replicas::follower_step::{
     FetchFollowUp, FetchResponseTiming, FollowerStep, fetch_result, records_of,
 };
 

@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `LogLocation` | the log's directory and its gate |
 //! | `PublishedSettings` | the settings that requests read |
+//! | `PartitionThrottle` | the replication throttle |
 //! | `InheritedRange` | the offsets whose transactions may have lost their markers |
 //! | `CompletenessFlags` | whether the log may lack records |
 //!
@@ -52,6 +53,7 @@ pub use self::lost_records::LostRecords;
 pub(crate) use self::lost_records::NextLeader;
 pub use self::producer_states::ProducerStates;
 use self::settings::PublishedSettings;
+use self::throttle::PartitionThrottle;
 pub use self::tier_cuts::TierCuts;
 use super::context::ReplicaContext;
 use super::event_digest::PartitionEvent;
@@ -63,7 +65,6 @@ use crate::replicas::leader::leadership::Leadership;
 pub use crate::replicas::leader::pending_acks::{AckRequirement, NotAcknowledged};
 use crate::replicas::leader::stable_offset::UndecidedFrom;
 pub use crate::replicas::leader::transaction_gate::TxnMarker;
-use crate::replicas::throttle::partition_throttle::PartitionThrottle;
 use milena_runtime::system::thread_work::Work;
 use milena_runtime::system::watched_lock::WatchedLock;
 use milena_runtime::telemetry::metrics::{Metrics, TopicCounters};
@@ -88,6 +89,7 @@ mod relocation;
 mod remote_tier;
 mod role_changes;
 mod settings;
+pub mod throttle;
 mod tier_cuts;
 
 /// A partition whose log this broker keeps.

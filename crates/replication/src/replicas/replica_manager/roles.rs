@@ -26,7 +26,7 @@ use super::ReplicaManager;
 use crate::replicas::disks::data_directories::OpenedLog;
 use crate::replicas::disks::opening_queue::UnopenedLogs;
 use crate::replicas::follower::initial_copy;
-use crate::replicas::throttle::partition_throttle::ThrottledRoles;
+use crate::replicas::partition::throttle::ThrottledRoles;
 
 /// The fewest threads that open the logs of a directory. With more cores, it gets its share.
 const MIN_OPENERS: usize = 2;

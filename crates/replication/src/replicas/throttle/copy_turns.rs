@@ -11,30 +11,30 @@ use tokio::time::Instant;
 
 /// One fetch of a copy.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct CopyStep {
+pub(crate) struct CopyStep {
     /// The bytes that count against the quota.
-    pub(super) bytes: usize,
+    pub(crate) bytes: usize,
     /// The whole time, which includes the source's disk.
-    pub(super) time: Duration,
+    pub(crate) time: Duration,
     /// The part of it in which this broker's disk wrote the records.
-    pub(super) write_time: Duration,
+    pub(crate) write_time: Duration,
 }
 
 /// The turns of all copies to a broker.
 #[derive(Debug)]
-pub(super) struct CopyTurns {
-    pub(super) bytes_per_second: i64,
+pub(crate) struct CopyTurns {
+    pub(crate) bytes_per_second: i64,
     last_turn_at: Option<Instant>,
 }
 
 impl CopyTurns {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { bytes_per_second: i64::MAX, last_turn_at: None }
     }
 
     /// Returns how long a replica waits after a step that ends `now`. Turns are short, so that a
     /// raised rate applies soon. The quota enforces a low one.
-    pub(super) fn take(&mut self, step: CopyStep, now: Instant) -> Duration {
+    pub(crate) fn take(&mut self, step: CopyStep, now: Instant) -> Duration {
         let seconds = step.bytes as f64 / self.bytes_per_second.max(1) as f64;
         let length = Duration::from_secs_f64(seconds).max(2 * step.write_time);
         let began_at = now.checked_sub(step.time).unwrap_or(now);

@@ -1,6 +1,5 @@
 //! Replication throttles (KIP-73), and the pause of copies that lack disk space.
 
 pub mod copy_pause;
-mod copy_turns;
-pub mod partition_throttle;
+pub(crate) mod copy_turns;
 pub mod replication_quotas;

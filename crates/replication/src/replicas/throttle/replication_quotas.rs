@@ -50,7 +50,7 @@ pub struct ReplicationQuotas {
     pub follower: ReplicationQuota,
     /// The quota for the replicas that this broker copies for the balancer.
     pub balancer: ReplicationQuota,
-    pub(super) copy_turns: Mutex<CopyTurns>,
+    pub(crate) copy_turns: Mutex<CopyTurns>,
 }
 
 /// `leader.replication.throttled.rate` and `follower.replication.throttled.rate`, in bytes per

@@ -9,7 +9,7 @@ use milena_cluster::time::MonotonicTime;
 use parking_lot::Mutex;
 
 use crate::system::log_suppressor::LogSuppressor;
-use crate::telemetry::state::ThrottledClient;
+use crate::telemetry::scrape::state::ThrottledClient;
 
 /// Users and client ids are kept up to this length, for metrics and the log.
 const NAME_CHARS: usize = 100;

@@ -24,7 +24,7 @@ use parking_lot::RwLock;
 use super::address_quotas::{AddressQuotas, RejectedConnection};
 use crate::request::RequestContext;
 use crate::system::clock::SteadyClock;
-use crate::telemetry::state::{ThrottleTotals, ThrottledClient};
+use crate::telemetry::scrape::state::{ThrottleTotals, ThrottledClient};
 
 mod client_meter;
 

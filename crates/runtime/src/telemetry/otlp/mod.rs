@@ -13,4 +13,5 @@ pub mod response;
 pub mod sampler;
 pub mod settings;
 pub mod span;
+pub mod stages;
 pub mod trace_parent;

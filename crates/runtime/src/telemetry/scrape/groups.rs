@@ -7,8 +7,8 @@ use milena_base::collections::OrdMap;
 use prometheus_client::metrics::MetricType;
 
 use super::page::Labels;
+use super::state::{DeadLetterCounts, GroupPartitionState, GroupState};
 use super::{MetricsCollector, MetricsPage};
-use crate::telemetry::state::{DeadLetterCounts, GroupPartitionState, GroupState};
 
 impl MetricsCollector {
     pub(super) fn groups(&self, page: &mut MetricsPage<'_>) -> fmt::Result {

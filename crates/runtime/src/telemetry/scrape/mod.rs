@@ -16,6 +16,7 @@ mod otlp;
 pub mod page;
 pub mod partitions;
 mod redpanda;
+pub mod state;
 
 use std::fmt;
 use std::time::UNIX_EPOCH;
@@ -30,10 +31,10 @@ use prometheus_client::registry::Registry;
 
 use super::metrics::{ApiCounts, Metrics, MonotonicCounter, TopicCounts};
 use super::process::ProcessMetrics;
-use super::state::NodeState;
 use crate::system::log_output;
 use otlp::OtlpMetrics;
 use page::{MetricsPage, NO_LABELS};
+use state::NodeState;
 
 pub use format::ExpositionFormat;
 pub use page::LabelFilter;

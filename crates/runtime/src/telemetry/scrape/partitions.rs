@@ -6,8 +6,8 @@ use milena_reports::health::PartitionHealth;
 use prometheus_client::metrics::MetricType;
 
 use super::page::Family;
+use super::state::PartitionState;
 use super::{MetricsCollector, MetricsPage};
-use crate::telemetry::state::PartitionState;
 
 /// Partitions on the page. Further ones are only counted.
 pub const MAX_PARTITIONS: usize = 10_000;

@@ -9,10 +9,10 @@ use milena_protocol::release;
 use prometheus_client::metrics::MetricType;
 
 use super::partitions::MAX_PARTITIONS;
+use super::state::{LogDirectoryState, NodeState, PartitionState};
 use super::{ExpositionFormat, LabelFilter, MetricsCollector, MetricsPage, text_of};
 use crate::telemetry::metrics::{Metrics, MonotonicCounter};
 use crate::telemetry::process::unix_seconds;
-use crate::telemetry::state::{LogDirectoryState, NodeState, PartitionState};
 
 /// The namespace of all topics of clients.
 const NAMESPACE: (&str, &str) = ("redpanda_namespace", "kafka");

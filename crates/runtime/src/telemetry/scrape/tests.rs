@@ -7,13 +7,13 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use milena_reports::health::PartitionHealth;
 
 use super::partitions::MAX_PARTITIONS;
-use super::*;
-use crate::telemetry::metrics::DURATION_BOUNDS_US;
-use crate::telemetry::state::{
+use super::state::{
     CertificateState, GroupPartitionState, GroupState, GroupsState, LatencyStats,
     LogDirectoryState, PartitionState, QuorumPerformance, QuorumReplicaState, QuorumState,
     ThrottleTotals, ThrottledClient,
 };
+use super::*;
+use crate::telemetry::metrics::DURATION_BOUNDS_US;
 
 fn node() -> NodeState {
     NodeState {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use milena_base::collections::OrdMap;
 use milena_protocol::partition::TopicIdPartition;
-use milena_runtime::telemetry::state::DirectoryMovesState;
+use milena_runtime::telemetry::scrape::state::DirectoryMovesState;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 

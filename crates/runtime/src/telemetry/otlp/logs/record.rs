@@ -6,8 +6,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::{Value, json};
 
 use crate::telemetry::levels::LogLevel;
+use crate::telemetry::otlp::stages;
 use crate::telemetry::otlp::trace_parent::SpanId;
-use crate::telemetry::stages;
 
 /// A longer message or value is truncated.
 pub(super) const MAX_TEXT_BYTES: usize = 16 << 10;

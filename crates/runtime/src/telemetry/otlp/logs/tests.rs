@@ -13,8 +13,8 @@ use super::record::{LogRecord, MAX_TEXT_BYTES, export_request};
 use crate::telemetry::levels::LogLevel;
 use crate::telemetry::otlp::settings::{OtlpSettings, parse_endpoint};
 use crate::telemetry::otlp::span::{OpenSpan, SpanKind};
+use crate::telemetry::otlp::stages;
 use crate::telemetry::otlp::trace_parent::SpanId;
-use crate::telemetry::stages;
 
 const LOGGER: &str = "milena_broker::node";
 

@@ -4,8 +4,8 @@
 use std::future::Future;
 use std::time::Instant;
 
-use super::otlp::span::OpenSpan;
-use super::otlp::trace_parent::SpanId;
+use super::span::OpenSpan;
+use super::trace_parent::SpanId;
 
 tokio::task_local! {
     static SPAN: OpenSpan;

@@ -25,9 +25,9 @@ use milena_runtime::system::blocking;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::replicas::ReplicaManager;
-use crate::replicas::context::{PartitionProposal, ReplicaContext};
-use crate::replicas::partition::Partition;
+use super::ReplicaManager;
+use super::context::{PartitionProposal, ReplicaContext};
+use super::partition::Partition;
 
 /// The shortest time between two checks of the leaders' deadlines.
 const MIN_TICK: Duration = Duration::from_millis(50);

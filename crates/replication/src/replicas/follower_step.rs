@@ -17,9 +17,9 @@ use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_runtime::telemetry::names::PartitionName;
 use milena_storage::{AppendError, Log, StorageError};
 
-use crate::replicas::event_digest::PartitionEvent;
-use crate::replicas::leader::stable_offset::StableOffsetTracker;
-use crate::replicas::role::{FollowerState, ReplicaFetch, position};
+use super::event_digest::PartitionEvent;
+use super::leader::stable_offset::StableOffsetTracker;
+use super::role::{FollowerState, ReplicaFetch, position};
 
 thread_local! {
     /// The list for the outputs of a step, which all partitions reuse.

@@ -15,9 +15,9 @@ use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::Offset;
 use tokio::time::Instant;
 
-use super::copy_pause::CopyPause;
-use super::copy_turns::CopyStep;
 use crate::replicas::context::ReplicaContext;
+use crate::replicas::throttle::copy_pause::CopyPause;
+use crate::replicas::throttle::copy_turns::CopyStep;
 
 /// The roles in which a broker's replica of a partition is throttled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,11 +1,11 @@
-//! Form fields for topic settings, with units and presets.
+//! Form fields for the settings of topics and groups, with units and presets.
 
 use milena_base::spelling::did_you_mean;
 use milena_cluster::configs::{self, ConfigType, ValueConstraint};
 use milena_reports::format::setting::{missing_unit_warning, remove_unit, with_unit};
 
-use crate::console::ui::format::{self, number};
-use crate::console::ui::{Field, FormError, FormInput};
+use super::ui::format::{self, number};
+use super::ui::{Field, FormError, FormInput};
 
 const DURATIONS: &[(&str, &str)] =
     &[("1h", "1 hour"), ("1d", "1 day"), ("7d", "7 days"), ("30d", "30 days")];

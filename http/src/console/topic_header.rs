@@ -2,7 +2,7 @@
 
 use maud::Markup;
 
-use crate::console::ui::{Page, Section, path_of, user_link};
+use super::ui::{Page, Section, path_of, user_link};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TopicTab {

@@ -9,7 +9,7 @@ use milena_cluster::quota::QuotaKind;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use milena_reports::health::{PartitionHealth, ReplicaLosses};
 
-use super::scrape::page::FeatureMetrics;
+use super::page::FeatureMetrics;
 
 /// How many dead letters of a group this broker has written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
