@@ -1,6 +1,5 @@
 //! The controller thread. It runs the controller's decisions, orders them through the quorum,
-//! writes them to the metadata log, and publishes what is committed. It contains no rules of its
-//! own.
+//! writes them to the metadata log, and publishes what is committed.
 //!
 //! Requests that arrive during a sync share the next one. Clients get their response once the
 //! decision is committed and this broker has applied it. While another node leads the quorum, the
