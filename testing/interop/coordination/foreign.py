@@ -37,7 +37,7 @@ CURATOR_CLASSES = (
     "nodes.TestGroupMember nodes.TestPersistentNode nodes.TestPersistentTtlNode "
     "queue.TestSimpleDistributedQueue shared.TestSharedCount watch.TestPersistentWatcher"
 )
-# These fail against ZooKeeper too, now and then.
+# These have races of their own, and fail now and then.
 CURATOR_RACY = (
     # They read a counter before their listener has updated it.
     "testNoServerAtStart()",
@@ -46,6 +46,8 @@ CURATOR_RACY = (
     "TestTreeCache.testKilledSession()",
     # It mistakes a parent's event for the child's, and can change the child before it is cached.
     "TestCuratorCache.testUpdateWhenNotCachingData()",
+    # A late event for the first connection makes a listener report the initial count as a change.
+    "TestSharedCount.testMultiClients()",
 )
 GO_MODULE = "github.com/go-zookeeper/zk@v1.0.4"
 GO_LEFT_OUT = "Reconfig|NoQuorum|ClientClusterFailover|DNSHostProvider"

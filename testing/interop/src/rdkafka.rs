@@ -109,7 +109,14 @@ const ADMIN_PARTS: [&str; 18] = [
 ];
 const REBALANCE_TEST: &str = "0113-cooperative_rebalance.cpp";
 /// The tests that meet races in librdkafka, each with some of its lines and their replacement.
-const CORRECTIONS: [(&str, &str, &str); 4] = [
+const CORRECTIONS: [(&str, &str, &str); 5] = [
+    // Its consumer creates the topics whose metadata it refreshes, so it must be gone first.
+    (
+        "0033-regex_subscribe.c",
+        "for (i = 0; i < topic_cnt; i++)
+                test_delete_topic(rk, topics[i]);\n\n        rd_kafka_destroy(rk);",
+        "rd_kafka_destroy(rk); for (i = 0; i < topic_cnt; i++) test_delete_topic(NULL, topics[i]);",
+    ),
     // The client's own thread rejects this call, but not within a millisecond on a busy machine.
     (
         "0103-transactions.c",
