@@ -54,8 +54,10 @@ struct Mix {
     member_lifetime: Duration,
     has_java: bool,
     has_go: bool,
-    /// Whether every record of an idempotent producer must be acknowledged with its offset.
+    /// Whether every record of an idempotent producer must be acknowledged.
     must_confirm_all: bool,
+    /// Whether that needs an offset. librdkafka has none if a later batch confirms the record.
+    needs_offsets: bool,
 }
 
 pub fn create(spec: &mut Spec) -> RunResult<Box<dyn Workload>> {
@@ -83,6 +85,7 @@ pub fn create(spec: &mut Spec) -> RunResult<Box<dyn Workload>> {
         has_java: spec.take("java", false)?,
         has_go: spec.take("go", false)?,
         must_confirm_all: spec.take("confirm-all", false)?,
+        needs_offsets: spec.take("with-offsets", false)?,
     };
     let late_reader = Arc::new(Readers::new("the late reader"));
     Ok(Box::new(Records { mix, late_reader, ..Records::default() }))
@@ -229,10 +232,11 @@ impl Records {
             .collect();
         let (facts, readers) = (HistoryIndex::of(history), self.groups.iter());
         violations.extend(readers.chain([&self.late_reader]).filter_map(|it| it.missed(&facts)));
-        let unconfirmed =
-            history.iter().filter(|it| is_unconfirmed(it.outcome, &it.action)).count();
+        let is_missing =
+            |it: &&ClientOperation| is_unconfirmed(it.outcome, &it.action, self.mix.needs_offsets);
+        let unconfirmed = history.iter().filter(is_missing).count();
         if self.mix.must_confirm_all && unconfirmed > 0 {
-            violations.push(format!("{unconfirmed} records were not acknowledged with an offset"));
+            violations.push(format!("{unconfirmed} records lack an acknowledgement or its offset"));
         }
         let summary = format!(
             "{acknowledged} records acknowledged, {unknown} unknown, {failed} failed or aborted; \
@@ -242,9 +246,9 @@ impl Records {
     }
 }
 
-fn is_unconfirmed(outcome: OperationOutcome, action: &ClientAction) -> bool {
+fn is_unconfirmed(outcome: OperationOutcome, action: &ClientAction, needs_offset: bool) -> bool {
     let ClientAction::Send(send) = action else { return false };
-    outcome != OperationOutcome::Ok || send.offset.is_none()
+    outcome != OperationOutcome::Ok || needs_offset && send.offset.is_none()
 }
 
 #[cfg(test)]
@@ -253,11 +257,12 @@ mod tests {
     use crate::history::operation::{Offset, PartitionKey, RecordValue, SentRecord};
 
     #[test]
-    fn only_an_acknowledgement_with_an_offset_confirms_a_record() {
+    fn an_acknowledgement_needs_an_offset_only_on_request() {
         let (key, value) = (PartitionKey(0), RecordValue(1));
         let send = |offset| ClientAction::Send(SentRecord { key, value, offset });
-        assert!(!is_unconfirmed(OperationOutcome::Ok, &send(Some(Offset(0)))));
-        assert!(is_unconfirmed(OperationOutcome::Ok, &send(None)));
-        assert!(is_unconfirmed(OperationOutcome::Info, &send(None)));
+        assert!(!is_unconfirmed(OperationOutcome::Ok, &send(Some(Offset(0))), true));
+        assert!(is_unconfirmed(OperationOutcome::Ok, &send(None), true));
+        assert!(!is_unconfirmed(OperationOutcome::Ok, &send(None), false));
+        assert!(is_unconfirmed(OperationOutcome::Info, &send(None), false));
     }
 }
