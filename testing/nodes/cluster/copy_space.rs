@@ -1,7 +1,7 @@
 //! Copies of replicas that do not fit on their target disks.
 
-use milena_harness::binary::milena;
 use milena_harness::command::CommandLine;
+use milena_harness::milena;
 use milena_harness::process::broker::{in_parallel, large, produce, until};
 use milena_harness::process::cluster::Cluster;
 use milena_harness::process::small_disk::SmallDisk;

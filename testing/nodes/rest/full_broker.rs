@@ -1,7 +1,7 @@
 //! Reassignments while the disk of one broker is full.
 
-use milena_harness::binary::milena;
 use milena_harness::command::CommandLine;
+use milena_harness::milena;
 use milena_harness::process::broker::{batch, in_parallel, until};
 use milena_harness::process::cluster::Cluster;
 use milena_harness::process::small_disk::SmallDisk;
