@@ -22,15 +22,18 @@ pub fn find_library() -> io::Result<PathBuf> {
 pub fn with_own_clock(library: &Path, node: &ClusterNode, program: &Command) -> Command {
     let mut command = Command::new("env");
     command
+        // This variable would take priority over the file.
+        .args(["-u", "FAKETIME"])
         .arg(format!("LD_PRELOAD={}", library.display()))
         .arg(format!("FAKETIME_TIMESTAMP_FILE={}", offset_file(node).display()))
-        .args(["FAKETIME_CACHE_DURATION=1", "FAKETIME_DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1"])
+        // The file is read again in each new second. With 1, a short fault can go unnoticed.
+        .args(["FAKETIME_CACHE_DURATION=0", "FAKETIME_DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1"])
         .arg(program.get_program())
         .args(program.get_args());
     command
 }
 
-/// Sets how many seconds a node's clock is ahead. The node sees it within two seconds.
+/// Sets how many seconds a node's clock is ahead. The node sees it within a second.
 pub fn set_offset(node: &ClusterNode, seconds: i64) -> io::Result<()> {
     let file = offset_file(node);
     let temporary = file.with_extension("tmp");
