@@ -76,6 +76,13 @@ mod tests {
     }
 
     #[test]
+    fn a_switch_off_of_an_earlier_release_has_ended() {
+        let image = image_with(BUCKET, "off.ID", "true");
+        assert!(unreadable_entries(&image).is_empty());
+        assert!(PendingSwitchOff::of(&image, TOPIC).is_none());
+    }
+
+    #[test]
     fn unreadable_entries_are_not_absent() {
         assert!(link(&damaged(MIRROR.sibling("links"), "a"), "a").is_some_and(|it| it.is_paused));
         assert!(ProducerIdRanges::of(&damaged(MIRROR, "producer.ids")).is_some());

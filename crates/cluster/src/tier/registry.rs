@@ -26,6 +26,8 @@ const FAILURE: &str = "failure";
 const REVISION: &str = "revision";
 const REPLICAS: &str = "replicas.";
 const DONE: &str = "done";
+/// The values of a switch-off that has ended. Earlier releases wrote `true`.
+const ENDED: [&str; 2] = [DONE, "true"];
 /// The limit of a string in a metadata record.
 const MAX_VALUE_BYTES: usize = i16::MAX as usize;
 
@@ -165,7 +167,7 @@ impl PendingSwitchOff {
     pub fn of(image: &MetadataImage, topic_id: Uuid) -> Option<Self> {
         let value = BUCKET.text(image, &Self::key(topic_id))?;
         // An unreadable one is pending until the bucket proves otherwise.
-        (value != DONE)
+        (!ENDED.contains(&value))
             .then(|| Self { topic_id, offset: value.parse().map_or(Offset::NONE, Offset) })
     }
 
@@ -194,7 +196,7 @@ pub(crate) fn list_unreadable(image: &MetadataImage, found: &mut Vec<UnreadableE
             REVISION if value.parse::<i64>().is_err() => "the revision of the tiering settings",
             DELETED if DeletedTopic::parse(value).is_none() => "a deleted topic in the bucket",
             REPLICAS if value.parse::<usize>().is_err() => "a replication factor to restore",
-            SWITCHED_OFF_KEY if value != DONE && value.parse::<i64>().is_err() => {
+            SWITCHED_OFF_KEY if !ENDED.contains(&value) && value.parse::<i64>().is_err() => {
                 "a switch-off of tiering"
             }
             _ => continue,
