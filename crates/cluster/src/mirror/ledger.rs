@@ -341,6 +341,11 @@ pub fn link(image: &MetadataImage, name: &str) -> Option<Link> {
     LINKS.text(image, name).map(parse_link)
 }
 
+/// Whether [`link`] returns a substitute, which must not be stored.
+pub(crate) fn is_link_unreadable(image: &MetadataImage, name: &str) -> bool {
+    LINKS.text(image, name).is_some_and(|json| from_json::<Link>(json).is_none())
+}
+
 /// An entry that cannot be read stands for a paused link that accepts no source.
 fn parse_link(json: &str) -> Link {
     from_json(json).unwrap_or_else(|| Link {

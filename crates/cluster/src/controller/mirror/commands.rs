@@ -194,7 +194,9 @@ impl LedgerEdit<'_> {
     }
 
     fn delete(&mut self, name: &str, deletes_mirrors: bool) -> Result<(), ControllerError> {
-        self.link(name)?;
+        if !ledger::is_link_unreadable(self.image, name) {
+            self.link(name)?;
+        }
         let entries = self.entries(name, &[])?;
         let is_busy = |entry: &MirroredTopic| {
             let is_cut = entry.cuts.values().any(|cut| cut.is_pending);

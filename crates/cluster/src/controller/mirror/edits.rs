@@ -45,6 +45,12 @@ impl<'a> LedgerEdit<'a> {
     }
 
     pub(super) fn link(&self, name: &str) -> Result<Link, ControllerError> {
+        if ledger::is_link_unreadable(self.image, name) {
+            return invalid(format!(
+                "Link {name} cannot be read. Upgrade the nodes if a later release has written it, \
+                 or else fail it over and delete it."
+            ));
+        }
         ledger::link(self.image, name).ok_or_else(|| {
             let message = format!(
                 "This cluster has no link {name:?}. A link belongs to the cluster that receives \
@@ -84,7 +90,9 @@ impl<'a> LedgerEdit<'a> {
     }
 
     pub(super) fn set_link(&mut self, name: &str, link: &Link) {
-        if ledger::link(self.image, name).as_ref() != Some(link) {
+        if !ledger::is_link_unreadable(self.image, name)
+            && ledger::link(self.image, name).as_ref() != Some(link)
+        {
             self.records.push(ledger::link_record(name, Some(link)));
         }
     }
