@@ -109,7 +109,13 @@ const ADMIN_PARTS: [&str; 18] = [
 ];
 const REBALANCE_TEST: &str = "0113-cooperative_rebalance.cpp";
 /// The tests that meet races in librdkafka, each with some of its lines and their replacement.
-const CORRECTIONS: [(&str, &str, &str); 5] = [
+const CORRECTIONS: [(&str, &str, &str); 6] = [
+    // A closing consumer's group can end before this callback, which then reads a null protocol.
+    (
+        "0018-cgrp_term.c",
+        "assign_cnt--;",
+        "assign_cnt--; if (!rd_kafka_rebalance_protocol(rk)) break;",
+    ),
     // Its consumer creates the topics whose metadata it refreshes, so it must be gone first.
     (
         "0033-regex_subscribe.c",
