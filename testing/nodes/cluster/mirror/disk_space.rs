@@ -18,7 +18,7 @@ fn a_backlog_leaves_space_for_other_topics_and_resumes_by_itself() {
     destination.node(1).start_on(&disk);
     destination.until_created("other", 1, 1, &[]);
     write(&destination, "other", "a=1");
-    source.create("t", 1, 1, &[]);
+    source.create("t", 1, 1, &[("retention.ms", "-1")]);
     for _ in 0..BATCHES {
         source.write("t", large(BATCH_BYTES));
     }
