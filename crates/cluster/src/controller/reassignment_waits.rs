@@ -1,4 +1,4 @@
-//! What keeps a reassignment from completing. The controller and the commands use the same answer.
+//! What keeps a reassignment from completing. The controller and the commands use the same result.
 
 use std::fmt;
 

@@ -40,7 +40,7 @@ pub(crate) enum Doubt {
     EndsEarly,
     /// It ends in bytes that are no batch, or has no segment.
     BrokenEnd,
-    /// Its file ends with a batch, at an offset where nobody has trimmed it.
+    /// Its file ends with a batch, at an offset where it was not trimmed.
     UnrecordedEnd,
     /// The damaged `reached-offset` may have named a later end.
     UnknownEnd,
