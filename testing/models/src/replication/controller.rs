@@ -57,6 +57,17 @@ impl Controller {
         }
     }
 
+    /// Demotes a broker without fencing it: `controller::demotion`. No fault is required, so this
+    /// covers every wrong verdict about its disk or its network.
+    pub(super) fn demote(&mut self, rules: ReplicationRules, id: u8) -> Option<()> {
+        let others = (self.isr & self.active & !(1 << id)).count_ones();
+        let is_spare = others >= u32::from(rules.scope.min_insync);
+        (contains_replica(self.isr, id) && is_spare).then_some(())?;
+        self.leave_isr(rules, id);
+        self.elect(None);
+        Some(())
+    }
+
     /// Registers a broker after a restart. If it may have lost records, it leaves the ISR and the
     /// eligible replicas until it has caught up. If it is the leader, it starts a new epoch, since
     /// it may append different records at the offsets that it lost

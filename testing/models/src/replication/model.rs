@@ -76,6 +76,8 @@ pub enum ReplicationAction {
     Learn(u8),
     /// The session of a broker expires.
     Fence(u8),
+    /// The controller blames a running broker for a fault, rightly or not.
+    Demote(u8),
     Kill(u8),
     /// Power fails at a replica, which keeps this many records.
     PowerCut(u8, u8),
@@ -257,6 +259,7 @@ impl ReplicationModel {
                 self.advance(state, id);
             }
             ReplicationAction::Fence(id) => state.controller.fence(rules, id),
+            ReplicationAction::Demote(id) => state.controller.demote(rules, id)?,
             ReplicationAction::Kill(id) => {
                 state.replicas[usize::from(id)].crash(None);
                 state.crashes += 1;
@@ -347,7 +350,9 @@ impl Model for ReplicationModel {
             if replica.is_incomplete {
                 actions.extend([ReplicationAction::Withdraw(id), ReplicationAction::Compare(id)]);
             }
-            if !is_active {
+            if is_active {
+                actions.push(ReplicationAction::Demote(id));
+            } else {
                 actions.push(ReplicationAction::Unfence(id));
             }
             actions.push(ReplicationAction::Learn(id));
