@@ -20,6 +20,7 @@ use milena_runtime::telemetry::topic_rates::{
 
 use crate::broker::Broker;
 use crate::controller::disk_status::DiskCheckQuery;
+use crate::controller::network_status::PathProbeQuery;
 use crate::services::backup::{flush_report, upload_report};
 use crate::services::balancer::{self, LoadQuery};
 use crate::services::ca::{CaStatus, CaStatusQuery};
@@ -181,6 +182,10 @@ reports! {
     }
     DiskCheck: DiskCheckQuery {
         build: broker.controllers.local.disks().check_for_peer(&broker.replicas).await,
+        hide: { /* It names nothing. */ },
+    }
+    PathProbe: PathProbeQuery {
+        build: broker.controllers.local.network().respond_to_probe(name),
         hide: { /* It names nothing. */ },
     }
     Queue: QueueQuery {

@@ -36,7 +36,7 @@ pub struct DiskStatus {
     pub hold: watch::Sender<Option<DiskHold>>,
     /// Times the controller thread and the metadata publisher.
     pub metadata_work: WaitTimer,
-    /// The last epoch in which this node resigned as active controller because of its disk.
+    /// The last epoch in which this node resigned as active controller for its disk or network.
     pub resigned_in: Mutex<Option<LeaderEpoch>>,
     /// Requests an early heartbeat.
     pub heartbeat_due: Notify,

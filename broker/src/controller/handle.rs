@@ -21,6 +21,7 @@ use milena_storage::LogReader;
 use tokio::sync::{oneshot, watch};
 
 use super::disk_status::DiskStatus;
+use super::network_status::NetworkStatus;
 use super::quorum_meter::QuorumMeter;
 use super::shared_detector::SharedDetector;
 use super::work_queue::WorkSender;
@@ -195,6 +196,7 @@ pub struct ControllerHandle {
     pub(super) meter: Arc<QuorumMeter>,
     pub(super) detector: Arc<SharedDetector>,
     pub(super) disks: Arc<DiskStatus>,
+    pub(super) network: Arc<NetworkStatus>,
     pub(super) log: Option<Arc<LogReader>>,
 }
 
@@ -211,6 +213,7 @@ impl ControllerHandle {
             meter: Arc::default(),
             detector: Arc::default(),
             disks: Arc::default(),
+            network: Arc::default(),
             log: None,
         }
     }
@@ -312,6 +315,10 @@ impl ControllerHandle {
 
     pub fn disks(&self) -> &DiskStatus {
         &self.disks
+    }
+
+    pub fn network(&self) -> &NetworkStatus {
+        &self.network
     }
 
     /// Demotes an unresponsive broker, if this node's controller is the active one.

@@ -30,6 +30,7 @@ pub mod metadata_publisher;
 pub mod metadata_scrubber;
 mod metadata_store;
 mod metadata_tail;
+pub mod network_status;
 mod pending_calls;
 mod pending_decisions;
 mod publish_queue;

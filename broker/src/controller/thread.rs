@@ -1,5 +1,6 @@
 //! The thread that steps the driver. Queued events are handled in batches that share one sync.
 
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
@@ -49,6 +50,7 @@ impl ControllerDriver {
             meter: self.quorum.meter().clone(),
             detector: self.detector.clone(),
             disks: self.disks.clone(),
+            network: Arc::default(),
             log: Some(self.quorum.store.log.reader()),
         };
         match events {
@@ -189,9 +191,8 @@ impl ControllerDriver {
     }
 
     fn demote_broker(&mut self, broker: NodeId) -> Result<(), FatalError> {
-        if self.duties.is_none() {
-            return Ok(());
-        }
+        let Some(duties) = &mut self.duties else { return Ok(()) };
+        duties.sessions.mark_unresponsive(broker);
         let partitions = self.decide(|controller| controller.demote_broker(broker))?;
         if partitions > 0 {
             warn!(

@@ -22,9 +22,12 @@ pub async fn handle(
     let rejected = |error_code| DescribeNodeStatusResponse { error_code, ..Default::default() };
     let operation = match StatusKind::from_number(request.kind) {
         // Only brokers send these, and they may have no other permission.
-        Some(StatusKind::DiskCheck | StatusKind::Queue | StatusKind::TierUpload) => {
-            AclOperation::ClusterAction
-        }
+        Some(
+            StatusKind::DiskCheck
+            | StatusKind::PathProbe
+            | StatusKind::Queue
+            | StatusKind::TierUpload,
+        ) => AclOperation::ClusterAction,
         Some(kind) if kind.needs_alter() => AclOperation::Alter,
         _ => AclOperation::Describe,
     };

@@ -11,6 +11,7 @@ mod formation;
 mod formation_ballot;
 mod formation_server;
 mod internal_topic_replication;
+pub mod network_paths;
 mod property_file;
 pub mod reachability;
 pub mod registration;

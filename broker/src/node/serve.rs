@@ -353,6 +353,7 @@ fn start_background_tasks(
 ) {
     let (tasks, jobs) = (&broker.diagnostics.tasks, &broker.diagnostics.jobs);
     tasks.spawn("reachability", reachability::check_other_brokers(broker.clone()));
+    tasks.spawn("network monitor", membership::network_paths::watch_paths(broker.clone()));
     tasks.spawn("disk monitor", degraded_disks::watch_disks(broker.clone()));
     tasks::spawn(degraded_disks::redirect_clients(broker.clone()));
     tasks::spawn(degraded_disks::exclude_held_followers(broker.clone()));

@@ -22,6 +22,7 @@ use milena_storage::disk::DiskSpace;
 
 use super::disk_latency::LatencyMetrics;
 use super::group_scrape;
+use super::network_metrics::NetworkMetrics;
 use super::space_metrics::SpaceMetrics;
 use crate::broker::Broker;
 
@@ -128,6 +129,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
             broker.share.metrics(),
             Arc::new(SpaceMetrics::of(broker)),
             Arc::new(LatencyMetrics::of(broker)),
+            Arc::new(NetworkMetrics::of(broker)),
             broker.config.otlp.logs.clone(),
             broker.diagnostics.jobs.clone(),
         ],

@@ -62,11 +62,13 @@ pub enum StatusKind {
     TierUpload = 21,
     /// The problems of a dedicated controller, which the broker requests from it.
     Controller = 22,
+    /// Tests the network with a large request and response, and names brokers to probe in turn.
+    PathProbe = 23,
 }
 
 impl StatusKind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 24] = [
         Self::Health,
         Self::Observations,
         Self::TopicRates,
@@ -90,12 +92,20 @@ impl StatusKind {
         Self::Queue,
         Self::TierUpload,
         Self::Controller,
+        Self::PathProbe,
     ];
 
     /// Whether it makes the broker write, or send requests to another system, and so needs ALTER on
     /// the cluster instead of DESCRIBE.
     pub fn needs_alter(self) -> bool {
-        matches!(self, Self::TierFlush | Self::TierUpload | Self::MirrorCheck | Self::DiskCheck)
+        matches!(
+            self,
+            Self::TierFlush
+                | Self::TierUpload
+                | Self::MirrorCheck
+                | Self::DiskCheck
+                | Self::PathProbe
+        )
     }
 
     pub fn from_number(number: i8) -> Option<Self> {
@@ -129,6 +139,7 @@ impl StatusKind {
             | Self::MirrorProgress
             | Self::MirrorCheck
             | Self::DiskCheck
+            | Self::PathProbe
             | Self::Queue
             | Self::ZooKeeper
             | Self::NodeHistory

@@ -21,11 +21,15 @@ heartbeat_request! {
     degraded_log_dirs: Vec<HeartbeatDegradedDirectory> [1.., tag 10003],
     /// The logs that reassignments wait for. If it is empty, the flag above applies to all logs.
     awaited_logs: Vec<HeartbeatAwaitedLog> [1.., tag 10004],
+    /// The brokers whose data this one cannot get reliably.
+    faulty_paths: Vec<HeartbeatFaultyPath> [1.., tag 10005],
 }
 
 heartbeat_response! {
     /// The brokers that are kept out of ISRs because of their disks: at most one.
     disk_holds: Vec<HeartbeatDiskHold> [1.., tag 10000],
+    /// The brokers that are kept out of ISRs because of the network: at most one.
+    network_holds: Vec<HeartbeatNetworkHold> [1.., tag 10001],
 }
 
 message! {
@@ -37,6 +41,22 @@ message! {
         condition: i8 [1..],
         /// How long its last slow sync took, or has taken so far.
         latency_ms: i32 [1..],
+    }
+
+    /// The network path from the sender to another broker.
+    pub struct HeartbeatFaultyPath {
+        broker_id: NodeId [1..],
+        /// 0 if it is recovering, 1 if it loses packets, and 2 if it is broken.
+        condition: i8 [1..],
+    }
+
+    /// A broker that is kept out of the partitions that it shares with certain others.
+    pub struct HeartbeatNetworkHold {
+        broker_id: NodeId [1..],
+        /// The brokers at the other ends of its faulty paths.
+        peers: Vec<NodeId> [1..],
+        /// The worst condition of those paths.
+        condition: i8 [1..],
     }
 
     /// A log that holds back the reassignment of its partition.

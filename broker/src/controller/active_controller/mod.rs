@@ -156,6 +156,11 @@ impl ActiveController {
         Ok(connection)
     }
 
+    /// Makes the next request use a new connection.
+    pub async fn disconnect(&self) {
+        *self.connection.lock().await = None;
+    }
+
     /// Logs, once per episode, that the active controller does not recognise this node as a cluster
     /// member and rejects its forwarded requests.
     pub fn log_forwarding_rejection(&self) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::liveness::{
-    ClientRedirect, ClientService, DiskCondition, DiskHold, worst_condition,
+    ClientRedirect, ClientService, DiskCondition, DiskHold, NetworkHold, worst_condition,
 };
 use milena_protocol::ids::Offset;
 use milena_runtime::system::clock::SteadyClock;
@@ -58,22 +58,28 @@ pub async fn redirect_clients(broker: Arc<Broker>) {
     }
 }
 
-/// Passes another broker's hold on to the partitions that this one leads. Their high watermarks
+/// Passes other brokers' holds on to the partitions that this one leads. Their high watermarks
 /// would otherwise wait for it whenever it is about to catch up.
 pub async fn exclude_held_followers(broker: Arc<Broker>) {
     let mut changes = broker.controllers.local.disks().hold.subscribe();
+    let mut network_changes = broker.controllers.local.network().hold.subscribe();
     let mut is_excluding = false;
     loop {
         let hold = changes.borrow_and_update().clone().filter(|it| it.broker != broker.node_id);
         let offset = broker.metadata.image().offset();
-        if is_excluding || hold.is_some() {
+        let network = network_changes.borrow_and_update().clone();
+        let network = network.filter(|it| it.broker != broker.node_id);
+        let has_hold = hold.is_some() || network.is_some();
+        if is_excluding || has_hold {
             let broker = broker.clone();
-            let exclude = move || !notify_leaders(&broker, hold.as_ref()) || hold.is_some();
+            let exclude =
+                move || !notify_leaders(&broker, hold.as_ref(), network.as_ref()) || has_hold;
             is_excluding = blocking::spawn(exclude).await.unwrap_or(false);
         }
         tokio::select! {
             biased;
             _ = changes.changed() => {}
+            _ = network_changes.changed() => {}
             () = broker.metadata.until(|image| image.offset() != offset), if is_excluding => {}
             () = sleep(EXCLUSION_INTERVAL), if is_excluding => {}
         }
@@ -81,13 +87,16 @@ pub async fn exclude_held_followers(broker: Arc<Broker>) {
 }
 
 /// Returns whether it has reached all partitions.
-fn notify_leaders(broker: &Broker, hold: Option<&DiskHold>) -> bool {
+fn notify_leaders(broker: &Broker, hold: Option<&DiskHold>, network: Option<&NetworkHold>) -> bool {
     let (image, mut is_complete) = (broker.metadata.image_owned(), true);
     for partition in broker.replicas.all().iter() {
         let known = image.partition(partition.topic_id(), partition.index());
         if let Some(known) = known.filter(|known| known.leader == broker.node_id) {
-            is_complete &=
-                partition.hold_follower(hold.and_then(|it| it.replica_of(&image, known)));
+            let by_disk = hold.and_then(|it| it.replica_of(&image, known));
+            let held = by_disk.into_iter().chain(network.and_then(|it| it.replica_of(known)));
+            // A hold matters to the leader only once its replica has left the ISR.
+            let held = held.min_by_key(|it| (known.isr.contains(&it.broker), !it.is_hung));
+            is_complete &= partition.hold_follower(held);
         }
     }
     is_complete

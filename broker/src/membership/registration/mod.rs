@@ -14,7 +14,7 @@ use milena_cluster::controller::brokers::{BrokerRegistration, UncheckedRegistrat
 use milena_cluster::controller::heartbeats::{BrokerHeartbeat, HeartbeatAnswer};
 use milena_cluster::controller::{Controller, ControllerDecision, features};
 use milena_cluster::eligibility::BrokerReport;
-use milena_cluster::liveness::{DiskCondition, DiskHold, worst_condition};
+use milena_cluster::liveness::{DiskCondition, DiskHold, NetworkHold, worst_condition};
 use milena_cluster::metadata::batch::CORDONED;
 use milena_cluster::metadata::image::{BrokerImage, MetadataImage};
 use milena_cluster::wire::broker_epoch;
@@ -44,6 +44,10 @@ const HAND_OVER_INTERVAL: Duration = Duration::from_millis(20);
 const FIRST_LOG_AFTER: Duration = Duration::from_secs(2);
 /// How often it is logged from then on.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How long a heartbeat waits before its connection is replaced, which a firewall may have dropped
+/// silently. The next heartbeat is then still within the session.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The epoch of a broker that was never registered.
 const NO_EPOCH: BrokerEpoch = BrokerEpoch(-1);
@@ -280,6 +284,7 @@ impl BrokerLifecycle {
         let mut informed = (leader, leader_epoch);
         let mut failures = UnreportedFailures::default();
         let mut degraded = self.local().disks().own.subscribe();
+        let mut limit = HEARTBEAT_TIMEOUT;
         loop {
             let cordon = self.cordon(&self.metadata.image());
             // A directory that fails during this heartbeat is reported by the next one.
@@ -288,7 +293,7 @@ impl BrokerLifecycle {
                 biased;
                 // This heartbeat may be waiting for the disk that the next one reports.
                 _ = degraded.changed() => continue,
-                beat = self.send_heartbeat(epoch, false) => beat,
+                beat = self.send_heartbeat_within(epoch, &mut limit) => beat,
             };
             if failures.note(failed, beat.is_ok()) >= self.directory_failure_timeout {
                 let failed = self.directories.iter().filter(|directory| directory.is_offline());
@@ -300,7 +305,7 @@ impl BrokerLifecycle {
                     if response.is_fenced {
                         warn!("this broker is fenced: it leads no partition until it is unfenced");
                     }
-                    self.heartbeat_interval
+                    self.local().network().heartbeat_interval(self.heartbeat_interval)
                 }
                 Err(ErrorCode::STALE_BROKER_EPOCH) => return self.reason_of_end(epoch).await,
                 Err(code) => self.pause_after(code),
@@ -411,7 +416,8 @@ impl BrokerLifecycle {
     fn report(&self) -> BrokerReport {
         let degraded = self.local().disks().own.borrow().clone();
         let logs = self.replicas.awaited_logs();
-        let mut report = BrokerReport { degraded, logs, ..BrokerReport::default() };
+        let paths = self.local().network().findings();
+        let mut report = BrokerReport { degraded, paths, logs, ..BrokerReport::default() };
         for directory in &self.directories {
             match directory.space().state {
                 SpaceState::Full if !DurabilityBug::FullLeaderKeepsLeading.is_planted() => {
@@ -422,6 +428,22 @@ impl BrokerLifecycle {
             }
         }
         report
+    }
+
+    /// Sets the next limit to twice the time that this heartbeat took, so that the response of a
+    /// slow controller arrives in the end.
+    async fn send_heartbeat_within(
+        &self,
+        epoch: BrokerEpoch,
+        limit: &mut Duration,
+    ) -> Result<HeartbeatAnswer, ErrorCode> {
+        let sent_at = Instant::now();
+        let response = timeout(*limit, self.send_heartbeat(epoch, false)).await;
+        *limit = HEARTBEAT_TIMEOUT.max(sent_at.elapsed() * 2);
+        if response.is_err() {
+            self.channel.disconnect().await;
+        }
+        response.unwrap_or(Err(ErrorCode::BROKER_NOT_AVAILABLE))
     }
 
     async fn send_heartbeat(
@@ -445,6 +467,7 @@ impl BrokerLifecycle {
         };
         let state = HeartbeatAnswer::in_response(&response)?;
         self.local().disks().set_hold(DiskHold::in_response(&response));
+        self.local().network().set_hold(NetworkHold::in_response(&response));
         Ok(state)
     }
 }

@@ -1,5 +1,5 @@
 //! Lets partitions continue without an [unresponsive](crate::liveness) broker before its session
-//! expires, and without the replicas on a degraded disk.
+//! expires, and without the replicas on a degraded disk or behind a faulty network path.
 //!
 //! A demoted broker is not fenced. It only leaves the ISR, and gives up leadership, of partitions
 //! that can accept `acks=all` writes without it, so a false positive never takes a partition
@@ -12,7 +12,7 @@ use super::elections::PartitionTarget;
 use super::machine::{Controller, ControllerDecision};
 use super::sessions::BrokerSessions;
 use crate::eligibility::Duty;
-use crate::liveness::DiskHold;
+use crate::liveness::{DiskHold, NetworkHold};
 use crate::metadata::image::{PartitionImage, TopicImage};
 
 impl Controller {
@@ -26,16 +26,30 @@ impl Controller {
     /// Returns the changes that remove a broker's held replicas from the ISRs, or else their
     /// leadership.
     pub(super) fn demote_held_replicas(&self, hold: &DiskHold) -> Vec<MetadataRecord> {
-        let records = self.demote_where(hold.broker, &|topic, partition| {
+        let records = self.demote_unfit_replicas(hold.broker);
+        if records.is_empty() { self.replace_hung_leaders(hold) } else { records }
+    }
+
+    /// The same for the network. A broker that cannot be reached may still be able to fetch, so it
+    /// gives up every leadership that another member can take.
+    pub(super) fn avoid_faulty_paths(&self, hold: &NetworkHold) -> Vec<MetadataRecord> {
+        let records = self.demote_unfit_replicas(hold.broker);
+        if !records.is_empty() {
+            return records;
+        }
+        self.replace_leaders(&|it| it.leader == hold.broker && hold.replica_of(it).is_some())
+    }
+
+    fn demote_unfit_replicas(&self, broker: NodeId) -> Vec<MetadataRecord> {
+        self.demote_where(broker, &|topic, partition| {
             // A member in a worse condition cannot stand in for it.
             let rank = |id: NodeId| self.verdict(partition, id, Duty::Lead);
-            let stands_in = |id: &&NodeId| **id != hold.broker && rank(**id) <= rank(hold.broker);
+            let stands_in = |id: &&NodeId| **id != broker && rank(**id) <= rank(broker);
             let others = partition.isr.iter().filter(stands_in).count();
             let min_in_sync = self.min_insync_replicas(topic, partition);
             let duty = Duty::StayInSync { others, min_in_sync };
-            !self.verdict(partition, hold.broker, duty).is_eligible()
-        });
-        if records.is_empty() { self.replace_hung_leaders(hold) } else { records }
+            !self.verdict(partition, broker, duty).is_eligible()
+        })
     }
 
     /// A hung leader that its ISR needs cannot admit the replica that would relieve it. So another
@@ -47,6 +61,10 @@ impl Controller {
                 && partition.directory_of(hold.broker).is_some_and(|id| hold.is_hung(id))
                 && partition.replicas.iter().any(may_join)
         };
+        self.replace_leaders(&involves)
+    }
+
+    fn replace_leaders(&self, involves: &dyn Fn(&PartitionImage) -> bool) -> Vec<MetadataRecord> {
         self.change_each(involves, |_, partition| {
             let leader =
                 self.successor(partition, &partition.replicas, &partition.isr, Duty::TakeOver)?;

@@ -80,9 +80,11 @@ impl Controller {
         let mut report = beat.report.clone();
         if !is_demotion_enabled(&self.static_values) {
             report.degraded.clear();
+            report.paths.clear();
         }
         sessions.record_heartbeat(now, beat.id, beat.epoch, beat.metadata_offset);
         sessions.record_report(now, beat.id, beat.epoch, report);
+        sessions.judge_network(now, self.node);
     }
 
     /// Handles a heartbeat that [`BrokerSessions::record_heartbeat`] has already recorded.
@@ -115,6 +117,12 @@ impl Controller {
             && let Some(full_for) = sessions.full_for(beat.id)
         {
             records = view.hand_over_full_directories(beat.id, full_for);
+        }
+        // On any broker's heartbeat, since those of the held one may not arrive.
+        if records.is_empty()
+            && let Some(hold) = sessions.network.due_demotion()
+        {
+            records = view.avoid_faulty_paths(hold);
         }
         records.extend(self.cordon(broker, beat.cordoned_log_dirs.as_deref()));
         // Other records may change the same partitions.

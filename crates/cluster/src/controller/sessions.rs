@@ -15,7 +15,7 @@ use milena_base::collections::OrdMap;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
 
 use crate::eligibility::{BrokerReport, BrokerReports, ReplicaCondition};
-use crate::liveness::{DegradedDirectory, DiskHold, worst_condition};
+use crate::liveness::{DegradedDirectory, DiskHold, NetworkArbiter, PathFault, worst_condition};
 use crate::metadata::image::{BrokerImage, MetadataImage};
 use crate::time::MonotonicTime;
 
@@ -25,6 +25,7 @@ pub struct BrokerSessions {
     timeout: Duration,
     brokers: OrdMap<NodeId, BrokerSession>,
     pub(super) hold: Option<DiskHold>,
+    pub(crate) network: NetworkArbiter,
 }
 
 #[derive(Clone, Debug)]
@@ -46,6 +47,8 @@ struct BrokerSession {
     stops_after: Option<Offset>,
     /// Whether the broker registered with an earlier controller.
     is_inherited: bool,
+    /// Whether it has failed to respond to probes since its last heartbeat.
+    is_unresponsive: bool,
 }
 
 impl BrokerSession {
@@ -61,6 +64,7 @@ impl BrokerSession {
             full_since: MonotonicTime::default(),
             stops_after: None,
             is_inherited: false,
+            is_unresponsive: false,
         }
     }
 
@@ -87,7 +91,8 @@ impl BrokerSessions {
             (broker.id, BrokerSession { is_inherited: true, ..session })
         };
         let brokers = image.brokers().map(known).collect();
-        let mut sessions = Self { timeout, brokers, hold: None };
+        let mut sessions =
+            Self { timeout, brokers, hold: None, network: NetworkArbiter::default() };
         sessions.update_from_image(now, image);
         sessions
     }
@@ -128,6 +133,7 @@ impl BrokerSessions {
             known.last_contact_at = Some(now);
             known.excused = Duration::ZERO;
             known.metadata_offset = read;
+            known.is_unresponsive = false;
         }
     }
 
@@ -148,6 +154,28 @@ impl BrokerSessions {
         let report = Arc::new(report);
         known.report = Arc::clone(&report);
         self.update_hold(now, id, &report.degraded);
+    }
+
+    /// Keeps a broker out of the ISRs until its next heartbeat. If it has lost only the controller,
+    /// its leaders would otherwise undo each demotion.
+    pub fn mark_unresponsive(&mut self, id: NodeId) {
+        if let Some(known) = self.brokers.get_mut(&id) {
+            known.is_unresponsive = true;
+        }
+    }
+
+    /// Decides on the network hold from the last reports. That of an unresponsive broker is stale.
+    pub(super) fn judge_network(&mut self, now: MonotonicTime, controller: NodeId) {
+        let mut faults = Vec::new();
+        for (from, known) in self.unfenced().filter(|(_, known)| !known.is_unresponsive) {
+            for &(to, condition) in &known.report.paths {
+                if let Some(peer) = self.brokers.get(&to).filter(|peer| !peer.is_fenced) {
+                    let heartbeat_at = peer.last_contact_at.unwrap_or_default();
+                    faults.push(PathFault { from: *from, to, condition, heartbeat_at });
+                }
+            }
+        }
+        self.network.update(now, controller, &faults);
     }
 
     /// Grants, renews or ends the hold. One broker has it, until it has recovered, its session has
@@ -182,7 +210,13 @@ impl BrokerSessions {
     pub(super) fn reports(&self) -> BrokerReports {
         let findings = self.brokers.iter().filter_map(|(id, known)| Some((*id, known.findings()?)));
         let held = self.hold.as_ref().map(|hold| hold.broker);
-        BrokerReports { by_broker: findings.collect(), held }
+        let unresponsive = self.unfenced().filter(|(_, known)| known.is_unresponsive);
+        BrokerReports {
+            by_broker: findings.collect(),
+            held,
+            network_hold: self.network.hold().cloned(),
+            unresponsive: unresponsive.map(|(id, _)| *id).collect(),
+        }
     }
 
     /// Extends all sessions by the time during which this controller could not process heartbeats.

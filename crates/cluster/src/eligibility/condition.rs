@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::liveness::{DiskCondition, HeldReplica};
+use crate::liveness::{DiskCondition, HeldReplica, PathCondition};
 use crate::metadata::image::BrokerImage;
 
 /// Something that is wrong with a replica, in order of severity. It is displayed as the rest of a
@@ -26,12 +26,17 @@ pub enum ReplicaCondition {
     Slow,
     /// It is slow or hung, and its broker has the [hold](crate::liveness::DiskHold).
     Held,
+    /// Its broker has the [network hold](crate::liveness::NetworkHold), and loses packets or is
+    /// recovering.
+    Lossy,
     /// Its broker has stopped copying it, so that the copy does not fill the disk.
     CopyPaused,
     /// Its directory rejects records.
     Full,
     /// Its directory hangs, or another one blocks its broker's metadata.
     Hung,
+    /// Its broker has the network hold for a broken path, or does not respond to the controller.
+    Unreachable,
     /// Its log may have lost records.
     Incomplete,
     /// Its log has failed, or has batches that cannot be read.
@@ -50,7 +55,7 @@ pub enum ReplicaCondition {
 
 impl ReplicaCondition {
     /// All conditions, each at the index of its discriminant.
-    pub(super) const ALL: [Self; 18] = [
+    pub(super) const ALL: [Self; 20] = [
         Self::Unreported,
         Self::Unsynced,
         Self::Unscanned,
@@ -59,9 +64,11 @@ impl ReplicaCondition {
         Self::Low,
         Self::Slow,
         Self::Held,
+        Self::Lossy,
         Self::CopyPaused,
         Self::Full,
         Self::Hung,
+        Self::Unreachable,
         Self::Incomplete,
         Self::Damaged,
         Self::Drained,
@@ -82,6 +89,12 @@ impl From<DiskCondition> for ReplicaCondition {
     }
 }
 
+impl From<PathCondition> for ReplicaCondition {
+    fn from(condition: PathCondition) -> Self {
+        if condition == PathCondition::Broken { Self::Unreachable } else { Self::Lossy }
+    }
+}
+
 impl fmt::Display for ReplicaCondition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -92,6 +105,8 @@ impl fmt::Display for ReplicaCondition {
             Self::OutOfSync => "is not in sync yet",
             Self::Low => "is low on disk space",
             Self::Slow | Self::Held => "has a degraded disk; see `milena cluster health`",
+            Self::Lossy => "has an unreliable network; see `milena cluster health`",
+            Self::Unreachable => "cannot be reached by another node; see `milena cluster health`",
             Self::CopyPaused => {
                 "has too little disk space for the copy; free some, or choose another broker"
             }

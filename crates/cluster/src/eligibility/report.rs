@@ -1,4 +1,4 @@
-//! What brokers report about their directories and logs.
+//! What brokers report about their directories, logs and network paths.
 //!
 //! This is not in the log: a controller that becomes active gets a heartbeat from every broker at
 //! once. A broker that reports nothing, as Apache Kafka does, is healthy.
@@ -10,8 +10,10 @@ use milena_protocol::ids::{NodeId, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 
 use super::condition::{ConditionSet, ReplicaCondition};
-use crate::liveness::{DegradedDirectory, condition_in, worst_condition};
-use crate::metadata::image::BrokerImage;
+use crate::liveness::{
+    DegradedDirectory, NetworkHold, PathCondition, condition_in, worst_condition,
+};
+use crate::metadata::image::{BrokerImage, PartitionImage};
 
 /// The findings of one broker's detectors, which every heartbeat repeats.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,6 +23,8 @@ pub struct BrokerReport {
     /// The directories that reject records for lack of space.
     pub full: Vec<Uuid>,
     pub degraded: Vec<DegradedDirectory>,
+    /// The brokers whose data it cannot get reliably.
+    pub paths: Vec<(NodeId, PathCondition)>,
     /// The logs for which a reassignment or its cancellation has to wait.
     pub logs: OrdMap<TopicIdPartition, ReplicaCondition>,
     /// A condition that any of its logs may have.
@@ -33,6 +37,9 @@ pub struct BrokerReports {
     pub(crate) by_broker: OrdMap<NodeId, Arc<BrokerReport>>,
     /// The broker that has the [hold](crate::liveness::DiskHold).
     pub(crate) held: Option<NodeId>,
+    pub(crate) network_hold: Option<NetworkHold>,
+    /// The brokers that have sent no heartbeat since the controller found them unresponsive.
+    pub(crate) unresponsive: Vec<NodeId>,
 }
 
 impl BrokerReports {
@@ -58,7 +65,9 @@ impl BrokerReports {
     /// The conditions of a replica that a broker would get. The broker chooses a directory with
     /// space if it has one, but that may be any of its degraded ones.
     pub fn of_new_replica(&self, broker: Option<&BrokerImage>) -> ConditionSet {
-        let known = ConditionSet::of_registration(broker);
+        let is_held = |hold: &&NetworkHold| broker.is_some_and(|it| it.id == hold.broker);
+        let network = self.network_hold.as_ref().filter(is_held).map(|it| it.condition.into());
+        let known = ConditionSet::of_registration(broker).with(network);
         let Some((broker, report)) = self.find(broker) else { return known };
         let BrokerReport { low, full, .. } = report;
         let is_full = broker.open_directories().all(|it| full.contains(&it));
@@ -68,6 +77,14 @@ impl BrokerReports {
             .with_if(ReplicaCondition::Full, is_full && !full.is_empty())
             .with(worst_condition(&report.degraded).map(ReplicaCondition::from))
             .with_if(ReplicaCondition::Held, self.held == Some(broker.id))
+    }
+
+    /// The conditions of a replica that follow from the network.
+    pub fn of_network(&self, broker: NodeId, partition: &PartitionImage) -> ConditionSet {
+        let applies = |it: &&NetworkHold| it.broker == broker && it.replica_of(partition).is_some();
+        ConditionSet::default()
+            .with(self.network_hold.as_ref().filter(applies).map(|it| it.condition.into()))
+            .with_if(ReplicaCondition::Unreachable, self.unresponsive.contains(&broker))
     }
 
     /// The conditions of a broker's log of a partition that is being reassigned.

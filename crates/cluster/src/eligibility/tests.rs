@@ -28,6 +28,8 @@ fn expected(condition: Option<ReplicaCondition>) -> &'static [u8; 9] {
         Some(Low) => b".....??..",
         Some(Slow) => b"?.?..?...",
         Some(Held) => b"....x.x..",
+        Some(Lossy) => b"?.?.x?x..",
+        Some(Unreachable) => b"?.x.x?x..",
         Some(CopyPaused) => b".......x.",
         Some(Full) => b"?.x..??x.",
         Some(Hung) => b"?.x..?.x.",

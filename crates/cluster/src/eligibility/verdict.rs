@@ -54,19 +54,39 @@ pub fn judge(conditions: ConditionSet, duty: Duty) -> Verdict {
     use ReplicaCondition::*;
 
     let rule = match duty {
-        Duty::Lead => const { Rule::unfit(&[OutOfSync]).avoiding(&[Slow, Full, Hung]) },
+        Duty::Lead => {
+            const { Rule::unfit(&[OutOfSync]).avoiding(&[Slow, Lossy, Full, Hung, Unreachable]) }
+        }
         Duty::LeadUncleanly => const { Rule::unfit(&[]) },
-        Duty::TakeOver => const { Rule::unfit(&[OutOfSync, Full, Hung]).avoiding(&[Slow]) },
+        Duty::TakeOver => {
+            const { Rule::unfit(&[OutOfSync, Full, Hung, Unreachable]).avoiding(&[Slow, Lossy]) }
+        }
         Duty::StayInSync { others, min_in_sync } => {
-            // Lower latency is not worth the last redundancy, but a hung replica provides none.
-            let is_needed = others < min_in_sync.max(if conditions.contains(Hung) { 1 } else { 2 });
-            if is_needed { const { Rule::unfit(&[]) } } else { const { Rule::unfit(&[Held]) } }
+            // Lower latency is not worth the last redundancy, but a stuck replica provides none.
+            let is_stuck = conditions.contains(Hung) || conditions.contains(Unreachable);
+            let is_needed = others < min_in_sync.max(if is_stuck { 1 } else { 2 });
+            if is_needed {
+                const { Rule::unfit(&[]) }
+            } else {
+                const { Rule::unfit(&[Held, Lossy, Unreachable]) }
+            }
         }
         Duty::ReceiveReplica => {
-            const { Rule::unfit(&[Cordoned]).avoiding(&[Low, Slow, Full, Hung, Drained]) }
+            const RULE: Rule = Rule::unfit(&[Cordoned]).avoiding(&[
+                Low,
+                Slow,
+                Lossy,
+                Full,
+                Hung,
+                Unreachable,
+                Drained,
+            ]);
+            RULE
         }
         Duty::ReceiveMove => {
-            const { Rule::unfit(&[Held, Drained, Cordoned]).avoiding(&[Low, Full]) }
+            const RULE: Rule =
+                Rule::unfit(&[Held, Lossy, Unreachable, Drained, Cordoned]).avoiding(&[Low, Full]);
+            RULE
         }
         Duty::CatchUp => const { Rule::unfit(&[CopyPaused, Full, Hung]) },
         Duty::Replace => {

@@ -89,9 +89,10 @@ impl DiskHold {
     }
 }
 
-/// A replica in a degraded directory.
+/// A replica in a degraded directory, or behind a faulty network path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeldReplica {
     pub broker: NodeId,
+    /// Whether it makes no progress at all.
     pub is_hung: bool,
 }

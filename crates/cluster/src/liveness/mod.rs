@@ -8,6 +8,9 @@
 //! A node with a slow or hung disk still responds, so it judges its own directories
 //! ([`DiskMonitor`]) and reports them in its heartbeats. The controller grants one [`DiskHold`].
 //!
+//! A node that is only partly reachable may respond too, so each broker reports whose data it
+//! cannot get ([`PathMonitor`]). From all reports, the controller grants one [`NetworkHold`].
+//!
 //! Safety never depends on a verdict: it only starts an election or shrinks an ISR, which may
 //! happen at any time.
 
@@ -15,6 +18,8 @@ mod client_redirect;
 mod detector;
 mod disk_hold;
 mod disk_monitor;
+mod network_hold;
+mod path_monitor;
 mod rules;
 
 pub use client_redirect::{ClientRedirect, ClientService};
@@ -24,4 +29,6 @@ pub use disk_hold::{
     worst_condition,
 };
 pub use disk_monitor::{DirectorySample, DiskMonitor, DiskOutput, DiskSample};
+pub use network_hold::{NetworkArbiter, NetworkHold, PathCondition, PathFault};
+pub use path_monitor::{PATH_PROBE_TIMEOUT, PathMonitor, PathOutput, PathSample, ProbeRound};
 pub use rules::{DefaultDetectorRules, DetectorRules};

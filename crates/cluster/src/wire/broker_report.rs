@@ -3,6 +3,7 @@
 use milena_protocol::api::node_heartbeat::{BrokerHeartbeatRequest, HeartbeatAwaitedLog};
 use milena_protocol::partition::TopicIdPartition;
 
+use super::network_holds::{decode_path, encode_path};
 use crate::eligibility::{BrokerReport, ConditionSet, Duty, ReplicaCondition, judge};
 use crate::liveness::DegradedDirectory;
 
@@ -23,6 +24,7 @@ impl BrokerReport {
             low: request.low_log_dirs.clone(),
             full: request.full_log_dirs.clone(),
             degraded: request.degraded_log_dirs.iter().map(DegradedDirectory::from_wire).collect(),
+            paths: request.faulty_paths.iter().map(decode_path).collect(),
             logs: request.awaited_logs.iter().map(decode_log).collect(),
             any_log: is_unnamed.then_some(ReplicaCondition::Unconfirmed),
         }
@@ -39,6 +41,7 @@ impl BrokerReport {
             low_log_dirs: self.low.clone(),
             full_log_dirs: self.full.clone(),
             degraded_log_dirs: self.degraded.iter().map(DegradedDirectory::to_wire).collect(),
+            faulty_paths: self.paths.iter().map(encode_path).collect(),
             has_unsynced_replacement: !judge(all, Duty::Replace).is_eligible(),
             awaited_logs: if can_name { named.collect() } else { Vec::new() },
             ..Default::default()

@@ -28,7 +28,7 @@ use crate::controller::brokers::{
 use crate::controller::heartbeats::{BrokerHeartbeat, HeartbeatAnswer};
 use crate::controller::{BrokerSessions, Controller, ControllerDecision, ControllerError};
 use crate::eligibility::BrokerReport;
-use crate::liveness::DiskHold;
+use crate::liveness::{DiskHold, NetworkHold};
 use crate::metadata::image::EndpointImage;
 use crate::time::ClockReading;
 
@@ -154,7 +154,7 @@ impl HeartbeatAnswer {
 }
 
 impl ControllerApi for BrokerHeartbeatRequest {
-    type Reply = (HeartbeatAnswer, Option<DiskHold>);
+    type Reply = (HeartbeatAnswer, Option<DiskHold>, Option<NetworkHold>);
 
     /// Records the heartbeat first, because even a rejected request shows that the broker is alive.
     fn decide_result(
@@ -167,12 +167,14 @@ impl ControllerApi for BrokerHeartbeatRequest {
         controller.record_heartbeat(now.instant, &beat, sessions);
         let ControllerDecision { records, response } = controller.heartbeat(&beat, sessions);
         controller.note_demotion(beat.id, &records, sessions);
-        let response = response.map(|response| (response, sessions.hold().cloned()));
+        let response = response
+            .map(|response| (response, sessions.hold().cloned(), sessions.network.hold().cloned()));
         ControllerDecision { records, response }
     }
 
-    fn to_response(&self, (response, hold): Self::Reply) -> BrokerHeartbeatResponse {
+    fn to_response(&self, (response, hold, network): Self::Reply) -> BrokerHeartbeatResponse {
         BrokerHeartbeatResponse {
+            network_holds: network.iter().map(NetworkHold::to_wire).collect(),
             disk_holds: hold.iter().map(DiskHold::to_wire).collect(),
             is_caught_up: response.is_caught_up,
             is_fenced: response.is_fenced,

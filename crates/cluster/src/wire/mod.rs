@@ -26,6 +26,7 @@ mod epoch;
 mod fetch;
 mod formation;
 mod metadata_partition;
+mod network_holds;
 mod partitions;
 mod placements;
 mod snapshot;

@@ -182,6 +182,15 @@ pub(super) const BLOCKED_WRITES: FindingKind = FindingKind {
     command: Some("milena debug"),
 };
 
+pub(super) const FAULTY_PATHS: FindingKind = FindingKind {
+    id: "nodes with faulty network paths",
+    one: "1 node has a faulty network path to another",
+    many: "nodes have faulty network paths to others",
+    advice: "Check the firewalls, the MTU and the packet loss between the named nodes. A demoted \
+             node returns by itself once its connections work.",
+    command: None,
+};
+
 pub(super) const UNCHECKED_CONTROLLERS: FindingKind = FindingKind {
     id: "controllers that cannot be checked",
     one: "1 controller cannot be checked",

@@ -9,8 +9,8 @@ use milena_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{
-    BLOCKED_WRITES, FAILING_AUXILIARY_JOBS, FAILING_JOBS, FindingKind, OTHER_PROBLEMS,
-    UNCHECKED_CONTROLLERS, UNREADABLE_METADATA, UNREADY_NODES,
+    BLOCKED_WRITES, FAILING_AUXILIARY_JOBS, FAILING_JOBS, FAULTY_PATHS, FindingKind,
+    OTHER_PROBLEMS, UNCHECKED_CONTROLLERS, UNREADABLE_METADATA, UNREADY_NODES,
 };
 use super::finding::Finding;
 
@@ -30,6 +30,8 @@ pub enum ProblemKind {
     UncheckedController,
     /// Private metadata that the node cannot read.
     UnreadableMetadata,
+    /// The node cannot get the data of another broker reliably.
+    FaultyPath,
     /// A kind of a later release.
     #[serde(other)]
     Other,
@@ -44,6 +46,7 @@ impl ProblemKind {
             Self::BlockedWrites => &BLOCKED_WRITES,
             Self::UncheckedController => &UNCHECKED_CONTROLLERS,
             Self::UnreadableMetadata => &UNREADABLE_METADATA,
+            Self::FaultyPath => &FAULTY_PATHS,
             Self::Other => &OTHER_PROBLEMS,
         }
     }

@@ -6,6 +6,7 @@ mod command;
 mod enumeration;
 mod machines;
 mod mirror;
+mod network_paths;
 #[cfg(feature = "long")]
 mod planted_bugs;
 mod queues;

@@ -8,10 +8,11 @@ use crate::eligibility::{ConditionSet, Duty, ReplicaCondition, Verdict, choose_l
 use crate::metadata::image::PartitionImage;
 
 impl Controller {
-    /// The conditions of a replica's broker and directory.
+    /// The conditions of a replica's broker, directory and network.
     pub(super) fn conditions(&self, partition: &PartitionImage, id: NodeId) -> ConditionSet {
         let directory = partition.directory_of(id).unwrap_or(Uuid::UNASSIGNED_DIRECTORY);
-        self.reports.of_directory(self.image.broker(id), directory)
+        let network = self.reports.of_network(id, partition);
+        self.reports.of_directory(self.image.broker(id), directory).union(network)
     }
 
     /// Judges a replica under the partition's current ISR.

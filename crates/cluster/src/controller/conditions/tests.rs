@@ -12,7 +12,7 @@ use crate::configs::StaticValues;
 use crate::controller::fixture::healthy_partition;
 use crate::controller::heartbeats::BrokerHeartbeat;
 use crate::controller::sessions::BrokerSessions;
-use crate::liveness::{DegradedDirectory, DiskCondition};
+use crate::liveness::{DegradedDirectory, DiskCondition, PathCondition};
 use crate::metadata::image::MetadataImage;
 use crate::time::MonotonicTime;
 
@@ -193,4 +193,42 @@ fn a_new_partition_gets_a_slow_broker_rather_than_a_fenced_one() {
     let sessions = sessions(&controller, [Disk::Fine, Disk::Slow, Disk::Fine]);
     let placed = controller.with_reports(&sessions).place("new", 2, 2, 0).unwrap();
     assert_eq!(placed, [[IDS[0], IDS[1]]; 2]);
+}
+
+/// Returns the leader and the ISR after the followers have reported the first leader for 3 s, with
+/// a preferred election after each heartbeat.
+fn report_leader(third: Member, condition: PathCondition) -> (NodeId, Vec<NodeId>) {
+    let mut controller = controller([Member::InSync, Member::InSync, third], LEADER);
+    let mut sessions = sessions(&controller, [Disk::Fine; 3]);
+    for (now, id) in [(3000, IDS[1]), (3000, IDS[2]), (6000, IDS[1]), (6000, IDS[2])] {
+        let mut beat = heartbeat(id, Disk::Fine);
+        beat.report.paths.push((LEADER, condition));
+        controller.record_heartbeat(MonotonicTime(now), &beat, &mut sessions);
+        let records = controller.heartbeat(&beat, &sessions).records;
+        controller.replay_next(&records);
+        let records = controller.with_reports(&sessions).run_maintenance().records;
+        controller.replay_next(&records);
+    }
+    let partition = after(&controller, &[]);
+    (partition.leader, partition.isr)
+}
+
+#[test]
+fn a_leader_with_faulty_paths_is_replaced_and_stays_in_sync_only_if_needed() {
+    for condition in [PathCondition::Lossy, PathCondition::Broken] {
+        assert_eq!(report_leader(Member::InSync, condition), (IDS[1], IDS[1..].to_vec()));
+        assert_eq!(report_leader(Member::Lagging, condition), (IDS[1], IDS[..2].to_vec()));
+    }
+}
+
+#[test]
+fn an_unresponsive_broker_rejoins_only_after_a_heartbeat() {
+    let controller = controller([Member::InSync, Member::InSync, Member::Lagging], LEADER);
+    let mut sessions = sessions(&controller, [Disk::Fine; 3]);
+    let (partition, duty) =
+        (after(&controller, &[]), Duty::StayInSync { others: 2, min_in_sync: 2 });
+    sessions.mark_unresponsive(IDS[2]);
+    assert!(!controller.with_reports(&sessions).verdict(&partition, IDS[2], duty).is_eligible());
+    controller.record_heartbeat(MonotonicTime(3000), &heartbeat(IDS[2], Disk::Fine), &mut sessions);
+    assert!(controller.with_reports(&sessions).verdict(&partition, IDS[2], duty).is_eligible());
 }

@@ -64,7 +64,7 @@ pub enum LeaderInput {
     /// The metadata of the partition or its brokers changed.
     Learned(PartitionEpochState),
     Configured(LeaderSettings),
-    /// The follower that the controller keeps out of the ISR because of its disk, if any.
+    /// The follower that the controller keeps out of the ISR because of its disk or network.
     Held(Option<HeldReplica>),
     /// The controller responded to a proposal. If no response will come, the result is an error
     /// such as REQUEST_TIMED_OUT or NETWORK_EXCEPTION.

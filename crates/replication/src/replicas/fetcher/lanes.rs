@@ -12,15 +12,18 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::task::Poll;
+use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
 use milena_base::collections::OrdMap;
+use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::super::partition::Partition;
+use super::response_wait::ResponseWait;
 
 /// Identifies a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,6 +54,7 @@ pub struct FetcherLane {
     is_stale: AtomicBool,
     is_announced: AtomicBool,
     has_task: AtomicBool,
+    pub(super) wait: ResponseWait,
 }
 
 /// The changes that a lane's task has not taken yet.
@@ -87,6 +91,7 @@ impl FetcherLane {
             is_stale: AtomicBool::new(true),
             is_announced: AtomicBool::new(false),
             has_task: AtomicBool::new(false),
+            wait: ResponseWait::idle(),
         }
     }
 
@@ -194,6 +199,25 @@ impl FetcherManager {
     /// As [`FetcherManager::wake_throttled`], for all partitions.
     pub fn wake_all_throttled(&self) {
         self.places.lock().lanes.values().for_each(|lane| lane.throttle_changed.notify_waiters());
+    }
+
+    /// Returns the leaders for whose response a lane has waited longer than `max_wait`, each with
+    /// the largest excess. A wait counts from the first call that sees it, so all calls must use
+    /// one clock.
+    pub fn sample_overdue(
+        &self,
+        now: MonotonicTime,
+        max_wait: Duration,
+    ) -> OrdMap<NodeId, Duration> {
+        let mut overdue: OrdMap<NodeId, Duration> = OrdMap::new();
+        for lane in self.places.lock().lanes.values() {
+            let excess = lane.wait.sample(now).saturating_sub(max_wait);
+            if !excess.is_zero() {
+                let largest = overdue.entry(lane.key.leader).or_default();
+                *largest = excess.max(*largest);
+            }
+        }
+        overdue
     }
 
     /// Whether any partition is fetched.

@@ -5,6 +5,7 @@ mod lanes;
 pub mod network;
 mod plan;
 mod response;
+mod response_wait;
 mod session;
 mod task;
 

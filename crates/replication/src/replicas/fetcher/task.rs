@@ -149,7 +149,7 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
                 }
                 if due.next_at().is_none() {
                     // There is nothing to fetch, so the leader need not keep any state.
-                    self.disconnect();
+                    self.abandon();
                 }
                 tokio::select! {
                     () = lane.changed() => {}
@@ -159,6 +159,7 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
                 continue;
             }
             let span = self.span();
+            lane.wait.begin();
             let fetched = stages::drive(span.clone(), pin!(self.fetch(&mut due))).await;
             match fetched {
                 Ok(responded) if self.accept(&responded) => {
@@ -168,7 +169,7 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
                     stages::drive(span, pin!(applied)).await;
                 }
                 Ok(_) => {}
-                Err(FetchFailure::Abandoned) => self.disconnect(),
+                Err(FetchFailure::Abandoned) => self.abandon(),
                 Err(FetchFailure::Lost(lost)) => self.lost(&due, lost),
             }
         }
@@ -177,7 +178,7 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
     /// Applies the lane's changes between two fetches.
     fn update(&mut self, due: &mut FetchPlan) {
         if apply_changes(&self.lane, due) == ChangeEffect::Disconnect {
-            self.disconnect();
+            self.abandon();
         }
     }
 
@@ -189,6 +190,12 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
 
     fn leader(&self) -> NodeId {
         self.lane.key().leader
+    }
+
+    /// Disconnects for another reason than a failure, so no response is missing.
+    fn abandon(&mut self) {
+        self.lane.wait.end();
+        self.disconnect();
     }
 
     fn disconnect(&mut self) {
@@ -268,6 +275,7 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
 
     /// Advances the session. Returns false if the leader has rejected the whole fetch.
     fn accept(&mut self, response: &FetchResponse) -> bool {
+        self.lane.wait.end();
         let code = response.error_code;
         if !self.session.on_response(response) {
             debug!(leader = self.leader().0, %code, "a leader rejected a fetch");

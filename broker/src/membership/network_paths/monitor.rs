@@ -1,0 +1,159 @@
+//! Drives the [`PathMonitor`] of this broker, and publishes its findings for the heartbeats and the
+//! health check.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_cluster::configs::broker_keys;
+use milena_cluster::liveness::{
+    NetworkHold, PathCondition, PathMonitor, PathOutput, PathSample, is_demotion_enabled,
+};
+use milena_cluster::time::MonotonicTime;
+use milena_protocol::ids::{BrokerEpoch, NodeId};
+use milena_replication::peers::{BrokerConnector, PeerPurpose};
+use milena_reports::health::ProblemKind;
+use milena_runtime::jobs::Failure;
+use milena_runtime::system::clock::SteadyClock;
+use tokio::time::{sleep_until, timeout};
+
+use super::probes::PathProber;
+use crate::broker::Broker;
+use crate::controller::network_status::PathProbeQuery;
+
+/// The longest time between samples. The failure detector normally steps sooner, and samples share
+/// its wake-up.
+const MAX_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+
+struct PathWatch {
+    broker: Arc<Broker>,
+    monitor: PathMonitor,
+    connector: BrokerConnector,
+    /// `None` while nothing is suspected.
+    prober: Option<PathProber>,
+    /// The other active brokers at the last step.
+    registrations: Vec<(NodeId, BrokerEpoch)>,
+    fetch_wait: Duration,
+}
+
+/// Watches the paths to other brokers until the runtime shuts down. An only broker sets no timer.
+pub async fn watch_paths(broker: Arc<Broker>) {
+    let (config, metadata) = (&broker.config, &broker.metadata);
+    if !is_demotion_enabled(config.static_values()) {
+        return;
+    }
+    metadata.until(|image| image.brokers().len() > 1).await;
+    let mut watch = PathWatch {
+        broker: broker.clone(),
+        monitor: PathMonitor::default(),
+        connector: BrokerConnector::new(PeerPurpose::BrokerProbe, config, metadata.clone()),
+        prober: None,
+        registrations: Vec::new(),
+        fetch_wait: config.get(broker_keys::REPLICA_FETCH_WAIT_MAX_MS),
+    };
+    let problems = broker.metrics.observed.problems.source(ProblemKind::FaultyPath, "replication");
+    let (clock, local) = (SteadyClock::default(), &broker.controllers.local);
+    loop {
+        watch.step(clock.now()).await;
+        let findings = watch.monitor.findings();
+        if local.network().set_findings(&findings) {
+            local.disks().heartbeat_due.notify_one();
+        }
+        let hold = local.network().hold.borrow().clone();
+        let cause = describe(broker.node_id, &findings, hold.as_ref());
+        problems.report(cause.iter().map(|cause| Failure::new(cause).permanent()).collect());
+        if cause.is_some() && hold.is_some_and(|hold| hold.blames(broker.node_id)) {
+            resign_if_active(&broker).await;
+        }
+        match watch.monitor.deadline() {
+            Some(deadline) => sleep_until(clock.at(deadline)).await,
+            None => {
+                watch.prober = None;
+                tokio::select! {
+                    biased;
+                    () = local.network().hinted.notified() => {}
+                    _ = timeout(MAX_SAMPLE_INTERVAL, local.detector().stepped()) => {}
+                }
+            }
+        }
+    }
+}
+
+impl PathWatch {
+    async fn step(&mut self, now: MonotonicTime) {
+        let rounds = match &mut self.prober {
+            Some(prober) => prober.take_results().await,
+            None => Vec::new(),
+        };
+        let peers = self.update_peers();
+        let lanes = self.broker.replicas.lanes();
+        let overdue = lanes.sample_overdue(now, self.fetch_wait);
+        let hints = self.broker.controllers.local.network().take_hints();
+        let (sample, mut outputs) = (PathSample { peers, overdue, hints, rounds }, Vec::new());
+        self.monitor.step(now, &sample, &mut outputs);
+        for output in outputs {
+            match output {
+                PathOutput::Probe(peer) => {
+                    let query = PathProbeQuery::new(self.broker.node_id, &sample.overdue);
+                    let connector = &self.connector;
+                    let prober = self.prober.get_or_insert_with(|| PathProber::new(connector));
+                    prober.start_round(peer, &query);
+                }
+                PathOutput::Reconnect(leader) => {
+                    info!(leader = leader.0, "reconnecting: a leader responds, but not to a fetch");
+                    lanes.retry_leader(leader);
+                    lanes.announce();
+                }
+            }
+        }
+    }
+
+    /// Returns the other active brokers. A new registration is omitted once, which ends the
+    /// findings about the broker's previous run.
+    fn update_peers(&mut self) -> Vec<NodeId> {
+        let (image, node) = (self.broker.metadata.image_owned(), self.broker.node_id);
+        let others = image.brokers().filter(|it| it.is_active() && it.id != node);
+        let current = others.map(|it| (it.id, it.epoch)).collect();
+        let before = std::mem::replace(&mut self.registrations, current);
+        self.registrations.iter().filter(|it| before.contains(it)).map(|(id, _)| *id).collect()
+    }
+}
+
+/// The other voters may be unable to fetch this node's demotion from it.
+async fn resign_if_active(broker: &Broker) {
+    let controllers = &broker.controllers;
+    let view = controllers.local.quorum();
+    let has_resigned = *controllers.local.disks().resigned_in.lock() == Some(view.epoch);
+    let explicit_timeout = broker.config.explicit(broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS);
+    if view.is_leading && view.members.len() > 2 && !has_resigned && explicit_timeout.is_none() {
+        warn!("resigning as active controller: this node's network is faulty");
+        controllers.active.hand_over(&view).await;
+    }
+}
+
+/// Names the faulty paths and the controller's verdict; `None` if all paths work.
+fn describe(
+    node: NodeId,
+    findings: &[(NodeId, PathCondition)],
+    hold: Option<&NetworkHold>,
+) -> Option<String> {
+    let mut parts = Vec::new();
+    for (peer, condition) in findings {
+        let state = match condition {
+            PathCondition::Recovering => continue,
+            PathCondition::Lossy => "lose packets",
+            PathCondition::Broken => "carry no data",
+        };
+        parts.push(format!("connections from node {node} to node {peer} {state}"));
+    }
+    if parts.is_empty() {
+        return None;
+    }
+    parts.push(match hold {
+        Some(hold) if hold.blames(hold.broker) => {
+            format!("node {} is demoted, because several of its paths are faulty", hold.broker)
+        }
+        Some(hold) => format!("node {} is demoted to avoid one path", hold.broker),
+        None => "the controller has reported no demotion".to_owned(),
+    });
+    Some(parts.join("; "))
+}

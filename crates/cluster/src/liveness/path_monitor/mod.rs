@@ -1,0 +1,211 @@
+//! Finds the brokers whose data this one cannot get, as a stepped machine.
+//!
+//! An overdue fetch only raises a suspicion, since the leader may be waiting for its disk. Rounds
+//! of probes decide. They go to the leader and to two other brokers, and name the overdue fetches,
+//! so that those brokers probe both ends at the same time. Nothing is sent without a suspicion.
+
+use std::time::Duration;
+
+use milena_base::collections::OrdMap;
+use milena_protocol::ids::NodeId;
+
+use super::network_hold::PathCondition;
+use super::rules::{DefaultDetectorRules, DetectorRules};
+use crate::time::MonotonicTime;
+
+/// How long a probe may take, including its connection.
+pub const PATH_PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
+/// The time between steps while anything is suspected, so that this node notices its own pauses.
+const TICK_INTERVAL: Duration = Duration::from_millis(100);
+/// The shortest time between the starts of two rounds to one broker.
+const ROUND_INTERVAL: Duration = Duration::from_millis(200);
+/// A fetch that is overdue by this much raises a suspicion.
+const SUSPECT_AFTER: Duration = Duration::from_millis(200);
+/// A path is found broken only within this time of a fetch that was overdue by as much.
+const BLOCKED_AFTER: Duration = Duration::from_secs(1);
+/// A fetch that is overdue by this much gets a new connection if probes pass.
+const RECONNECT_AFTER: Duration = Duration::from_millis(1500);
+/// How long probes continue after a suspicion.
+const WATCH_TIME: Duration = Duration::from_secs(5);
+/// The number of brokers that are probed besides the suspected ones.
+const WITNESSES: usize = 2;
+/// Just below TCP's shortest retransmission timeout.
+const RETRANSMISSION_DELAY: Duration = Duration::from_millis(180);
+/// A path is lossy if this many of its last eight rounds were uneven.
+const LOSSY_ROUNDS: u32 = 4;
+/// How long a path must work to recover. Each relapse doubles that.
+const RECOVERY_TIME: Duration = Duration::from_secs(2);
+const MAX_RELAPSES: u32 = 4;
+/// How long a path's relapses and reconnections are remembered after its last probe.
+const MEMORY: Duration = Duration::from_secs(30);
+
+/// The result of simultaneous probes on several connections to one broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProbeRound {
+    Even,
+    /// Some took much longer than others. A lost packet delays one connection, whereas distance or
+    /// a lack of CPU time delays all of them.
+    Uneven,
+    /// None got a response.
+    Silent,
+}
+
+impl ProbeRound {
+    /// Takes the duration of each probe, without those that ended in an error.
+    pub fn of(durations: &[Duration]) -> Self {
+        let fastest = durations.iter().copied().min().filter(|it| *it < PATH_PROBE_TIMEOUT);
+        let Some(fastest) = fastest else { return Self::Silent };
+        let limit = (fastest + RETRANSMISSION_DELAY).max(fastest * 4);
+        if durations.iter().any(|it| *it >= limit) { Self::Uneven } else { Self::Even }
+    }
+}
+
+/// What the driver has observed since the last step.
+#[derive(Clone, Debug, Default)]
+pub struct PathSample {
+    /// The other unfenced brokers.
+    pub peers: Vec<NodeId>,
+    /// By how much the oldest fetch from each leader exceeds `replica.fetch.wait.max.ms`.
+    pub overdue: OrdMap<NodeId, Duration>,
+    /// The same for both ends of the fetches that the probes of other brokers have named.
+    pub hints: OrdMap<NodeId, Duration>,
+    pub rounds: Vec<(NodeId, ProbeRound)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PathOutput {
+    /// Run a round of probes, and put its result into a later sample.
+    Probe(NodeId),
+    /// Replace the connections that fetch from this broker.
+    Reconnect(NodeId),
+}
+
+/// Judges the network paths from one broker to the others.
+#[derive(Clone, Debug, Default)]
+pub struct PathMonitor {
+    paths: OrdMap<NodeId, PathState>,
+    blocked_until: MonotonicTime,
+    /// When this node last ran again after a pause. Rounds that began earlier prove nothing.
+    resumed_at: MonotonicTime,
+    deadline: Option<MonotonicTime>,
+}
+
+impl PathMonitor {
+    pub fn step(&mut self, now: MonotonicTime, sample: &PathSample, outputs: &mut Vec<PathOutput>) {
+        if self.deadline.is_some_and(|at| DefaultDetectorRules::was_paused(now.since(at))) {
+            self.resumed_at = now;
+        }
+        self.paths.retain(|_, path| path.is_watched(now) || now.since(path.probed_at) < MEMORY);
+        self.raise_suspicions(now, sample);
+        self.paths.retain(|id, _| sample.peers.contains(id));
+        for (id, round) in &sample.rounds {
+            let Some(path) = self.paths.get_mut(id) else { continue };
+            if !std::mem::take(&mut path.is_probing) || path.probed_at < self.resumed_at {
+                continue;
+            }
+            path.record_round(now, *round, now < self.blocked_until);
+            let overdue = sample.overdue.get(id).copied().unwrap_or_default();
+            if *round != ProbeRound::Silent && path.try_reconnect(now, overdue) {
+                outputs.push(PathOutput::Reconnect(*id));
+            }
+        }
+        for (id, path) in &mut self.paths {
+            let is_due = !path.is_probing && now.since(path.probed_at) >= ROUND_INTERVAL;
+            if is_due && path.is_watched(now) {
+                (path.is_probing, path.probed_at) = (true, now);
+                outputs.push(PathOutput::Probe(*id));
+            }
+        }
+        let is_active = self.paths.values().any(|path| path.is_watched(now))
+            || sample.overdue.keys().any(|id| sample.peers.contains(id));
+        self.deadline = is_active.then(|| now.plus(TICK_INTERVAL));
+    }
+
+    /// When the next step is due; `None` if any time within a second will do.
+    pub fn deadline(&self) -> Option<MonotonicTime> {
+        self.deadline
+    }
+
+    /// The brokers to which the path is faulty or recovering, in the order of their ids.
+    pub fn findings(&self) -> Vec<(NodeId, PathCondition)> {
+        self.paths.iter().filter_map(|(id, path)| Some((*id, path.condition?))).collect()
+    }
+
+    fn raise_suspicions(&mut self, now: MonotonicTime, sample: &PathSample) {
+        for (fetches, witnesses) in [(&sample.overdue, WITNESSES), (&sample.hints, 0)] {
+            for (suspect, overdue) in fetches {
+                if *overdue < SUSPECT_AFTER || !sample.peers.contains(suspect) {
+                    continue;
+                }
+                if *overdue >= BLOCKED_AFTER {
+                    self.blocked_until = now.plus(BLOCKED_AFTER);
+                }
+                let others = sample.peers.iter().filter(|id| *id != suspect);
+                for id in others.take(witnesses).chain([suspect]) {
+                    self.paths.entry(*id).or_default().watched_until = now.plus(WATCH_TIME);
+                }
+            }
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+struct PathState {
+    condition: Option<PathCondition>,
+    watched_until: MonotonicTime,
+    is_probing: bool,
+    /// When the last round began.
+    probed_at: MonotonicTime,
+    /// One bit for each of the last rounds with a response, set if it was uneven.
+    uneven_rounds: u8,
+    /// When a round last found it broken or lossy.
+    faulty_at: MonotonicTime,
+    recoveries: u32,
+    reconnected_at: MonotonicTime,
+    reconnections: u32,
+}
+
+impl PathState {
+    fn is_watched(&self, now: MonotonicTime) -> bool {
+        self.is_probing || self.condition.is_some() || now < self.watched_until
+    }
+
+    fn record_round(&mut self, now: MonotonicTime, round: ProbeRound, is_blocked: bool) {
+        if round == ProbeRound::Silent {
+            if is_blocked || self.condition.is_some() {
+                (self.condition, self.faulty_at) = (Some(PathCondition::Broken), now);
+                self.reconnections = 0;
+            }
+            return;
+        }
+        self.uneven_rounds = (self.uneven_rounds << 1) | u8::from(round == ProbeRound::Uneven);
+        if round == ProbeRound::Uneven {
+            self.watched_until = now.plus(WATCH_TIME);
+        }
+        // A few lucky rounds must not end a finding.
+        let limit = if self.condition.is_some() { LOSSY_ROUNDS / 2 } else { LOSSY_ROUNDS };
+        if self.uneven_rounds.count_ones() >= limit {
+            (self.condition, self.faulty_at) = (Some(PathCondition::Lossy), now);
+        } else if now.since(self.faulty_at) < RECOVERY_TIME * 2_u32.pow(self.recoveries) {
+            self.condition = self.condition.and(Some(PathCondition::Recovering));
+        } else if self.condition.take().is_some() {
+            self.recoveries = MAX_RELAPSES.min(self.recoveries + 1);
+        }
+    }
+
+    /// Whether to give up an overdue fetch. The limit doubles each time, so that a response that is
+    /// only slow arrives in the end.
+    fn try_reconnect(&mut self, now: MonotonicTime, overdue: Duration) -> bool {
+        let limit = RECONNECT_AFTER * 2_u32.saturating_pow(self.reconnections);
+        let is_due = overdue.min(now.since(self.reconnected_at)) >= limit;
+        if is_due {
+            self.reconnected_at = now;
+            // After a break, the fetch is waiting for TCP's backoff.
+            self.reconnections += u32::from(self.condition != Some(PathCondition::Recovering));
+        }
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests;

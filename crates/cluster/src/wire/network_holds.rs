@@ -1,0 +1,43 @@
+//! The tagged fields of BrokerHeartbeat (63) about faulty network paths.
+
+use milena_protocol::api::node_heartbeat::{
+    BrokerHeartbeatResponse, HeartbeatFaultyPath, HeartbeatNetworkHold,
+};
+use milena_protocol::ids::NodeId;
+
+use crate::liveness::{NetworkHold, PathCondition};
+
+impl NetworkHold {
+    /// Decodes the hold. Apache Kafka and earlier releases never report one.
+    pub fn in_response(response: &BrokerHeartbeatResponse) -> Option<Self> {
+        response.network_holds.first().map(|hold| Self {
+            broker: hold.broker_id,
+            peers: hold.peers.clone(),
+            condition: decode_condition(hold.condition),
+        })
+    }
+
+    pub(super) fn to_wire(&self) -> HeartbeatNetworkHold {
+        HeartbeatNetworkHold {
+            broker_id: self.broker,
+            peers: self.peers.clone(),
+            condition: self.condition as i8,
+        }
+    }
+}
+
+pub(super) fn encode_path(path: &(NodeId, PathCondition)) -> HeartbeatFaultyPath {
+    HeartbeatFaultyPath { broker_id: path.0, condition: path.1 as i8 }
+}
+
+pub(super) fn decode_path(path: &HeartbeatFaultyPath) -> (NodeId, PathCondition) {
+    (path.broker_id, decode_condition(path.condition))
+}
+
+fn decode_condition(code: i8) -> PathCondition {
+    match code {
+        0 => PathCondition::Recovering,
+        2 => PathCondition::Broken,
+        _ => PathCondition::Lossy,
+    }
+}
