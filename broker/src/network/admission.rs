@@ -188,7 +188,8 @@ pub async fn admit_to_new_node(
     Admission { host, security, budget, gate: None }.run(stream, peer).await
 }
 
-/// Runs the handshake and authentication that a new client's listener requires.
+/// Runs the handshake and authentication that a new client's listener requires. A connection in a
+/// provisional slot has no permit.
 ///
 /// # Errors
 /// [`AdmissionError`]; any applicable response has been sent to the client.
@@ -199,11 +200,14 @@ pub async fn admit(
     gate: Option<&NodeGate>,
     stream: TcpStream,
     peer: ConnectionPeer,
-    permit: &ConnectionPermit,
+    permit: Option<&ConnectionPermit>,
 ) -> Result<AdmittedConnection, AdmissionError> {
     let admission = Admission { host: broker, security, budget, gate };
     let admitted = admission.run(stream, peer);
     tokio::pin!(admitted);
+    let Some(permit) = permit else {
+        return timeout(TIME_LIMIT, admitted).await.unwrap_or(Err(AdmissionError::TimedOut));
+    };
     if let Ok(admitted) = timeout(SLOW_AFTER, &mut admitted).await {
         return admitted;
     }

@@ -16,7 +16,7 @@ pub enum DisconnectReason {
     ByPeer,
     /// No request came for `connections.max.idle.ms`.
     Idle,
-    /// It was idle and was evicted for a new client.
+    /// It was evicted at a connection limit.
     Displaced,
     /// The client stopped in the middle of a frame, or sent it too slowly.
     PartialFrame,

@@ -7,19 +7,17 @@ use std::time::Duration;
 
 use milena_client::tcp::{self, TcpListener, TcpStream};
 use milena_cluster::configs::broker_keys;
-use milena_runtime::config::{Config, ListenerSecurity, NODE_LISTENER};
+use milena_runtime::config::{Config, NODE_LISTENER};
 use milena_runtime::limits::memory_budget::MemoryBudget;
 use milena_runtime::request::{ConnectionPeer, ListenerScope};
 use milena_runtime::system::log_suppressor::LogSuppressor;
 use milena_runtime::system::{descriptors, retries, tasks};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
-use super::admission::{self, AdmissionError, AdmittedConnection, LOGIN_BUDGET_BYTES};
-use super::connection;
-use super::frame::FrameBuffer;
+use super::admission::LOGIN_BUDGET_BYTES;
+use super::entrance::ListenerEntrance;
 use super::rejected_clients::RejectedClients;
 use crate::broker::Broker;
-use crate::client_stream::ClientStream;
 use crate::services::ca::node_gate::NodeGate;
 
 /// The time without traffic after which TCP probes whether the client is still there.
@@ -64,21 +62,6 @@ impl BoundListener {
     }
 }
 
-struct ListenerContext {
-    name: Arc<str>,
-    scope: ListenerScope,
-    /// Whether only nodes of the cluster connect here, because clients have another listener.
-    is_for_nodes: bool,
-    send_buffer_bytes: Option<usize>,
-    security: ListenerSecurity,
-    /// The request memory of unauthenticated clients.
-    login_budget: MemoryBudget,
-    /// Only on the listener for nodes of a secure cluster.
-    gate: Option<NodeGate>,
-    /// Clients that were not admitted, by address: one line a minute for each.
-    refused: RejectedClients,
-}
-
 pub fn bind(
     name: &str,
     scope: ListenerScope,
@@ -111,17 +94,19 @@ pub async fn accept(broker: Arc<Broker>, mut bound: BoundListener) -> io::Result
     let security = broker.config.listener_security.get(&*bound.name).cloned().unwrap_or_default();
     let has_gate = broker.config.secure.is_some() && *bound.name == *NODE_LISTENER;
     let gate = has_gate.then(|| NodeGate::new(broker.clone(), &security));
-    let context = ListenerContext {
+    let send_buffer_bytes =
+        broker.config.socket_buffer_bytes(broker_keys::SOCKET_SEND_BUFFER_BYTES);
+    let context = Arc::new(ListenerEntrance {
+        broker: broker.clone(),
         gate: gate.transpose().map_err(io::Error::other)?,
-        is_for_nodes: is_for_nodes(&broker.config, &bound.name),
-        send_buffer_bytes: broker.config.socket_buffer_bytes(broker_keys::SOCKET_SEND_BUFFER_BYTES),
+        is_used_by_nodes: bound.scope != ListenerScope::Brokers
+            || broker.config.inter_broker_listener_name == *bound.name,
+        is_protected: is_for_nodes(&broker.config, &bound.name),
         security,
         login_budget: MemoryBudget::new(LOGIN_BUDGET_BYTES),
-        refused: RejectedClients::default(),
+        rejected: RejectedClients::default(),
         name: bound.name,
-        scope: bound.scope,
-    };
-    let context = Arc::new(context);
+    });
     if let Some(tokens) = context.security.sasl.as_ref().and_then(|sasl| sasl.tokens.clone()) {
         tasks::spawn(tokens.revoke_with_keys(broker.security.sessions.clone()));
         tasks::spawn(tokens.keep_keys_current(&broker.metrics.observed.problems));
@@ -130,7 +115,11 @@ pub async fn accept(broker: Arc<Broker>, mut bound: BoundListener) -> io::Result
     loop {
         match listener.accept().await {
             Ok((stream, remote)) => {
-                start(&broker, &context, stream, remote).await;
+                // The client may have closed the connection already.
+                let Ok(local) = prepare(&stream, send_buffer_bytes) else { continue };
+                let peer =
+                    ConnectionPeer::anonymous(context.name.clone(), bound.scope, local, remote);
+                context.clone().start(stream, peer).await;
             }
             Err(error) => {
                 if failures.is_news() {
@@ -168,59 +157,6 @@ fn prepare(stream: &TcpStream, send_buffer_bytes: Option<usize>) -> io::Result<S
         }
     }
     stream.local_addr()
-}
-
-/// Serves a connection on its own task, once a slot is free.
-async fn start(
-    broker: &Arc<Broker>,
-    context: &Arc<ListenerContext>,
-    stream: TcpStream,
-    remote: SocketAddr,
-) {
-    if !context.is_for_nodes
-        && let Err(rejected) = broker.limits.quotas().connect(remote.ip())
-    {
-        broker.metrics.connection_refused();
-        debug!(%remote, "connection rejected: the address has exceeded connection_creation_rate");
-        tasks::spawn(rejected.hold(stream));
-        return;
-    }
-    let connections = broker.limits.connections();
-    let Ok(place) = connections.enter(&context.name, remote.ip(), context.is_for_nodes).await
-    else {
-        broker.metrics.connection_refused();
-        let listener = &*context.name;
-        debug!(%remote, listener, "connection rejected: max.connections.per.ip reached");
-        return;
-    };
-    // The client may have closed the connection already.
-    let Ok(local) = prepare(&stream, context.send_buffer_bytes) else { return };
-    let peer = ConnectionPeer::anonymous(context.name.clone(), context.scope, local, remote);
-    let broker = broker.clone();
-    if context.security.is_open() {
-        let (stream, buffer) = (ClientStream::Plain(stream), FrameBuffer::default());
-        let admitted =
-            AdmittedConnection { stream, peer, buffer, session: None, credentials: Vec::new() };
-        let context = Arc::clone(context);
-        tasks::spawn(async move {
-            connection::serve(broker, admitted, place, &context.refused).await;
-        });
-        return;
-    }
-    let context = Arc::clone(context);
-    tasks::spawn(async move {
-        let ListenerContext { security, login_budget, gate, .. } = &*context;
-        let (budget, gate) = (login_budget, gate.as_ref());
-        let admitted = admission::admit(&broker, security, budget, gate, stream, peer, &place);
-        match admitted.await {
-            Ok(admitted) => connection::serve(broker, admitted, place, &context.refused).await,
-            Err(AdmissionError::Closed) => {}
-            Err(error) => {
-                error.audit(broker.guard(&context.name, remote.ip()));
-                context.refused.log(remote, &context.name, &error);
-            }
-        }
-    });
 }
 
 #[cfg(test)]

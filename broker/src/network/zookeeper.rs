@@ -2,11 +2,13 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use milena_client::tcp::TcpStream;
+use milena_runtime::limits::connection_quotas::DISPLACED;
 use milena_runtime::system::log_suppressor::LogSuppressor;
 use milena_runtime::system::{descriptors, retries, tasks};
 use milena_zookeeper::Client;
@@ -56,7 +58,9 @@ pub async fn accept(
         tasks::spawn(async move {
             let connections = &broker.zookeeper.traffic.connections;
             connections.fetch_add(1, Relaxed);
-            if let Err(cause) = serve(&broker, stream, remote, is_encrypted).await {
+            let served =
+                permit.unless_evicted(pin!(serve(&broker, stream, remote, is_encrypted))).await;
+            if let Err(cause) = served.unwrap_or_else(|| Err(DISPLACED.to_owned())) {
                 rejected.log(remote, LISTENER_NAME, &cause);
             }
             connections.fetch_sub(1, Relaxed);

@@ -49,6 +49,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// State shared by all connections of a listener.
 struct ListenerContext {
     listener: HttpListener,
+    max_connections: usize,
     security: ListenerSecurity,
     sessions: Arc<Sessions>,
     broker: Arc<Broker>,
@@ -66,11 +67,14 @@ pub fn serve(node: &mut Node) {
     let shared = Arc::new(routes::SharedState::default());
     let api = node.take_http_listeners().into_iter().map(|it| (it, routes::router as Routes));
     let registry = node.take_registry_listeners().into_iter();
+    let max_connections =
+        DescriptorAllocation::with_logs(0).per_http_listener(api.len() + registry.len());
     for (bound, routes) in api.chain(registry.map(|it| (it, routes::registry_router as Routes))) {
         let (broker, logins) = (node.broker().clone(), logins.clone());
         let shared = shared.clone();
         let context = ListenerContext {
             listener: bound.listener,
+            max_connections,
             security: broker.config.http_security.clone(),
             sessions: broker.security.sessions.clone(),
             broker: broker.clone(),
@@ -96,7 +100,7 @@ async fn accept(
     let mut router = None;
     let listener = TcpListener::from_std(listener)?;
     let name: Arc<str> = LISTENER.into();
-    let quotas = ConnectionQuotas::new(limits());
+    let quotas = ConnectionQuotas::new(limits(context.max_connections));
     let mut failures = LogSuppressor::default();
     let context = Arc::new(context);
     loop {
@@ -124,11 +128,11 @@ async fn accept(
     }
 }
 
-fn limits() -> ConnectionLimits {
-    let count = DescriptorAllocation::with_logs(0).http;
+fn limits(count: usize) -> ConnectionLimits {
     ConnectionLimits {
         all: ConnectionCap { count, ..ConnectionCap::UNLIMITED },
         count_is_set_by: "the open file limit (ulimit -n)",
+        descriptors: count,
         by_listener: HashMap::new(),
         per_address: usize::MAX,
         by_address: HashMap::new(),

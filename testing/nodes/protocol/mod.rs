@@ -12,6 +12,7 @@ mod connection_limits;
 mod error_responses;
 mod fetch;
 mod fetch_sessions;
+mod full_listener;
 mod groups;
 mod idempotence;
 mod metadata;

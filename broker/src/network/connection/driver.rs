@@ -10,6 +10,7 @@ use bytes::Bytes;
 use milena_protocol::api::ApiKey;
 use milena_reports::dev::node_channel::Verdict;
 use milena_runtime::limits::ClientLimits;
+use milena_runtime::limits::connection_quotas::ConnectionPermit;
 use milena_runtime::request::{
     ConnectionPeer, IncomingRequest, ListenerScope, ResponseAction, StartedRequest,
 };
@@ -29,7 +30,10 @@ use crate::client_stream::ClientStream;
 use crate::diagnostics::flight_recorder::{FlightRecorder, Stage};
 use crate::network::authentication::{LoginStep, SaslSession};
 use crate::network::disconnect::DisconnectReason;
-use crate::network::{admission, dispatch, faults};
+use crate::network::{admission, dispatch, faults, node_identity};
+
+/// How much of a client id is kept.
+const MAX_CLIENT_ID_CHARS: usize = 100;
 
 /// A request during which no other starts.
 struct ExclusiveRequest {
@@ -63,6 +67,9 @@ pub(super) struct ClientConnection<'a> {
     reader: RequestReader<'a>,
     order: ResponseOrder,
     writer: ResponseWriter,
+    permit: &'a ConnectionPermit,
+    /// The start of the client id of the first request.
+    client_id: Option<String>,
 }
 
 impl<'a> ClientConnection<'a> {
@@ -72,6 +79,7 @@ impl<'a> ClientConnection<'a> {
         peer: Arc<ConnectionPeer>,
         session: Option<SaslSession>,
         reader: RequestReader<'a>,
+        permit: &'a ConnectionPermit,
     ) -> Self {
         let activity = broker.diagnostics.requests.connected();
         Self {
@@ -85,6 +93,8 @@ impl<'a> ClientConnection<'a> {
             reader,
             order: ResponseOrder::new(activity),
             writer: ResponseWriter::default(),
+            permit,
+            client_id: None,
         }
     }
 
@@ -203,12 +213,23 @@ impl<'a> ClientConnection<'a> {
         let request =
             dispatch::read_header(&self.peer, frame).map_err(DisconnectReason::BadRequest)?;
         self.reader.note_request();
+        if self.client_id.is_none() {
+            self.identify(&request.context.client_id);
+        }
         if self.order.activity().is_disconnected()
             || dispatch::is_redirected(self.readiness, &request)
         {
             return Err(DisconnectReason::Redirected);
         }
         Ok(request)
+    }
+
+    #[cold]
+    fn identify(&mut self, client_id: &str) {
+        if node_identity::is_node(self.broker, &self.peer, client_id) {
+            self.permit.mark_as_node();
+        }
+        self.client_id = Some(client_id.chars().take(MAX_CLIENT_ID_CHARS).collect());
     }
 
     /// Whether [`Self::start_in_turn`] would do nothing but start the request.

@@ -53,10 +53,17 @@ pub async fn serve(
     let listener = peer.listener.clone();
     broker.metrics.connection_opened();
     let reader = RequestReader::new(&broker.limits, &peer, &permit, buffer);
-    let mut connection = ClientConnection::new(&broker, stream, peer.clone(), session, reader);
-    let Err(closed) = deferred_wakes::scope(pin!(task_timer::scope(pin!(connection.run())))).await;
+    let mut connection =
+        ClientConnection::new(&broker, stream, peer.clone(), session, reader, &permit);
+    let ended = {
+        let run = pin!(connection.run());
+        let run = pin!(task_timer::scope(run));
+        let run = pin!(deferred_wakes::scope(run));
+        permit.unless_evicted(run).await
+    };
+    let Err(closed) = ended.unwrap_or(Err(DisconnectReason::Displaced));
     // Responses that were finished before the error are still sent.
-    let _ = rarely(|| connection.send()).await;
+    let _ = permit.unless_evicted(rarely(|| connection.send())).await;
     drop(connection);
     drop(permit);
     broker.metrics.connection_closed();

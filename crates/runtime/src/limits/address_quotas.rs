@@ -10,13 +10,13 @@ use milena_cluster::time::MonotonicTime;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::system::descriptors::DescriptorAllocation;
+
 /// The maximum number of tracked addresses. While all of them are active, others are admitted
 /// uncounted.
 const MAX_ADDRESSES: usize = 20_000;
 /// The minimum interval between sweeps for idle addresses.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
-/// The maximum number of rejected connections held open at a time.
-const MAX_HELD: usize = 1_000;
 
 /// The connections that addresses have opened.
 #[derive(Debug)]
@@ -40,7 +40,8 @@ pub struct RejectedConnection {
 
 impl Default for AddressQuotas {
     fn default() -> Self {
-        Self { meters: Mutex::default(), held: Arc::new(Semaphore::new(MAX_HELD)) }
+        let held = Semaphore::new(DescriptorAllocation::with_logs(0).provisional);
+        Self { meters: Mutex::default(), held: Arc::new(held) }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Limits on the connections, requests, request memory and log lines that clients cause.
 
-mod address_quotas;
+pub mod address_quotas;
 mod client_limits;
 pub mod connection_quotas;
 mod connection_rate;

@@ -2,15 +2,20 @@
 //!
 //! At a limit, one idle connection is closed for each new client: the longest idle of those with
 //! the lowest [`ConnectionPriority`]. A connection that awaits a response is not idle. If none is
-//! idle, accepting pauses, as in Kafka (KIP-402), and new clients stay in the listen backlog.
-//! Listeners for the cluster's own nodes are protected: their connections are always accepted, and
-//! another one is closed instead. A client whose address has reached its limit is rejected
-//! immediately.
+//! idle, the new client waits, as in Kafka (KIP-402). A client whose address has reached its limit
+//! is rejected. A listener that is meant for nodes alone is protected: the count and the rate of
+//! all listeners do not apply to it.
+//!
+//! A connection that is known to be a node's is subject to none of these limits, and is never
+//! evicted. Busy clients are evicted only when nodes or logs need their file descriptors.
 
 use std::collections::HashMap;
+use std::future::poll_fn;
 use std::net::IpAddr;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use milena_base::collections::OrdMap;
@@ -18,14 +23,26 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+pub use self::provisional::{ProvisionalSlot, ProvisionalSlots};
 use super::connection_rate::ConnectionRate;
+use crate::system::descriptors::DescriptorAllocation;
 use crate::system::log_suppressor::LogSuppressor;
+
+mod provisional;
+
+/// Why an evicted connection was closed, for the log.
+pub const DISPLACED: &str =
+    "it was evicted at the connection limit; raise max.connections or ulimit -n";
+/// How long a limit is reported after it has last affected a client.
+const REPORTED_FOR: Duration = Duration::from_secs(30);
+const FILE_LIMIT: &str = "the open file limit (ulimit -n)";
 
 /// The open connections and their limits.
 #[derive(Debug)]
 pub struct ConnectionQuotas {
     state: Mutex<ConnectionQuotaState>,
     changed: Notify,
+    provisional: Arc<ProvisionalSlots>,
 }
 
 #[derive(Debug)]
@@ -35,8 +52,12 @@ struct ConnectionQuotaState {
     by_listener: HashMap<Arc<str>, ConnectionGroup>,
     by_address: HashMap<IpAddr, usize>,
     /// Connections that may be closed for new ones, in that order.
-    idle: OrdMap<EvictionRank, IdleConnection>,
-    /// Numbers the entries of `idle`, so that each has a rank of its own.
+    idle: OrdMap<EvictionRank, EvictableConnection>,
+    /// The connections that are not known to be from nodes, oldest first.
+    clients: OrdMap<u64, EvictableConnection>,
+    /// The limit that has last affected a client, and when.
+    reached: Option<(&'static str, Instant)>,
+    /// Numbers the entries of `idle` and `clients`, so that each has a key of its own.
     last_number: u64,
     shortage: LogSuppressor,
 }
@@ -52,8 +73,8 @@ struct ConnectionGroup {
     rate: ConnectionRate,
 }
 
-#[derive(Debug)]
-struct IdleConnection {
+#[derive(Clone, Debug)]
+struct EvictableConnection {
     listener: Arc<str>,
     closer: Arc<CloseSignal>,
 }
@@ -65,6 +86,8 @@ pub struct ConnectionLimits {
     /// What an operator has to raise for more connections: `max.connections`, or the process's
     /// limit of open files.
     pub count_is_set_by: &'static str,
+    /// The file descriptors for connections, which also limit protected listeners.
+    pub descriptors: usize,
     /// On each listener, by name. Listeners that are not here have no limit of their own.
     pub by_listener: HashMap<String, ConnectionCap>,
     /// From one address: `max.connections.per.ip`.
@@ -116,7 +139,8 @@ pub struct ConnectionPermit {
     connections: Arc<ConnectionQuotas>,
     listener: Arc<str>,
     address: IpAddr,
-    /// The connection is never closed for another one.
+    number: u64,
+    /// The connection is not closed for being idle.
     is_protected: bool,
     closer: Arc<CloseSignal>,
 }
@@ -151,10 +175,13 @@ impl ConnectionQuotas {
             by_listener: HashMap::new(),
             by_address: HashMap::new(),
             idle: OrdMap::new(),
+            clients: OrdMap::new(),
+            reached: None,
             last_number: 0,
             shortage: LogSuppressor::default(),
         };
-        Arc::new(Self { state: Mutex::new(state), changed: Notify::new() })
+        let provisional = ProvisionalSlots::new(DescriptorAllocation::with_logs(0).provisional);
+        Arc::new(Self { state: Mutex::new(state), changed: Notify::new(), provisional })
     }
 
     /// Applies new limits. Connections above them are closed when they become idle.
@@ -171,8 +198,89 @@ impl ConnectionQuotas {
         self.state.lock().close_first(None);
     }
 
+    /// The slots for connections that [`Self::try_enter`] has not admitted.
+    pub fn provisional(&self) -> &Arc<ProvisionalSlots> {
+        &self.provisional
+    }
+
+    /// The limit that has recently delayed, rejected or evicted a client.
+    pub fn reached_limit(&self) -> Option<&'static str> {
+        let state = self.state.lock();
+        let (limit, at) = state.reached?;
+        (state.all.waiting > 0 || at.elapsed() < REPORTED_FOR).then_some(limit)
+    }
+
+    /// Whether the limit of an address is 0. That is an access rule, so it also holds for nodes.
+    pub fn is_blocked(&self, address: IpAddr) -> bool {
+        self.state.lock().most_from(address.to_canonical()) == 0
+    }
+
+    /// Admits a connection if it is within all limits, and no other waits on its listener.
+    pub fn try_enter(
+        self: &Arc<Self>,
+        listener: &Arc<str>,
+        address: IpAddr,
+        is_protected: bool,
+    ) -> Option<ConnectionPermit> {
+        let address = address.to_canonical();
+        let mut state = self.state.lock();
+        let is_free = state.has_room_from(address)
+            && state.by_listener.get(listener).is_none_or(|group| group.waiting == 0)
+            && state.wait(listener, is_protected).is_zero()
+            && state.full_limit(listener, is_protected).is_none();
+        is_free.then(|| self.new_client_permit(&mut state, listener, address, is_protected))
+    }
+
+    /// Admits the connection of a node. Returns `None` only if nodes hold all descriptors.
+    pub fn enter_as_node(
+        self: &Arc<Self>,
+        listener: &Arc<str>,
+        address: IpAddr,
+    ) -> Option<ConnectionPermit> {
+        let mut state = self.state.lock();
+        if state.nodes() >= state.allowed.descriptors {
+            return None;
+        }
+        let permit = self.new_permit(&mut state, listener, address.to_canonical(), true);
+        state.make_room();
+        Some(permit)
+    }
+
+    /// Counts a connection that is not known to be a node's.
+    fn new_client_permit(
+        self: &Arc<Self>,
+        state: &mut ConnectionQuotaState,
+        listener: &Arc<str>,
+        address: IpAddr,
+        is_protected: bool,
+    ) -> ConnectionPermit {
+        let permit = self.new_permit(state, listener, address, is_protected);
+        state.clients.insert(permit.number, permit.as_evictable());
+        state.make_room();
+        permit
+    }
+
+    fn new_permit(
+        self: &Arc<Self>,
+        state: &mut ConnectionQuotaState,
+        listener: &Arc<str>,
+        address: IpAddr,
+        is_protected: bool,
+    ) -> ConnectionPermit {
+        state.enter(listener, address);
+        state.last_number += 1;
+        ConnectionPermit {
+            connections: self.clone(),
+            listener: listener.clone(),
+            address,
+            number: state.last_number,
+            is_protected,
+            closer: Arc::default(),
+        }
+    }
+
     /// Admits a connection as soon as a slot is free and the rate allows it. A protected listener
-    /// is subject only to its own limits.
+    /// is subject only to its own limits and to the descriptors.
     ///
     /// # Errors
     /// `TooManyConnections`, at once, if the address has reached its limit.
@@ -188,38 +296,36 @@ impl ConnectionQuotas {
             let changed = self.changed.notified();
             let (timeout, shortage) = {
                 let mut state = self.state.lock();
-                state.check(address)?;
+                if !state.has_room_from(address) {
+                    if state.most_from(address) > 0 {
+                        state.note_reached("max.connections.per.ip");
+                    }
+                    return Err(TooManyConnections);
+                }
                 let wait = state.wait(listener, is_protected);
                 if !wait.is_zero() {
+                    state.note_reached("max.connection.creation.rate");
                     (wait, None)
-                } else if state.has_room(listener, is_protected) {
-                    if std::mem::take(&mut waiting.is_counted) {
-                        state.groups(listener).into_iter().for_each(|group| group.waiting -= 1);
-                    }
-                    state.enter(listener, address);
-                    state.make_room();
-                    return Ok(ConnectionPermit {
-                        connections: self.clone(),
-                        listener: listener.clone(),
-                        address,
-                        is_protected,
-                        closer: Arc::default(),
-                    });
-                } else {
+                } else if let Some(limit) = state.full_limit(listener, is_protected) {
                     if !std::mem::replace(&mut waiting.is_counted, true) {
                         state.groups(listener).into_iter().for_each(|group| group.waiting += 1);
                     }
+                    state.note_reached(limit);
                     state.make_room();
-                    (Duration::MAX, state.shortage.is_news().then(|| state.allowed.clone()))
+                    (Duration::MAX, state.shortage.is_news().then_some((limit, state.all.open)))
+                } else {
+                    if std::mem::take(&mut waiting.is_counted) {
+                        state.groups(listener).into_iter().for_each(|group| group.waiting -= 1);
+                    }
+                    return Ok(self.new_client_permit(&mut state, listener, address, is_protected));
                 }
             };
-            if let Some(allowed) = shortage {
+            if let Some((limit, connections)) = shortage {
                 warn!(
                     listener = &**listener,
-                    connections = allowed.all.count,
+                    connections,
                     "the connection limit is reached: each new client closes the longest-idle \
-                     connection; raise {} to allow more",
-                    allowed.count_is_set_by
+                     connection; raise {limit} to allow more"
                 );
             }
             // Check again after a change or the timeout.
@@ -236,11 +342,26 @@ impl ConnectionGroup {
 }
 
 impl ConnectionQuotaState {
-    fn check(&self, address: IpAddr) -> Result<(), TooManyConnections> {
-        let ConnectionLimits { by_address, per_address, .. } = &self.allowed;
-        let most = by_address.get(&address).unwrap_or(per_address);
-        let count = self.by_address.get(&address).copied().unwrap_or_default();
-        if count < *most { Ok(()) } else { Err(TooManyConnections) }
+    fn most_from(&self, address: IpAddr) -> usize {
+        self.allowed.by_address.get(&address).copied().unwrap_or(self.allowed.per_address)
+    }
+
+    fn has_room_from(&self, address: IpAddr) -> bool {
+        self.by_address.get(&address).copied().unwrap_or_default() < self.most_from(address)
+    }
+
+    fn note_reached(&mut self, limit: &'static str) {
+        self.reached = Some((limit, Instant::now()));
+    }
+
+    fn nodes(&self) -> usize {
+        self.all.open - self.clients.len()
+    }
+
+    /// The descriptors for inbound connections. This node opens about as many connections to its
+    /// peers as they open to it, so what is left for those grows with the cluster.
+    fn inbound_descriptors(&self) -> usize {
+        self.allowed.descriptors.saturating_sub(self.nodes())
     }
 
     fn most_on(&self, listener: &str) -> ConnectionCap {
@@ -261,11 +382,16 @@ impl ConnectionQuotaState {
         of_all.rate.wait(all).max(of_listener.rate.wait(own))
     }
 
-    fn has_room(&mut self, listener: &Arc<str>, is_protected: bool) -> bool {
-        let own = self.most_on(listener).count;
-        let all = if is_protected { usize::MAX } else { self.allowed.all.count };
-        let [of_all, of_listener] = self.groups(listener);
-        of_all.open < all && of_listener.open < own
+    /// The limit that leaves no slot for a new client.
+    fn full_limit(&self, listener: &str, is_protected: bool) -> Option<&'static str> {
+        let on_listener = self.by_listener.get(listener).map_or(0, |group| group.open);
+        if !is_protected && self.all.open >= self.allowed.all.count {
+            Some(self.allowed.count_is_set_by)
+        } else if self.all.open >= self.inbound_descriptors() {
+            Some(FILE_LIMIT)
+        } else {
+            (on_listener >= self.most_on(listener).count).then_some("a listener's max.connections")
+        }
     }
 
     fn enter(&mut self, listener: &Arc<str>, address: IpAddr) {
@@ -292,9 +418,19 @@ impl ConnectionQuotaState {
         assert!(self.by_address.len() <= self.all.open, "an address without a connection");
     }
 
-    /// Closes idle connections until the others and the waiting clients are within the limits.
+    /// Closes idle connections until the others and the waiting clients are within the limits, and
+    /// busy ones until the open ones are within the descriptors.
     fn make_room(&mut self) {
-        while self.all.is_over(self.allowed.all.count) && self.close_first(None) {}
+        let descriptors = self.inbound_descriptors();
+        while self.all.is_over(self.allowed.all.count.min(descriptors)) && self.close_first(None) {}
+        let excess = (self.all.open - self.all.closing).saturating_sub(descriptors);
+        let busy =
+            self.clients.values().filter(|it| !it.closer.is_notified.load(Ordering::Acquire));
+        let evicted: Vec<EvictableConnection> = busy.take(excess).cloned().collect();
+        for connection in evicted {
+            self.note_reached(FILE_LIMIT);
+            self.close(connection);
+        }
         let full = |(name, group): (&Arc<str>, &ConnectionGroup)| {
             group.is_over(self.most_on(name).count).then(|| name.clone())
         };
@@ -309,31 +445,57 @@ impl ConnectionQuotaState {
 
     /// Closes the first idle connection, of all or of one listener. False if none is idle.
     fn close_first(&mut self, listener: Option<&str>) -> bool {
-        let is_meant = |idle: &IdleConnection| listener.is_none_or(|name| *idle.listener == *name);
+        let is_meant =
+            |idle: &EvictableConnection| listener.is_none_or(|name| *idle.listener == *name);
         let first = self.idle.iter().find(|(_, idle)| is_meant(idle)).map(|(rank, _)| *rank);
-        let Some(IdleConnection { listener, closer }) =
-            first.and_then(|rank| self.idle.remove(&rank))
-        else {
-            return false;
-        };
+        let Some(connection) = first.and_then(|rank| self.idle.remove(&rank)) else { return false };
+        self.close(connection);
+        true
+    }
+
+    fn close(&mut self, EvictableConnection { listener, closer }: EvictableConnection) {
         if !closer.is_notified.swap(true, Ordering::AcqRel) {
             self.groups(&listener).into_iter().for_each(|group| group.closing += 1);
         }
         closer.reported.notify_one();
-        true
     }
 }
 
 impl ConnectionPermit {
+    /// Notes that the connection is a node's, so that it is never evicted.
+    pub fn mark_as_node(&self) {
+        let mut state = self.connections.state.lock();
+        state.clients.remove(&self.number);
+        state.make_room();
+    }
+
+    /// Runs `work`, or returns `None` once the connection is evicted. It must stay on one task.
+    pub async fn unless_evicted<F: Future + Unpin>(&self, mut work: F) -> Option<F::Output> {
+        let CloseSignal { is_notified, reported } = &*self.closer;
+        // Polled only once, to register the task: each poll takes a lock.
+        let mut reported = pin!(reported.notified());
+        poll_fn(|context| Poll::Ready(reported.as_mut().poll(context).is_ready())).await;
+        poll_fn(move |context| match is_notified.load(Ordering::Acquire) {
+            true => Poll::Ready(None),
+            false => Pin::new(&mut work).poll(context).map(Some),
+        })
+        .await
+    }
+
+    fn as_evictable(&self) -> EvictableConnection {
+        EvictableConnection { listener: self.listener.clone(), closer: self.closer.clone() }
+    }
+
     /// Marks the connection as idle: it may be closed for another one.
     #[must_use]
     pub fn mark_idle(&self, priority: ConnectionPriority) -> IdleGuard<'_> {
         let mut state = self.connections.state.lock();
         state.last_number += 1;
         let rank = EvictionRank { priority, idle_since: Instant::now(), number: state.last_number };
-        if priority < ConnectionPriority::Node && !self.is_protected {
-            let (listener, closer) = (self.listener.clone(), self.closer.clone());
-            state.idle.insert(rank, IdleConnection { listener, closer });
+        let is_client =
+            priority < ConnectionPriority::Node && state.clients.contains_key(&self.number);
+        if is_client && !self.is_protected {
+            state.idle.insert(rank, self.as_evictable());
             state.make_room();
         }
         IdleGuard { permit: self, rank }
@@ -361,8 +523,11 @@ impl Drop for IdleGuard<'_> {
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
+        let mut state = self.connections.state.lock();
+        state.clients.remove(&self.number);
         let was_notified = self.closer.is_notified.load(Ordering::Acquire);
-        self.connections.state.lock().leave(&self.listener, self.address, was_notified);
+        state.leave(&self.listener, self.address, was_notified);
+        drop(state);
         self.connections.changed.notify_waiters();
     }
 }

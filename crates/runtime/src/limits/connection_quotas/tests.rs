@@ -11,6 +11,7 @@ fn allowed(count: usize, per_address: usize) -> ConnectionLimits {
     ConnectionLimits {
         all: ConnectionCap { count, ..ConnectionCap::UNLIMITED },
         count_is_set_by: "max.connections",
+        descriptors: usize::MAX,
         by_listener: HashMap::new(),
         per_address,
         by_address: HashMap::new(),
@@ -182,4 +183,54 @@ async fn a_connection_that_is_evicted_twice_frees_one_slot() {
     drop(first.mark_idle(ConnectionPriority::Unidentified));
     drop(first.mark_idle(ConnectionPriority::Client));
     assert!(second.mark_idle(ConnectionPriority::Client).is_notified());
+}
+
+#[tokio::test]
+async fn a_node_passes_the_limits_and_is_never_evicted() {
+    let connections = ConnectionQuotas::new(allowed(1, 1));
+    let (listener, client) = (Arc::<str>::from("CLIENTS"), taken(&connections));
+    assert!(connections.try_enter(&listener, ONE, false).is_none());
+    let node = connections.enter_as_node(&listener, ONE).unwrap();
+    assert!(!node.mark_idle(ConnectionPriority::Client).is_notified());
+    assert!(!is_evicted(&client));
+}
+
+fn is_evicted(permit: &ConnectionPermit) -> bool {
+    permit.unless_evicted(std::future::pending::<()>()).now_or_never().is_some()
+}
+
+#[tokio::test]
+async fn busy_clients_yield_their_descriptors_to_nodes_and_logs() {
+    let limits = |descriptors| ConnectionLimits { descriptors, ..allowed(10, 10) };
+    let connections = ConnectionQuotas::new(limits(4));
+    let permits = [(); 4].map(|()| taken(&connections));
+    assert!(connections.try_enter(&"NODES".into(), ONE, true).is_none());
+    permits[0].mark_as_node();
+    assert_eq!(permits.each_ref().map(is_evicted), [false, true, false, false]);
+    connections.allow(limits(3));
+    assert_eq!(permits.each_ref().map(is_evicted), [false, true, true, false]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reached_limit_is_reported_for_a_while() {
+    let connections = ConnectionQuotas::new(allowed(1, 10));
+    let _first = taken(&connections);
+    assert_eq!(connections.reached_limit(), None);
+    assert!(enter(&connections, OTHER).now_or_never().is_none());
+    assert_eq!(connections.reached_limit(), Some("max.connections"));
+    tokio::time::advance(REPORTED_FOR).await;
+    assert_eq!(connections.reached_limit(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_provisional_slot_is_revoked_only_after_its_lease() {
+    let (slots, lease) = (ProvisionalSlots::new(2), Duration::from_secs(1));
+    let (long, short) = (slots.lease(2 * lease).await, slots.lease(lease).await);
+    let began_at = Instant::now();
+    let (_third, ()) = tokio::join!(slots.lease(lease), async move {
+        short.revoked().await;
+        drop(short);
+    });
+    assert!(began_at.elapsed() >= lease);
+    assert!(long.revoked().now_or_never().is_none());
 }

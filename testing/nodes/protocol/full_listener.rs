@@ -1,0 +1,50 @@
+//! Nodes and clients on a shared listener that is at a connection limit.
+
+use milena_harness::process::Connection;
+use milena_harness::process::broker::{Broker, fetch_request, until};
+use milena_harness::process::cluster::describe;
+use milena_harness::rest_client::http_get;
+use milena_harness::settings::{AUTHORIZER, HTTP};
+
+/// Whether a new connection gets a response to ApiVersions with the client id of a follower.
+fn serves_follower(broker: &Broker) -> bool {
+    let mut connection = broker.process.connect();
+    connection.send_raw(b"\0\0\0\x1a\0\x12\0\0\0\0\0\x01\0\x10broker-2-fetcher");
+    connection.frame().is_some()
+}
+
+#[test]
+fn a_node_passes_the_clients_that_wait_for_a_slot() {
+    let mut broker = Broker::start(&["max.connections=1"]);
+    assert!(broker.create("t", &[]).is_none());
+    until("the topic has a leader", || broker.fetch("t", 0).error_code.is_none());
+    let long_poll = fetch_request("t", 0, 600_000);
+    broker.connection.send(&long_poll, 12);
+    let mut waiting: Vec<Connection> = (0..6).map(|_| broker.process.connect()).collect();
+    waiting.iter_mut().take(3).for_each(|client| client.send(&long_poll, 12));
+    assert!(serves_follower(&broker));
+    assert!(broker.connection.is_silent());
+}
+
+#[test]
+fn a_node_passes_the_limit_of_its_address() {
+    let broker = Broker::start(&["max.connections.per.ip=1"]);
+    assert!(!broker.process.connect().is_served());
+    assert!(serves_follower(&broker));
+}
+
+#[test]
+fn the_client_id_of_a_node_passes_no_limit_without_its_permission() {
+    let broker = Broker::start(&["max.connections.per.ip=1", AUTHORIZER]);
+    assert!(!serves_follower(&broker));
+}
+
+#[test]
+fn health_names_the_limit_that_is_reached() {
+    let mut broker = Broker::start(&["max.connections.per.ip=1", HTTP]);
+    let path = format!("/v3/clusters/{}/health", describe(&mut broker.connection).cluster_id);
+    until("the warning", || {
+        assert!(!broker.process.connect().is_served());
+        http_get(&broker.process, &path).body.contains("max.connections.per.ip is reached")
+    });
+}
