@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use milena_client::connection::{self as client, ConnectionOptions};
-use milena_harness::process::Connection;
 use milena_harness::process::broker::{
     Broker, batch, create_request, fetch_request, large, new_topic, produce_request, records_of,
     until, work_until,
 };
+use milena_harness::process::{Connection, encode_request};
 use milena_harness::rest_client::Rest;
 use milena_protocol::api::alter_client_quotas::{
     AlterClientQuotasEntity, AlterClientQuotasEntry, AlterClientQuotasOp, AlterClientQuotasRequest,
@@ -261,4 +261,14 @@ fn quotas_are_kept_and_hold_for_their_client_alone() {
     let mut broker = broker.restart(&[]);
     let wait_ms = produce(&mut broker.connection, large(100));
     assert!(wait_ms > 100_000, "{wait_ms}");
+}
+
+#[test]
+fn requests_of_a_throttled_client_are_handled_after_it_has_closed() {
+    let mut broker = limited("producer_byte_rate", 200.0);
+    // The first one exceeds the burst allowance, and one read receives both.
+    let frames = [large(2_000), large(1)]
+        .map(|batch| encode_request(&produce_request("t", batch, 0), 12, 1));
+    broker.process.connect().send_raw(&frames.concat());
+    until("both are stored", || broker.list("t", -1).offset.0 == 2);
 }

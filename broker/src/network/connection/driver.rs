@@ -343,7 +343,8 @@ impl<'a> ClientConnection<'a> {
                 return Poll::Ready(Ok(response));
             }
             self.order.publish_latest(Stage::Waiting);
-            if !request.ends_with_client {
+            // Requests that were read before the end of the stream must still be handled.
+            if !request.ends_with_client || self.reader.has_bytes() {
                 return Poll::Pending;
             }
             if std::task::ready!(self.socket.stream.poll_closed(context)).unwrap_or(true) {
