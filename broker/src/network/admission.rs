@@ -18,7 +18,7 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
 use milena_runtime::config::{Config, ListenerSecurity};
-use milena_runtime::limits::connection_quotas::{ConnectionPermit, ConnectionPriority};
+use milena_runtime::limits::connection_quotas::{ConnectionPermit, ConnectionPriority, DISPLACED};
 use milena_runtime::limits::memory_budget::{MemoryBudget, MemoryReservation};
 use milena_runtime::request::{
     ConnectionPeer, IncomingRequest, RequestRejection, ResponseAction, StartedRequest,
@@ -60,8 +60,10 @@ pub struct AdmittedConnection {
 /// Why a client was not admitted.
 #[derive(Debug)]
 pub enum AdmissionError {
-    /// The client closed the connection, or it was evicted.
+    /// The client closed the connection.
     Closed,
+    /// It was evicted at a connection limit.
+    Displaced,
     /// The client took too long.
     TimedOut,
     Tls(io::Error),
@@ -82,6 +84,7 @@ impl fmt::Display for AdmissionError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Closed => f.write_str("the client closed the connection"),
+            Self::Displaced => f.write_str(DISPLACED),
             Self::TimedOut => {
                 write!(f, "the client did not authenticate within {} s", TIME_LIMIT.as_secs())
             }
@@ -214,7 +217,7 @@ pub async fn admit(
     let idle = permit.mark_idle(ConnectionPriority::Unidentified);
     tokio::select! {
         biased;
-        () = idle.reported() => Err(AdmissionError::Closed),
+        () = idle.reported() => Err(AdmissionError::Displaced),
         admitted = timeout(TIME_LIMIT - SLOW_AFTER, admitted) => {
             admitted.unwrap_or(Err(AdmissionError::TimedOut))
         }

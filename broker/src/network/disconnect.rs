@@ -1,15 +1,14 @@
-//! Why a connection ends, and how that is logged.
+//! Why a connection ends.
 
-use std::io;
-use std::net::SocketAddr;
+use std::{fmt, io};
 
+use milena_runtime::limits::connection_quotas::DISPLACED;
 use milena_runtime::limits::response_budget::EVICTED;
 use milena_runtime::request::RequestRejection;
 use milena_runtime::security::SessionEnd;
 
 use super::authentication::LoginError;
 use super::frame::BadFrame;
-use super::rejected_clients::RejectedClients;
 
 #[derive(Debug)]
 pub enum DisconnectReason {
@@ -41,56 +40,36 @@ pub enum DisconnectReason {
     Failed(io::Error),
 }
 
-/// Logs why a connection ended, so that the operator notices misconfigured clients.
-#[cold]
-pub fn log_closed(
-    closed: &DisconnectReason,
-    address: SocketAddr,
-    listener: &str,
-    rejected: &RejectedClients,
-) {
-    match closed {
-        DisconnectReason::ByPeer => {
-            debug!(%address, listener, "connection closed by the client")
+impl DisconnectReason {
+    /// Whether this node ended the connection, and not the client or the network.
+    pub fn is_by_node(&self) -> bool {
+        match self {
+            Self::ByPeer => false,
+            // TLS has rejected a record.
+            Self::Failed(error) => error.kind() == io::ErrorKind::InvalidData,
+            _ => true,
         }
-        DisconnectReason::Idle => debug!(%address, listener, "idle connection closed"),
-        DisconnectReason::Displaced => {
-            debug!(%address, listener, "idle connection closed for a new client");
-        }
-        DisconnectReason::PartialFrame => {
-            debug!(%address, listener, "connection closed: incomplete frame");
-        }
-        DisconnectReason::UnreadResponses => {
-            debug!(%address, listener, "connection closed: the client does not read its responses");
-        }
-        DisconnectReason::BadFrame(frame) if frame.is_tls() => {
-            rejected.log(address, listener, frame);
-        }
-        DisconnectReason::Evicted => rejected.log(address, listener, &EVICTED),
-        DisconnectReason::BadLogin(error) => rejected.log(address, listener, error),
-        DisconnectReason::BadRequest(error @ RequestRejection::TooLarge(_)) => {
-            rejected.log(address, listener, error);
-        }
-        DisconnectReason::BadFrame(frame) => {
-            debug!(%address, listener, %frame, "connection closed: invalid request length");
-        }
-        DisconnectReason::BadRequest(refusal) => {
-            debug!(%address, listener, %refusal, "connection closed: bad request");
-        }
-        DisconnectReason::SessionExpired => {
-            debug!(%address, listener, "connection closed: the session has expired");
-        }
-        DisconnectReason::SessionEnded(end) => {
-            debug!(%address, listener, "connection closed: {end}");
-        }
-        DisconnectReason::Redirected => {
-            debug!(%address, listener, "connection closed: a disk is degraded");
-        }
-        DisconnectReason::OutOfMemory => {
-            debug!(%address, listener, "connection closed: no memory for requests");
-        }
-        DisconnectReason::Failed(error) => {
-            debug!(%address, listener, %error, "connection failed");
+    }
+}
+
+impl fmt::Display for DisconnectReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::ByPeer => f.write_str("the client closed it"),
+            Self::Idle => f.write_str("it was idle for connections.max.idle.ms"),
+            Self::Displaced => f.write_str(DISPLACED),
+            Self::PartialFrame => f.write_str("the rest of a request did not arrive in time"),
+            Self::UnreadResponses => f.write_str("the client does not read its responses"),
+            Self::BadFrame(frame) if frame.is_tls() => write!(f, "{frame}"),
+            Self::BadFrame(frame) => write!(f, "a request has an invalid length: {frame}"),
+            Self::BadRequest(rejection) => write!(f, "{rejection}"),
+            Self::SessionExpired => f.write_str("the client did not re-authenticate in time"),
+            Self::SessionEnded(end) => write!(f, "{end}"),
+            Self::BadLogin(error) => write!(f, "{error}"),
+            Self::OutOfMemory => f.write_str("queued.max.request.bytes is used up"),
+            Self::Evicted => f.write_str(EVICTED),
+            Self::Redirected => f.write_str("this node is degraded, so clients must use another"),
+            Self::Failed(error) => write!(f, "{error}"),
         }
     }
 }

@@ -167,7 +167,7 @@ impl ListenerEntrance {
             Err(AdmissionError::Closed) => None,
             Err(error) => {
                 error.audit(broker.guard(&self.name, remote.ip()));
-                self.rejected.log(remote, &self.name, &error);
+                self.rejected.record_rejection(&self.broker.metrics, remote, &self.name, &error);
                 None
             }
         }
@@ -175,7 +175,7 @@ impl ListenerEntrance {
 
     fn reject(&self, remote: SocketAddr, reason: &dyn Display) {
         self.broker.metrics.connection_refused();
-        self.rejected.log(remote, &self.name, reason);
+        self.rejected.record_rejection(&self.broker.metrics, remote, &self.name, reason);
     }
 }
 

@@ -1,4 +1,5 @@
-//! Rate-limited logging of clients that fail to connect or authenticate.
+//! Rate-limited logging of clients that fail to connect or authenticate, or that the node
+//! disconnects.
 
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -6,6 +7,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use milena_runtime::telemetry::metrics::Metrics;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -42,6 +44,38 @@ impl RejectedClients {
             info!(%client, listener, %error, repeated, "rejected a client connection");
         } else {
             debug!(%client, listener, %error, "rejected a client connection");
+        }
+    }
+
+    /// As [`Self::log`], and counts the connection as dropped.
+    pub fn record_rejection(
+        &self,
+        metrics: &Metrics,
+        client: SocketAddr,
+        listener: &str,
+        error: &dyn Display,
+    ) {
+        metrics.connection_dropped();
+        self.log(client, listener, error);
+    }
+
+    /// Counts an admitted connection that the node has closed, and logs why, unless that was logged
+    /// recently.
+    pub fn record_close(
+        &self,
+        metrics: &Metrics,
+        mut client: SocketAddr,
+        client_id: Option<&str>,
+        listener: &str,
+        reason: &dyn Display,
+    ) {
+        metrics.connection_dropped();
+        client.set_ip(client.ip().to_canonical());
+        let client_id = client_id.unwrap_or_default();
+        if let Some(repeated) = self.news(client.ip(), &reason.to_string()) {
+            info!(%client, ?client_id, listener, %reason, repeated, "closed a client connection");
+        } else {
+            debug!(%client, ?client_id, listener, %reason, "closed a client connection");
         }
     }
 

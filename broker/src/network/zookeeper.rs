@@ -51,7 +51,12 @@ pub async fn accept(
         let Ok(permit) = broker.limits.connections().enter(&bound.name, remote.ip(), false).await
         else {
             broker.metrics.connection_refused();
-            rejected.log(remote, LISTENER_NAME, &"max.connections.per.ip is reached");
+            rejected.record_rejection(
+                &broker.metrics,
+                remote,
+                LISTENER_NAME,
+                &"max.connections.per.ip is reached",
+            );
             continue;
         };
         let (broker, rejected) = (broker.clone(), rejected.clone());
@@ -61,7 +66,7 @@ pub async fn accept(
             let served =
                 permit.unless_evicted(pin!(serve(&broker, stream, remote, is_encrypted))).await;
             if let Err(cause) = served.unwrap_or_else(|| Err(DISPLACED.to_owned())) {
-                rejected.log(remote, LISTENER_NAME, &cause);
+                rejected.record_rejection(&broker.metrics, remote, LISTENER_NAME, &cause);
             }
             connections.fetch_sub(1, Relaxed);
             drop(permit);

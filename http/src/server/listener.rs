@@ -2,7 +2,9 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
+use std::fmt::Display;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,6 +47,8 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
 const BUFFER_BYTES: usize = 64 << 10;
 /// The timeout for the last response on a connection that is evicted for a new client.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+const DISPLACED: &str = "it was evicted at the limit of HTTP connections";
 
 /// State shared by all connections of a listener.
 struct ListenerContext {
@@ -146,7 +150,10 @@ impl ListenerContext {
             // The client has already disconnected.
             return;
         };
-        let Some(opened) = self.open(stream, &place).await else { return };
+        let Some(opened) = self.open(stream, &place).await else {
+            self.record_close(ends.remote, &"the TLS handshake did not finish in time");
+            return;
+        };
         let (failure, stream) = match opened {
             Ok(OpenStream { stream, certificate_owner, credential }) => {
                 let evicted = Arc::new(Notify::new());
@@ -161,15 +168,15 @@ impl ListenerContext {
                 let mut watch = session.as_ref().map(|it| it.watch()).unwrap_or_default();
                 tokio::select! {
                     biased;
-                    end = watch.ended() => tracing::debug!(%ends, "HTTP connection closed: {end}"),
-                    () = evicted.notified() => self.refused.log(ends.remote, LISTENER, &EVICTED),
+                    end = watch.ended() => self.record_close(ends.remote, &end),
+                    () = evicted.notified() => self.record_close(ends.remote, &EVICTED),
                     () = self.respond(router, stream, connection, place) => {}
                 }
                 return;
             }
             Err(OpenError::Closed) => return,
             Err(error) => {
-                self.refused.log(ends.remote, LISTENER, &error);
+                self.refused.record_rejection(&self.broker.metrics, ends.remote, LISTENER, &error);
                 let guard = self.broker.guard(LISTENER, ends.remote.ip());
                 match &error {
                     OpenError::NoPrincipal(_, subject) => {
@@ -191,6 +198,10 @@ impl ListenerContext {
             }
         };
         reject(stream, failure).await;
+    }
+
+    fn record_close(&self, client: SocketAddr, reason: &dyn Display) {
+        self.refused.record_close(&self.broker.metrics, client, None, LISTENER, reason);
     }
 
     /// Performs the TLS handshake, if any. Returns `None` if the client took too long or the
@@ -261,13 +272,18 @@ impl ListenerContext {
             // A request that arrived at the same moment still gets its response.
             if idle.is_notified() {
                 connection.as_mut().graceful_shutdown();
-                break timeout(CLOSE_TIMEOUT, connection).await.unwrap_or(Ok(()));
+                self.record_close(client.ends.remote, &DISPLACED);
+                let _ = timeout(CLOSE_TIMEOUT, connection).await;
+                return;
             }
         };
         match served {
             Err(error) if error.is_parse() && !error.is_parse_too_large() => {
                 let error = format!("{error}; a TLS client needs an https:// listener");
-                self.refused.log(client.ends.remote, LISTENER, &error);
+                self.record_close(client.ends.remote, &error);
+            }
+            Err(error) if error.is_parse() || error.is_timeout() => {
+                self.record_close(client.ends.remote, &error);
             }
             Err(error) => {
                 tracing::debug!(%error, ends = %client.ends, "an HTTP connection ended");

@@ -2,6 +2,7 @@
 
 use milena_harness::process::Process;
 use milena_harness::process::broker::{Broker, batch, corrupted, fetch_request, until};
+use milena_harness::process::shell::Shell;
 use milena_harness::rest_client::http_get;
 use milena_harness::settings::HTTP;
 use milena_protocol::api::fetch::FetchRequest;
@@ -51,4 +52,20 @@ fn rejected_connections_are_counted() {
     until("the refusal to be counted", || {
         metric(&broker.process, &["milena_connections_refused"]) == Some(1.0)
     });
+}
+
+#[test]
+fn closed_connections_are_all_counted_and_logged_once() {
+    let shell = Shell::start_with(&[HTTP]);
+    for _ in 0..3 {
+        let mut connection = shell.node.connect();
+        assert!(connection.is_served());
+        // The header of Fetch 3.
+        connection.send_raw(b"\0\0\0\x0e\0\x01\0\x03\0\0\0\x02\0\x04test");
+        assert_eq!(connection.frame(), None);
+    }
+    until("the count", || metric(&shell.node, &["milena_connections_dropped"]) == Some(3.0));
+    let reason = "Fetch version 3 is not supported";
+    until("the log line", || shell.log().contains(reason));
+    assert_eq!(shell.log().matches(reason).count(), 1);
 }

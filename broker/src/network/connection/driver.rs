@@ -69,7 +69,7 @@ pub(super) struct ClientConnection<'a> {
     writer: ResponseWriter,
     permit: &'a ConnectionPermit,
     /// The start of the client id of the first request.
-    client_id: Option<String>,
+    pub(super) client_id: Option<String>,
 }
 
 impl<'a> ClientConnection<'a> {
@@ -222,6 +222,11 @@ impl<'a> ClientConnection<'a> {
             return Err(DisconnectReason::Redirected);
         }
         Ok(request)
+    }
+
+    /// Whether the node has disconnected its clients, to make them use another one.
+    pub(super) fn is_redirected(&self) -> bool {
+        self.order.activity().is_disconnected()
     }
 
     #[cold]

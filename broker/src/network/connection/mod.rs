@@ -27,7 +27,7 @@ use milena_runtime::system::{deferred_wakes, task_timer};
 use self::driver::ClientConnection;
 use self::reader::RequestReader;
 use super::admission::AdmittedConnection;
-use super::disconnect::{DisconnectReason, log_closed};
+use super::disconnect::DisconnectReason;
 use super::rejected_clients::RejectedClients;
 use crate::broker::Broker;
 use crate::controller::broker_liveness;
@@ -64,6 +64,9 @@ pub async fn serve(
     let Err(closed) = ended.unwrap_or(Err(DisconnectReason::Displaced));
     // Responses that were finished before the error are still sent.
     let _ = permit.unless_evicted(rarely(|| connection.send())).await;
+    // A redirect shuts the socket down, which looks as if the client had closed it.
+    let closed = if connection.is_redirected() { DisconnectReason::Redirected } else { closed };
+    let client_id = connection.client_id.take();
     drop(connection);
     drop(permit);
     broker.metrics.connection_closed();
@@ -77,5 +80,9 @@ pub async fn serve(
         let (controller, metadata) = (broker.controllers.local.clone(), broker.metadata.clone());
         tasks::spawn(broker_liveness::fence_if_ended(controller, metadata, node, epoch));
     }
-    log_closed(&closed, address, &listener, rejected);
+    if closed.is_by_node() {
+        rejected.record_close(&broker.metrics, address, client_id.as_deref(), &listener, &closed);
+    } else {
+        debug!(%address, listener = &*listener, "connection closed: {closed}");
+    }
 }

@@ -121,13 +121,15 @@ pub async fn serve(
 impl ZooKeeperConnection<'_> {
     async fn run(&mut self, client: Client, deadline: Instant) -> Result<(), Disconnect> {
         let first = timeout_at(deadline, self.read_first_frame()).await;
-        if let Some(word) = first.map_err(|_| Disconnect::Lost)?? {
+        let rejected = |cause: &str| Disconnect::Rejected(cause.to_owned());
+        if let Some(word) = first.map_err(|_| rejected("no request arrived in time"))?? {
             let text = four_letter_words::respond(self.service, self.config, word).await;
             self.unsent.push_back(text.into());
         } else {
             // Without a response, the client keeps its session and tries another server.
             let follower = FollowerReads::new(&client);
-            let link = self.service.connect(client).await.ok_or(Disconnect::Lost)?;
+            let link = self.service.connect(client).await;
+            let link = link.ok_or_else(|| rejected("this node cannot serve sessions now"))?;
             self.follower = link.is_relayed().then_some(follower);
             self.exchange(link).await?;
         }

@@ -198,6 +198,7 @@ pub struct NodeCounters {
     connections_opened: MonotonicCounter,
     connections_rejected: MonotonicCounter,
     connections_displaced: MonotonicCounter,
+    connections_dropped: MonotonicCounter,
     audit_events_lost: MonotonicCounter,
     idle: Mutex<IdleSample>,
     /// Observations derived from the counters and the node's state over several minutes.
@@ -231,6 +232,7 @@ impl Default for NodeCounters {
             connections_opened: MonotonicCounter::default(),
             connections_rejected: MonotonicCounter::default(),
             connections_displaced: MonotonicCounter::default(),
+            connections_dropped: MonotonicCounter::default(),
             audit_events_lost: MonotonicCounter::default(),
             idle: Mutex::new(IdleSample { at: Instant::now(), cpu: process::cpu_time() }),
             observed: Observed::default(),
@@ -342,6 +344,11 @@ impl NodeCounters {
         self.connections.fetch_sub(1, Ordering::Relaxed);
     }
 
+    /// Counts a connection that this node has closed or rejected, for any reason.
+    pub fn connection_dropped(&self) {
+        self.connections_dropped.add(1);
+    }
+
     /// Counts a connection that was rejected.
     pub fn connection_refused(&self) {
         self.connections_rejected.add(1);
@@ -370,6 +377,11 @@ impl NodeCounters {
     /// Connections that were accepted since the start.
     pub fn connections_opened(&self) -> u64 {
         self.connections_opened.now()
+    }
+
+    /// Connections that this node has closed or rejected since the start.
+    pub fn connections_dropped(&self) -> u64 {
+        self.connections_dropped.now()
     }
 
     /// The number of connections rejected since startup.

@@ -248,6 +248,11 @@ impl MetricsCollector {
             metrics.connections_rejected(),
         )?;
         page.counter(
+            "milena_connections_dropped",
+            "Connections that the node closed or rejected, for the reasons in its log",
+            metrics.connections_dropped(),
+        )?;
+        page.counter(
             "milena_connections_displaced",
             "Idle connections closed for new clients",
             metrics.connections_displaced(),
