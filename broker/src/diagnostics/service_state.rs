@@ -12,6 +12,7 @@ pub struct ServiceState {
     pub started_at: Instant,
     pub readiness: Arc<ProblemSource>,
     pub metadata: Arc<ProblemSource>,
+    pub connections: Arc<ProblemSource>,
     pub writes: Arc<ProblemSource>,
     pub write_watch: WriteWatch,
 }
@@ -22,6 +23,7 @@ impl ServiceState {
             started_at: Instant::now(),
             readiness: board.source(ProblemKind::UnreadyNode, "readiness"),
             metadata: board.source(ProblemKind::UnreadableMetadata, "metadata parsing"),
+            connections: board.source(ProblemKind::ConnectionLimit, "accepting clients"),
             writes: board.source(ProblemKind::BlockedWrites, "writing"),
             write_watch: WriteWatch::default(),
         }

@@ -66,7 +66,8 @@ impl ListenerEntrance {
         let excess = if self.is_protected { None } else { limits.quotas().connect(address).err() };
         if !self.is_used_by_nodes || connections.is_blocked(address) {
             let new = NewConnection::Accepted(Box::new((stream, peer)));
-            if let Some((new, permit)) = self.enter_as_client(new, remote, excess).await {
+            let entered = self.enter_as_client(new, remote, excess).await;
+            if let Some((new, permit)) = entered {
                 tasks::spawn(self.serve(new, permit));
             }
             return;

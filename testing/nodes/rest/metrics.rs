@@ -57,6 +57,7 @@ fn rejected_connections_are_counted() {
 #[test]
 fn closed_connections_are_all_counted_and_logged_once() {
     let shell = Shell::start_with(&[HTTP]);
+    shell.node.run("cluster loggers set root=info");
     for _ in 0..3 {
         let mut connection = shell.node.connect();
         assert!(connection.is_served());

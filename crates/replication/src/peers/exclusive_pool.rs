@@ -5,22 +5,25 @@ use milena_base::collections::OrdMap;
 use milena_client::connection::Connection;
 use milena_protocol::api::Request;
 use milena_protocol::ids::NodeId;
+use milena_runtime::system::descriptors::DescriptorAllocation;
 use parking_lot::Mutex;
 
 use super::broker_connector::BrokerConnector;
 
-/// The maximum number of idle connections to one broker.
-const MAX_IDLE: usize = 256;
+/// The HTTP connections that this node allows for each idle connection to one broker.
+const HTTP_PER_IDLE: usize = 4;
 
 #[derive(Debug)]
 pub struct ExclusivePool {
     network: BrokerConnector,
+    max_idle: usize,
     idle: Mutex<OrdMap<NodeId, Vec<Connection>>>,
 }
 
 impl ExclusivePool {
     pub(super) fn new(network: BrokerConnector) -> Self {
-        Self { network, idle: Mutex::default() }
+        let max_idle = DescriptorAllocation::with_logs(0).per_http_listener(1) / HTTP_PER_IDLE;
+        Self { network, max_idle, idle: Mutex::default() }
     }
 
     /// Sends a request in its oldest version. Returns `None` if no response arrived; the broker may
@@ -36,7 +39,7 @@ impl ExclusivePool {
         if response.is_none() {
             // Each of the others might take a timeout to fail too.
             idle.clear();
-        } else if idle.len() < MAX_IDLE {
+        } else if idle.len() < self.max_idle {
             idle.push(connection);
         }
         response

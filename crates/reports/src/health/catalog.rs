@@ -311,6 +311,15 @@ pub(super) const EXHAUSTED_NODES: FindingKind = FindingKind {
     command: None,
 };
 
+pub(super) const CONNECTION_LIMITS: FindingKind = FindingKind {
+    id: "nodes at a connection limit",
+    one: "1 node is at a connection limit",
+    many: "nodes are at a connection limit",
+    advice: "New clients wait or are rejected, while the cluster's nodes can still connect. Raise \
+             the limit, or stop the clients that hold too many connections.",
+    command: None,
+};
+
 pub(super) const STRAY_LOGS: FindingKind = FindingKind {
     id: "stray logs",
     one: "1 stray log takes disk space",

@@ -9,8 +9,8 @@ use milena_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{
-    BLOCKED_WRITES, FAILING_AUXILIARY_JOBS, FAILING_JOBS, FAULTY_PATHS, FindingKind,
-    OTHER_PROBLEMS, UNCHECKED_CONTROLLERS, UNREADABLE_METADATA, UNREADY_NODES,
+    BLOCKED_WRITES, CONNECTION_LIMITS, FAILING_AUXILIARY_JOBS, FAILING_JOBS, FAULTY_PATHS,
+    FindingKind, OTHER_PROBLEMS, UNCHECKED_CONTROLLERS, UNREADABLE_METADATA, UNREADY_NODES,
 };
 use super::finding::Finding;
 
@@ -32,6 +32,8 @@ pub enum ProblemKind {
     UnreadableMetadata,
     /// The node cannot get the data of another broker reliably.
     FaultyPath,
+    /// A connection limit delays or rejects clients. This is only a warning.
+    ConnectionLimit,
     /// A kind of a later release.
     #[serde(other)]
     Other,
@@ -47,12 +49,16 @@ impl ProblemKind {
             Self::UncheckedController => &UNCHECKED_CONTROLLERS,
             Self::UnreadableMetadata => &UNREADABLE_METADATA,
             Self::FaultyPath => &FAULTY_PATHS,
+            Self::ConnectionLimit => &CONNECTION_LIMITS,
             Self::Other => &OTHER_PROBLEMS,
         }
     }
 
     fn is_warning(self) -> bool {
-        matches!(self, Self::FailingAuxiliaryJob | Self::UncheckedController)
+        matches!(
+            self,
+            Self::FailingAuxiliaryJob | Self::UncheckedController | Self::ConnectionLimit
+        )
     }
 }
 

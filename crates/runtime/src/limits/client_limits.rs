@@ -154,6 +154,7 @@ fn allowed(
     ConnectionLimits {
         all: ConnectionCap { count, per_second },
         count_is_set_by,
+        descriptors: shares.connections,
         by_listener: listeners.iter().map(on_listener).collect(),
         per_address: resolver.broker(broker_keys::MAX_CONNECTIONS_PER_IP),
         by_address,
