@@ -1,8 +1,8 @@
-//! Keeps the records that a truncation is about to remove, if they may have been committed.
+//! Keeps the records that a truncation is about to remove, if they may have been acknowledged.
 //!
 //! | name | content |
 //! |---|---|
-//! | `<offset>.log.<time>.quarantined` | batches from below the high watermark on; never deleted |
+//! | `<offset>.log.<time>.quarantined` | batches that include committed or acknowledged ones; never deleted |
 //! | `<offset>.log.<time>.unconfirmed.quarantined` | batches above a high watermark that a restart has made stale |
 //!
 //! `time` is that of the truncation, in milliseconds since 1970. A former leader has unconfirmed
@@ -37,16 +37,28 @@ pub struct QuarantinedRecords {
     /// The first offset.
     pub from: Offset,
     pub end: Offset,
-    /// Whether they begin below the high watermark. Otherwise it is unknown whether any of them was
-    /// committed.
+    /// Whether they begin below [`Log::acknowledged_end`]. Otherwise it is unknown whether any of
+    /// them was committed.
     pub is_committed: bool,
     /// The files that hold them, one for each segment.
     pub files: Vec<PathBuf>,
 }
 
 impl Log {
+    /// Records that the batch that ends at `end` is acknowledged without waiting for the high
+    /// watermark. This lasts until the log is closed.
+    #[inline]
+    pub fn mark_acknowledged(&mut self, end: Offset) {
+        self.acknowledged_end = self.acknowledged_end.max(end);
+    }
+
+    /// The end of the last batch that is committed, or [marked](Self::mark_acknowledged).
+    pub fn acknowledged_end(&self) -> Offset {
+        self.acknowledged_end.max(self.high_watermark())
+    }
+
     /// Keeps the records from `offset` on in files beside the log, durably, before the caller
-    /// truncates them. Returns `None` if they are known to be uncommitted, or are kept already.
+    /// truncates them. Returns `None` if they are known to be unacknowledged, or are kept already.
     /// Blocks.
     ///
     /// # Errors
@@ -56,7 +68,7 @@ impl Log {
         offset: Offset,
         now: Timestamp,
     ) -> Result<Option<QuarantinedRecords>, StorageError> {
-        self.quarantine(offset, self.high_watermark(), now)
+        self.quarantine(offset, self.acknowledged_end(), now)
     }
 
     /// As [`Self::quarantine_from`], with the records below `committed_end` taken as committed.

@@ -74,6 +74,8 @@ pub struct Log {
     pub(crate) reserved_end: Option<Offset>,
     /// The share of the reserve that its batches may use.
     pub(crate) purpose: Purpose,
+    /// See [`Log::mark_acknowledged`].
+    pub(crate) acknowledged_end: Offset,
     // Appends use only the fields above.
     /// The same state, for handles that follow the log when it moves to another directory.
     pub(crate) place: Arc<LogPlace>,
@@ -103,6 +105,7 @@ impl Log {
             place,
             incomplete: None,
             reserved_end: None,
+            acknowledged_end: Offset::NONE,
             opened_start,
             recovered_end,
             quarantined_from: None,

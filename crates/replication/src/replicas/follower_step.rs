@@ -321,7 +321,7 @@ impl<'a> FollowerStep<'a> {
         }
     }
 
-    /// Keeps the records that are about to be truncated, unless they are known to be uncommitted.
+    /// Keeps the records that a truncation removes, unless they are known to be unacknowledged.
     #[cold]
     fn quarantine_from(&mut self, offset: Offset) -> Result<(), StepEnd> {
         let high_watermark = self.log.high_watermark();
@@ -347,17 +347,19 @@ impl<'a> FollowerStep<'a> {
             );
             return Ok(());
         }
-        if self.mirror.cut_end.is_some_and(|end| high_watermark <= end) {
+        let acknowledged_end = self.log.acknowledged_end();
+        if self.mirror.cut_end.is_some_and(|end| acknowledged_end <= end) {
             warn!(
                 %partition, %directory,
                 "offsets {from} to {last} were cut from the mirror, and are quarantined"
             );
             return Ok(());
         }
+        let kind = if acknowledged_end > high_watermark { "acknowledged" } else { "committed" };
         let loss = format!(
-            "committed offsets {from} to {} were truncated because the leader does not have them, \
+            "{kind} offsets {from} to {} were truncated because the leader does not have them, \
              and are quarantined",
-            high_watermark.plus(-1)
+            acknowledged_end.plus(-1)
         );
         warn!(%partition, %directory, "{loss}");
         if let Err(error) = self.log.report_loss(&loss) {

@@ -67,6 +67,7 @@ impl Log {
 
     pub(crate) fn note_truncation(&mut self) {
         self.recovered_end = self.recovered_end.min(self.log_end_offset());
+        self.acknowledged_end = self.acknowledged_end.min(self.log_end_offset());
         self.quarantined_from = None;
     }
 }

@@ -138,6 +138,26 @@ async fn what_the_next_leader_does_not_have_is_cut_off() {
     assert_eq!(epochs, [(0, 0), (1, 1)]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_truncated_tail_is_kept_and_reported_only_if_it_was_acknowledged() {
+    for acks in [1, 0, -1] {
+        let cluster = with_record(&[]).await;
+        cluster.append(1, "replicated", 1);
+        is_copied(&cluster, &[1, 2, 3]).await;
+        cluster.cut_off(1);
+        cluster.append(1, "truncated", acks);
+        cluster.elect(2, &[2, 3]);
+        cluster.produce(2, "third").await;
+        cluster.produce(2, "fourth").await;
+        cluster.heal(1);
+        is_copied(&cluster, &[2, 1, 3]).await;
+        let report = std::fs::read_to_string(cluster.log_path(1).join("lost-records")).ok();
+        let names_offsets = report.map(|it| it.starts_with("acknowledged offsets 2 to 2"));
+        assert_eq!(names_offsets, (acks == 1).then_some(true), "acks={acks}");
+        assert_eq!(cluster.partition(1).quarantined_files().len(), usize::from(acks == 1));
+    }
+}
+
 /// A leader that wrote nothing in its epoch must, as a follower, accept the older records that the
 /// next leader kept.
 #[tokio::test(start_paused = true)]

@@ -21,6 +21,8 @@ use crate::replicas::leader::transaction_gate::TransactionalWrite;
 
 /// The value of `acks` for appends that are acknowledged once every in-sync replica has them.
 const ALL_REPLICAS: i16 = -1;
+/// The value of `acks` for appends that are acknowledged once the leader has them.
+const LEADER_ONLY: i16 = 1;
 
 /// The error for an append to a mirror, or to a topic that another cluster takes over.
 const READ_ONLY: ErrorCode = ErrorCode::POLICY_VIOLATION;
@@ -244,13 +246,17 @@ impl Partition {
         // The time only serves to measure the lag of followers.
         let time = if has_followers { self.append_time() } else { MonotonicTime::default() };
         let has_moved = !appended.duplicate && !must_flush && state.appended(end, time);
+        let is_admitted = self.fence().admits(leader_epoch);
+        if acks == LEADER_ONLY && is_admitted {
+            state.log.mark_acknowledged(acknowledgement.end);
+        }
         drop(state);
         if has_moved {
             PartitionWaiters::wake_all([&self.log_end_waiters, &self.progress]);
         } else {
             self.log_end_waiters.wake();
         }
-        if !self.fence().admits(leader_epoch) {
+        if !is_admitted {
             // The epoch has ended while the disk held up the append, so the batch may be truncated.
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into());
         }
