@@ -260,7 +260,7 @@ impl Client {
                 allow_auto_topic_creation: create,
                 ..Default::default()
             };
-            let response = self.ask_any(&request).await?;
+            let response = self.look_up(&request).await?;
             Refused::check(response.error_code, None)
                 .map_err(|rejected| rejected.of("metadata"))?;
             Ok(self.learn(&response, matches!(topics, Topics::All)))
@@ -420,15 +420,15 @@ impl Client {
         {
             return Ok(open);
         }
-        self.dial_any_boxed().await
+        self.dial_any_boxed(self.addresses()).await
     }
 
-    fn dial_any_boxed(&self) -> BoxedResult<'_, Arc<Connection>> {
-        Box::pin(self.dial_any())
+    fn dial_any_boxed(&self, addresses: Vec<String>) -> BoxedResult<'_, Arc<Connection>> {
+        Box::pin(self.dial_any(addresses))
     }
 
-    async fn dial_any(&self) -> Result<Arc<Connection>, ClientError> {
-        let mut left = self.addresses().into_iter();
+    async fn dial_any(&self, addresses: Vec<String>) -> Result<Arc<Connection>, ClientError> {
+        let mut left = addresses.into_iter();
         let mut dialled = JoinSet::new();
         let mut silent = BTreeSet::new();
         let mut tried = Vec::new();
@@ -509,6 +509,23 @@ impl Client {
         self.any().await?.ask(request).await
     }
 
+    /// Requests leaders or coordinators. A broker whose metadata is outdated closes the connection,
+    /// so the request then goes to another one. [`Client::any`] would return to the first whenever
+    /// a producer or consumer has reconnected there.
+    async fn look_up<R: Request>(&self, request: &R) -> Result<R::Response, ClientError> {
+        let (mut connection, mut others) = (self.any().await?, self.addresses());
+        loop {
+            let error = match connection.ask(request).await {
+                Err(error @ ClientError::Disconnected { .. }) if self.0.in_process.is_none() => {
+                    error
+                }
+                result => return result,
+            };
+            others.retain(|address| address != connection.address());
+            connection = self.dial_any_boxed(others.clone()).await.map_err(|_| error)?;
+        }
+    }
+
     /// Sends a request to the broker that the metadata names as controller, or to any broker if
     /// there is none or it cannot be reached: brokers forward what only the controller decides.
     ///
@@ -566,7 +583,7 @@ impl Client {
             };
             let mut timeout = self.patience(format!("{what} was not found"));
             loop {
-                let response = self.ask_any(&request).await?;
+                let response = self.look_up(&request).await?;
                 let (node_id, code) = match response.coordinators.first() {
                     Some(one) => (one.node_id, one.error_code),
                     None => (response.node_id, response.error_code),
