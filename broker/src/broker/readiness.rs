@@ -1,10 +1,12 @@
 //! Tracks whether the node serves clients and is connected to its cluster. A listener that clients
 //! share with the quorum accepts connections before clients are served.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 
-use milena_cluster::liveness::ClientService;
+use milena_cluster::liveness::{ClientService, ServedTopics};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
@@ -25,6 +27,9 @@ pub struct Readiness {
     is_cut_off: AtomicBool,
     has_caught_up: AtomicBool,
     client_service: AtomicU8,
+    /// Whether `served_topics` is set, so that requests normally take no lock.
+    is_isolated: AtomicBool,
+    served_topics: Mutex<Option<Arc<ServedTopics>>>,
 }
 
 impl Readiness {
@@ -65,6 +70,19 @@ impl Readiness {
             1 => ClientService::WithoutMetadata,
             _ => ClientService::None,
         }
+    }
+
+    /// Limits clients to these topics, or ends the limit.
+    pub fn set_served_topics(&self, served: Option<ServedTopics>) {
+        let mut known = self.served_topics.lock();
+        *known = served.map(Arc::new);
+        self.is_isolated.store(known.is_some(), Ordering::SeqCst);
+    }
+
+    /// The topics to which clients are limited while the broker is isolated; `None` otherwise.
+    #[inline]
+    pub fn served_topics(&self) -> Option<Arc<ServedTopics>> {
+        self.is_isolated.load(Ordering::Relaxed).then(|| self.served_topics.lock().clone())?
     }
 
     /// Records that another broker has connected to this one's advertised address.

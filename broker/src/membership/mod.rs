@@ -12,6 +12,7 @@ mod formation_ballot;
 mod formation_server;
 mod internal_topic_replication;
 pub mod network_paths;
+pub mod isolation;
 mod property_file;
 pub mod reachability;
 pub mod registration;

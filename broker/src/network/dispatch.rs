@@ -38,6 +38,7 @@ use crate::handlers::produce::{self, ProduceOutcome};
 use crate::handlers::relay_zookeeper::start as start_zookeeper_relay;
 use crate::handlers::{api_versions, envelope, fetch, share_state};
 use crate::request_steps::forward::forward_to_controller;
+use crate::request_steps::isolation::needs_other_broker;
 use crate::request_steps::throttle::{self, HandlingTime};
 
 /// Reads the header of a frame, and checks that the API is served in this version.
@@ -86,6 +87,12 @@ pub async fn wait_until_ready(broker: &Broker, request: &IncomingRequest) {
 
 /// Whether a request must go to another broker, because this one's metadata is outdated.
 pub fn is_redirected(readiness: &Readiness, request: &IncomingRequest) -> bool {
+    if let Some(served) = readiness.served_topics()
+        && request.context.peer.scope != ListenerScope::Controllers
+        && needs_other_broker(&served, request)
+    {
+        return true;
+    }
     let service = readiness.client_service();
     if service == ClientService::Full || request.context.peer.scope == ListenerScope::Controllers {
         return false;

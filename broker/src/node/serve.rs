@@ -357,6 +357,7 @@ fn start_background_tasks(
     tasks.spawn("disk monitor", degraded_disks::watch_disks(broker.clone()));
     tasks::spawn(degraded_disks::redirect_clients(broker.clone()));
     tasks::spawn(degraded_disks::exclude_held_followers(broker.clone()));
+    tasks.spawn("isolation", membership::isolation::watch_isolation(broker.clone()));
     orphaned_tokens::spawn_job(broker);
     maintenance::spawn_tasks(logs, tasks, jobs);
     let peers = broker.peers.questions.apart();

@@ -5,6 +5,7 @@ pub mod client_change;
 pub mod described_groups;
 pub mod forward;
 pub mod groups;
+pub mod isolation;
 pub mod leader_hint;
 pub mod resolve;
 pub mod schedule_target;

@@ -11,6 +11,7 @@
 
 use std::sync::Arc;
 
+use milena_broker::access::AclResource;
 use milena_broker::api::{self, Broker, BrokerConnectionPool, BrokerConnector, PeerPurpose, Reach};
 use milena_client::ClientError;
 use milena_client::admin::Admin;
@@ -124,12 +125,23 @@ impl NodeAccess<'_> {
 
 impl HttpRequestContext {
     /// Checks a permission of the caller, and lets the route use this node's identity for it.
+    ///
+    /// # Errors
+    /// If the caller lacks the permission, or this node is isolated and has given up the topic.
     pub fn as_node(
         &self,
         api: ApiKey,
         permission: Permission<'_>,
     ) -> Result<NodeAccess<'_>, Failure> {
         self.check(api, permission)?;
+        if let (_, AclResource::Topic(topic)) = permission
+            && let Some(served) = self.broker.readiness.served_topics()
+            && !served.contains(topic, Uuid::ZERO)
+        {
+            return Err(Failure::not_ready(
+                "this node has lost contact with its cluster; send the request to another node",
+            ));
+        }
         Ok(NodeAccess(&self.broker))
     }
 

@@ -11,6 +11,7 @@ mod full_disks;
 mod health;
 mod hung_disks;
 mod internal_topics;
+mod isolation;
 mod join;
 mod mirror;
 mod roles;

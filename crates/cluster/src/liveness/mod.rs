@@ -18,6 +18,7 @@ mod client_redirect;
 mod detector;
 mod disk_hold;
 mod disk_monitor;
+mod isolation;
 mod network_hold;
 mod path_monitor;
 mod rules;
@@ -29,6 +30,7 @@ pub use disk_hold::{
     worst_condition,
 };
 pub use disk_monitor::{DirectorySample, DiskMonitor, DiskOutput, DiskSample};
+pub use isolation::{PeerContact, PeerSurvey, ServedTopics};
 pub use network_hold::{NetworkArbiter, NetworkHold, PathCondition, PathFault};
 pub use path_monitor::{PATH_PROBE_TIMEOUT, PathMonitor, PathOutput, PathSample, ProbeRound};
 pub use rules::{DefaultDetectorRules, DetectorRules};
