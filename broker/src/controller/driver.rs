@@ -13,6 +13,7 @@ use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_runtime::system::environment::NodeEnvironment;
+use milena_runtime::system::trusted_clock::TrustedClock;
 use tokio::sync::oneshot;
 
 use super::disk_status::DiskStatus;
@@ -49,6 +50,7 @@ pub struct ControllerDriver {
     pub(super) duties: Option<LeaderDuties>,
     pub(super) detector: Arc<SharedDetector>,
     pub(super) disks: Arc<DiskStatus>,
+    pub(super) token_clock: Arc<TrustedClock>,
     linger: SyncLinger,
     idle_interval: Option<Duration>,
     /// The records with which the directory was formatted for a new cluster, if there are any.
@@ -79,6 +81,7 @@ impl ControllerDriver {
             duties: None,
             detector: Arc::default(),
             disks: Arc::default(),
+            token_clock: Arc::default(),
             linger: SyncLinger::new(timing.linger),
             idle_interval: timing.idle_interval,
             first_records: Vec::new(),
@@ -88,6 +91,11 @@ impl ControllerDriver {
             events: Some(events),
             is_stopped: false,
         }
+    }
+
+    /// Sets the clock by which expired delegation tokens are removed. Without it, none is.
+    pub fn expire_tokens_by(&mut self, clock: Arc<TrustedClock>) {
+        self.token_clock = clock;
     }
 
     /// Adds records to a new cluster's bootstrap records. They are dropped if the cluster exists or

@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use milena_cluster::controller::{BrokerSessions, Controller, ControllerDecision, IdleLogWatch};
-use milena_cluster::time::{ClockReading, MonotonicTime};
+use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::metadata_record::MetadataRecord;
+use milena_runtime::system::trusted_clock::TrustedClock;
 
 /// The state of the active controller's duties during one epoch.
 pub(super) struct LeaderDuties {
@@ -96,15 +97,16 @@ impl LeaderDuties {
     /// Returns the records that remove expired delegation tokens, if the check is due.
     pub(super) fn remove_expired_tokens(
         &mut self,
-        now: ClockReading,
+        now: MonotonicTime,
+        clock: &TrustedClock,
         controller: &Controller,
     ) -> Vec<MetadataRecord> {
-        if now.instant < self.next_token_check {
+        if now < self.next_token_check {
             return Vec::new();
         }
         let ControllerDecision { records, response: tokens } =
-            controller.remove_expired_tokens(now.wall);
-        self.next_token_check = now.instant.plus(controller.token_check_interval(tokens));
+            controller.remove_expired_tokens(clock.expiry_time());
+        self.next_token_check = now.plus(controller.token_check_interval(tokens));
         if tokens > 0 {
             info!(tokens, "expired delegation tokens were removed");
         }

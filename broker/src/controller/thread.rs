@@ -233,7 +233,8 @@ impl ControllerDriver {
     fn remove_expired_tokens(&mut self) -> Result<(), FatalError> {
         let now = self.quorum.now();
         let Some(duties) = &mut self.duties else { return Ok(()) };
-        let records = duties.remove_expired_tokens(now, self.quorum.store.controller());
+        let controller = self.quorum.store.controller();
+        let records = duties.remove_expired_tokens(now.instant, &self.token_clock, controller);
         self.propose(records)
     }
 }

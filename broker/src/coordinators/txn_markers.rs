@@ -30,7 +30,6 @@ use milena_replication::replicas::partition::{
 };
 use milena_runtime::metadata::MetadataCache;
 use milena_runtime::request::tracer::Tracer;
-use milena_runtime::system::clock::WallClock;
 use milena_runtime::system::tasks;
 use milena_runtime::telemetry::names::PartitionName;
 use milena_runtime::telemetry::otlp::span::SpanKind;
@@ -321,7 +320,7 @@ pub async fn append_marker(
     partition: &Arc<Partition>,
     marker: TxnMarker,
 ) -> Result<AppendReceipt, ErrorCode> {
-    let append = |partition: &Partition| partition.append_marker(marker, WallClock.now());
+    let append = |partition: &Partition| partition.append_marker(marker, groups.stamp());
     append_marker_with(groups, partition, (marker.producer, marker.is_commit), append).await
 }
 

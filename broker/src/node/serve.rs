@@ -148,6 +148,7 @@ impl Node {
             let _ = broker.controllers.local.committed().await;
         }
         start_failure_detection(&broker);
+        status::spawn_clock_check(&broker);
         let candidacy = quorum_member
             .and_then(|member| member.take(broker.metadata.clone(), broker.metrics.clone(), jobs));
         certificates::spawn_job(&broker);

@@ -84,7 +84,7 @@ impl SetAsideReview {
         let mut found: Vec<(&Arc<LogDirectory>, SetAside)> = Vec::new();
         replicas.retry_stray_logs();
         for directory in replicas.all_directories().filter(|it| !it.is_offline()) {
-            match directory.review_set_aside(broker.clock.now()) {
+            match directory.review_set_aside(broker.metadata.clock().expiry_time()) {
                 Ok(listed) => found.extend(listed.into_iter().map(|kept| (directory, kept))),
                 Err(error) => {
                     let path = directory.path().display();

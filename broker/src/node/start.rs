@@ -159,7 +159,9 @@ impl Node {
         check_metadata(&ConfigResolver { node: resources.node_id, static_values, image })
             .map_err(StartError::Unsupported)?;
         let targets = publish_targets(&config, &resources);
-        let tiering = Tiering::new(resources.node_id, &config, targets.replicas.clone())
+        let clock = targets.metadata.clock().clone();
+        driver.expire_tokens_by(clock.clone());
+        let tiering = Tiering::new(resources.node_id, &config, targets.replicas.clone(), clock)
             .map_err(|error| StartError::Unsupported(format!("milena.tier.url: {error}")))?;
         let (deleted, deleted_topics) = unbounded_channel();
         let publisher = MetadataPublisher::new(

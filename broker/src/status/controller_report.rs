@@ -49,7 +49,7 @@ fn own_problems(observed: NodeObservations) -> NodeObservations {
 
 /// Prefers the quorum's address. Observers have only their registration, and so have static voters
 /// that this node's configuration does not list.
-fn controller_address(broker: &Broker, node: NodeId) -> Option<String> {
+pub(super) fn controller_address(broker: &Broker, node: NodeId) -> Option<String> {
     let (view, listener) = (broker.controllers.local.quorum(), &broker.controllers.link.listener);
     let voter = view.members.iter().find(|voter| voter.key.id == node);
     let endpoints = view.moved.get(&node).or(voter.map(|voter| &voter.endpoints));

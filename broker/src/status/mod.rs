@@ -5,6 +5,7 @@
 //! DescribeNodeStatus.
 
 mod blocked_consumers;
+mod clock_check;
 mod controller_report;
 mod disk_latency;
 pub mod group_lag;
@@ -23,6 +24,7 @@ mod space_metrics;
 mod unreadiness;
 pub mod visibility;
 
+pub use clock_check::spawn_clock_check;
 pub use controller_report::controller_problems;
 pub use health_report::{directories, health_report, observations, request_health_report};
 pub use otlp_metrics::{check_export, spawn_metrics_export};

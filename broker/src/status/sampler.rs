@@ -55,6 +55,8 @@ impl Job for NodeSampler {
             }
             self.previous = Some(current);
             check_service(broker);
+            // Finds a jump even if nothing is due to expire.
+            broker.metadata.clock().check();
             self.blocked.sample(broker);
             observed.publish(observe(broker, &self.blocked));
             Ok(())

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::system::trusted_clock::TrustedClock;
 use crate::telemetry::names::{PartitionName, TruncatedList};
 
 /// The image that is in effect.
@@ -32,6 +33,7 @@ pub struct MetadataCache {
     configs_replaced: Notify,
     /// When each registered broker was last seen to become fenced.
     fenced_at: Mutex<OrdMap<NodeId, Instant>>,
+    clock: Arc<TrustedClock>,
 }
 
 /// An election of a leader that may lack acknowledged records.
@@ -52,7 +54,14 @@ impl MetadataCache {
             configs_version: AtomicU64::new(0),
             configs_replaced: Notify::new(),
             fenced_at: Mutex::default(),
+            clock: Arc::default(),
         }
+    }
+
+    /// Returns the cluster's time as this node knows it, by which data expires.
+    #[inline]
+    pub fn clock(&self) -> &Arc<TrustedClock> {
+        &self.clock
     }
 
     /// Returns the current image for immediate use. The guard must not be held across an await.

@@ -6,7 +6,7 @@
 //! | `<offset>.log.<time>.unconfirmed.quarantined` | batches above a high watermark that a restart has made stale |
 //!
 //! `time` is that of the truncation, in milliseconds since 1970. A former leader has unconfirmed
-//! batches after most crashes, so each such quarantine deletes the log's expired ones.
+//! batches after most crashes, so the review of what is set aside deletes the expired ones.
 
 use std::fs::File;
 use std::io;
@@ -96,9 +96,6 @@ impl Log {
             kept.map(|()| files)
         });
         let files = kept?;
-        if !is_committed {
-            remove_expired(&*self.state.environment.disk, &self.state.directory, now);
-        }
         self.quarantined_from = Some(from);
         Ok(Some(QuarantinedRecords { from, end, is_committed, files }))
     }

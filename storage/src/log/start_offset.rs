@@ -83,6 +83,8 @@ impl StartHandle {
     pub fn apply_retention(&self, now: Timestamp) -> Result<Vec<RemovedSegment>, StorageError> {
         self.place.with(|state| {
             let last = state.sync_for_retention(now)?;
+            let expiration_ms = state.config.load().producer_id_expiration_ms;
+            state.tail.lock().producers.expire(now, expiration_ms);
             let removed = state.remove_segments(now, |it| Some(it.base_offset) <= last)?;
             if removed.iter().any(|segment| segment.reason.deletes_records()) {
                 state.note_deleted_records()?;
@@ -92,7 +94,7 @@ impl StartHandle {
     }
 
     /// Removes only the segments below the log start offset, as [`StartHandle::apply_retention`]
-    /// does.
+    /// does. Nothing expires by `now`.
     ///
     /// # Errors
     /// Fails on a disk error. The call can be retried.
@@ -148,7 +150,6 @@ impl LogState {
         let mut tail = self.tail.lock();
         self.ensure_available()?;
         let config = self.config.load();
-        tail.producers.expire(now, config.producer_id_expiration_ms);
         let plan = retention::plan(self, &tail, &config, now)?;
         let plan: Vec<RemovedSegment> = plan.into_iter().take_while(wanted).collect();
         if plan.is_empty() {

@@ -24,7 +24,6 @@ use milena_replication::replicas::partition::{
 };
 use milena_runtime::metadata::MetadataCache;
 use milena_runtime::system::blocking::run_in_place_if;
-use milena_runtime::system::clock::WallClock;
 use milena_runtime::system::tasks;
 use milena_runtime::system::yielding_lock::YieldingMutex;
 use milena_runtime::telemetry::otlp::stages;
@@ -55,7 +54,6 @@ pub struct CoordinatorShard<M: CoordinatorMachine> {
     is_stopped: AtomicBool,
     is_sync_delayed: AtomicBool,
     context: ShardContext<M>,
-    clock: WallClock,
 }
 
 /// What all coordinators of a kind have in common.
@@ -110,7 +108,6 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
             is_stopped: AtomicBool::new(false),
             is_sync_delayed: AtomicBool::new(false),
             context,
-            clock: WallClock,
         });
         shard.run(|machine, now, outputs| machine.on_loaded(now, outputs));
         tasks::spawn(run_timers(Arc::clone(&shard)));
@@ -222,7 +219,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
 
     fn now(&self) -> ClockReading {
         let instant = MonotonicTime::default().plus(self.context.started_at.elapsed());
-        ClockReading { instant, wall: self.clock.now() }
+        ClockReading { instant, wall: self.context.metadata.clock().stamp() }
     }
 
     fn run(self: &Arc<Self>, step: impl FnOnce(&mut M, ClockReading, &mut CoordinatorOutputs<M>)) {
@@ -232,6 +229,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         }
         let mut outputs = Vec::new();
         state.machine.on_metadata_update(&self.context.metadata.image_owned());
+        state.machine.limit_expiry(self.context.metadata.clock().expiry_time());
         let now = self.now();
         run_in_place_if(state.machine.may_take_long(now, None), || {
             step(&mut state.machine, now, &mut outputs);
@@ -276,7 +274,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
 
     fn append(&self, state: &mut ShardState<M>, append: &AtomicAppend) -> Result<(), ErrorCode> {
         let _stage = stages::begin("append");
-        let now = self.clock.now();
+        let now = self.context.metadata.clock().stamp();
         let mut options = BatchOptions {
             base_sequence: Sequence::NONE,
             compression: self.context.compression,

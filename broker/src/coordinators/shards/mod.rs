@@ -11,7 +11,7 @@ use milena_cluster::coordinator::{CoordinatorMachine, belongs};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::key_migration::LogEntry;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
+use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Timestamp, Uuid};
 use milena_replication::replicas::event_digest::PartitionEvent;
 use milena_replication::replicas::partition::Partition;
 use milena_runtime::system::{blocking, tasks};
@@ -83,6 +83,11 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
             failed: Mutex::default(),
             started_at: tokio::time::Instant::now(),
         }
+    }
+
+    /// Returns the time to record on a batch that is appended now.
+    pub(super) fn stamp(&self) -> Timestamp {
+        self.resources.metadata.clock().stamp()
     }
 
     /// Makes them follow the cluster's key placement, and migrate keys when it changes.

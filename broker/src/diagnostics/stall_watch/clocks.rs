@@ -96,8 +96,8 @@ fn jump(expected: SystemTime, now: SystemTime) -> Option<String> {
         Ok(ahead) => (
             "forward",
             ahead,
-            "retention may delete records too early, and certificates and tokens may appear \
-             expired",
+            "certificates and tokens may appear expired, and retention follows a large jump only \
+             once it is confirmed",
         ),
         Err(behind) => (
             "back",
@@ -125,7 +125,6 @@ mod tests {
         stalls.iter().map(|stall| stall.what.clone()).collect::<Vec<_>>().join("\n")
     }
 
-    /// A wrong clock can make retention delete records, so the log must warn of it.
     #[test]
     fn a_jump_is_reported_with_its_consequence() {
         let start = Clocks::now();

@@ -378,7 +378,7 @@ impl<'a> ProduceAppender<'a> {
             broker,
             node,
             context,
-            now: node.clock.now(),
+            now: node.metadata.clock().stamp(),
             progress,
             schemas: SchemaChecks::new(view),
             expansion: ExpansionBudget::default(),

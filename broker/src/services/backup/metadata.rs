@@ -264,7 +264,8 @@ async fn repeat_purges(broker: &Broker, repeats: &mut Repeats) {
 
 async fn maintain(broker: &Broker, purged: Vec<Uuid>) {
     let (local, fresh_id) = (&broker.controllers.local, new_uuid());
-    let call = local.call(move |controller, now| controller.maintain_tier(now, fresh_id, &purged));
+    let now = broker.metadata.clock().undoubted_time();
+    let call = local.call(move |controller, _| controller.maintain_tier(now, fresh_id, &purged));
     if let Err(error) = call.await {
         debug!(%error, "cannot update the metadata about the bucket");
     }

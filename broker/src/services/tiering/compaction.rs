@@ -13,7 +13,6 @@ use bytes::Bytes;
 use milena_cluster::configs::{ConfigResolver, broker_keys, topic_keys};
 use milena_cluster::tier::{Change, Manifest, ObjectId, RemoteCompaction, TierObject};
 use milena_protocol::ids::{Offset, Timestamp};
-use milena_runtime::system::clock::WallClock;
 use milena_runtime::system::tasks;
 use milena_storage::{
     AbortedTransaction, CompactionBudget, DetachedCompaction, DetachedPass, FilteredBatches,
@@ -89,7 +88,7 @@ impl Compactor {
         self.queued = None;
         let settings = tiering.resolve(|resolver| settings(resolver, log.partition.topic()));
         let Some((policy, mut budget)) = settings else { return Ok(()) };
-        let now = WallClock.now();
+        let Some(now) = tiering.clock.undoubted_time() else { return Ok(()) };
         // An earlier leader may have left tombstones, which expire within this time.
         let unknown = Timestamp(now.0.saturating_add(policy.delete_retention_ms));
         let has_expired = *self.next_horizon.get_or_insert(unknown) <= now;

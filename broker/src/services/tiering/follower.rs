@@ -58,13 +58,13 @@ impl TierFollower {
             let confirmed_end = confirmed_end.filter(|_| !tiering.has_rival());
             let seen_end = self.check_objects(tiering, log, &manifest).await?;
             self.reloaded_at = Some(Instant::now());
-            let log = Arc::clone(log);
+            let (log, now) = (Arc::clone(log), tiering.clock.expiry_time());
             on_disk(log.gate(), move || {
                 match confirmed_end {
                     Some(end) => log.set_uploaded(manifest.log_start..end.min(seen_end))?,
                     None => log.distrust_bucket()?,
                 }
-                Ok(log.partition.retain(WallClock.now())?)
+                Ok(log.partition.retain(now)?)
             })
             .await?;
         }

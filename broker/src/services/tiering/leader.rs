@@ -11,7 +11,6 @@ use milena_cluster::tier::{
     Verdict, Writer, has_later_epoch, reconcile,
 };
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
-use milena_runtime::system::clock::WallClock;
 use milena_runtime::system::entropy;
 use milena_tier::backup::check_owner;
 use milena_tier::{TierError, TierWriter, load_manifest};
@@ -135,7 +134,7 @@ impl TierLeader {
                 error = TieringError::SecondWriter;
             } else {
                 // It deletes this writer's leftovers, and then fails like the step.
-                let _ = writer.sweep(WallClock.now()).await;
+                let _ = writer.sweep(tiering.clock.expiry_time()).await;
             }
         } else if (self.auditor.has_failed() || !self.is_reconciled)
             && (error.is_damage() || error.is_conflict())
@@ -255,7 +254,7 @@ impl TierLeader {
             let retry_pause = tiering.setting(broker_keys::MILENA_TIER_UPLOAD_INTERVAL_MS);
             if is_due && self.delete_failed_at.is_none_or(|at| at.elapsed() >= retry_pause) {
                 // A store that rejects deletions must not stop uploads.
-                let failure = delete_garbage(log, writer, &mut self.swept_at).await.err();
+                let failure = delete_garbage(tiering, log, writer, &mut self.swept_at).await.err();
                 self.delete_failed_at = failure.is_some().then(Instant::now);
                 log.state.lock().delete_error = failure;
             }
@@ -270,12 +269,12 @@ impl TierLeader {
         let is_new = log.partition.reader().uploaded_end() != Some(uploaded.end);
         if is_due || is_new {
             log.publish(manifest);
-            let log = Arc::clone(log);
+            let (log, now) = (Arc::clone(log), tiering.clock.expiry_time());
             on_disk(log.gate(), move || {
                 if is_new {
                     log.set_uploaded(uploaded)?;
                 }
-                Ok(log.partition.retain(WallClock.now())?)
+                Ok(log.partition.retain(now)?)
             })
             .await?;
         }
@@ -421,7 +420,7 @@ impl TierLeader {
         let log_start = if keeps_start { writer.manifest().log_start } else { Offset::ZERO };
         writer.commit(&Change::Clear { log_start }).await?;
         switch_off::set_reads_bucket(log, false).await?;
-        writer.sweep(WallClock.now()).await?;
+        writer.sweep(tiering.clock.expiry_time()).await?;
         log.delete_removed(writer).await.map(|()| true)
     }
 
@@ -540,7 +539,7 @@ async fn cut_bucket(
 ) -> Result<(), TieringError> {
     let (partition, manifest) = (Arc::clone(&log.partition), Arc::clone(writer.manifest()));
     let grace_ms = tiering.setting(broker_keys::MILENA_TIER_DELETED_TOPIC_RETENTION_MS);
-    let keep_until = Timestamp(WallClock.now().0.saturating_add(grace_ms));
+    let keep_until = Timestamp(tiering.clock.stamp().0.saturating_add(grace_ms));
     let mut loss = format!(
         "uploaded offsets {} to {} were replaced, because the leader has other records there; {} \
          lists them for milena.tier.deleted.topic.retention.ms",
@@ -563,12 +562,13 @@ async fn cut_bucket(
 
 /// Deletes the objects that have left the manifest, and from time to time all unlisted ones.
 async fn delete_garbage(
+    tiering: &Tiering,
     log: &RemoteLog,
     writer: &mut TierWriter,
     swept_at: &mut Instant,
 ) -> Result<(), TieringError> {
     log.publish(writer.manifest());
-    let (now, mut swept) = (WallClock.now(), Ok(()));
+    let (now, mut swept) = (tiering.clock.expiry_time(), Ok(()));
     if writer.needs_sweep(now) || swept_at.elapsed() >= SWEEP_INTERVAL {
         swept = writer.sweep(now).await.map(|_| *swept_at = Instant::now());
     }
@@ -590,15 +590,12 @@ async fn apply_retention(
             ms: resolver.topic(topic, topic_keys::RETENTION_MS),
         })
     });
+    let now = tiering.clock.expiry_time();
     let confirmed = on_disk(log.gate(), move || {
         if let Some(retention) = retention {
             let reader = partition.reader();
             let pending = reader.bytes_between(manifest.end_offset, Offset(i64::MAX));
-            partition.raise_log_start(retention.expired_end(
-                &manifest,
-                pending,
-                WallClock.now(),
-            ))?;
+            partition.raise_log_start(retention.expired_end(&manifest, pending, now))?;
         }
         Ok(partition.low_watermark().ok())
     })

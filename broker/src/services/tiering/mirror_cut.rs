@@ -34,7 +34,7 @@ pub(super) async fn follow_cut(
     let is_compacted = policy.compact || manifest.compacted_end > cut.offset;
     let end = if is_compacted { manifest.log_start } else { cut.offset };
     let grace_ms = tiering.setting(broker_keys::MILENA_TIER_DELETED_TOPIC_RETENTION_MS);
-    writer.cut(end, Timestamp(WallClock.now().0.saturating_add(grace_ms))).await?;
+    writer.cut(end, Timestamp(tiering.clock.stamp().0.saturating_add(grace_ms))).await?;
     log.publish(writer.manifest());
     Ok(())
 }

@@ -3,7 +3,6 @@
 use milena_cluster::configs::broker_keys;
 use milena_cluster::tier::{Manifest, ObjectId};
 use milena_protocol::ids::{Offset, Timestamp};
-use milena_runtime::system::clock::WallClock;
 use milena_tier::backup::load_checkpoints;
 use milena_tier::{
     ManifestAge, TierError, commit_unlisted, keep_unlisted, manifest_age, mark_outdated,
@@ -64,14 +63,14 @@ async fn keep(
         None => (partition.leadership_start(), partition.leadership_start()),
     };
     if !tiering.overrules_rival(log)
-        && commit_unlisted(&*store, (manifest, id), used_end, WallClock.now()).await?
+        && commit_unlisted(&*store, (manifest, id), used_end, tiering.clock.stamp()).await?
     {
         warn!(%partition, "committed an upload that the manifest did not list");
         return Ok(());
     }
     let held_end = held_end.max(manifest.end_offset);
     let grace_ms = tiering.setting(broker_keys::MILENA_TIER_DELETED_TOPIC_RETENTION_MS);
-    let until = Timestamp(WallClock.now().0.saturating_add(grace_ms));
+    let until = Timestamp(tiering.clock.stamp().0.saturating_add(grace_ms));
     if let Some(copy) = keep_unlisted(&*store, (log.id(), id), held_end, Some(until)).await? {
         warn!(
             %partition, %copy,

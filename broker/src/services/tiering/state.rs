@@ -17,6 +17,7 @@ use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::partition::Partition;
 use milena_runtime::config::Config;
 use milena_runtime::system::status_reads::read_unless_hung;
+use milena_runtime::system::trusted_clock::TrustedClock;
 use milena_tier::layout::GroupKind;
 use milena_tier::store::{self, CountedStore, Credentials, StoreUrl};
 use milena_tier::{TierError, TierReader};
@@ -55,6 +56,7 @@ pub struct Tiering {
     pub(super) node: NodeId,
     static_values: StaticValues,
     pub(super) replicas: Arc<ReplicaManager>,
+    pub(super) clock: Arc<TrustedClock>,
     /// Set before the first task of a partition starts.
     pub(super) peers: OnceLock<BrokerConnectionPool>,
     bucket: Option<Bucket>,
@@ -75,6 +77,7 @@ impl Tiering {
         node: NodeId,
         config: &Config,
         replicas: Arc<ReplicaManager>,
+        clock: Arc<TrustedClock>,
     ) -> Result<Arc<Self>, TierError> {
         let url = config.get(broker_keys::MILENA_TIER_URL);
         let directories = replicas.directories();
@@ -84,6 +87,7 @@ impl Tiering {
             node,
             static_values: config.static_values().clone(),
             replicas,
+            clock,
             peers: OnceLock::new(),
             bucket: url.map(|url| open_bucket(&url, config)).transpose()?,
             partitions: RwLock::default(),

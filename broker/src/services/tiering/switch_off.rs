@@ -16,7 +16,6 @@ use milena_protocol::api::list_offsets::{
 };
 use milena_protocol::ids::{NodeId, Offset, Timestamp};
 use milena_replication::replicas::replica_syncs::sync_in_sync_replicas;
-use milena_runtime::system::clock::WallClock;
 use milena_tier::TierWriter;
 use milena_tier::backup::check_owner;
 
@@ -119,6 +118,7 @@ pub(super) async fn release_objects(
     let starts = local_starts(tiering, log).await?;
     let settings = tiering.resolve(|it| TopicTiering::of_switched_off(it, partition.topic()));
     let Some(settings) = settings else { return Ok(false) };
+    let now = tiering.clock.expiry_time();
     let offsets: Vec<Offset> = starts.iter().map(|(_, start)| *start).collect();
     on_disk(log.gate(), move || {
         let reader = partition.reader();
@@ -128,7 +128,7 @@ pub(super) async fn release_objects(
             later_bytes: reader.bytes_between(local_start.max(own_start), Offset(i64::MAX)),
         };
         let disks: Vec<ReplicaDisk> = offsets.into_iter().map(describe).collect();
-        let start = start_without_tiering(&manifest, &disks, settings, WallClock.now());
+        let start = start_without_tiering(&manifest, &disks, settings, now);
         if start > reader.offsets().log_start_offset {
             info!(%partition, %start, "tiering is off; deleting the earlier records");
         }

@@ -12,7 +12,6 @@ use milena_cluster::configs::{TopicTiering, broker_keys, topic_keys};
 use milena_cluster::tier::{AbortedRange, Change, UploadBacklog, UploadPlan, UploadPolicy};
 use milena_protocol::ids::Offset;
 use milena_protocol::record::run::Batches;
-use milena_runtime::system::clock::WallClock;
 use milena_storage::{AbortedTransaction, BackgroundPacer, LogReader, ProducerSnapshot, ReadLimit};
 use milena_tier::store::{Unpaced, UploadPacer};
 use milena_tier::{MAX_OBJECT_BYTES, ObjectContent, TierWriter};
@@ -132,6 +131,7 @@ impl Uploader {
         synced.map_err(|code| TieringError::Log(format!("it cannot be synced: {code}")))?;
         let known = self.producers.take().filter(|(offset, _)| *offset == from);
         let expiration_ms = tiering.setting(broker_keys::PRODUCER_ID_EXPIRATION_MS);
+        let now = tiering.clock.expiry_time();
         let (content, producers, pacer) = on_disk(log.gate(), move || {
             let mut producers = match known {
                 Some((_, producers)) => producers,
@@ -143,7 +143,7 @@ impl Uploader {
                 producers.apply(batches);
                 pacer.pause();
             })?;
-            producers.expire(WallClock.now(), expiration_ms);
+            producers.expire(now, expiration_ms);
             content.producers = Some(producers.encode().into());
             Ok((content, producers, pacer))
         })
@@ -166,7 +166,7 @@ impl Uploader {
         drop(views);
         if object.max_timestamp.0 < 0 && object.records_bytes > 0 {
             // Retention counts from here, as it counts from the time of a segment's file.
-            object.max_timestamp = WallClock.now();
+            object.max_timestamp = tiering.clock.stamp();
         }
         writer.commit(&Change::Append { objects: vec![object], epochs }).await?;
         self.producers = Some((object.end_offset, producers));

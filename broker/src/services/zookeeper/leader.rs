@@ -11,8 +11,9 @@ use bytes::{Bytes, BytesMut};
 use milena_base::sort::StableSort;
 use milena_protocol::error_code::ErrorCode;
 use milena_runtime::system::blocking;
-use milena_runtime::system::clock::{SteadyClock, WallClock};
+use milena_runtime::system::clock::SteadyClock;
 use milena_runtime::system::entropy::new_uuid;
+use milena_runtime::system::trusted_clock::TrustedClock;
 use milena_zookeeper::{Now, Output, Recovered, Round, Server, ServerCounters, ServerSettings};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -49,14 +50,20 @@ pub struct Leader {
     state: Mutex<Option<LeaderState>>,
     has_round: Notify,
     clock: SteadyClock,
+    wall: Arc<TrustedClock>,
 }
 
 impl Leader {
-    pub(super) fn new(recovered: Recovered, leader_epoch: i32, settings: ServerSettings) -> Self {
+    pub(super) fn new(
+        recovered: Recovered,
+        leader_epoch: i32,
+        settings: ServerSettings,
+        wall: Arc<TrustedClock>,
+    ) -> Self {
         let clock = SteadyClock::default();
-        let server = Server::new(recovered, leader_epoch, settings, now(clock));
+        let server = Server::new(recovered, leader_epoch, settings, now(clock, &wall));
         let state = LeaderState { server, routes: HashMap::new(), links: HashMap::new() };
-        Self { state: Mutex::new(Some(state)), has_round: Notify::new(), clock }
+        Self { state: Mutex::new(Some(state)), has_round: Notify::new(), clock, wall }
     }
 
     /// Discards the server with its uncommitted changes, which closes all connections.
@@ -133,7 +140,8 @@ impl Leader {
             for link in silent.map(|(id, _)| *id).collect::<Vec<_>>() {
                 state.drop_link(link);
             }
-            state.server.tick(now);
+            // A tick only deletes nodes, so it stores no time.
+            state.server.tick(Now { wall_ms: self.wall.expiry_time().0, ..now });
         });
     }
 
@@ -155,7 +163,7 @@ impl Leader {
     fn step<T>(&self, change: impl FnOnce(&mut LeaderState, Now) -> T) -> Option<T> {
         let mut guard = self.state.lock();
         let state = guard.as_mut()?;
-        let result = change(state, now(self.clock));
+        let result = change(state, now(self.clock, &self.wall));
         state.route_outputs();
         let has_round = state.server.has_round();
         drop(guard);
@@ -216,6 +224,6 @@ impl LeaderState {
     }
 }
 
-fn now(clock: SteadyClock) -> Now {
-    Now { monotonic_ms: clock.now().0, wall_ms: WallClock.now().0 }
+fn now(clock: SteadyClock, wall: &TrustedClock) -> Now {
+    Now { monotonic_ms: clock.now().0, wall_ms: wall.stamp().0 }
 }

@@ -254,7 +254,8 @@ impl ZooKeeperService {
         let mut recovered = recovered.unwrap_or_else(|error| Err(error.to_string()))?;
         // Each leader of a deleted topic of this name took a metadata record.
         recovered.start_above_epoch(self.resources.metadata.image().offset().0);
-        Ok(Leader::new(recovered, epoch.0, self.settings.clone()))
+        let clock = self.resources.metadata.clock().clone();
+        Ok(Leader::new(recovered, epoch.0, self.settings.clone(), clock))
     }
 }
 

@@ -116,10 +116,10 @@ impl Controller {
 
     /// Takes the next steps that are due: gives the cluster the identity `fresh_id` if it has none,
     /// starts and ends the grace periods of deleted topics, and forgets the `purged` topics and the
-    /// replication factors that have been regained.
+    /// replication factors that have been regained. Grace periods wait while `now` is unknown.
     pub fn maintain_tier(
         &self,
-        now: Timestamp,
+        now: Option<Timestamp>,
         fresh_id: Uuid,
         purged: &[Uuid],
     ) -> ControllerDecision<()> {
@@ -133,8 +133,8 @@ impl Controller {
             let id = deleted.topic.id;
             records.extend(match deleted.deleted_at {
                 _ if deleted.is_purging => purged.contains(&id).then(|| DeletedTopic::removal(id)),
-                None => Some(DeletedTopic { deleted_at: Some(now), ..deleted }.record()),
-                Some(at) if now.0.saturating_sub(at.0) >= grace_ms => {
+                None => now.map(|now| DeletedTopic { deleted_at: Some(now), ..deleted }.record()),
+                Some(at) if now.is_some_and(|now| now.0.saturating_sub(at.0) >= grace_ms) => {
                     Some(DeletedTopic { is_purging: true, ..deleted }.record())
                 }
                 Some(_) => None,

@@ -114,6 +114,10 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
     /// Passes in the current metadata image, before any other call except `replay`.
     fn on_metadata_update(&mut self, _metadata: &Arc<MetadataImage>) {}
 
+    /// Passes in the time that has certainly been reached, or 0, before a tick and before
+    /// `on_loaded`. Whatever the wall clock shows, they delete nothing that expires later.
+    fn limit_expiry(&mut self, _limit: Timestamp) {}
+
     /// Whether handling this request, or a tick if there is none, may take many milliseconds. A
     /// driver then moves its other work to another thread.
     fn may_take_long(&self, _now: ClockReading, _request: Option<&Self::Request>) -> bool {

@@ -18,7 +18,7 @@ use milena_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::offset::GroupMetadataValue;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::Offset;
+use milena_protocol::ids::{Offset, Timestamp};
 
 use super::consumer::{ConsumerGroup, ConsumerGroupSettings};
 use super::decision::GroupError;
@@ -48,6 +48,8 @@ pub struct GroupCoordinator {
     pub(super) topics: Arc<MetadataImage>,
     /// When offsets are checked for expiry next; none until everything is loaded.
     expires_at: Option<MonotonicTime>,
+    /// See [`CoordinatorMachine::limit_expiry`].
+    pub(super) expiry_limit: Timestamp,
 }
 
 impl GroupCoordinator {
@@ -58,6 +60,7 @@ impl GroupCoordinator {
             offsets: GroupOffsets::default(),
             topics: Arc::default(),
             expires_at: None,
+            expiry_limit: Timestamp(i64::MAX),
         }
     }
 
@@ -303,6 +306,10 @@ impl CoordinatorMachine for GroupCoordinator {
     type Request = GroupRequest;
     type Reply = Reply;
     type Effect = GroupEffect;
+
+    fn limit_expiry(&mut self, limit: Timestamp) {
+        self.expiry_limit = limit;
+    }
 
     fn on_metadata_update(&mut self, metadata: &Arc<MetadataImage>) {
         if metadata.offset() > self.topics.offset() {

@@ -156,6 +156,7 @@ impl GroupCoordinator {
     /// Deletes offsets and groups whose retention has passed.
     pub(super) fn expire(&mut self, now: ClockReading, outputs: &mut GroupOutputs) {
         let mut records = Vec::new();
+        let reached = ClockReading { wall: now.wall.min(self.expiry_limit), ..now };
         let with_offsets = self.offsets.groups().cloned();
         // Share groups have no offsets here.
         let expires =
@@ -163,7 +164,7 @@ impl GroupCoordinator {
         let recorded = self.groups.iter().filter(|(_, group)| expires(group));
         let ids: OrdSet<Text> = with_offsets.chain(recorded.map(|(id, _)| id.clone())).collect();
         for id in ids {
-            let expired = self.expired(&id, now);
+            let expired = self.expired(&id, reached);
             let left = self.offsets.of_group(&id).count() - expired.len();
             records.extend(self.without(&id, &expired));
             let is_deserted = self.groups.get(&id).is_some_and(HostedGroup::is_deserted);
@@ -175,7 +176,7 @@ impl GroupCoordinator {
             }
         }
         forget(records, outputs);
-        self.expire_share_groups(now, outputs);
+        self.expire_share_groups(reached, outputs);
     }
 
     /// The offsets of a group whose retention has passed (KIP-211).

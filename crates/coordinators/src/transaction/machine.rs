@@ -70,6 +70,8 @@ pub struct TransactionMachine<R> {
     /// The last offset of which no replica has the record.
     lost_at: Offset,
     now: ClockReading,
+    /// See [`CoordinatorMachine::limit_expiry`].
+    expiry_limit: Timestamp,
     is_loaded: bool,
     rules: PhantomData<fn() -> R>,
 }
@@ -165,6 +167,7 @@ impl<R: TransactionRules> TransactionMachine<R> {
             step_end: Offset::ZERO,
             lost_at: Offset::NONE,
             now: ClockReading::default(),
+            expiry_limit: Timestamp(i64::MAX),
             is_loaded: false,
             rules: PhantomData,
         }
@@ -363,7 +366,15 @@ impl<R: TransactionRules> TransactionMachine<R> {
                 self.keep(id, Some(aborted.last_epoch), Vec::new(), step);
             } else {
                 assert!(entry.transaction.state.is_idle(), "{id} expires in an open transaction");
-                step.records.push(record::tombstone(id));
+                // The timer may have been set by a wrong clock.
+                let idle_ms = self.expiry_limit.0.saturating_sub(entry.transaction.updated_at.0);
+                let idle = Duration::from_millis(u64::try_from(idle_ms).unwrap_or(0));
+                let left = self.settings.id_expiration.saturating_sub(idle);
+                if left.is_zero() {
+                    step.records.push(record::tombstone(id));
+                } else {
+                    self.set_timer(id, self.now.instant.plus(left.min(FIRST_EXPIRY)));
+                }
             }
             return;
         };
@@ -423,24 +434,24 @@ impl<R: TransactionRules> TransactionMachine<R> {
     }
 
     /// Sets an entry's timer according to its state.
-    fn set_timer_by_state(&mut self, id: &Text) {
+    fn set_timer_by_state(&mut self, id: &Text, wall: Timestamp) {
         let Some(entry) = self.entries.get(id) else { return };
         let transaction = &entry.transaction;
         let wait = if let Some(marking) = &entry.marking {
             marking.wait()
         } else if transaction.state == TransactionState::Ongoing {
             let timeout_ms = u64::try_from(transaction.timeout_ms).unwrap_or(0);
-            self.left(transaction.started_at.0, Duration::from_millis(timeout_ms))
+            Self::left(wall, transaction.started_at.0, Duration::from_millis(timeout_ms))
         } else {
-            self.left(transaction.updated_at.0, self.settings.id_expiration)
+            Self::left(wall, transaction.updated_at.0, self.settings.id_expiration)
         };
         self.set_timer(id, self.now.instant.plus(wait));
     }
 
     /// The rest of a duration that started at a wall-clock time; the clock may have been changed
     /// since.
-    fn left(&self, began_at_ms: i64, span: Duration) -> Duration {
-        let past_ms = u64::try_from(self.now.wall.0.saturating_sub(began_at_ms)).unwrap_or(0);
+    fn left(wall: Timestamp, began_at_ms: i64, span: Duration) -> Duration {
+        let past_ms = u64::try_from(wall.0.saturating_sub(began_at_ms)).unwrap_or(0);
         span.saturating_sub(Duration::from_millis(past_ms))
     }
 }
@@ -471,6 +482,10 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
     type Request = TransactionRequest;
     type Reply = TransactionResponse;
     type Effect = TransactionEffect;
+
+    fn limit_expiry(&mut self, limit: Timestamp) {
+        self.expiry_limit = limit;
+    }
 
     fn on_metadata_update(&mut self, metadata: &Arc<MetadataImage>) {
         self.settings.transaction_version = metadata.feature(FEATURE);
@@ -557,7 +572,7 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
             self.entries.insert(id.clone(), entry);
         }
         if self.is_loaded {
-            self.set_timer_by_state(&id);
+            self.set_timer_by_state(&id, self.now.wall);
         }
     }
 
@@ -591,11 +606,14 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
         self.begin(now);
         self.is_loaded = true;
         let mut step = StepOutputs::default();
+        // Open transactions block consumers, so they time out even if no time is certain yet.
+        let is_known = self.expiry_limit.0 > 0;
+        let reached = if is_known { now.wall.min(self.expiry_limit) } else { now.wall };
         let first_expiry = now.instant.plus(FIRST_EXPIRY.min(self.settings.id_expiration));
         let ids: Vec<Text> = self.entries.keys().cloned().collect();
         for id in ids {
             if self.entries[&id].marking.is_none() {
-                self.set_timer_by_state(&id);
+                self.set_timer_by_state(&id, reached);
                 let entry = &self.entries[&id];
                 if entry.transaction.state.is_idle() && entry.timer < Some(first_expiry) {
                     self.set_timer(&id, first_expiry);

@@ -10,7 +10,7 @@ use tokio::runtime::{Handle, Id};
 
 use super::deferred_wakes;
 
-/// The wall clock, for timestamps of records and for retention. Timeouts use `SteadyClock`.
+/// The wall clock, unchecked. Whatever expires uses `TrustedClock`, and timeouts `SteadyClock`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WallClock;
 

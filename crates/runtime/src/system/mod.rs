@@ -27,6 +27,7 @@ pub mod task_timer;
 pub mod tasks;
 pub mod thread_work;
 pub mod threads;
+pub mod trusted_clock;
 pub mod watched_disk;
 pub mod watched_lock;
 pub mod workers;

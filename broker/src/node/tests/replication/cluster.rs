@@ -305,7 +305,8 @@ pub(super) fn broker(
         &resolver,
     ));
     let metadata = Arc::new(MetadataCache::new(Arc::new(image)));
-    let tiering = Tiering::new(node, &config, replicas.clone()).unwrap();
+    metadata.clock().compare(&[]);
+    let tiering = Tiering::new(node, &config, replicas.clone(), metadata.clock().clone()).unwrap();
     let (users, metrics) = (Arc::default(), Metrics::new());
     let targets = PublishTargets { replicas, metadata, limits, users, metrics };
     let link = WireContext { cluster_id: "cluster".into(), listener: "CONTROLLER".into() };

@@ -76,6 +76,18 @@ fn retention_starts_when_the_last_member_leaves() {
 }
 
 #[test]
+fn offsets_expire_only_by_the_trusted_time() {
+    let mut world = idle_group(consumer_heartbeat);
+    consumer_heartbeat(&mut world, LEAVE);
+    world.limit_expiry_to_now();
+    world.pass(120 * MINUTE_MS);
+    assert_eq!(committed(&mut world), 5);
+    world.limit_expiry_to_now();
+    world.pass(2 * MINUTE_MS);
+    assert_eq!(committed(&mut world), -1);
+}
+
+#[test]
 fn retention_starts_when_the_last_session_expires() {
     for heartbeat in [consumer_heartbeat, streams_heartbeat] {
         assert_retention_starts_now(idle_group(heartbeat));

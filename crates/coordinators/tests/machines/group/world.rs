@@ -174,6 +174,12 @@ impl CoordinatorFixture {
         self.appends_fail = false;
     }
 
+    /// Makes the current time the latest one that the coordinator may trust.
+    pub fn limit_expiry_to_now(&mut self) {
+        let limit = self.now().wall;
+        self.coordinator.limit_expiry(limit);
+    }
+
     /// Lets time pass and handles everything that becomes due.
     pub fn pass(&mut self, ms: u64) {
         let end = self.now_ms + ms;

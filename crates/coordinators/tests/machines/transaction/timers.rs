@@ -7,7 +7,7 @@ use milena_cluster::coordinator::CoordinatorMachine;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::transaction::TransactionState;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::metadata_record::FeatureLevelRecord;
 
 use crate::transaction::node::{FIRST, ID, TransactionFixture, add, end, init, producer};
@@ -105,6 +105,18 @@ fn an_unused_id_expires() {
     let gone = node.immediate_response(5, add(holder, &[0]));
     assert_eq!(gone, Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING));
     assert_eq!(node.immediate_response(5, init(Some(holder))), Ok(producer(FIRST + 1, 0)));
+}
+
+#[test]
+fn an_id_expires_only_by_the_trusted_time() {
+    let mut node = TransactionFixture::new();
+    node.begin();
+    node.machine.limit_expiry(Timestamp(0));
+    node.pass(WEEK * 2);
+    assert!(node.machine.transaction(ID).is_some());
+    node.machine.limit_expiry(Timestamp(i64::MAX));
+    node.pass(Duration::from_secs(3600));
+    assert!(node.machine.transaction(ID).is_none());
 }
 
 /// Covers both open and incomplete transactions.

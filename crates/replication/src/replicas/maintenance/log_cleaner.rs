@@ -277,7 +277,10 @@ impl LogCleaner {
         let compaction = compaction.with_replicated_end(replicated.offset);
         self.pace.lock().set_limit(settings.bytes_per_second);
         let began = Instant::now();
-        let now = context.clock.now();
+        let Some(now) = context.metadata.clock().undoubted_time() else {
+            self.logs.lock().taken.remove(&key);
+            return false;
+        };
         let result = compaction.compact(&settings.budget, now, &mut |bytes| {
             let rest = self.pace.lock().throttle_delay(Instant::now(), bytes);
             progress.end_step(|| pacer.pause_at_least(rest));
@@ -316,10 +319,11 @@ impl LogCleaner {
         if std::mem::replace(&mut self.logs.lock().repairs, repairs) != repairs {
             self.logs.lock().uncleanable.clear();
         }
+        let Some(now) = context.metadata.clock().undoubted_time() else { return Ok(None) };
         let mut assessed = Vec::new();
         for directory in context.replicas.directories() {
             let (cleaner, replicas) = (Arc::clone(self), Arc::clone(&context.replicas));
-            let (id, now) = (directory.id(), context.clock.now());
+            let id = directory.id();
             let assess = move |progress: &JobProgress| {
                 let all =
                     replicas.select(&|it| it.is_compacted() && it.directory_id() == id).into_iter();

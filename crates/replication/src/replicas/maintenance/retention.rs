@@ -65,7 +65,7 @@ impl Job for Retention {
 }
 
 fn apply_retention(context: &MaintenanceContext, directory: &LogDirectory) -> Vec<Failure> {
-    let (now, mut pacer) = (context.clock.now(), directory.pacer());
+    let (now, mut pacer) = (context.metadata.clock().expiry_time(), directory.pacer());
     let (mut segments, mut partitions, mut failures) = (0, OrdSet::new(), Vec::new());
     for partition in context.replicas.all() {
         if partition.directory_id() != directory.id() {

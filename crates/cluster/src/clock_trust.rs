@@ -1,0 +1,238 @@
+//! Decides which time a node may trust when it deletes or expires something.
+//!
+//! Each wall clock is reduced to its origin: what it would have shown at instant 0 of this node's
+//! monotonic clock. An origin is constant until its clock jumps, so one comparison with the other
+//! nodes stays valid, and the first reading after a jump already reveals the jump.
+
+use std::time::Duration;
+
+use milena_base::sort::StableSort;
+use milena_protocol::ids::Timestamp;
+
+use crate::time::{ClockReading, MonotonicTime};
+
+/// Clocks that differ by no more than this agree, and a smaller correction is no jump.
+const TOLERANCE_MS: u64 = 30_000;
+/// How long a clock must run without a jump before its new time can be accepted.
+pub const SETTLING_PERIOD: Duration = Duration::from_secs(300);
+
+/// What a node knows about its own wall clock and those of the other nodes.
+#[derive(Debug)]
+pub struct ClockTrust {
+    own_origin: i64,
+    /// The start of the node, or the last jump.
+    steady_since: MonotonicTime,
+    has_jumped: bool,
+    comparison: Option<Comparison>,
+}
+
+/// The origins that the comparisons have found.
+#[derive(Clone, Copy, Debug)]
+struct Comparison {
+    /// The lower and the upper median, which differ much only if the clocks have no majority.
+    medians: [i64; 2],
+    accepted: i64,
+}
+
+/// The times that a node may act on. Both are those of its wall clock unless there is a doubt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TrustedTime {
+    /// The time that has certainly been reached; 0 if none is known.
+    pub expiry: Timestamp,
+    /// The time to record on something whose age counts from now.
+    pub stamp: Timestamp,
+    /// Why the wall clock is not trusted.
+    pub doubt: Option<ClockDoubt>,
+}
+
+/// Why a node does not trust its wall clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClockDoubt {
+    /// No other node has reported its time since the start.
+    Unconfirmed,
+    /// It is this far ahead of the other nodes, or of its own time before a jump.
+    Ahead(Duration),
+    /// It is this far behind them.
+    Behind(Duration),
+}
+
+impl TrustedTime {
+    /// A lower bound for later stamps, below which only a jump takes a trusted clock.
+    pub fn stamp_floor(self) -> Timestamp {
+        match self.doubt {
+            Some(ClockDoubt::Behind(_)) => self.stamp,
+            _ => Timestamp(self.expiry.0.saturating_sub_unsigned(TOLERANCE_MS)),
+        }
+    }
+}
+
+impl ClockTrust {
+    /// Starts without any trust, until [`Self::compare`] is called.
+    pub fn new(now: ClockReading) -> Self {
+        let own_origin = origin(now);
+        Self { own_origin, steady_since: now.instant, has_jumped: false, comparison: None }
+    }
+
+    /// Notes a reading of this node's clocks, and returns whether the wall clock has jumped.
+    pub fn observe(&mut self, now: ClockReading) -> bool {
+        let is_jump = origin(now).abs_diff(self.own_origin) > TOLERANCE_MS;
+        if is_jump {
+            (self.own_origin, self.steady_since, self.has_jumped) =
+                (origin(now), now.instant, true);
+        }
+        is_jump
+    }
+
+    /// Takes one entry for each other node: its wall clock with this node's instant of the
+    /// response, or `None` if it has not responded.
+    pub fn compare(&mut self, now: ClockReading, others: &[Option<ClockReading>]) {
+        self.observe(now);
+        let is_settled = now.instant.since(self.steady_since) >= SETTLING_PERIOD;
+        let mut origins: Vec<i64> = others.iter().flatten().copied().map(origin).collect();
+        let is_cut_off = origins.is_empty() && !others.is_empty();
+        // A node that never gets a response must not keep its data forever.
+        if is_cut_off && (self.comparison.is_some() || !is_settled) {
+            return;
+        }
+        origins.push(origin(now));
+        origins.stable_sort();
+        let middle = [(origins.len() - 1) / 2, origins.len() / 2];
+        let [Some(&low), Some(&high)] = middle.map(|index| origins.get(index)) else { return };
+        let accepted = match self.comparison {
+            None => low,
+            // A faulty time server makes all clocks jump together.
+            Some(last) if self.has_jumped && !is_settled => last.accepted,
+            Some(last) => last.accepted.clamp(low, high),
+        };
+        self.comparison = Some(Comparison { medians: [low, high], accepted });
+    }
+
+    /// Returns the times that this node may act on.
+    pub fn judge(&self, now: ClockReading) -> TrustedTime {
+        let Some(Comparison { medians: [low, high], accepted }) = self.comparison else {
+            let doubt = Some(ClockDoubt::Unconfirmed);
+            return TrustedTime { expiry: Timestamp(0), stamp: now.wall, doubt };
+        };
+        let own = origin(now);
+        let beyond_tolerance = |earlier: i64, later: i64| {
+            u64::try_from(later.saturating_sub(earlier)).ok().filter(|ms| *ms > TOLERANCE_MS)
+        };
+        let ahead_ms = beyond_tolerance(low.min(accepted), own);
+        let behind_ms = beyond_tolerance(own, high.max(accepted));
+        // Not by the upper median, or one of two nodes could move the other's stamps.
+        let correction_ms = beyond_tolerance(own, accepted).unwrap_or(0);
+        let ahead = ahead_ms.map(Duration::from_millis).map(ClockDoubt::Ahead);
+        TrustedTime {
+            expiry: Timestamp(now.wall.0.saturating_sub_unsigned(ahead_ms.unwrap_or(0))),
+            stamp: Timestamp(now.wall.0.saturating_add_unsigned(correction_ms)),
+            doubt: ahead.or(behind_ms.map(Duration::from_millis).map(ClockDoubt::Behind)),
+        }
+    }
+}
+
+fn origin(reading: ClockReading) -> i64 {
+    reading.wall.0.saturating_sub_unsigned(reading.instant.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WEEK: i64 = 7 * 86_400;
+
+    /// A reading some seconds after the start, of a clock that is wrong by `error` seconds.
+    fn at(second: i64, error: i64) -> ClockReading {
+        let wall = Timestamp((1_800_000_000 + second + error) * 1000);
+        ClockReading { instant: MonotonicTime(second.unsigned_abs() * 1000), wall }
+    }
+
+    fn compare(trust: &mut ClockTrust, second: i64, own: i64, others: &[i64]) {
+        let others: Vec<_> = others.iter().map(|error| Some(at(second, *error))).collect();
+        trust.compare(at(second, own), &others);
+    }
+
+    fn started(own: i64, others: &[i64]) -> ClockTrust {
+        let mut trust = ClockTrust::new(at(0, own));
+        compare(&mut trust, 0, own, others);
+        trust
+    }
+
+    /// The errors of the expiry time and of the stamp, and whether the clock is trusted.
+    fn errors(trust: &ClockTrust, second: i64, own: i64) -> (i64, i64, bool) {
+        let time = trust.judge(at(second, own));
+        let error = |it: Timestamp| (it.0 - at(second, 0).wall.0) / 1000;
+        (error(time.expiry), error(time.stamp), time.doubt.is_none())
+    }
+
+    #[test]
+    fn a_jump_is_ignored_from_the_first_reading_until_it_is_corrected() {
+        let mut trust = started(0, &[0, 0]);
+        for second in [1, 2, 1000, 2000] {
+            assert_eq!(errors(&trust, second, WEEK), (0, WEEK, false));
+            compare(&mut trust, second, WEEK, &[0, 0]);
+        }
+        assert_eq!(errors(&trust, 2001, 0), (0, 0, true));
+    }
+
+    #[test]
+    fn a_node_that_starts_with_a_wrong_clock_is_outvoted() {
+        assert_eq!(errors(&started(WEEK, &[0, 0]), 1, WEEK), (0, WEEK, false));
+        assert_eq!(errors(&started(-WEEK, &[0, 0]), 1, -WEEK), (-WEEK, 0, false));
+    }
+
+    #[test]
+    fn small_differences_and_one_wrong_peer_change_nothing() {
+        for others in [[20, 20], [-20, -20], [0, WEEK], [-WEEK, 0]] {
+            assert_eq!(errors(&started(0, &others), 1, 0), (0, 0, true), "{others:?}");
+        }
+    }
+
+    #[test]
+    fn a_clock_that_was_ahead_does_not_raise_later_stamps() {
+        assert!(started(0, &[0, 0]).judge(at(1, WEEK)).stamp_floor() <= at(1, 0).wall);
+    }
+
+    #[test]
+    fn two_nodes_expire_by_the_earlier_clock() {
+        assert_eq!(errors(&started(WEEK, &[0]), 1, WEEK), (0, WEEK, false));
+        assert_eq!(errors(&started(0, &[WEEK]), 1, 0), (0, 0, false));
+    }
+
+    #[test]
+    fn one_of_two_nodes_that_falls_behind_keeps_its_stamps() {
+        let mut trust = started(0, &[0]);
+        for second in [1, 1000] {
+            compare(&mut trust, second, -WEEK, &[0]);
+            assert_eq!(errors(&trust, second, -WEEK), (-WEEK, 0, false));
+        }
+    }
+
+    #[test]
+    fn a_laptop_that_wakes_up_expires_its_data_after_the_period() {
+        for peers in [0, 2] {
+            let mut trust = started(0, &vec![0; peers]);
+            for (second, expiry) in [(1000, 0), (1299, 0), (1300, WEEK)] {
+                compare(&mut trust, second, WEEK, &vec![WEEK; peers]);
+                assert_eq!(errors(&trust, second, WEEK).0, expiry, "{peers} peers at {second}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_node_that_is_cut_off_accepts_no_jump() {
+        let mut trust = started(0, &[0, 0]);
+        for second in [1, 1000] {
+            trust.compare(at(second, WEEK), &[None, None]);
+        }
+        assert_eq!(errors(&trust, 1000, WEEK).0, 0);
+    }
+
+    #[test]
+    fn a_start_without_responses_expires_nothing_for_the_period() {
+        let mut trust = ClockTrust::new(at(0, 0));
+        trust.compare(at(299, 0), &[None]);
+        assert_eq!(trust.judge(at(299, 0)).expiry, Timestamp(0));
+        trust.compare(at(300, 0), &[None]);
+        assert_eq!(errors(&trust, 300, 0), (0, 0, true));
+    }
+}
