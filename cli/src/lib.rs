@@ -520,7 +520,7 @@ fn exit_code_of(result: CliResult) -> ExitCode {
 const REMOVED_NODE_DELAY: Duration = Duration::from_secs(60);
 
 fn serve(line: Serve, began: Instant) -> CliResult {
-    milena_storage::limit_allocator_arenas();
+    milena_storage::limit_allocator_arenas(milena_runtime::limits::memory_plan::max_arenas());
     logging::init(line.log_format.into(), line.log_level.as_deref())
         .map_err(|error| CliError::Cannot(error.to_string()))?;
     if let Err(reason) = run_node(line, began) {

@@ -17,6 +17,7 @@ use milena_auth::rustls::server::{Accepted, AcceptedAlert, Acceptor, ClientHello
 use milena_auth::rustls::{Error as TlsError, ServerConfig, ServerConnection};
 use milena_auth::tls::subject;
 use milena_client::tcp::{self, TcpStream};
+use milena_runtime::limits::memory_plan::SocketLimits;
 use milena_storage::{FileView, ensure_intact, send_views};
 use nix::sys::socket::setsockopt;
 use nix::{libc, setsockopt_impl, sockopt_impl};
@@ -34,6 +35,7 @@ const READ_BYTES: usize = 128 * 1024;
 const TLS_RECORD_BYTES: usize = 32 * 1024;
 
 sockopt_impl!(ReceiveLowWater, SetOnly, libc::SOL_SOCKET, libc::SO_RCVLOWAT, usize);
+sockopt_impl!(UnsentLowWater, SetOnly, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, usize);
 
 thread_local! {
     /// Encrypted bytes between the socket and `rustls`. It is empty between two calls.
@@ -89,13 +91,36 @@ impl ClientStream {
         tcp::of_system(socket).is_some_and(|it| setsockopt(it, ReceiveLowWater, &bytes).is_ok())
     }
 
+    /// Limits the buffers of the kernel and of TLS. Options that the system rejects are skipped.
+    pub fn limit_buffers(&mut self, limits: SocketLimits) {
+        if let (Self::Tls(stream), Some(bytes)) = (&mut *self, limits.unsent_bytes) {
+            stream.tls.set_buffer_limit(Some(bytes.min(MAX_UNENCRYPTED_BYTES)));
+        }
+        let Some(system) = tcp::of_system(self.socket()) else { return };
+        if let Some(bytes) = limits.unsent_bytes {
+            let _ = setsockopt(system, UnsentLowWater, &bytes);
+        }
+        if let Some(bytes) = limits.receive_bytes {
+            let _ = rustix::net::sockopt::set_socket_recv_buffer_size(system, bytes);
+        }
+    }
+
+    /// The bytes that wait in the kernel to be read; 0 in a simulation.
+    pub fn unread_bytes(&self) -> usize {
+        let system = tcp::of_system(self.socket());
+        system.and_then(|it| rustix::io::ioctl_fionread(it).ok()).map_or(0, |bytes| bytes as usize)
+    }
+
     /// The socket's descriptor; `None` in a simulation.
     pub fn descriptor(&self) -> Option<RawFd> {
-        let socket = match self {
+        Some(tcp::of_system(self.socket())?.as_raw_fd())
+    }
+
+    fn socket(&self) -> &TcpStream {
+        match self {
             Self::Plain(stream) => stream,
             Self::Tls(stream) => &stream.socket,
-        };
-        Some(tcp::of_system(socket)?.as_raw_fd())
+        }
     }
 
     /// Waits until the socket may be writable.

@@ -21,6 +21,7 @@ use milena_protocol::message::Message;
 use milena_replication::peers::PeerPurpose;
 use milena_runtime::config::Config;
 use milena_runtime::limits::memory_budget::MemoryBudget;
+use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_runtime::metadata::MetadataCache;
 use milena_runtime::request::{
     ConnectionPeer, IncomingRequest, ListenerScope, RequestContext, ResponseAction,
@@ -37,9 +38,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::handlers::api_versions;
-use crate::network::admission::{
-    self, AdmissionError, LOGIN_BUDGET_BYTES, LoginHost, UnauthenticatedConnection,
-};
+use crate::network::admission::{self, AdmissionError, LoginHost, UnauthenticatedConnection};
 use crate::network::dispatch;
 use crate::network::listener::BoundListener;
 
@@ -77,7 +76,7 @@ impl FormationDesk {
         Self {
             config: config.clone(),
             said,
-            login_budget: MemoryBudget::new(LOGIN_BUDGET_BYTES),
+            login_budget: MemoryBudget::new(MemoryPart::Logins.bytes()),
             authorizer: Authorizer::new(config.authorizer_rules(), &no_metadata, &audit),
             audit,
             throttle: PasswordThrottle::new(admission::pause_after_failure(config)),

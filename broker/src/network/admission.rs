@@ -41,8 +41,6 @@ const TIME_LIMIT: Duration = Duration::from_secs(10);
 const SLOW_AFTER: Duration = Duration::from_secs(2);
 /// How long a rejected client has to read the response before the connection closes.
 pub const READING_TIME: Duration = Duration::from_millis(500);
-/// The request memory shared by a listener's unauthenticated clients, in bytes.
-pub const LOGIN_BUDGET_BYTES: usize = 16 << 20;
 
 /// A connection whose requests can be served.
 pub struct AdmittedConnection {

@@ -8,8 +8,6 @@ use bytes::{Buf, Bytes, BytesMut};
 
 /// The size of a new buffer.
 pub const FIRST_BYTES: usize = 8 * 1024;
-/// The largest buffer that an idle connection keeps.
-pub const IDLE_BYTES: usize = 16 * 1024;
 
 /// Spare bytes after a frame. A read that leaves some has emptied the socket, which saves the next
 /// one.
@@ -109,6 +107,24 @@ impl FrameBuffer {
         self.needed_bytes(max_bytes).max(self.capacity())
     }
 
+    /// The capacity with which the current frame needs no further growth, if its length is known.
+    pub fn final_capacity(&self, max_bytes: usize) -> usize {
+        let frame_bytes = self.bytes.len() + self.missing_bytes(max_bytes);
+        self.wanted_capacity(max_bytes).max(frame_bytes + SPARE_BYTES)
+    }
+
+    /// Grows to at least this capacity, in one step.
+    pub fn grow_to(&mut self, capacity: usize) {
+        if capacity > self.capacity() {
+            self.reallocate(capacity);
+        }
+    }
+
+    /// Frees all memory but that of the received bytes.
+    pub fn shrink(&mut self) {
+        self.reallocate(self.bytes.len());
+    }
+
     /// Makes space for the next read.
     #[inline]
     pub fn prepare_read(&mut self, max_bytes: usize) {
@@ -147,12 +163,6 @@ impl FrameBuffer {
 
     pub fn capacity(&self) -> usize {
         self.allocated.max(self.bytes.capacity())
-    }
-
-    /// Frees the memory of the buffer, which must be empty.
-    pub fn release(&mut self) {
-        assert!(self.bytes.is_empty(), "received bytes would be lost");
-        *self = Self::default();
     }
 }
 

@@ -9,12 +9,12 @@ use milena_client::tcp::{self, TcpListener, TcpStream};
 use milena_cluster::configs::broker_keys;
 use milena_runtime::config::{Config, NODE_LISTENER};
 use milena_runtime::limits::memory_budget::MemoryBudget;
+use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_runtime::request::{ConnectionPeer, ListenerScope};
 use milena_runtime::system::log_suppressor::LogSuppressor;
 use milena_runtime::system::{descriptors, retries, tasks};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
-use super::admission::LOGIN_BUDGET_BYTES;
 use super::entrance::ListenerEntrance;
 use super::rejected_clients::RejectedClients;
 use crate::broker::Broker;
@@ -103,7 +103,7 @@ pub async fn accept(broker: Arc<Broker>, mut bound: BoundListener) -> io::Result
             || broker.config.inter_broker_listener_name == *bound.name,
         is_protected: is_for_nodes(&broker.config, &bound.name),
         security,
-        login_budget: MemoryBudget::new(LOGIN_BUDGET_BYTES),
+        login_budget: MemoryBudget::new(MemoryPart::Logins.bytes()),
         rejected: RejectedClients::default(),
         name: bound.name,
     });

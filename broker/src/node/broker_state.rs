@@ -11,6 +11,7 @@ use milena_replication::peers::InterBrokerClients;
 use milena_replication::replicas::ReplicaManager;
 use milena_runtime::config::Config;
 use milena_runtime::limits::ClientLimits;
+use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_runtime::metadata::MetadataCache;
 use milena_runtime::request::tracer::Tracer;
 use milena_runtime::security::tokens::token_key;
@@ -35,17 +36,14 @@ use crate::services::share::{ShareGroups, state_changes};
 use crate::services::tiering::Tiering;
 use crate::services::zookeeper::ZooKeeperService;
 
-/// Memory for requests on all connections where `queued.max.request.bytes` sets no limit.
-const DEFAULT_REQUEST_BUDGET_BYTES: usize = 1 << 30;
-
 /// Creates the parts of a broker to which metadata is applied, in their initial state.
 pub(super) fn publish_targets(config: &Config, resources: &NodeResources) -> PublishTargets {
     let image = Arc::new(MetadataImage::default());
     let (node, static_values) = (resources.node_id, config.static_values());
     let resolver = ConfigResolver { node, static_values, image: &image };
     let limits = ClientLimits::new(
-        config.get(broker_keys::SOCKET_REQUEST_MAX_BYTES),
-        request_budget(config),
+        max_request_bytes(config),
+        request_budget(config).unwrap_or_else(|| MemoryPart::Requests.bytes()),
         idle_timeout(config),
         config.listeners.iter().map(|listener| listener.name.clone()).collect(),
         &resolver,
@@ -163,7 +161,13 @@ fn idle_timeout(config: &Config) -> Duration {
 }
 
 /// `queued.max.request.bytes`, where zero and negative values leave the limit to Milena.
-fn request_budget(config: &Config) -> usize {
+fn request_budget(config: &Config) -> Option<usize> {
     let bytes = usize::try_from(config.get(broker_keys::QUEUED_MAX_REQUEST_BYTES));
-    bytes.ok().filter(|bytes| *bytes > 0).unwrap_or(DEFAULT_REQUEST_BUDGET_BYTES)
+    bytes.ok().filter(|bytes| *bytes > 0)
+}
+
+/// `socket.request.max.bytes`, within the half of a derived budget that partial frames leave.
+fn max_request_bytes(config: &Config) -> usize {
+    let room = request_budget(config).unwrap_or_else(|| MemoryPart::Requests.bytes() / 2);
+    config.get(broker_keys::SOCKET_REQUEST_MAX_BYTES).min(room)
 }

@@ -10,11 +10,11 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::brokers::BrokerRegistration;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
 use milena_runtime::config::Config;
+use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_runtime::request::ListenerScope;
 use milena_runtime::system::descriptors::DescriptorAllocation;
 use milena_runtime::system::entropy::{new_uuid, uuid_of};
 use milena_runtime::system::environment::{NodeEnvironment, ThreadingMode};
-use milena_runtime::system::memory;
 use milena_storage::{
     DirectoryOptions, FailureScope, LogDirectory, OpenDirectoryError, StorageFailure,
     restore_identity,
@@ -218,11 +218,10 @@ fn directory_options(
     }
 }
 
-/// The size of all write buffers together. Their pages are always dirty, so they must stay well
-/// below the share of memory at which the kernel starts to write back.
+/// The size of all write buffers together.
 fn write_buffer_bytes(config: &Config) -> usize {
     let configured = config.get(broker_keys::MILENA_LOG_WRITE_BUFFER_BYTES);
-    usize::try_from(configured).unwrap_or(usize::MAX).min(memory::usable_bytes() / 32)
+    usize::try_from(configured).unwrap_or(usize::MAX).min(MemoryPart::WriteBuffer.bytes())
 }
 
 fn open_directory(
@@ -297,6 +296,6 @@ mod tests {
     fn the_write_buffers_take_at_most_a_32nd_of_the_memory() {
         let setting = format!("milena.log.write.buffer.bytes={}", i64::MAX);
         let config = Config::from_settings(&[setting]).unwrap();
-        assert_eq!(write_buffer_bytes(&config), memory::usable_bytes() / 32);
+        assert_eq!(write_buffer_bytes(&config), MemoryPart::WriteBuffer.bytes());
     }
 }

@@ -148,6 +148,9 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
         client_series: broker.resolver(&image).broker(broker_keys::MILENA_CLIENT_METRICS_SERIES),
         fetch_sessions: broker.replicas.fetch_sessions().count(),
         request_bytes_held: broker.limits.requests().held_bytes(),
+        request_bytes_limit: broker.limits.requests().limit_bytes(),
+        request_memory_waits: broker.limits.requests().waits(),
+        memory_limit_bytes: milena_runtime::limits::memory_plan::node_bytes(),
     }
 }
 

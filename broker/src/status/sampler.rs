@@ -17,6 +17,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use super::blocked_consumers::BlockedConsumers;
 use super::group_samples::sample_groups;
 use super::health_report::observe;
+use super::memory_pressure::MemoryPressure;
 use super::service_check::check_service;
 use crate::broker::Broker;
 
@@ -27,6 +28,7 @@ pub fn spawn_samplers(broker: &Arc<Broker>) {
         broker: broker.clone(),
         ticks: ticks_every(INTERVAL),
         blocked: BlockedConsumers::default(),
+        memory: MemoryPressure::new(&broker.metrics.observed.problems),
         previous: None,
     };
     jobs.spawn(JobSpec::essential("health sampling"), Box::new(node));
@@ -39,6 +41,7 @@ struct NodeSampler {
     broker: Arc<Broker>,
     ticks: Interval,
     blocked: BlockedConsumers,
+    memory: MemoryPressure,
     previous: Option<Counters>,
 }
 
@@ -57,6 +60,7 @@ impl Job for NodeSampler {
             check_service(broker);
             // Finds a jump even if nothing is due to expire.
             broker.metadata.clock().check();
+            self.memory.sample(broker.limits.requests());
             self.blocked.sample(broker);
             observed.publish(observe(broker, &self.blocked));
             Ok(())

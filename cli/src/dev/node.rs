@@ -81,7 +81,7 @@ pub fn main() -> ExitCode {
 
 fn serve(launch: Launch, temporary: Option<&Path>) -> Result<(), Box<dyn std::error::Error>> {
     let began = Instant::now();
-    milena_storage::limit_allocator_arenas();
+    milena_storage::limit_allocator_arenas(milena_runtime::limits::memory_plan::max_arenas());
     descriptors::raise_limit();
     if let Some(path) = temporary {
         // Held until the node's threads have ended.

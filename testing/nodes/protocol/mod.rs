@@ -22,6 +22,7 @@ mod produce;
 mod quotas;
 mod rejected_batches;
 mod request_cost;
+mod request_memory;
 mod schema_validation;
 mod share_states;
 mod streams_groups;

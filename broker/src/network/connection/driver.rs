@@ -7,10 +7,12 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use milena_cluster::configs::broker_keys;
 use milena_protocol::api::ApiKey;
 use milena_reports::dev::node_channel::Verdict;
 use milena_runtime::limits::ClientLimits;
 use milena_runtime::limits::connection_quotas::ConnectionPermit;
+use milena_runtime::limits::memory_plan::{MemoryPart, SocketLimits};
 use milena_runtime::request::{
     ConnectionPeer, IncomingRequest, ListenerScope, ResponseAction, StartedRequest,
 };
@@ -142,9 +144,15 @@ impl<'a> ClientConnection<'a> {
             let mut idle_at = None;
             match poll_fn(|context| self.poll_event(&mut idle_at, context)).await? {
                 ConnectionEvent::Readable
-                    if !deferred_wakes::is_busy() && self.reader.try_reserve() =>
+                    if !deferred_wakes::is_busy() && self.reader.try_reserve(&self.socket) =>
                 {
                     self.reader.try_read(&mut self.socket)?;
+                }
+                // Acknowledgements must not wait for the memory of a later request.
+                ConnectionEvent::Readable
+                    if self.order.has_pending() && !self.reader.try_reserve(&self.socket) =>
+                {
+                    rarely(|| self.pause(None)).await?;
                 }
                 ConnectionEvent::Readable => {
                     _ = rarely(|| self.reader.yield_and_read(&mut self.socket)).await?
@@ -192,6 +200,7 @@ impl<'a> ClientConnection<'a> {
     /// Reads nothing until a response has finished or, without pending ones, until the client is
     /// within its quota again.
     async fn pause(&mut self, muted_until: Option<Instant>) -> Result<(), DisconnectReason> {
+        self.reader.release_scarce_memory();
         let Some(until) = muted_until.filter(|_| !self.order.has_pending()) else {
             return poll_fn(|context| self.order.poll_pending(&mut self.writer, context)).await;
         };
@@ -233,6 +242,9 @@ impl<'a> ClientConnection<'a> {
     fn identify(&mut self, client_id: &str) {
         if node_identity::is_node(self.broker, &self.peer, client_id) {
             self.permit.mark_as_node();
+            self.reader.mark_as_node();
+        } else {
+            self.socket.stream.limit_buffers(socket_limits(self.broker));
         }
         self.client_id = Some(client_id.chars().take(MAX_CLIENT_ID_CHARS).collect());
     }
@@ -375,6 +387,13 @@ impl<'a> ClientConnection<'a> {
         let marks = self.order.send_marks();
         self.writer.send(&mut self.socket, self.limits, marks).await
     }
+}
+
+/// The limits for a new client's socket. A configured size of the receive buffer stays.
+fn socket_limits(broker: &Broker) -> SocketLimits {
+    let limits = SocketLimits::new(MemoryPart::Sockets.bytes(), broker.metrics.connections());
+    let configured = broker.config.socket_buffer_bytes(broker_keys::SOCKET_RECEIVE_BUFFER_BYTES);
+    SocketLimits { receive_bytes: limits.receive_bytes.filter(|_| configured.is_none()), ..limits }
 }
 
 fn is_login(request: &IncomingRequest) -> bool {

@@ -15,11 +15,11 @@ use super::socket::ClientSocket;
 use super::transfer_time::left_of;
 use crate::client_stream::is_temporary;
 use crate::network::disconnect::DisconnectReason;
-use crate::network::frame::{BadFrame, FrameBuffer, IDLE_BYTES};
+use crate::network::frame::{BadFrame, FIRST_BYTES, FrameBuffer};
 
 /// How long a frame may take to arrive, plus time for its bytes.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
-/// A connection without requests for this long is idle: it frees a large buffer, and may be evicted
+/// A connection without requests for this long is idle: it frees its buffer, and may be evicted
 /// for a new client.
 pub(super) const IDLE_AFTER: Duration = Duration::from_secs(2);
 /// If this much of a frame is missing, the connection waits for all of it instead of waking for
@@ -29,6 +29,11 @@ const MIN_BULK_BYTES: usize = 128 * 1024;
 const MAX_BULK_BYTES: usize = 1024 * 1024;
 /// A frame whose bytes take longer is read as it arrives.
 const BULK_TIMEOUT: Duration = Duration::from_millis(100);
+/// This many received bytes do not wait behind larger requests, and need no reservation once they
+/// are copied out of the buffer. The limit on connections bounds them.
+const SMALL_BYTES: usize = 4 * 1024;
+/// A buffer is freed after this many reads in a row that have used less than an eighth of it.
+const MAX_LIGHT_READS: u8 = 16;
 
 /// The read half of a connection.
 pub(super) struct RequestReader<'a> {
@@ -43,6 +48,9 @@ pub(super) struct RequestReader<'a> {
     frame_began_at: Option<Instant>,
     /// Whether a valid request has been received.
     has_requested: bool,
+    /// Counts towards [`MAX_LIGHT_READS`].
+    light_reads: u8,
+    is_node: bool,
 }
 
 impl<'a> RequestReader<'a> {
@@ -62,13 +70,28 @@ impl<'a> RequestReader<'a> {
             memory: MemoryReservation::new(limits.requests()),
             frame_began_at: None,
             has_requested: false,
+            light_reads: 0,
+            is_node: false,
         }
     }
 
     /// The next frame, if all of it has arrived.
     #[inline]
     pub(super) fn next_frame(&mut self) -> Result<Option<Bytes>, BadFrame> {
-        self.buffer.next_frame(self.max_bytes)
+        match self.buffer.next_frame(self.max_bytes) {
+            Ok(Some(frame)) if self.limits.requests().is_scarce() => Ok(Some(self.detach(frame))),
+            other => other,
+        }
+    }
+
+    /// Copies a small frame, so that a long poll or an unread response does not hold the buffer.
+    #[cold]
+    fn detach(&mut self, frame: Bytes) -> Bytes {
+        if frame.len() > SMALL_BYTES {
+            return frame;
+        }
+        self.release_buffer();
+        Bytes::copy_from_slice(&frame)
     }
 
     /// Notes that the last frame was a valid request.
@@ -84,10 +107,10 @@ impl<'a> RequestReader<'a> {
         !self.buffer.is_empty()
     }
 
-    /// Frees a large, empty buffer if other connections need the memory.
+    /// Frees an almost empty buffer if other connections need the memory, or this one does not.
     #[inline]
     pub(super) fn release_scarce_memory(&mut self) {
-        if self.has_large_empty_buffer() && self.limits.requests().is_scarce() {
+        if self.light_reads >= MAX_LIGHT_READS || self.limits.requests().is_scarce() {
             self.release_buffer();
         }
     }
@@ -109,6 +132,7 @@ impl<'a> RequestReader<'a> {
         let is_slow = self.frame_began_at.is_some();
         if missing < MIN_BULK_BYTES
             || is_slow
+            || self.limits.requests().is_scarce()
             || !socket.stream.set_low_water(missing.min(MAX_BULK_BYTES))
         {
             return Ok(false);
@@ -131,18 +155,52 @@ impl<'a> RequestReader<'a> {
 
     /// As [`Self::try_read`], after waiting for the memory.
     async fn read_once(&mut self, socket: &mut ClientSocket) -> Result<bool, DisconnectReason> {
-        let bytes = self.wanted_capacity();
-        match self.memory.resize(bytes).await {
-            true => self.try_read(socket),
-            false => Err(DisconnectReason::OutOfMemory),
+        if !self.try_reserve_frame(socket) {
+            self.shrink_buffer();
+            let bytes = self.buffer.final_capacity(self.max_bytes);
+            let queued_at = Instant::now();
+            if !Box::pin(self.memory.resize_in_turn(bytes)).await {
+                return Err(DisconnectReason::OutOfMemory);
+            }
+            self.buffer.grow_to(bytes);
+            // The wait does not count towards the client's timeout.
+            self.frame_began_at = self.frame_began_at.map(|at| at + queued_at.elapsed());
         }
+        self.try_read(socket)
     }
 
     /// Reserves the memory for [`Self::try_read`]. Returns false if that would have to wait.
-    pub(super) fn try_reserve(&mut self) -> bool {
-        let budget = self.limits.requests();
-        self.buffer.grow_for_pipeline(|bytes| !budget.is_scarce() && self.memory.try_resize(bytes));
-        self.memory.try_resize(self.wanted_capacity())
+    pub(super) fn try_reserve(&mut self, socket: &ClientSocket) -> bool {
+        self.buffer.grow_for_pipeline(|bytes| self.memory.try_resize_unless_scarce(bytes));
+        self.try_reserve_frame(socket)
+    }
+
+    #[inline]
+    fn try_reserve_frame(&mut self, socket: &ClientSocket) -> bool {
+        self.memory.try_resize_unless_scarce(self.wanted_capacity())
+            || self.try_reserve_scarce(socket)
+    }
+
+    /// Reserves the whole frame, so that it can be completed. A length alone reserves nothing.
+    #[cold]
+    fn try_reserve_scarce(&mut self, socket: &ClientSocket) -> bool {
+        if self.buffer.len() + socket.stream.unread_bytes() <= SMALL_BYTES {
+            return self.memory.try_resize_with_priority(self.wanted_capacity());
+        }
+        let bytes = self.buffer.final_capacity(self.max_bytes);
+        let is_reserved = match self.is_node {
+            true => self.memory.try_resize_with_priority(bytes),
+            false => self.limits.requests().waiting() == 0 && self.memory.try_resize(bytes),
+        };
+        if is_reserved {
+            self.buffer.grow_to(bytes);
+        }
+        is_reserved
+    }
+
+    /// Lets the requests of this connection go ahead of those of clients.
+    pub(super) fn mark_as_node(&mut self) {
+        self.is_node = true;
     }
 
     fn wanted_capacity(&self) -> usize {
@@ -155,24 +213,35 @@ impl<'a> RequestReader<'a> {
         self.buffer.prepare_read(self.max_bytes);
         match socket.stream.try_read_buf(self.buffer.incoming()) {
             Ok(0) => Err(DisconnectReason::ByPeer),
-            Ok(_) => Ok(true),
+            Ok(_) => {
+                let is_light = self.buffer.capacity() > FIRST_BYTES.max(8 * self.buffer.len());
+                self.light_reads = if is_light { self.light_reads.saturating_add(1) } else { 0 };
+                Ok(true)
+            }
             Err(error) if is_temporary(&error) => Ok(false),
             Err(error) => Err(DisconnectReason::Failed(error)),
         }
     }
 
-    fn has_large_empty_buffer(&self) -> bool {
-        self.buffer.is_empty() && self.buffer.capacity() > IDLE_BYTES
+    /// Frees the buffer if it is almost empty.
+    #[cold]
+    fn release_buffer(&mut self) {
+        if self.buffer.len() <= SMALL_BYTES && !self.memory.is_empty() {
+            self.shrink_buffer();
+        }
     }
 
     #[cold]
-    fn release_buffer(&mut self) {
-        self.buffer.release();
-        self.memory.try_resize(0);
+    fn shrink_buffer(&mut self) {
+        self.buffer.shrink();
+        self.light_reads = 0;
+        let bytes = self.buffer.len();
+        self.memory.try_resize(if bytes <= SMALL_BYTES { 0 } else { bytes });
     }
 
     /// Waits for more bytes of a frame, up to its timeout.
     async fn wait_for_rest(&mut self, socket: &mut ClientSocket) -> Result<(), DisconnectReason> {
+        self.release_scarce_memory();
         let began_at = *self.frame_began_at.get_or_insert_with(Instant::now);
         let time_limit =
             left_of(FRAME_TIMEOUT, began_at, self.buffer.len()).min(self.limits.idle_timeout());
@@ -197,8 +266,9 @@ impl<'a> RequestReader<'a> {
         time_limit: Duration,
     ) -> Result<(), DisconnectReason> {
         let time_left = time_limit.saturating_sub(IDLE_AFTER);
-        if self.has_large_empty_buffer() {
-            self.release_buffer();
+        // This includes the memory for the rest of a frame whose client has stopped sending.
+        if self.buffer.capacity() > 2 * self.buffer.len() {
+            self.shrink_buffer();
         }
         let silence = self.permit.mark_idle(self.priority());
         let ready = tokio::select! {

@@ -3,12 +3,10 @@
 use std::sync::Arc;
 
 use milena_base::collections::OrdMap;
+use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_schemas::registry::{PreparedSchema, Registry, Version};
 use parking_lot::Mutex;
-
-/// The cache is cleared when it would exceed this size.
-const MAX_BYTES: usize = 64 << 20;
 
 #[derive(Default)]
 pub(super) struct PreparedSchemas {
@@ -53,7 +51,8 @@ impl PreparedSchemas {
             let bytes = size_of::<Entry>() + version.schema.text.len() + schema.memory_bytes();
             let entry = Entry { _version: version.clone(), schema: schema.clone(), revision };
             let mut cache = self.cache.lock();
-            let evicted = (cache.bytes + bytes > MAX_BYTES).then(|| std::mem::take(&mut *cache));
+            let is_full = cache.bytes + bytes > MemoryPart::SchemaCache.bytes();
+            let evicted = is_full.then(|| std::mem::take(&mut *cache));
             cache.bytes += bytes;
             cache.entries.insert(address, entry);
             drop(cache);

@@ -3,9 +3,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use milena_coordinators::share::partition::{HeldRecords, MAX_LOOK_AHEAD};
+use milena_runtime::limits::memory_plan::MemoryPart;
 
-/// The size of all indexes from which each may grow only to a small minimum.
-const MAX_BYTES: usize = 512 << 20;
 const KEYED_RECORD_BYTES: i64 = 32;
 const SCHEDULED_RECORD_BYTES: i64 = 16;
 
@@ -14,7 +13,7 @@ pub(super) fn charge(total: &AtomicUsize, charged: &mut usize, held: HeldRecords
     let bytes = held.indexed * KEYED_RECORD_BYTES + held.scheduled * SCHEDULED_RECORD_BYTES;
     let change = (bytes as usize).wrapping_sub(std::mem::replace(charged, bytes as usize));
     let total = total.fetch_add(change, Ordering::Relaxed).wrapping_add(change);
-    if total < MAX_BYTES { MAX_LOOK_AHEAD } else { MAX_LOOK_AHEAD / 100 }
+    if total < MemoryPart::QueueIndexes.bytes() { MAX_LOOK_AHEAD } else { MAX_LOOK_AHEAD / 100 }
 }
 
 #[cfg(test)]

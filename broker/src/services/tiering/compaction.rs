@@ -13,6 +13,7 @@ use bytes::Bytes;
 use milena_cluster::configs::{ConfigResolver, broker_keys, topic_keys};
 use milena_cluster::tier::{Change, Manifest, ObjectId, RemoteCompaction, TierObject};
 use milena_protocol::ids::{Offset, Timestamp};
+use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_runtime::system::tasks;
 use milena_storage::{
     AbortedTransaction, CompactionBudget, DetachedCompaction, DetachedPass, FilteredBatches,
@@ -217,7 +218,9 @@ fn settings(
             delete_retention_ms: resolver.topic(topic, topic_keys::DELETE_RETENTION_MS),
         };
         let budget = CompactionBudget {
-            dedupe_buffer_bytes: resolver.broker(broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE),
+            dedupe_buffer_bytes: resolver
+                .broker_set(broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE)
+                .unwrap_or_else(|| MemoryPart::Compaction.bytes() as u64),
             load_factor: resolver.broker(broker_keys::LOG_CLEANER_IO_BUFFER_LOAD_FACTOR),
             ..CompactionBudget::default()
         };

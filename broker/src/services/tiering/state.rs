@@ -16,6 +16,7 @@ use milena_replication::peers::BrokerConnectionPool;
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::partition::Partition;
 use milena_runtime::config::Config;
+use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_runtime::system::status_reads::read_unless_hung;
 use milena_runtime::system::trusted_clock::TrustedClock;
 use milena_tier::layout::GroupKind;
@@ -262,7 +263,12 @@ fn open_bucket(url: &str, config: &Config) -> Result<Bucket, TierError> {
     };
     let (text, url) = (url, StoreUrl::parse(url)?);
     let store = Arc::new(CountedStore::new(store::open(&url, &credentials)?));
-    let reader = TierReader::new(store.clone(), config.get(broker_keys::MILENA_TIER_CACHE_BYTES));
+    let reader = TierReader::new(
+        store.clone(),
+        config
+            .explicit(broker_keys::MILENA_TIER_CACHE_BYTES)
+            .unwrap_or_else(|| MemoryPart::TierCache.bytes() as u64),
+    );
     let (origin, ids) = DirectoryOrigin::inspect(&config.metadata_log_dir, text);
     let (origin, token) = (Arc::new(origin), TokenState::new(ids));
     let static_secret = credentials.secret.clone();

@@ -191,6 +191,15 @@ pub(super) const FAULTY_PATHS: FindingKind = FindingKind {
     command: None,
 };
 
+pub(super) const MEMORY_PRESSURE: FindingKind = FindingKind {
+    id: "nodes that are short of memory",
+    one: "1 node is short of memory",
+    many: "nodes are short of memory",
+    advice: "Large requests wait, which slows their clients down. Give the node more memory, or \
+             raise queued.max.request.bytes if it has some to spare.",
+    command: None,
+};
+
 pub(super) const UNCHECKED_CONTROLLERS: FindingKind = FindingKind {
     id: "controllers that cannot be checked",
     one: "1 controller cannot be checked",

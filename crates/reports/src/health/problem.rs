@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::catalog::{
     BLOCKED_WRITES, CONNECTION_LIMITS, FAILING_AUXILIARY_JOBS, FAILING_JOBS, FAULTY_PATHS,
-    FindingKind, OTHER_PROBLEMS, UNCHECKED_CONTROLLERS, UNREADABLE_METADATA, UNREADY_NODES,
+    FindingKind, MEMORY_PRESSURE, OTHER_PROBLEMS, UNCHECKED_CONTROLLERS, UNREADABLE_METADATA,
+    UNREADY_NODES,
 };
 use super::finding::Finding;
 
@@ -34,6 +35,8 @@ pub enum ProblemKind {
     FaultyPath,
     /// A connection limit delays or rejects clients. This is only a warning.
     ConnectionLimit,
+    /// Requests keep waiting for memory. This is only a warning.
+    MemoryPressure,
     /// A kind of a later release.
     #[serde(other)]
     Other,
@@ -50,6 +53,7 @@ impl ProblemKind {
             Self::UnreadableMetadata => &UNREADABLE_METADATA,
             Self::FaultyPath => &FAULTY_PATHS,
             Self::ConnectionLimit => &CONNECTION_LIMITS,
+            Self::MemoryPressure => &MEMORY_PRESSURE,
             Self::Other => &OTHER_PROBLEMS,
         }
     }
@@ -57,7 +61,10 @@ impl ProblemKind {
     fn is_warning(self) -> bool {
         matches!(
             self,
-            Self::FailingAuxiliaryJob | Self::UncheckedController | Self::ConnectionLimit
+            Self::FailingAuxiliaryJob
+                | Self::UncheckedController
+                | Self::MemoryPressure
+                | Self::ConnectionLimit
         )
     }
 }

@@ -9,6 +9,7 @@ use super::listener_security::{ListenerSecurity, ZOOKEEPER};
 use super::listeners::{HostPort, SecurityProtocol, ZooKeeperListener, listener_prefix};
 use super::reading::ConfigReader;
 use super::typed::Config;
+use crate::limits::memory_plan::MemoryPart;
 
 const LISTENERS_FORM: &str = "a list of HOST:PORT or SSL://HOST:PORT, such as 127.0.0.1:2181";
 const PROTECTED: &str = "a loopback address such as 127.0.0.1:2181, or SSL://HOST:PORT with \
@@ -59,8 +60,12 @@ impl Config {
             super_digest: super_digest.map(|digest| digest.reveal().clone()),
             container_check_interval_ms: self
                 .get(broker_keys::MILENA_ZOOKEEPER_CONTAINER_CHECK_INTERVAL_MS),
-            max_tree_bytes: self.get(broker_keys::MILENA_ZOOKEEPER_MAX_TREE_BYTES),
-            max_watch_bytes: self.get(broker_keys::MILENA_ZOOKEEPER_MAX_WATCH_BYTES),
+            max_tree_bytes: self
+                .explicit(broker_keys::MILENA_ZOOKEEPER_MAX_TREE_BYTES)
+                .unwrap_or_else(|| MemoryPart::ZooKeeperTree.bytes()),
+            max_watch_bytes: self
+                .explicit(broker_keys::MILENA_ZOOKEEPER_MAX_WATCH_BYTES)
+                .unwrap_or_else(|| MemoryPart::ZooKeeperWatches.bytes()),
             snapshot_threshold_bytes: self
                 .get(broker_keys::MILENA_ZOOKEEPER_SNAPSHOT_THRESHOLD_BYTES),
         }

@@ -11,8 +11,9 @@ use milena_cluster::configs::{ConfigResolver, HostLimit, broker_keys};
 
 use super::connection_quotas::{ConnectionCap, ConnectionLimits, ConnectionQuotas};
 use super::memory_budget::MemoryBudget;
+use super::memory_plan::MemoryPart;
 use super::quota_meters::QuotaMeters;
-use super::response_budget::{NODE_BUDGET_BYTES, ResponseBudget};
+use super::response_budget::ResponseBudget;
 use crate::request::ConnectionPeer;
 use crate::security::password_throttle::PasswordThrottle;
 use crate::system::blocking_calls::check_may_block;
@@ -46,7 +47,9 @@ impl ClientLimits {
         let allowed = allowed(resolver, &listeners, DescriptorAllocation::with_logs(0));
         let connections = ConnectionQuotas::new(allowed);
         let delay = resolver.broker(broker_keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS);
-        let response_bytes = resolver.broker(broker_keys::MILENA_QUEUED_MAX_RESPONSE_BYTES);
+        let response_bytes = resolver
+            .broker_set(broker_keys::MILENA_QUEUED_MAX_RESPONSE_BYTES)
+            .unwrap_or_else(|| MemoryPart::Responses.bytes());
         Self {
             max_request_bytes,
             idle_timeout,
@@ -56,7 +59,7 @@ impl ClientLimits {
             passwords: PasswordThrottle::new(delay),
             requests: MemoryBudget::new(request_budget_bytes),
             responses: Arc::new(ResponseBudget::new(response_bytes)),
-            node_responses: Arc::new(ResponseBudget::new(NODE_BUDGET_BYTES)),
+            node_responses: Arc::new(ResponseBudget::new(MemoryPart::NodeResponses.bytes())),
             changes: Arc::default(),
         }
     }

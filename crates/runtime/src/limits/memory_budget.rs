@@ -2,14 +2,20 @@
 //!
 //! Memory grows with the bytes received, not with the lengths announced: a connection reserves the
 //! bytes by which its buffer grows, and releases them with the buffer.
+//!
+//! Partial frames that filled the budget would all wait for each other. So they grow in steps only
+//! within its first half. Beyond that, connections reserve whole frames, in turn.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use tokio::sync::Notify;
+use tokio::sync::{Mutex, Notify};
+use tokio::time::timeout;
 
 /// How long a connection waits for memory before it is closed.
 pub const MEMORY_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same, including the wait for its turn. Clients have usually given up by then.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The bytes that all buffers may hold together.
 #[derive(Debug)]
@@ -17,11 +23,40 @@ pub struct MemoryBudget {
     limit_bytes: usize,
     held_bytes: AtomicUsize,
     freed: Notify,
+    /// Held by the reservation that gets memory next.
+    turn: Mutex<()>,
+    /// Lets empty reservations queue for `turn` one at a time, so that few hold memory and wait.
+    entry: Mutex<()>,
+    waiting: AtomicUsize,
+    waits: AtomicU64,
 }
 
 impl MemoryBudget {
     pub fn new(limit_bytes: usize) -> Self {
-        Self { limit_bytes, held_bytes: AtomicUsize::new(0), freed: Notify::new() }
+        Self {
+            limit_bytes,
+            held_bytes: AtomicUsize::new(0),
+            freed: Notify::new(),
+            turn: Mutex::new(()),
+            entry: Mutex::new(()),
+            waiting: AtomicUsize::new(0),
+            waits: AtomicU64::new(0),
+        }
+    }
+
+    /// The size of the budget.
+    pub fn limit_bytes(&self) -> usize {
+        self.limit_bytes
+    }
+
+    /// The number of reservations that wait now.
+    pub fn waiting(&self) -> usize {
+        self.waiting.load(Ordering::Relaxed)
+    }
+
+    /// How often a reservation has had to wait.
+    pub fn waits(&self) -> u64 {
+        self.waits.load(Ordering::Relaxed)
     }
 
     #[inline]
@@ -36,11 +71,11 @@ impl MemoryBudget {
     }
 
     /// Takes `bytes` if they fit.
-    fn try_take(&self, bytes: usize) -> bool {
+    fn try_take(&self, bytes: usize, limit_bytes: usize) -> bool {
         self.held_bytes
             .fetch_update(Ordering::AcqRel, Ordering::Relaxed, |held| {
                 let after = held.checked_add(bytes)?;
-                (after <= self.limit_bytes).then_some(after)
+                (after <= limit_bytes).then_some(after)
             })
             .is_ok()
     }
@@ -51,6 +86,23 @@ impl MemoryBudget {
             assert!(bytes <= held_bytes, "more memory is released than was reserved");
             self.freed.notify_waiters();
         }
+    }
+}
+
+/// Counts a reservation as waiting until it is dropped.
+struct MemoryWait<'a>(&'a MemoryBudget);
+
+impl<'a> MemoryWait<'a> {
+    fn begin(budget: &'a MemoryBudget) -> Self {
+        budget.waits.fetch_add(1, Ordering::Relaxed);
+        budget.waiting.fetch_add(1, Ordering::Relaxed);
+        Self(budget)
+    }
+}
+
+impl Drop for MemoryWait<'_> {
+    fn drop(&mut self) {
+        self.0.waiting.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -73,6 +125,28 @@ impl<'a> MemoryReservation<'a> {
         if self.try_resize(bytes) {
             return true;
         }
+        let _wait = MemoryWait::begin(self.budget);
+        self.resize_when_freed(bytes).await
+    }
+
+    /// As [`Self::resize`], after the reservations that have queued earlier.
+    pub async fn resize_in_turn(&mut self, bytes: usize) -> bool {
+        let budget = self.budget;
+        let _wait = MemoryWait::begin(budget);
+        let resized = async {
+            let _entry = if self.is_empty() { Some(budget.entry.lock().await) } else { None };
+            let _turn = budget.turn.lock().await;
+            self.resize_when_freed(bytes).await
+        };
+        bytes <= budget.limit_bytes && timeout(QUEUE_TIMEOUT, resized).await.unwrap_or(false)
+    }
+
+    /// Whether nothing is reserved.
+    pub fn is_empty(&self) -> bool {
+        self.bytes == 0
+    }
+
+    async fn resize_when_freed(&mut self, bytes: usize) -> bool {
         let budget = self.budget;
         let resized = async {
             loop {
@@ -83,15 +157,31 @@ impl<'a> MemoryReservation<'a> {
                 freed.await;
             }
         };
-        tokio::time::timeout(MEMORY_WAIT_TIMEOUT, resized).await.is_ok()
+        timeout(MEMORY_WAIT_TIMEOUT, resized).await.is_ok()
     }
 
     /// As [`Self::resize`], but returns false instead of waiting.
     #[inline]
     pub fn try_resize(&mut self, bytes: usize) -> bool {
+        self.try_resize_within(bytes, self.budget.limit_bytes)
+    }
+
+    /// As [`Self::try_resize`], but grows only within the first half of the budget.
+    #[inline]
+    pub fn try_resize_unless_scarce(&mut self, bytes: usize) -> bool {
+        bytes == self.bytes || self.try_resize_within(bytes, self.budget.limit_bytes / 2)
+    }
+
+    /// As [`Self::try_resize`], but may exceed the budget by a quarter, which others cannot take.
+    pub fn try_resize_with_priority(&mut self, bytes: usize) -> bool {
+        let limit_bytes = self.budget.limit_bytes;
+        self.try_resize_within(bytes, limit_bytes.saturating_add(limit_bytes / 4))
+    }
+
+    fn try_resize_within(&mut self, bytes: usize, limit_bytes: usize) -> bool {
         if bytes < self.bytes {
             self.budget.give_back(self.bytes - bytes);
-        } else if bytes > self.bytes && !self.budget.try_take(bytes - self.bytes) {
+        } else if bytes > self.bytes && !self.budget.try_take(bytes - self.bytes, limit_bytes) {
             return false;
         }
         self.bytes = bytes;
@@ -114,11 +204,25 @@ mod tests {
         let budget = MemoryBudget::new(100);
         let mut one = MemoryReservation::new(&budget);
         assert!(one.resize(60).await);
-        assert!(!budget.try_take(41));
+        assert!(!budget.try_take(41, 100));
         assert!(one.resize(10).await);
         assert_eq!(budget.held_bytes(), 10);
         drop(one);
         assert_eq!(budget.held_bytes(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_reservation_with_priority_overtakes_the_queue() {
+        let budget = MemoryBudget::new(100);
+        let [mut held, mut large, mut small, mut node] = [&budget; 4].map(MemoryReservation::new);
+        assert!(held.try_resize(90));
+        let overtake = async {
+            tokio::task::yield_now().await;
+            assert_eq!((budget.waiting(), budget.held_bytes()), (2, 90));
+            node.try_resize_with_priority(30) && held.try_resize(0)
+        };
+        let granted = tokio::join!(large.resize_in_turn(50), small.resize_in_turn(5), overtake);
+        assert_eq!((granted, budget.waiting()), ((true, true, true), 0));
     }
 
     /// Buffers never exceed the budget, and a connection does not wait for ever.

@@ -5,6 +5,7 @@ mod client_limits;
 pub mod connection_quotas;
 mod connection_rate;
 pub mod memory_budget;
+pub mod memory_plan;
 pub mod quota_meters;
 pub mod response_budget;
 

@@ -15,8 +15,6 @@ use tokio::sync::Notify;
 
 /// Smaller responses are not counted. The limit on connections bounds them.
 pub const MIN_COUNTED_BYTES: usize = 64 << 10;
-/// The budget for the responses to followers and to the metadata quorum.
-pub const NODE_BUDGET_BYTES: usize = 512 << 20;
 /// Why a connection is closed, for the log.
 pub const EVICTED: &str =
     "it had the oldest unread response when milena.queued.max.response.bytes was exceeded";

@@ -45,22 +45,6 @@ if [[ -v ZONE ]]; then
   arguments+=(--set "broker.rack=$ZONE")
 fi
 
-# limit_memory KEY DEFAULT_MIB DIVISOR
-# Lowers a setting to a fraction of the memory limit, unless `config` sets it.
-limit_memory() {
-  local share=$((MEMORY_LIMIT / $3))
-  if ((share < $2 << 20)) && ! grep -q "^$1=" "$settings"; then
-    arguments+=(--set "$1=$share")
-  fi
-}
-limit_memory queued.max.request.bytes 1024 4
-limit_memory socket.request.max.bytes 100 4
-limit_memory milena.queued.max.response.bytes 512 8
-limit_memory milena.tier.cache.bytes 256 8
-limit_memory log.cleaner.dedupe.buffer.size 128 16
-limit_memory milena.zookeeper.max.tree.bytes 1024 8
-limit_memory milena.zookeeper.max.watch.bytes 256 32
-
 if [[ -v RESTORE_CLUSTER_ID ]]; then
   # shellcheck source=packaging/helm/milena/files/restore.sh
   . /etc/milena/chart/restore.sh

@@ -20,6 +20,7 @@ pub const WORKLOADS: &[(&str, &str, Create)] = &[
     ("tiering", "Tiers the topics of the others, and checks the bucket.", super::tiering::create),
     ("mirroring", "Mirrors those topics, and fails its own over.", super::mirroring::create),
     ("operator", "Trims, copies and restores clusters with a bucket.", super::operator::create),
+    ("crowd", "Thousands of connections, large batches, slow readers.", super::crowd::create),
     ("churn", "Creates, writes and deletes topics.", super::churn::create),
     ("balancer", "Empties a broker, which the balancer must fill.", super::balancer::create),
 ];

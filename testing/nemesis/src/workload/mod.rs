@@ -6,6 +6,7 @@ pub mod churn;
 pub mod comparison;
 pub mod contract;
 pub mod copier;
+pub mod crowd;
 pub mod idle_groups;
 pub mod mirroring;
 pub mod operator;

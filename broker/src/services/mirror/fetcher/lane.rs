@@ -16,6 +16,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Timestamp, Uuid};
 use milena_protocol::partition::TopicPartition;
 use milena_replication::replicas::planted::MirrorBug;
+use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_runtime::system::blocking::run_in_place_if;
 use milena_runtime::system::clock::WallClock;
 use parking_lot::Mutex;
@@ -38,7 +39,6 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// The bounds of a response's size. It grows while the round trip limits the throughput.
 const MIN_RESPONSE_BYTES: usize = 1 << 20;
 const FIRST_RESPONSE_BYTES: usize = 4 << 20;
-const MAX_RESPONSE_BYTES: usize = 32 << 20;
 const GROWS_FROM: Duration = Duration::from_millis(40);
 const SHRINKS_FROM: Duration = Duration::from_secs(2);
 /// Applying a response with this many bytes or partitions would hold up the thread's other tasks.
@@ -100,7 +100,7 @@ impl Lane {
             has_worked: false,
             backoff: Backoff::new(UNAVAILABLE_PAUSE, STOPPED_PAUSE),
             parsed: ParsedBatches::default(),
-            response_bytes: FIRST_RESPONSE_BYTES,
+            response_bytes: FIRST_RESPONSE_BYTES.min(MemoryPart::MirrorFetch.bytes()),
             swept_at: Instant::now(),
         }
     }
@@ -232,7 +232,7 @@ impl Lane {
         if took >= SHRINKS_FROM {
             self.response_bytes = (self.response_bytes / 2).max(MIN_RESPONSE_BYTES);
         } else if took >= GROWS_FROM && bytes >= self.response_bytes / 2 {
-            self.response_bytes = (self.response_bytes * 2).min(MAX_RESPONSE_BYTES);
+            self.response_bytes = (self.response_bytes * 2).min(MemoryPart::MirrorFetch.bytes());
         }
         if !response.error_code.is_none() {
             sleep(self.backoff.next_delay()).await;

@@ -10,6 +10,7 @@ keys! { COMPACTION_KEYS =>
     LOG_CLEANER_BACKOFF_MS: Duration = long("log.cleaner.backoff.ms").default("15000").at_least(0)
         .at_run_time();
     /// The total memory for key deduplication across all cleaner threads.
+    /// The default is lowered to fit the node's memory.
     LOG_CLEANER_DEDUPE_BUFFER_SIZE: u64 = long("log.cleaner.dedupe.buffer.size")
         .default("134217728").at_run_time();
     /// How long tombstones (delete markers) are retained in compacted topics.

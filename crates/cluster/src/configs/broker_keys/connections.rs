@@ -73,6 +73,7 @@ keys! { CONNECTIONS_KEYS =>
     QUEUED_MAX_REQUEST_BYTES: i64 = long("queued.max.request.bytes").default("-1");
     /// Memory for large responses that clients have not read yet, over Kafka's protocol and HTTP.
     /// Above it, the connections that have waited longest are closed.
+    /// The default is lowered to fit the node's memory.
     MILENA_QUEUED_MAX_RESPONSE_BYTES: usize = int("milena.queued.max.response.bytes")
         .default("536870912").at_least(1).unlisted();
     /// The number of requests that can be queued before the broker stops reading more.
@@ -95,6 +96,7 @@ keys! { CONNECTIONS_KEYS =>
     /// automatically.
     SOCKET_RECEIVE_BUFFER_BYTES: i32 = int("socket.receive.buffer.bytes").default("102400");
     /// The maximum size of a request.
+    /// Unless queued.max.request.bytes is set, a sixteenth of the node's memory also limits it.
     SOCKET_REQUEST_MAX_BYTES: usize = int("socket.request.max.bytes").default("104857600")
         .at_least(1);
     /// The send buffer size of client sockets. If -1 or unset, the operating system tunes it

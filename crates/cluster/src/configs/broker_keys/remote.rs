@@ -18,6 +18,7 @@ keys! { REMOTE_KEYS =>
     MILENA_TIER_SECRET_ACCESS_KEY: Option<Secret<String>> =
         password("milena.tier.secret.access.key").at_run_time().unlisted();
     /// The memory for records that are read from the object store.
+    /// The default is lowered to fit the node's memory.
     MILENA_TIER_CACHE_BYTES: u64 = long("milena.tier.cache.bytes").default("268435456")
         .at_least(4_194_304).unlisted();
     /// Keeps a partition whose leader may have lost records unavailable until the object store

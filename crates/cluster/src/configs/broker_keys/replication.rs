@@ -49,6 +49,7 @@ keys! { REPLICATION_KEYS =>
     /// replica.fetch.wait.max.ms for them.
     REPLICA_FETCH_MIN_BYTES: i32 = int("replica.fetch.min.bytes").default("1");
     /// The maximum total number of record bytes that a follower requests in one fetch.
+    /// The default is lowered to fit the node's memory.
     REPLICA_FETCH_RESPONSE_MAX_BYTES: i32 = int("replica.fetch.response.max.bytes")
         .default("10485760").at_least(0);
     /// The maximum time that a leader waits for records before responding to a follower.

@@ -21,9 +21,11 @@ keys! { ZOOKEEPER_KEYS =>
         .default("40000").at_least(1).unlisted();
     /// The memory that the ZooKeeper tree may take. A node counts its path, data and ACL, and 200
     /// bytes. Writes that would exceed the limit fail.
+    /// The default is lowered to fit the node's memory.
     MILENA_ZOOKEEPER_MAX_TREE_BYTES: usize = long("milena.zookeeper.max.tree.bytes")
         .default("1073741824").at_least(1).unlisted();
     /// The memory that all ZooKeeper watches may take. A watch counts its path and 150 bytes.
+    /// The default is lowered to fit the node's memory.
     MILENA_ZOOKEEPER_MAX_WATCH_BYTES: usize = long("milena.zookeeper.max.watch.bytes")
         .default("268435456").at_least(1).unlisted();
     /// The shortest timeout of a ZooKeeper session. Shorter requests are raised to it.

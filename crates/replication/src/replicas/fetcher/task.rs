@@ -13,6 +13,7 @@ use milena_protocol::api::fetch::{FetchReplicaState, FetchResponse};
 use milena_protocol::api::node_fetch::FetchRequest;
 use milena_protocol::ids::NodeId;
 use milena_runtime::config::Config;
+use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_runtime::request::tracer::Tracer;
 use milena_runtime::system::clock::SteadyClock;
 use milena_runtime::system::{blocking, tasks};
@@ -56,7 +57,9 @@ impl FetchRules {
             max_wait: config.get(broker_keys::REPLICA_FETCH_WAIT_MAX_MS),
             min_bytes: config.get(broker_keys::REPLICA_FETCH_MIN_BYTES),
             partition_max_bytes: config.get(broker_keys::REPLICA_FETCH_MAX_BYTES),
-            max_bytes: config.get(broker_keys::REPLICA_FETCH_RESPONSE_MAX_BYTES),
+            max_bytes: config
+                .explicit(broker_keys::REPLICA_FETCH_RESPONSE_MAX_BYTES)
+                .unwrap_or_else(|| MemoryPart::ReplicaFetch.bytes() as i32),
             backoff: config.get(broker_keys::REPLICA_FETCH_BACKOFF_MS),
         }
     }

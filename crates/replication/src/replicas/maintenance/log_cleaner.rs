@@ -21,6 +21,7 @@ use milena_cluster::replica::tombstones::{self, ReplicatedEnd, SafeTombstoneRule
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::partition::TopicIdPartition;
 use milena_runtime::jobs::{Failure, Job, JobBoard, JobError, JobSpec, Step, Wake};
+use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_runtime::system::tasks;
 use milena_runtime::telemetry::names::PartitionName;
 use milena_storage::{
@@ -93,7 +94,9 @@ impl CleanerConfig {
         let resolver = context.resolver(&image);
         let threads = resolver.broker(broker_keys::LOG_CLEANER_THREADS).min(MAX_THREADS);
         let share = threads.max(1);
-        let dedupe_buffer_bytes = resolver.broker(broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE);
+        let dedupe_buffer_bytes = resolver
+            .broker_set(broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE)
+            .unwrap_or_else(|| MemoryPart::Compaction.bytes() as u64);
         Self {
             threads,
             backoff: resolver.broker(broker_keys::LOG_CLEANER_BACKOFF_MS).max(MIN_BACKOFF),

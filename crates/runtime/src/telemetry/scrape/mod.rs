@@ -291,6 +291,21 @@ impl MetricsCollector {
             self.state.request_bytes_held,
         )?;
         page.gauge(
+            "milena_request_bytes_limit",
+            "Memory that requests may use",
+            self.state.request_bytes_limit,
+        )?;
+        page.counter(
+            "milena_request_memory_waits",
+            "Waits of requests for memory",
+            self.state.request_memory_waits,
+        )?;
+        page.gauge(
+            "milena_memory_limit_bytes",
+            "Memory of the cgroup or the machine",
+            self.state.memory_limit_bytes,
+        )?;
+        page.gauge(
             "kafka_server_fetchsessioncache_numincrementalfetchsessions",
             "Incremental fetch sessions",
             self.state.fetch_sessions,

@@ -78,6 +78,12 @@ pub struct NodeState {
     pub fetch_sessions: usize,
     /// Request bytes held by all connections.
     pub request_bytes_held: usize,
+    /// The budget for those bytes.
+    pub request_bytes_limit: usize,
+    /// How often a request has waited for memory.
+    pub request_memory_waits: u64,
+    /// The memory from which the node derives its budgets.
+    pub memory_limit_bytes: usize,
 }
 
 /// The throttling totals for one kind of quota since startup.

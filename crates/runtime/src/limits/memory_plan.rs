@@ -1,0 +1,150 @@
+//! Divides a node's memory among everything that can take much of it.
+//!
+//! The parts add up to at most three quarters, even with every feature in use. The rest is for the
+//! program, the metadata, the state of connections and partitions, and the page cache.
+
+use std::sync::LazyLock;
+
+use crate::system::memory;
+
+/// Shares are fractions with this denominator.
+const WHOLE: usize = 256;
+/// A node with less memory is planned as if it had this much, so that each part holds a batch.
+const MIN_PLANNED_BYTES: usize = 128 << 20;
+/// An arena of the allocator keeps freed memory for its own threads, so a small node has few.
+const BYTES_PER_ARENA: usize = 128 << 20;
+
+/// A consumer of memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemoryPart {
+    /// Requests in progress. Small ones and those of nodes may take a quarter more.
+    Requests,
+    /// The requests of one listener's unauthenticated clients.
+    Logins,
+    /// Responses that clients have not read.
+    Responses,
+    /// Responses that other nodes have not read.
+    NodeResponses,
+    /// The buffers of the kernel and of TLS.
+    Sockets,
+    /// Its pages are always dirty, so it stays well below the share at which writeback starts.
+    WriteBuffer,
+    /// The keys of a compaction. Tiered topics have a second such buffer.
+    Compaction,
+    /// One response to this node's fetch from a leader.
+    ReplicaFetch,
+    /// One response from a mirror's source.
+    MirrorFetch,
+    /// Records from the object store.
+    TierCache,
+    /// The indexes of blocked and scheduled records.
+    QueueIndexes,
+    /// Parsed schemas.
+    SchemaCache,
+    /// The ZooKeeper service's nodes.
+    ZooKeeperTree,
+    /// The ZooKeeper service's watches.
+    ZooKeeperWatches,
+}
+
+impl MemoryPart {
+    /// Returns its size on this node, which applies unless a setting overrides it.
+    pub fn bytes(self) -> usize {
+        self.bytes_of(node_bytes())
+    }
+
+    fn bytes_of(self, node_bytes: usize) -> usize {
+        let (share, max_mib) = match self {
+            Self::Requests | Self::ZooKeeperTree => (32, 1024),
+            Self::Logins => (2, 16),
+            Self::Responses => (16, 512),
+            Self::NodeResponses => (8, 512),
+            Self::Sockets => (24, usize::MAX),
+            Self::WriteBuffer => (8, usize::MAX),
+            Self::Compaction => (8, 128),
+            Self::ReplicaFetch => (2, 10),
+            Self::MirrorFetch => (2, 32),
+            Self::TierCache => (16, 256),
+            Self::QueueIndexes => (6, 512),
+            Self::SchemaCache => (2, 64),
+            Self::ZooKeeperWatches => (8, 256),
+        };
+        (node_bytes.max(MIN_PLANNED_BYTES) / WHOLE * share).min(max_mib.saturating_mul(1 << 20))
+    }
+}
+
+/// Returns the memory that the node had at its start. A simulation does not depend on its machine.
+pub fn node_bytes() -> usize {
+    static USABLE_BYTES: LazyLock<usize> = LazyLock::new(memory::usable_bytes);
+    if milena_client::simulation::is_active() { usize::MAX / 2 } else { *USABLE_BYTES }
+}
+
+/// Returns how many arenas the allocator may have.
+pub fn max_arenas() -> usize {
+    (node_bytes() / BYTES_PER_ARENA).max(1)
+}
+
+/// The limits on the buffers of a client's socket. `None` leaves a size to the kernel.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SocketLimits {
+    /// The bytes that may wait to be sent, not counting those in flight.
+    pub unsent_bytes: Option<usize>,
+    /// The size of the receive buffer, which the kernel doubles.
+    pub receive_bytes: Option<usize>,
+}
+
+impl SocketLimits {
+    /// How far Linux lets a send buffer grow by default.
+    const KERNEL_SEND_BYTES: usize = 4 << 20;
+    const MIN_UNSENT_BYTES: usize = 32 << 10;
+    /// The window that the handshake has offered. A smaller buffer would drop packets.
+    const MIN_RECEIVE_BYTES: usize = 64 << 10;
+
+    /// Returns the limits for a new connection, with which `open` connections share `bytes`.
+    pub fn new(bytes: usize, open: usize) -> Self {
+        let share = bytes / open.max(1);
+        // Earlier connections keep their larger limits, so each gets only a part of its share.
+        let unsent_bytes = (share / 8).max(Self::MIN_UNSENT_BYTES);
+        Self {
+            unsent_bytes: (share < Self::KERNEL_SEND_BYTES).then_some(unsent_bytes),
+            receive_bytes: (share < 2 * Self::MIN_RECEIVE_BYTES).then_some(Self::MIN_RECEIVE_BYTES),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A node with two listeners, four fetchers and two mirror lanes.
+    #[test]
+    fn all_parts_together_leave_a_quarter() {
+        let parts = [
+            (MemoryPart::Requests, 1),
+            (MemoryPart::Logins, 2),
+            (MemoryPart::Responses, 1),
+            (MemoryPart::NodeResponses, 1),
+            (MemoryPart::Sockets, 1),
+            (MemoryPart::WriteBuffer, 1),
+            (MemoryPart::Compaction, 2),
+            (MemoryPart::ReplicaFetch, 4),
+            (MemoryPart::MirrorFetch, 2),
+            (MemoryPart::TierCache, 1),
+            (MemoryPart::QueueIndexes, 1),
+            (MemoryPart::SchemaCache, 1),
+            (MemoryPart::ZooKeeperTree, 1),
+            (MemoryPart::ZooKeeperWatches, 1),
+        ];
+        for bytes in [128 << 20, 256 << 20, 2 << 30] {
+            let sum: usize = parts.iter().map(|(part, count)| part.bytes_of(bytes) * count).sum();
+            assert!(sum + MemoryPart::Requests.bytes_of(bytes) / 4 <= bytes / 4 * 3, "{bytes}");
+        }
+    }
+
+    #[test]
+    fn sockets_are_limited_only_when_they_are_many() {
+        assert_eq!(SocketLimits::new(1 << 30, 100), SocketLimits::default());
+        let least = SocketLimits { unsent_bytes: Some(32 << 10), receive_bytes: Some(64 << 10) };
+        assert_eq!(SocketLimits::new(24 << 20, 5_000), least);
+    }
+}
