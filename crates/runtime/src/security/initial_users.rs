@@ -18,8 +18,9 @@ use milena_protocol::metadata_record::{MetadataRecord, UserScramCredentialRecord
 
 /// The maximum number of initial users, who must fit into the cluster's first record batch.
 const MAX_USERS: usize = 1000;
-/// The permissions of the group and of others.
-const OF_OTHERS: u32 = 0o077;
+/// The permissions that the file must not have. Its group may read, because a Kubernetes Secret
+/// belongs to root and to the pod's group.
+const FORBIDDEN_MODE: u32 = 0o027;
 
 /// A user with a password.
 #[derive(Clone, Debug)]
@@ -43,11 +44,12 @@ pub fn read(path: &Path) -> Result<Vec<InitialUser>, String> {
     };
     let file = File::open(path).map_err(named)?;
     let mode = file.metadata().map_err(named)?.permissions().mode();
-    if mode & OF_OTHERS != 0 {
+    if mode & FORBIDDEN_MODE != 0 {
         let path = path.display();
         return Err(format!(
-            "other users of this machine can read the passwords in {path}: run `chmod 600 {path}`, \
-             and change the passwords if they may have been read"
+            "other users of this machine can read or change the passwords in {path}: run \
+             `chmod 600 {path}`, or mount a Kubernetes Secret with `defaultMode: 0440` and an \
+             `fsGroup`, and change the passwords if they may have been read"
         ));
     }
     let text = milena_auth::text::read_from(file).map_err(named)?;
@@ -151,8 +153,10 @@ mod tests {
             std::fs::set_permissions(file.path(), std::fs::Permissions::from_mode(mode)).unwrap();
             read(file.path())
         };
-        assert_eq!(with_mode(0o600).unwrap().len(), 1);
-        for mode in [0o640, 0o604] {
+        for mode in [0o600, 0o440] {
+            assert_eq!(with_mode(mode).unwrap().len(), 1);
+        }
+        for mode in [0o660, 0o604] {
             assert!(with_mode(mode).unwrap_err().contains("chmod 600"));
         }
     }

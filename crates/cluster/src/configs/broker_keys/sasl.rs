@@ -36,7 +36,7 @@ keys! { SASL_KEYS =>
     /// If unset, delegation tokens are disabled.
     DELEGATION_TOKEN_SECRET_KEY: Option<Secret<String>> = password("delegation.token.secret.key");
     /// A file with the initial users of a new cluster, one NAME:PASSWORD per line. It must be
-    /// readable only by its owner. It is read only once, when the cluster is created.
+    /// readable only by its owner and its group. It is read only once, when the cluster is created.
     INITIAL_USERS_FILE: Option<String> = string("initial.users.file").unlisted();
     /// The class that provides credentials when this broker connects to others.
     SASL_CLIENT_CALLBACK_HANDLER_CLASS: Option<String> = class("sasl.client.callback.handler.class")
