@@ -278,6 +278,10 @@ impl Properties<'_> {
                  TLSv1.3"
             ))
         })?;
+        let names = self.get("ssl.cipher.suites").unwrap_or_default();
+        let suites = versions.cipher_suites().select(names.split(',')).map_err(|expected| {
+            SecurityError(format!("ssl.cipher.suites={names} is not valid; expected {expected}"))
+        })?;
         let authorities = authorities.map_err(|error| wrong("ssl.truststore", &error))?;
         let owned = |key: &str| self.get(key).map(str::to_owned);
         let files = TruststoreFiles {
@@ -297,7 +301,7 @@ impl Properties<'_> {
         let configured = authorities.map(|_| truststore.clone());
         let identity = identity.map(|one| LiveIdentity::with_truststore(one, file, configured));
         let identity = identity.transpose().map_err(|error| wrong("ssl.keystore", &error))?;
-        let config = live_client_config(identity.clone(), truststore.clone(), host_check, versions);
+        let config = live_client_config(identity.clone(), truststore.clone(), host_check, &suites);
         let tls = Some(config.map_err(failed)?);
         let (truststore, trust_changes) = (Some(truststore), Some(watch::Sender::new(())));
         Ok(Security { tls, identity, truststore, trust_changes, ..Security::default() })

@@ -6,7 +6,7 @@ use milena_auth::redact;
 
 /// The `security.`, `ssl.` and `sasl.` keys that work, or that protect nothing. A trailing dot
 /// stands for any ending. Keys of brokers are among them, because one file often serves both.
-const ACCEPTED: [&str; 29] = [
+const ACCEPTED: [&str; 30] = [
     "sasl.client.callback.handler.class",
     "sasl.enabled.mechanisms",
     "sasl.jaas.config",
@@ -19,6 +19,7 @@ const ACCEPTED: [&str; 29] = [
     "security.inter.broker.protocol",
     "security.protocol",
     "ssl.allow.",
+    "ssl.cipher.suites",
     "ssl.client.auth",
     "ssl.enabled.protocols",
     "ssl.endpoint.identification.algorithm",
@@ -102,7 +103,7 @@ mod tests {
     fn harmless_keys_are_accepted() {
         for (key, value) in [
             ("ssl.provider", "SunJSSE"),
-            ("ssl.cipher.suites", ""),
+            ("ssl.engine.factory.class", ""),
             ("sasl.login.refresh.window.factor", "0.8"),
             ("schema.registry.ssl.truststore.location", "/x"),
         ] {

@@ -12,7 +12,9 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_runtime::request::RequestContext;
 
-use super::incremental_alter_configs::{alter_authorized, may_alter, unknown_directory};
+use super::incremental_alter_configs::{
+    alter_authorized, may_alter, reload_stores, unknown_directory,
+};
 use crate::broker::Broker;
 use crate::request_steps::forward;
 
@@ -22,12 +24,20 @@ pub async fn handle(
     mut request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
     let mut rejected = Vec::new();
-    request.resources.retain(|resource| {
+    let validate_only = request.validate_only;
+    request.resources.retain_mut(|resource| {
         let set = resource.configs.iter().map(|config| (&*config.name, config.value.as_deref()));
         let (kind, name) = (resource.resource_type, &resource.resource_name);
         // An unauthorized client must get only the controller's authorization error.
         let message = unknown_directory(&broker, (kind, name), set)
             .filter(|_| may_alter(&broker, &context, kind, name).is_ok());
+        let message = message.or_else(|| {
+            let configs = &mut resource.configs;
+            reload_stores(&broker, &context, (kind, name), validate_only, configs, |it| {
+                (&*it.name, it.value.as_deref())
+            })
+            .err()
+        });
         rejected.extend(message.iter().map(|message| AlterConfigsResourceResponse {
             error_code: ErrorCode::INVALID_REQUEST,
             error_message: Some(message.as_str().into()),

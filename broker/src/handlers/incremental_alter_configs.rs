@@ -1,8 +1,8 @@
 //! IncrementalAlterConfigs (44), versions 0–1: changes single settings of resources
 //! (KIP-339).
 //!
-//! The receiving broker changes the levels of its own loggers; the active controller changes
-//! everything else.
+//! The receiving broker changes the levels of its own loggers and reloads its own keystores; the
+//! active controller changes everything else.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,11 +23,13 @@ use milena_runtime::config::{ConfigWarning, unknown_cordoned_dirs};
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::audit::AuditedChange;
 use milena_runtime::security::{AclOperation, AclResource};
+use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_runtime::telemetry::broker_loggers::{self, BROKER_LOGGER};
 
 use super::execute_command;
 use crate::broker::Broker;
 use crate::request_steps::{client_change, forward, schedule_target};
+use crate::services::ca::certificates::reload_on_request;
 
 /// Changes configurations. If one change to a resource is rejected, that resource stays unchanged.
 pub async fn handle(
@@ -56,7 +58,11 @@ pub async fn handle(
     });
     let mut responded: Vec<_> = changed.collect();
     let mut resources = Vec::new();
-    for resource in others {
+    for mut resource in others {
+        if let Some(response) = reload_stores_of(&broker, &context, &mut resource, validate_only) {
+            responded.push(response);
+            continue;
+        }
         let (kind, name) = (resource.resource_type, &resource.resource_name);
         if !name.is_empty()
             && let Some(command) = legacy::command_in_setting(&resource)
@@ -100,6 +106,61 @@ async fn execute(
         resource_type: resource.resource_type,
         resource_name: resource.resource_name.detach(),
     }
+}
+
+/// Handles a reload request in a resource. Returns the response, unless other changes remain.
+fn reload_stores_of(
+    broker: &Broker,
+    context: &RequestContext,
+    resource: &mut IncrementalAlterConfigsResource,
+    validate_only: bool,
+) -> Option<IncrementalAlterConfigsResourceResponse> {
+    let target = (resource.resource_type, &*resource.resource_name);
+    let reloaded =
+        reload_stores(broker, context, target, validate_only, &mut resource.configs, |it| {
+            let is_set = Change::from_number(it.config_operation) == Some(Change::Set);
+            (&*it.name, it.value.as_deref().filter(|_| is_set))
+        });
+    let (error_code, error_message) = match reloaded {
+        Ok(true) if resource.configs.is_empty() => (ErrorCode::NONE, None),
+        Ok(_) => return None,
+        Err(message) => (ErrorCode::INVALID_REQUEST, Some(message.into())),
+    };
+    Some(IncrementalAlterConfigsResourceResponse {
+        error_code,
+        error_message,
+        resource_type: resource.resource_type,
+        resource_name: resource.resource_name.detach(),
+    })
+}
+
+/// Reloads this node's keystores and truststores if `changes` set one to its current value, as in
+/// Kafka, and returns true then. It removes those changes, so that they are not stored.
+///
+/// # Errors
+/// The message for a file that cannot be used.
+pub(super) fn reload_stores<C>(
+    broker: &Broker,
+    context: &RequestContext,
+    (kind, name): (i8, &str),
+    validate_only: bool,
+    changes: &mut Vec<C>,
+    setting: fn(&C) -> (&str, Option<&str>),
+) -> Result<bool, String> {
+    let is_reload = |change: &C| {
+        let (key, value) = setting(change);
+        value.is_some_and(|value| broker.config.is_current_store_setting(key, value))
+    };
+    let is_own = kind == ConfigResource::BROKER && name.parse() == Ok(broker.node_id.0);
+    // An unauthorized client must get only the controller's authorization error.
+    if !is_own || !changes.iter().any(is_reload) || may_alter(broker, context, kind, name).is_err()
+    {
+        return Ok(false);
+    }
+    changes.retain(|change| !is_reload(change));
+    run_blocking_in_place(|| reload_on_request(&broker.config, validate_only))
+        .map_err(|error| format!("The previous content of a file stays in use: {error}"))?;
+    Ok(true)
 }
 
 /// Rejects a resource that cordons directories which this broker does not have.

@@ -83,7 +83,7 @@ fn can_revoke_peers(config: &Config) -> bool {
 fn reload(config: &Config) -> OrdSet<String> {
     let mut problems = OrdSet::new();
     for truststore in config.truststores() {
-        problems.extend(truststore.reload().err().map(|error| error.to_string()));
+        problems.extend(config.reload_truststore(truststore).err().map(|error| error.to_string()));
         if let Some(file) = &truststore.files().crl
             && truststore.has_stale_crl(SystemTime::now())
         {

@@ -4,6 +4,7 @@ mod acls;
 mod audit;
 mod audit_topic;
 mod certificate_files;
+mod certificate_renewal;
 mod cluster_encryption;
 mod console_access;
 mod delegation_tokens;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use milena_auth::tls::{AllowedChanges, Validity, ValidityProblem};
+use milena_auth::tls::{AllowedChanges, Renewal, Validity, ValidityProblem};
 use milena_base::collections::OrdMap;
 use milena_cluster::configs::broker_keys;
 use milena_runtime::config::{Config, SecureFiles};
@@ -137,24 +137,64 @@ fn is_renewed_here(config: &Config, keystore: Option<&std::path::Path>) -> bool 
 /// if one has changed. An error of one leaves the others alone.
 pub(super) fn reload(config: &Config, secure: Option<&SecureFiles>) -> Result<bool, String> {
     // A new certificate may need a new CA. `network::truststores` reports errors and ends sessions.
-    config.truststores().for_each(|truststore| drop(truststore.reload()));
-    let mut outcome = Ok(false);
-    for identity in config.identities() {
-        // A node that issues its own certificates may change its addresses.
-        let is_free = is_renewed_here(config, identity.file());
-        if is_free != secure.is_some() {
-            continue;
-        }
-        let allowed = AllowedChanges {
-            subject: is_free || config.get(broker_keys::SSL_ALLOW_DN_CHANGES),
-            alternative_names: is_free || config.get(broker_keys::SSL_ALLOW_SAN_CHANGES),
-        };
-        match identity.reload(allowed) {
-            Ok(is_new) => outcome = outcome.map(|has_changed| has_changed || is_new),
-            Err(error) => outcome = Err(error.to_string()),
+    reload_truststores(config);
+    let (renewals, error) = read_renewals(config, secure);
+    let mut has_changed = false;
+    for renewal in renewals {
+        has_changed |= renewal.apply();
+    }
+    error.map_or(Ok(has_changed), Err)
+}
+
+/// Reloads the operator's truststores and keystores at once. With `validate_only`, it only checks
+/// the keystores. It blocks.
+///
+/// # Errors
+/// The reason why a file is not used.
+pub fn reload_on_request(config: &Config, validate_only: bool) -> Result<(), String> {
+    if validate_only {
+        return read_renewals(config, None).1.map_or(Ok(()), Err);
+    }
+    let error = reload_truststores(config);
+    if reload(config, None)? {
+        info!("new connections use a new certificate");
+    }
+    error.map_or(Ok(()), Err)
+}
+
+/// Returns the first error.
+fn reload_truststores(config: &Config) -> Option<String> {
+    let mut error = None;
+    for truststore in config.truststores() {
+        // It may fit a keystore that has been replaced since.
+        truststore.retry_rejected();
+        let reloaded = config.reload_truststore(truststore);
+        error = error.or(reloaded.err());
+    }
+    error.map(|error| error.to_string())
+}
+
+/// Returns the renewals that may be applied, and the first error.
+fn read_renewals<'a>(
+    config: &'a Config,
+    secure: Option<&SecureFiles>,
+) -> (Vec<Renewal<'a>>, Option<String>) {
+    let is_own = secure.is_some();
+    // A node that issues its own certificates may change its addresses.
+    let any_change = AllowedChanges { subject: true, alternative_names: true };
+    let allowed = if is_own { any_change } else { config.allowed_certificate_changes() };
+    let (mut renewals, mut errors) = (Vec::new(), Vec::new());
+    for identity in config.identities().filter(|it| is_renewed_here(config, it.file()) == is_own) {
+        match identity.read_renewal(allowed) {
+            Ok(renewal) => renewals.push((identity.file(), renewal)),
+            Err(error) => errors.push((identity.file(), error)),
         }
     }
-    outcome
+    // A file of the operator must fit all its uses. The node's own certificate must not wait for a
+    // truststore of clients, or the node would miss a rotation of the CA.
+    renewals.retain(|(file, _)| is_own || errors.iter().all(|(rejected, _)| rejected != file));
+    let renewals = renewals.into_iter().map(|(_, renewal)| renewal).collect();
+    (renewals, errors.first().map(|(_, error)| error.to_string()))
 }
 
 /// Gives a secure node with the shared identity a new certificate for all its addresses, before
@@ -169,6 +209,10 @@ pub fn begin_with_valid_certificates(config: &Config) {
         warn!(error, "this node keeps using its old certificate");
     }
     unfit_certificates(config, SystemTime::now()).iter().for_each(UnfitCertificate::log);
+    if let Some(purpose) = config.identities().find_map(|it| it.missing_purpose()) {
+        let advice = "replace it with one that has this extended key usage, and digitalSignature";
+        warn!(purpose, advice, "a certificate is not valid for its use, so peers reject it");
+    }
 }
 
 #[cfg(test)]

@@ -118,6 +118,15 @@ impl ListenerSecurity {
     }
 }
 
+/// Whether this node's settings for a listener request certificates from its clients.
+pub(super) fn requests_certificates(
+    reading: &mut ConfigReader<'_>,
+    listener: &str,
+    protocol: SecurityProtocol,
+) -> bool {
+    ListenerReader::new(reading, listener).client_auth(protocol.has_login()) != ClientAuth::None
+}
+
 impl<'r, 'a> ListenerReader<'r, 'a> {
     fn new(reading: &'r mut ConfigReader<'a>, name: &str) -> Self {
         Self { reading, prefix: listener_prefix(name) }
@@ -199,12 +208,9 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
             self.reject("ssl.enabled.protocols", "TLSv1.3, TLSv1.2, or both");
             return None;
         };
-        if !self.get(broker_keys::SSL_CIPHER_SUITES).is_empty() {
-            let valid = "no value: all cipher suites have forward secrecy and authenticated \
-                encryption, and they cannot be disabled individually";
-            self.reject(broker_keys::SSL_CIPHER_SUITES.name(), valid);
-            return None;
-        }
+        let names = self.get(broker_keys::SSL_CIPHER_SUITES);
+        let suites = versions.cipher_suites().select(names.iter().map(String::as_str));
+        let suites = suites.map_err(|valid| self.reject("ssl.cipher.suites", valid)).ok()?;
         let file = self.get(location).filter(|_| !is_inline).map(|path| KeyStoreFile {
             path: path.into(),
             store_password: store_password.map(|password| password.reveal().clone()),
@@ -214,7 +220,7 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
         let identity = LiveIdentity::with_truststore(identity, file, truststore.clone());
         let built = identity.and_then(|identity| {
             let tls =
-                live_server_config(identity.clone(), truststore.clone(), client_auth, versions);
+                live_server_config(identity.clone(), truststore.clone(), client_auth, &suites);
             Ok((Some(tls?), Some(identity)))
         });
         match built {

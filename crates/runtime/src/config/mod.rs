@@ -22,6 +22,7 @@ mod peer_security;
 mod protection;
 mod providers;
 mod reading;
+mod reload;
 mod schema_registry;
 mod secure;
 mod secure_clients;

@@ -6,13 +6,15 @@ use std::collections::BTreeMap;
 use milena_client::security::Security;
 use milena_cluster::configs::{ConfigKey, broker_keys};
 
+use super::listener_security::requests_certificates;
 use super::listeners::{SecurityProtocol, listener_prefix};
 use super::reading::ConfigReader;
 use crate::security::sasl::SaslMechanism;
 
 /// The keys of TLS that clients have too.
-const TLS_KEYS: [&str; 12] = [
+const TLS_KEYS: [&str; 13] = [
     "milena.ssl.crl.location",
+    "ssl.cipher.suites",
     "ssl.enabled.protocols",
     "ssl.endpoint.identification.algorithm",
     "ssl.key.password",
@@ -88,7 +90,7 @@ pub(super) fn read(
         set("sasl.jaas.config", reading.text(&jaas));
         set("sasl.mechanism", Some(mechanism));
     }
-    Security::from_properties(&properties).unwrap_or_else(|error| {
+    let security = Security::from_properties(&properties).unwrap_or_else(|error| {
         let name_of = |key: &str| {
             let own = format!("{prefix}{key}");
             if reading.is_set(&own) { own } else { key.to_owned() }
@@ -106,5 +108,11 @@ pub(super) fn read(
         let expected = format!("settings with which this node can connect to {listener}: {error}");
         reading.reject(&key, expected);
         Security::default()
-    })
+    });
+    if let Some(identity) = security.identity()
+        && requests_certificates(reading, listener, protocol)
+    {
+        identity.mark_requested();
+    }
+    security
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 
+use super::cipher_suites::CipherSuites;
 use super::error::TlsError;
 use super::live_identity::LiveIdentity;
 use super::live_truststore::{LiveTruststore, TruststoreFiles};
@@ -44,20 +45,21 @@ pub fn client_config(settings: &ClientTls) -> Result<Arc<ClientConfig>, TlsError
     let identity = settings.identity.clone().map(|identity| LiveIdentity::new(identity, None));
     let truststore =
         LiveTruststore::new(settings.authorities.as_ref(), TruststoreFiles::default())?;
-    build(identity.transpose()?, truststore, settings.host_check, settings.versions).map(Arc::new)
+    let suites = settings.versions.cipher_suites();
+    build(identity.transpose()?, truststore, settings.host_check, &suites).map(Arc::new)
 }
 
 /// Builds the configuration of a client whose certificate and truststore can be replaced.
 ///
 /// # Errors
-/// When no version of TLS is enabled.
+/// When no cipher suite is enabled.
 pub fn live_client_config(
     identity: Option<Arc<LiveIdentity>>,
     truststore: Arc<LiveTruststore>,
     host_check: HostCheck,
-    versions: TlsVersions,
+    suites: &CipherSuites,
 ) -> Result<Arc<ClientConfig>, TlsError> {
-    let mut config = build(identity, truststore, host_check, versions)?;
+    let mut config = build(identity, truststore, host_check, suites)?;
     // A resumed session would keep the old certificates of both ends.
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
@@ -67,11 +69,11 @@ fn build(
     identity: Option<Arc<LiveIdentity>>,
     truststore: Arc<LiveTruststore>,
     host_check: HostCheck,
-    versions: TlsVersions,
+    suites: &CipherSuites,
 ) -> Result<ClientConfig, TlsError> {
     let verifier = ServerVerifier { truststore, checks_host: host_check == HostCheck::Https };
-    let builder = ClientConfig::builder_with_provider(client_provider())
-        .with_protocol_versions(&versions.list())?
+    let builder = ClientConfig::builder_with_provider(suites.restrict(client_provider()))
+        .with_safe_default_protocol_versions()?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
     Ok(match identity {

@@ -2,7 +2,8 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -11,11 +12,16 @@ use rustls::client::ResolvesClientCert;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
+use super::chain::PeerRole;
+use super::cipher_suites::CipherSuites;
 use super::error::{ReloadError, TlsError};
 use super::live_truststore::LiveTruststore;
-use super::renewal::{AllowedChanges, check_authority, check_renewal};
+use super::renewal::{
+    AllowedChanges, RenewalError, check_alone, check_renewal, check_role, verify,
+};
 use super::signing::certified_key;
 use super::stores::{CertificateStore, Identity, StorePasswords};
+use super::truststore::Truststore;
 use super::validity::Validity;
 use crate::fingerprint::Fingerprint;
 use crate::text;
@@ -25,8 +31,10 @@ use crate::text;
 pub struct LiveIdentity {
     current: ArcSwap<CurrentIdentity>,
     file: Option<KeyStoreFile>,
-    /// The hash of the file when it was last in use. Decrypting it again can take a second.
-    loaded: ArcSwapOption<Fingerprint>,
+    /// The suites of the listener, if this is the identity of one.
+    server_suites: OnceLock<CipherSuites>,
+    /// Whether servers request this certificate. Only then must it be valid for a client.
+    is_requested: AtomicBool,
     truststore: Option<Arc<LiveTruststore>>,
     retired_at: ArcSwapOption<Instant>,
 }
@@ -53,12 +61,40 @@ impl fmt::Debug for KeyStoreFile {
 struct CurrentIdentity {
     identity: Identity,
     certified: Arc<CertifiedKey>,
+    /// The hash of the file that it was reloaded from. Decrypting that again can take a second.
+    file_hash: Option<Fingerprint>,
 }
 
 impl CurrentIdentity {
-    fn new(identity: Identity) -> Result<Self, TlsError> {
+    fn new(identity: Identity, file_hash: Option<Fingerprint>) -> Result<Self, TlsError> {
         let certified = Arc::new(certified_key(&identity)?);
-        Ok(Self { identity, certified })
+        Ok(Self { identity, certified, file_hash })
+    }
+
+    fn check_suites(&self, suites: &CipherSuites) -> Result<(), TlsError> {
+        if suites.can_sign_with(&self.certified) {
+            return Ok(());
+        }
+        let reason = "no enabled cipher suite works with this type of key; use another key, or \
+                      change ssl.cipher.suites or ssl.enabled.protocols";
+        Err(rustls::Error::General(reason.to_owned()).into())
+    }
+}
+
+/// The checked content of a keystore, which is not in use yet.
+#[derive(Debug)]
+pub struct Renewal<'a> {
+    target: &'a LiveIdentity,
+    /// `None` if the file is unchanged.
+    next: Option<Arc<CurrentIdentity>>,
+}
+
+impl Renewal<'_> {
+    /// Uses it for new connections. True if the certificate has changed.
+    pub fn apply(self) -> bool {
+        let Some(next) = self.next else { return false };
+        let previous = self.target.current.swap(next.clone());
+        previous.identity.chain != next.identity.chain
     }
 }
 
@@ -78,9 +114,44 @@ impl LiveIdentity {
         file: Option<KeyStoreFile>,
         truststore: Option<Arc<LiveTruststore>>,
     ) -> Result<Arc<Self>, TlsError> {
-        let current = ArcSwap::from_pointee(CurrentIdentity::new(identity)?);
-        let (loaded, retired_at) = (ArcSwapOption::empty(), ArcSwapOption::empty());
-        Ok(Arc::new(Self { current, file, loaded, truststore, retired_at }))
+        Ok(Arc::new(Self {
+            current: ArcSwap::from_pointee(CurrentIdentity::new(identity, None)?),
+            file,
+            server_suites: OnceLock::new(),
+            is_requested: AtomicBool::new(false),
+            truststore,
+            retired_at: ArcSwapOption::empty(),
+        }))
+    }
+
+    /// Records the suites of the listener, which this key and all later ones must fit.
+    pub(super) fn serve_with(&self, suites: &CipherSuites) -> Result<(), TlsError> {
+        self.current.load().check_suites(self.server_suites.get_or_init(|| suites.clone()))
+    }
+
+    pub(super) fn server_suites(&self) -> CipherSuites {
+        self.server_suites.get().cloned().unwrap_or_default()
+    }
+
+    /// Records that servers request this certificate, so a renewal must be valid for a client. The
+    /// first such request has the same effect.
+    pub fn mark_requested(&self) {
+        self.is_requested.store(true, Ordering::Relaxed);
+    }
+
+    fn role(&self) -> PeerRole<'static> {
+        let is_client = self.is_requested.load(Ordering::Relaxed);
+        if is_client { PeerRole::Client } else { PeerRole::Server(None) }
+    }
+
+    /// The extended key usage for which the current certificate is used, but not valid.
+    pub fn missing_purpose(&self) -> Option<&'static str> {
+        let is_used =
+            self.is_requested.load(Ordering::Relaxed) || self.server_suites.get().is_some();
+        match check_alone(&self.current.load().identity, self.role()) {
+            Err(RenewalError::Purpose(purpose)) if is_used => Some(purpose),
+            _ => None,
+        }
     }
 
     /// The file of the keystore; `None` if the settings have key and certificate themselves.
@@ -111,35 +182,69 @@ impl LiveIdentity {
     /// When the file cannot be read, its key and certificate do not match, or the change is
     /// not allowed. The old ones then remain.
     pub fn reload(&self, allowed: AllowedChanges) -> Result<bool, ReloadError> {
-        let Some(file) = &self.file else { return Ok(false) };
+        let renewal = match self.role() {
+            // Unlike a node, a client cannot tell from its truststore which CAs its servers trust.
+            PeerRole::Client => Renewal { target: self, next: self.read(allowed, None)? },
+            PeerRole::Server(_) => self.read_renewal(allowed)?,
+        };
+        Ok(renewal.apply())
+    }
+
+    /// Reads and checks the keystore of a node, and changes nothing.
+    ///
+    /// # Errors
+    /// As [`Self::reload`].
+    pub fn read_renewal(&self, allowed: AllowedChanges) -> Result<Renewal<'_>, ReloadError> {
+        let trusted = self.truststore.as_ref().map(|live| live.current()).or_else(|| {
+            let certificates = self.file.as_ref()?.trusted.as_ref()?;
+            Some(Arc::new(Truststore::without_malformed(certificates)))
+        });
+        Ok(Renewal { target: self, next: self.read(allowed, trusted.as_deref())? })
+    }
+
+    /// Checks that a new truststore accepts this certificate if the old one does. Accepting the
+    /// renewal in the keystore is enough, because platforms replace both files at once.
+    ///
+    /// # Errors
+    /// When it accepts neither.
+    pub fn check_truststore(
+        &self,
+        old: &Truststore,
+        new: &Truststore,
+        allowed: AllowedChanges,
+    ) -> Result<(), RenewalError> {
+        let accepts = |store: &Truststore, it: &Identity| verify(store, it, self.role()).is_ok();
+        let current = self.current.load_full();
+        let is_safe = accepts(new, &current.identity)
+            || !accepts(old, &current.identity)
+            || matches!(self.read(allowed, None), Ok(Some(next)) if accepts(new, &next.identity));
+        if is_safe { Ok(()) } else { Err(RenewalError::OwnCertificate) }
+    }
+
+    fn read(
+        &self,
+        allowed: AllowedChanges,
+        trusted: Option<&Truststore>,
+    ) -> Result<Option<Arc<CurrentIdentity>>, ReloadError> {
+        let current = self.current.load_full();
+        let Some(file) = &self.file else { return Ok(None) };
         let failed = |reason: &dyn fmt::Display| ReloadError::new(&file.path, reason);
         let bytes = text::read_bytes(&file.path).map_err(|error| failed(&error))?;
-        let hash = Some(Arc::new(Fingerprint::of(&bytes)));
-        if *self.loaded.load() == hash {
-            return Ok(false);
+        let hash = Some(Fingerprint::of(&bytes));
+        if current.file_hash == hash {
+            return Ok(None);
         }
         let passwords = StorePasswords {
             store: file.store_password.as_deref(),
             key: file.key_password.as_deref(),
         };
         let identity = Identity::open(&bytes, &bytes, passwords).map_err(|error| failed(&error))?;
-        let current = self.current.load();
-        if identity.chain == current.identity.chain {
-            self.loaded.store(hash);
-            return Ok(false);
-        }
-        check_renewal(&current.identity, &identity, allowed).map_err(|error| failed(&error))?;
-        let live = self.truststore.as_ref().map(|truststore| truststore.current());
-        if let Some(trusted) =
-            live.as_ref().map(|live| live.certificates()).or(file.trusted.as_ref())
-        {
-            let checked = check_authority(&current.identity, &identity, trusted);
-            checked.map_err(|error| failed(&error))?;
-        }
-        let changed = CurrentIdentity::new(identity).map_err(|error| failed(&error))?;
-        self.current.store(Arc::new(changed));
-        self.loaded.store(hash);
-        Ok(true)
+        let next = CurrentIdentity::new(identity, hash).map_err(|error| failed(&error))?;
+        let (old, new) = (&current.identity, &next.identity);
+        check_renewal(old, new, allowed).map_err(|error| failed(&error))?;
+        check_role(old, new, self.role(), trusted).map_err(|error| failed(&error))?;
+        next.check_suites(&self.server_suites()).map_err(|error| failed(&error))?;
+        Ok(Some(Arc::new(next)))
     }
 }
 
@@ -151,6 +256,7 @@ impl ResolvesServerCert for LiveIdentity {
 
 impl ResolvesClientCert for LiveIdentity {
     fn resolve(&self, _: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        self.mark_requested();
         let certified = self.current.load().certified.clone();
         certified.key.choose_scheme(schemes).is_some().then_some(certified)
     }

@@ -13,6 +13,7 @@ use rustls::{CertificateError, DistinguishedName};
 
 use super::chain::PeerRole;
 use super::error::{ReloadError, TlsError};
+use super::renewal::RenewalError;
 use super::stores::CertificateStore;
 use super::system::system_authorities;
 use super::truststore::Truststore;
@@ -22,6 +23,9 @@ use crate::fingerprint::Fingerprint;
 /// Java rejects handshake messages beyond 32 KiB. A longer list of CAs is not sent at all.
 const MAX_HINT_BYTES: usize = 30_000;
 const MAX_ACCEPTED_CHAINS: usize = 1024;
+
+/// Decides whether the second truststore may replace the first.
+type ChangeCheck<'a> = &'a dyn Fn(&Truststore, &Truststore) -> Result<(), RenewalError>;
 
 /// The files from which a truststore is reloaded.
 #[derive(Clone, Default)]
@@ -163,6 +167,22 @@ impl LiveTruststore {
     /// As long as a file cannot be used. Its old content stays in force, and a change of the other
     /// file still takes effect: compare [`Self::generation`].
     pub fn reload(&self) -> Result<bool, ReloadError> {
+        self.reload_checked(&|_, _| Ok(()))
+    }
+
+    /// Makes the next reload read a rejected truststore again, even if its file is unchanged.
+    pub fn retry_rejected(&self) {
+        if let Some(file) = self.lock().truststore.as_mut().filter(|it| it.error.is_some()) {
+            file.forget();
+        }
+    }
+
+    /// As [`Self::reload`]. `check` gets the old and the new truststore. It cannot prevent a change
+    /// of the revocation lists.
+    ///
+    /// # Errors
+    /// Also when `check` has rejected the file.
+    pub fn reload_checked(&self, check: ChangeCheck<'_>) -> Result<bool, ReloadError> {
         let mut watched = self.lock();
         let WatchedFiles { truststore, crl } = &mut *watched;
         let current = self.current();
@@ -171,6 +191,7 @@ impl LiveTruststore {
                 let certificates = CertificateStore::open(&bytes, self.files.password.as_deref())?;
                 let mut store = Truststore::new(&certificates)?;
                 store.revocations = current.revocations.clone();
+                check(&current, &store)?;
                 Ok(store)
             })
         });

@@ -51,11 +51,13 @@ pub fn pinned_client_config(
     })
 }
 
-/// The configuration of a server for such clients. It accepts any certificate, or none.
+/// The configuration of a server for such clients. It accepts any certificate, or none, and has
+/// the cipher suites of the listener to which `identity` belongs.
 pub fn pinned_server_config(identity: Arc<LiveIdentity>) -> Result<ServerConfig, TlsError> {
     let verifier = Arc::new(AnyCertificate(provider().signature_verification_algorithms));
+    let provider = identity.server_suites().restrict(provider());
     let builder =
-        ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
+        ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(without_resumption(builder.with_client_cert_verifier(verifier).with_cert_resolver(identity)))
 }
 

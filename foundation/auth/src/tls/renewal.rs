@@ -2,6 +2,8 @@
 
 use std::time::SystemTime;
 
+use rustls::CertificateError;
+
 use super::certificate::{alternative_names, parse};
 use super::chain::PeerRole;
 use super::stores::{CertificateStore, Identity};
@@ -17,7 +19,7 @@ pub struct AllowedChanges {
     pub alternative_names: bool,
 }
 
-/// The reason why a certificate may not replace another.
+/// The reason why a certificate or a truststore may not replace another.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RenewalError {
     /// The subject has changed. ACLs identify nodes by it.
@@ -39,11 +41,26 @@ pub enum RenewalError {
     AlternativeNames(Vec<String>),
     /// The truststore trusts only the CA of the old certificate.
     #[error(
-        "the truststore (ssl.truststore.location) does not have the CA of the new certificate, or \
-         it is not valid now; other nodes would reject it. Add the CA to the truststore of every \
-         node first"
+        "the truststore (ssl.truststore.location) rejects the new certificate ({0}), so other \
+         nodes would too. Include its intermediate CAs in the keystore, and add a new CA to the \
+         truststore of every node first"
     )]
-    Authority,
+    Authority(String),
+    /// The certificate lacks this extended key usage, or may not sign.
+    #[error(
+        "the certificate needs the extended key usage {0} and the key usage digitalSignature; \
+         request one that has both"
+    )]
+    Purpose(&'static str),
+    /// Peers reject the new certificate for this reason, even if they trust its CA.
+    #[error("peers would reject the new certificate ({0}); replace it with one that is valid now")]
+    Invalid(String),
+    /// A new truststore rejects the certificate of this node.
+    #[error(
+        "the new truststore rejects the certificate of this node, so nodes would reject each \
+         other. Keep the old CA in it until the keystores are replaced"
+    )]
+    OwnCertificate,
     /// The new certificate is malformed.
     #[error("the new certificate is malformed")]
     Malformed,
@@ -81,23 +98,40 @@ pub fn check_renewal(
     Ok(())
 }
 
-/// Checks that a node with this truststore accepts the new certificate if it accepts the old one.
-/// Nodes share the same truststore, so they could otherwise no longer reach each other.
-pub fn check_authority(
+/// Checks that peers accept the new certificate in this role if they accept the old one. Nodes
+/// share the same truststore, so `trusted` stands for theirs.
+pub(super) fn check_role(
     old: &Identity,
     new: &Identity,
-    trusted: &CertificateStore,
+    role: PeerRole<'_>,
+    trusted: Option<&Truststore>,
 ) -> Result<(), RenewalError> {
-    if accepts(trusted, old) && !accepts(trusted, new) {
-        return Err(RenewalError::Authority);
+    if check_alone(old, role).is_ok() {
+        check_alone(new, role)?;
     }
-    Ok(())
+    let Some(trusted) = trusted.filter(|it| verify(it, old, role).is_ok()) else { return Ok(()) };
+    verify(trusted, new, role).map_err(|error| match error {
+        CertificateError::Revoked => RenewalError::Invalid("it is revoked".to_owned()),
+        error => RenewalError::Authority(error.to_string()),
+    })
 }
 
-fn accepts(trusted: &CertificateStore, identity: &Identity) -> bool {
-    let (Ok(trusted), [leaf, intermediates @ ..]) = (Truststore::new(trusted), &*identity.chain)
-    else {
-        return false;
-    };
-    trusted.verify(leaf, intermediates, PeerRole::Server(None), SystemTime::now()).is_ok()
+/// Checks what does not depend on the truststore of a peer: the dates, the key and the purposes.
+pub(super) fn check_alone(identity: &Identity, role: PeerRole<'_>) -> Result<(), RenewalError> {
+    let itself = Truststore::without_malformed(&CertificateStore(identity.chain.clone()));
+    verify(&itself, identity, role).map_err(|error| match (error, role) {
+        (CertificateError::InvalidPurpose, PeerRole::Client) => RenewalError::Purpose("clientAuth"),
+        (CertificateError::InvalidPurpose, _) => RenewalError::Purpose("serverAuth"),
+        (error, _) => RenewalError::Invalid(error.to_string()),
+    })
+}
+
+pub(super) fn verify(
+    trusted: &Truststore,
+    identity: &Identity,
+    role: PeerRole<'_>,
+) -> Result<(), CertificateError> {
+    let (leaf, intermediates) =
+        identity.chain.split_first().ok_or(CertificateError::BadEncoding)?;
+    trusted.verify(leaf, intermediates, role, SystemTime::now())
 }

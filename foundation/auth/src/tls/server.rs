@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use rustls::ServerConfig;
 use rustls::server::NoServerSessionStorage;
-use rustls::version::{TLS12, TLS13};
-use rustls::{ServerConfig, SupportedProtocolVersion};
 
+use super::cipher_suites::CipherSuites;
 use super::error::TlsError;
 use super::live_identity::LiveIdentity;
 use super::live_truststore::{LiveTruststore, TruststoreFiles};
@@ -55,9 +55,11 @@ impl TlsVersions {
         (versions.tls12 || versions.tls13).then_some(versions)
     }
 
-    pub(super) fn list(self) -> Vec<&'static SupportedProtocolVersion> {
-        let all = [(self.tls13, &TLS13), (self.tls12, &TLS12)];
-        all.into_iter().filter(|(is_on, _)| *is_on).map(|(_, version)| version).collect()
+    /// The supported cipher suites of these versions.
+    pub fn cipher_suites(self) -> CipherSuites {
+        let mut suites = CipherSuites::default();
+        suites.0.retain(|suite| if suite.tls13().is_some() { self.tls13 } else { self.tls12 });
+        suites
     }
 }
 
@@ -84,21 +86,24 @@ pub fn server_config(settings: &ServerTls) -> Result<Arc<ServerConfig>, TlsError
         settings.authorities.as_ref().filter(|_| settings.client_auth != ClientAuth::None);
     let truststore =
         trusted.map(|store| LiveTruststore::new(Some(store), TruststoreFiles::default()));
-    live_server_config(identity, truststore.transpose()?, settings.client_auth, settings.versions)
+    let suites = settings.versions.cipher_suites();
+    live_server_config(identity, truststore.transpose()?, settings.client_auth, &suites)
 }
 
 /// Builds the configuration of a listener whose certificate and truststore can be replaced.
 ///
 /// # Errors
-/// When client certificates are requested without a truststore.
+/// When client certificates are requested without a truststore, or no suite fits the key.
 pub fn live_server_config(
     identity: Arc<LiveIdentity>,
     truststore: Option<Arc<LiveTruststore>>,
     client_auth: ClientAuth,
-    versions: TlsVersions,
+    suites: &CipherSuites,
 ) -> Result<Arc<ServerConfig>, TlsError> {
-    let builder =
-        ServerConfig::builder_with_provider(provider()).with_protocol_versions(&versions.list())?;
+    identity.serve_with(suites)?;
+    // rustls negotiates only the versions for which it has a suite.
+    let builder = ServerConfig::builder_with_provider(suites.restrict(provider()))
+        .with_safe_default_protocol_versions()?;
     if client_auth == ClientAuth::None {
         return Ok(Arc::new(builder.with_no_client_auth().with_cert_resolver(identity)));
     }

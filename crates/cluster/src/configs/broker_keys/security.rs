@@ -45,8 +45,9 @@ keys! { SECURITY_KEYS =>
     SSL_ALLOW_DN_CHANGES: bool = boolean("ssl.allow.dn.changes").default("false");
     /// Allows the subject alternative names to change when a certificate is replaced.
     SSL_ALLOW_SAN_CHANGES: bool = boolean("ssl.allow.san.changes").default("false");
-    /// The cipher suites that may be used.
-    SSL_CIPHER_SUITES: Vec<String> = list("ssl.cipher.suites").default("");
+    /// The cipher suites that may be used, such as TLS_AES_256_GCM_SHA384. If empty, all supported
+    /// suites may be used.
+    SSL_CIPHER_SUITES: Vec<String> = list("ssl.cipher.suites").default("").per_listener();
     /// Whether clients must present a certificate (mTLS).
     SSL_CLIENT_AUTH: String = string("ssl.client.auth").default("none")
         .one_of(&["required", "requested", "none"]).per_listener();

@@ -27,8 +27,8 @@ fn watch(ca: &Authority, truststore: &str, crl: &str) -> Result<Arc<LiveTruststo
 
 fn server(identity: &Identity, truststore: &Arc<LiveTruststore>) -> Arc<ServerConfig> {
     let (identity, truststore) = (LiveIdentity::new(identity.clone(), None), truststore.clone());
-    let versions = TlsVersions::default();
-    live_server_config(identity.unwrap(), Some(truststore), ClientAuth::Required, versions).unwrap()
+    let suites = TlsVersions::default().cipher_suites();
+    live_server_config(identity.unwrap(), Some(truststore), ClientAuth::Required, &suites).unwrap()
 }
 
 /// A client that resumes sessions if the server lets it.
@@ -78,7 +78,8 @@ fn a_client_rejects_a_server_that_a_list_in_der_revokes() {
     ca.openssl("crl -in crl.pem -outform DER -out crl.der");
     let truststore = watch(&ca, "ca.pem", "crl.der").unwrap();
     let server = server(&node, &truststore);
-    let client = live_client_config(None, truststore, HostCheck::Https, TlsVersions::default());
+    let suites = TlsVersions::default().cipher_suites();
+    let client = live_client_config(None, truststore, HostCheck::Https, &suites);
     let error = connect(&server, &client.unwrap()).unwrap_err();
     assert!(error.starts_with("client: ") && error.contains("Revoked"), "{error}");
 }
