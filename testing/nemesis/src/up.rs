@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use clap::{Args, ValueEnum};
+use milena_base::spelling::did_you_mean;
+use milena_cluster::configs;
 use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
 use milena_programs::process::BackgroundProcess;
@@ -32,7 +34,7 @@ pub struct UpArguments {
     #[arg(long, value_enum, value_delimiter = ',')]
     with: Vec<Service>,
     /// A setting of every node, as KEY=VALUE.
-    #[arg(long)]
+    #[arg(long, value_parser = broker_setting)]
     set: Vec<String>,
     /// The `milena` binary. Defaults to `MILENA_BIN`, or else to the local build.
     #[arg(long)]
@@ -53,6 +55,16 @@ enum Service {
     Zookeeper,
     /// A second cluster of one node.
     Mirror,
+}
+
+/// Rejects an unknown key. A node would only warn in its log, and the trial would use the default.
+fn broker_setting(text: &str) -> Result<String, String> {
+    let key = text.split_once('=').ok_or("use KEY=VALUE, as in num.partitions=3")?.0.trim();
+    if configs::broker(key).is_none() && !key.starts_with("config.providers") {
+        let suggestion = did_you_mean(key, configs::of_brokers().iter().map(|it| it.name));
+        return Err(format!("{key} is not a broker setting{suggestion}"));
+    }
+    Ok(text.to_owned())
 }
 
 /// Returns whether the command has succeeded, and no node has exited meanwhile.
@@ -181,5 +193,16 @@ async fn run_until(command: &mut Command, stop: [Signal; 3]) -> RunResult<bool> 
             _ = hangups.recv() => return Ok(false),
             _ = terminations.recv() => return Ok(false),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_misspelled_key_is_rejected() {
+        assert!(broker_setting("num.partitions=3").is_ok());
+        assert!(broker_setting("num.partitons=3").unwrap_err().contains("num.partitions"));
     }
 }

@@ -26,6 +26,7 @@ mod request_memory;
 mod schema_validation;
 mod share_states;
 mod streams_groups;
+mod supported_keys;
 mod topic_configs;
 mod topics;
 mod transactions;
