@@ -351,7 +351,7 @@ impl LogState {
     fn copy(
         &self,
         tail: &mut LogTail,
-        segment: &Segment,
+        segment: &Arc<Segment>,
         incoming: IncomingBatch<'_>,
         position: usize,
     ) -> Result<WriteOutcome, StorageError> {
@@ -360,6 +360,10 @@ impl LogState {
         let parts = [incoming.head, incoming.body];
         let writer = tail.writer.as_mut().expect("make_room attached a writer");
         let result = if tail.buffering.is_involved(environment, position, incoming.total_bytes()) {
+            if !tail.buffering.has_chunk() {
+                self.extend_map_if_busy(tail, segment);
+            }
+            let writer = tail.writer.as_mut().expect("a larger map has a writer too");
             let target = AppendTarget {
                 environment,
                 segment,

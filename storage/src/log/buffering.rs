@@ -54,6 +54,12 @@ impl Buffering {
         self.span.is_some()
     }
 
+    /// Whether the log counts as busy if it fills its window now.
+    pub(crate) fn is_window_recent(&self, environment: &DirectoryEnvironment) -> bool {
+        let chunk_time = environment.write_buffer.options.chunk_time;
+        self.window_started_at.is_some_and(|at| at.elapsed() < chunk_time)
+    }
+
     /// Whether `bytes` at `position` must go through [`Self::append`].
     #[inline]
     pub(crate) fn is_involved(

@@ -44,6 +44,7 @@ pub(crate) mod inherited;
 pub(crate) mod intact_batches;
 mod invariants;
 pub(crate) mod journaling;
+mod map_size;
 pub(crate) mod marks;
 pub(crate) mod preallocation;
 pub(crate) mod producer_doubt;

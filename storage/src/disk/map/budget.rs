@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use super::registry;
 
 /// The kernel's default `vm.max_map_count`. A higher one does not raise the budget, because a
-/// writer's map takes `segment.bytes` of the address space.
+/// writer's map takes up to `segment.bytes` of the address space.
 const MAX_MAP_COUNT: usize = 65_530;
 
 /// Half of the limit. The rest is for bursts, the write buffer, the allocator and threads.

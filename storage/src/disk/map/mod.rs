@@ -449,6 +449,24 @@ impl MapWriter {
         Ok(Self { map, allocated: published, populated: published, avoids_mapped_writes: false })
     }
 
+    /// Returns a writer with a larger map of the same file, which must replace this one. `None` if
+    /// the system has no room for it, or if this map shows anything other than the file.
+    pub(crate) fn enlarged(&self, file: &File, capacity: usize) -> Option<Self> {
+        let old = &*self.map;
+        assert!(capacity > old.capacity(), "a map only grows");
+        if old.residency.buffered_from().is_some() || !self.is_intact() || !old.is_of(file) {
+            return None;
+        }
+        let raw = MmapOptions::new().len(capacity).map_raw(file).ok()?;
+        let map = SegmentMap::new(raw, old.published(), true);
+        map.identity.get_or_init(|| old.identity.get().copied().flatten());
+        map.probe_page_cache(file);
+        map.sentinel.store(old.sentinel.load(Ordering::Acquire), Ordering::Release);
+        map.residency.inherit(&old.residency);
+        map.set_slow(old.slow_from.position().is_some());
+        Some(Self { map, populated: old.published(), ..*self })
+    }
+
     /// Whether the map has not faulted and the file still reaches its last allocated page. A write
     /// to a truncated file would extend it and leave zeros in place of the lost records.
     #[inline]

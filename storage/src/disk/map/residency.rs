@@ -13,6 +13,12 @@ pub(crate) struct Residency {
 }
 
 impl Residency {
+    /// Takes over what is known from an earlier map of the file, which has no slots.
+    pub(super) fn inherit(&self, earlier: &Self) {
+        self.uncached_end.store(earlier.uncached_end(), Release);
+        self.was_missed.store(earlier.take_miss(), Relaxed);
+    }
+
     pub(super) fn attach(&self, position: usize) {
         if self.attached.load(Acquire) == 0 {
             self.buffered_from.store(position, Release);

@@ -25,6 +25,7 @@ use crate::environment::{PageRequest, PopulateRequest};
 use crate::error::StorageError;
 use crate::log::append::WRITE_FROM_BYTES;
 use crate::log::growth_rate::{AHEAD, GrowthPace, NextSegment, PreparedSegment};
+use crate::log::map_size::map_bytes;
 use crate::log::published::PublishedWriter;
 use crate::log::state::{LogState, LogTail};
 use crate::segment::{Segment, SegmentFileKind};
@@ -148,7 +149,7 @@ impl LogState {
         let (environment, config) = (&self.environment, self.config.load());
         let end = position + bytes;
         let capacity = (self.segment_limit(&config) as usize).max(end);
-        // A faulted mapping, or one for a smaller `segment.bytes`, is left to its readers.
+        // A faulted mapping, or one that is too small, is left to its readers.
         if tail.writer.as_ref().is_some_and(|it| it.capacity() < end || !it.is_intact()) {
             tail.writer = None;
         }
@@ -157,7 +158,7 @@ impl LogState {
             empty => {
                 // The idle file may still be trimmed, or extended for the previous writer.
                 self.tail.wait_for_resize();
-                let mapped_bytes = (config.segment_bytes as usize).max(end);
+                let mapped_bytes = map_bytes(&config, end);
                 let writer = segment.open_writer(environment, &self.key(), mapped_bytes)?;
                 // Read-ahead would fill the allocated space with zeros that most logs never use.
                 let is_new = position < PAGE_BYTES && tail.pace.ahead_bytes <= SMALLEST_CHUNK;
@@ -177,6 +178,8 @@ impl LogState {
             self.measure_growth(&mut tail.pace);
             let step = self.growth_step(allocated, &tail.pace, free);
             let wanted = (end + step).next_multiple_of(4096).min(capacity);
+            self.extend_map(tail, segment, wanted);
+            let writer = tail.writer.as_mut().expect("a larger map has a writer too");
             let grown = match (wanted - allocated.min(wanted)) as u64 <= free {
                 true => self.allocate(writer, segment, wanted),
                 false => Err(StorageError::Full),
@@ -258,10 +261,13 @@ impl LogState {
         if is_fast {
             writer.map().set_slow(false);
         }
-        let (start, map) = (writer.allocated(), Arc::downgrade(writer.map()));
+        let start = writer.allocated();
         let step = self.growth_step(start, &tail.pace, free);
-        let capacity = writer.capacity().min(self.segment_limit(&self.config.load()) as usize);
-        let end = (start + step).next_multiple_of(4096).min(capacity);
+        let limit = self.segment_limit(&self.config.load()) as usize;
+        let wanted = (start + step).next_multiple_of(4096).min(limit);
+        self.extend_map(&mut tail, &self.active(), wanted);
+        let Some(writer) = &tail.writer else { return };
+        let (end, map) = (wanted.min(writer.capacity()), Arc::downgrade(writer.map()));
         if end <= start || (end - start) as u64 > free {
             return;
         }
@@ -316,7 +322,9 @@ impl LogState {
         let (bytes, capacity) = {
             let tail = self.tail.lock();
             let NextSegment::Requested(bytes) = tail.next else { return };
-            (bytes, self.config.load().segment_bytes as usize)
+            let whole = tail.config.segment_bytes as usize;
+            let needed = if tail.buffering.has_chunk() { whole } else { bytes.min(whole) };
+            (bytes, map_bytes(&tail.config, needed))
         };
         if self.ensure_available().is_err() {
             return;
@@ -362,10 +370,11 @@ impl LogState {
         tail: &mut LogTail,
         base_offset: Offset,
     ) -> Result<Option<(Arc<Segment>, MapWriter)>, StorageError> {
-        let NextSegment::Prepared(prepared) = &tail.next else { return Ok(None) };
+        if !matches!(tail.next, NextSegment::Prepared(_)) {
+            return Ok(None);
+        }
         // The rename would replace a file that the log does not know.
-        let is_taken = SegmentFileKind::Log.path(&self.directory, base_offset).exists();
-        if is_taken || prepared.writer.capacity() < self.config.load().segment_bytes as usize {
+        if SegmentFileKind::Log.path(&self.directory, base_offset).exists() {
             self.drop_prepared(tail);
             return Ok(None);
         }

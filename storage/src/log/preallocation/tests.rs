@@ -265,3 +265,33 @@ fn a_buffered_log_rolls_early_but_not_while_the_disk_is_behind() {
     append(&mut log).unwrap();
     assert_eq!(log.state.segments.load().len(), 2, "it has not rolled without a backlog");
 }
+
+fn mapped_bytes(log: &Log) -> usize {
+    log.state.tail.lock().writer.as_ref().unwrap().capacity()
+}
+
+#[test]
+fn the_map_grows_with_the_file_and_readers_keep_theirs() {
+    let root = tempfile::tempdir().unwrap();
+    let (_directory, mut log) = open(root.path(), &FaultDisk::new());
+    log.set_config(LogConfig::default());
+    append_bytes(&mut log, 100).unwrap();
+    let first = log.state.active().current_map().unwrap();
+    for _ in 0..10 {
+        append(&mut log).unwrap();
+        log.state.allocate_ahead();
+        log.check_invariants();
+        assert!(mapped_bytes(&log) as u64 <= (2 * file_bytes(&log)).max(4 << 20));
+    }
+    let last = log.state.active().current_map().unwrap();
+    assert!(last.capacity() > first.capacity() && first.is_intact());
+    assert_eq!(first.bytes(0..100), last.bytes(0..100));
+}
+
+/// Otherwise an append would wait for the disk whenever the map is full.
+#[test]
+fn a_buffered_log_has_mapped_its_whole_segment() {
+    let root = tempfile::tempdir().unwrap();
+    let (_directory, log) = open_buffered(root.path(), &FaultDisk::new(), 1 << 30);
+    assert_eq!(mapped_bytes(&log), 1 << 30);
+}

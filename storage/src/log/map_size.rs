@@ -1,0 +1,55 @@
+//! How much of the active segment is mapped.
+//!
+//! Address space can be as small as 512 GiB, so a log maps twice what its file needs, and replaces
+//! the map when the file outgrows it. Readers keep the map that they have. A map that shows chunks
+//! of the write buffer cannot be replaced without waiting for the disk, so a log maps its whole
+//! segment before it gets one.
+
+use std::sync::Arc;
+
+use crate::config::LogConfig;
+use crate::environment::PageRequest;
+use crate::log::published::PublishedWriter;
+use crate::log::state::{LogState, LogTail};
+use crate::segment::Segment;
+
+const MIN_MAP_BYTES: usize = 4 << 20;
+
+/// Returns the size of a new map for a file of `file_bytes`.
+pub(super) fn map_bytes(config: &LogConfig, file_bytes: usize) -> usize {
+    let wanted = file_bytes.saturating_mul(2).max(MIN_MAP_BYTES);
+    wanted.min(config.segment_bytes as usize).max(file_bytes)
+}
+
+impl LogState {
+    /// Enlarges the writer's map, unless it reaches `end` already. Best effort: an append that
+    /// does not fit opens a new writer.
+    pub(super) fn extend_map(&self, tail: &mut LogTail, segment: &Arc<Segment>, end: usize) {
+        let Some(old) = &tail.writer else { return };
+        if end <= old.capacity() || tail.buffering.has_chunk() {
+            return;
+        }
+        let Ok(file) = segment.file(&self.environment) else { return };
+        let Some(writer) = old.enlarged(&file, map_bytes(&tail.config, end)) else { return };
+        // The last view of a map leaves the unmapping to another thread.
+        let _view = old.map().view(0..0);
+        tail.writer = None;
+        segment.attach_map(writer.map());
+        tail.writer = Some(PublishedWriter::new(&self.published, segment, writer));
+    }
+
+    /// Maps the whole segment if the next window may go to the write buffer.
+    #[cold]
+    pub(super) fn extend_map_if_busy(&self, tail: &mut LogTail, segment: &Arc<Segment>) {
+        let whole = tail.config.segment_bytes as usize;
+        let is_partial = tail.writer.as_ref().is_some_and(|it| it.capacity() < whole);
+        if !is_partial || !tail.buffering.is_window_recent(&self.environment) {
+            return;
+        }
+        self.extend_map(tail, segment, whole);
+        // An allocation that is running counts only for the previous map.
+        if tail.pace.low_bytes == 0 {
+            self.environment.maintenance.request_pages(PageRequest::Space(self.number));
+        }
+    }
+}
