@@ -44,6 +44,7 @@ use crate::directory::previous_process::LossWitness;
 use crate::directory::replay::undelivered::UndeliveredFiles;
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::map::budget::excess_maps;
+use crate::disk::map::coherence;
 use crate::disk::{Disk, DiskSpace, create_data_directory};
 use crate::environment::DirectoryEnvironment;
 use crate::environment::background::BackgroundPacer;
@@ -172,6 +173,9 @@ impl LogDirectory {
         };
         create_data_directory(path).map_err(at(path))?;
         let lock = lock(path)?;
+        if !disk.has_unified_cache(&lock) {
+            coherence::probe(&lock).map_err(at(path))?;
+        }
         let meta =
             MetaProperties::open(path, options.node_id, options.cluster_id.as_deref(), &*disk)?;
         let mount = disk.mount_identity(path);

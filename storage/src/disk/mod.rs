@@ -5,6 +5,7 @@ pub(crate) mod aligned;
 pub mod checkpoint;
 pub(crate) mod descriptors;
 mod fault;
+mod file_systems;
 pub(crate) mod file_window;
 mod kernel_version;
 #[allow(unsafe_code, reason = "mapping files is unsafe; the module's head says why it holds")]

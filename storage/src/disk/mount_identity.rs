@@ -17,12 +17,8 @@ use std::path::Path;
 
 use rustix::fs::{AtFlags, CWD, StatxFlags};
 
+use super::file_systems::{BTRFS, EXT4, TMPFS, XFS};
 use super::kernel_version;
-
-const EXT4: u32 = 0xef53;
-const XFS: u32 = 0x5846_5342;
-const BTRFS: u32 = 0x9123_683e;
-const TMPFS: u32 = 0x0102_1994;
 
 /// The kernel, the mount and the mounted file system that hold a directory. Within one boot, an id
 /// never names two different things.

@@ -7,7 +7,7 @@ use std::io::Read as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use milena_base::collections::OrdSet;
@@ -16,7 +16,7 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::disk::Disk;
 use crate::disk::descriptors::DescriptorCache;
-use crate::disk::map::SegmentMap;
+use crate::disk::map::{MapWriter, SegmentMap};
 use crate::environment::background::AppendActivity;
 use crate::environment::checkpoint_store::CheckpointStore;
 use crate::environment::read_ahead::ReadAheadQueue;
@@ -68,6 +68,8 @@ pub(crate) struct DirectoryEnvironment {
     /// The syncs for which acknowledgements wait.
     pub(crate) awaited_syncs: WaitTimer,
     pub(crate) configs: SharedConfigs,
+    /// A device that is known to have a unified cache. A linked log may be on another.
+    unified_device: OnceLock<u64>,
     started: Instant,
     next_log: AtomicU64,
 }
@@ -106,9 +108,27 @@ impl DirectoryEnvironment {
             suspected_logs: SuspectedLogs::default(),
             awaited_syncs: WaitTimer::default(),
             configs: SharedConfigs::default(),
+            unified_device: OnceLock::new(),
             started: Instant::now(),
             next_log: AtomicU64::new(0),
         }
+    }
+
+    /// As [`MapWriter::open`], and lets the writer copy into its map if the file system allows it.
+    pub(crate) fn open_writer(
+        &self,
+        file: &File,
+        capacity: usize,
+        published: usize,
+    ) -> std::io::Result<MapWriter> {
+        let mut writer = MapWriter::open(file, capacity, published)?;
+        if let Some(device) = writer.map().device()
+            && (self.unified_device.get() == Some(&device) || self.disk.has_unified_cache(file))
+        {
+            self.unified_device.get_or_init(|| device);
+            writer.has_unified_cache = true;
+        }
+        Ok(writer)
     }
 
     /// Seconds since the directory was opened.

@@ -359,7 +359,9 @@ impl LogState {
         let disk = &*environment.disk;
         let parts = [incoming.head, incoming.body];
         let writer = tail.writer.as_mut().expect("make_room attached a writer");
-        let result = if tail.buffering.is_involved(environment, position, incoming.total_bytes()) {
+        let result = if tail.buffering.is_involved(environment, position, incoming.total_bytes())
+            && writer.has_unified_cache
+        {
             if !tail.buffering.has_chunk() {
                 self.extend_map_if_busy(tail, segment);
             }

@@ -7,6 +7,7 @@
 //! | `writer`, `admission`, `append` | checking and appending batches |
 //! | `buffering` | which appends go to the write buffer |
 //! | `preallocation`, `growth_rate` | allocating space and the next segment ahead of the writer |
+//! | `map_size` | how much of the active segment is mapped |
 //! | `reader`, `read_ahead` | reading without a lock, and ahead of sequential readers |
 //! | `flush`, `sync`, `journaling` | making it durable, in its files or in the sync journal |
 //! | `tail_checkpoint` | bounding what the next start reads |

@@ -12,10 +12,11 @@ use milena_protocol::partition::TopicIdPartition;
 
 use super::mark::LogMark;
 use crate::disk::map::lines::{LINE_BYTES, Line, MappedLines};
+use crate::disk::map::system_page_bytes;
 use crate::disk::{Disk, OpenMode};
 
 const SLOT_BYTES: usize = 2 * LINE_BYTES;
-/// The number of slots by which the file grows.
+/// The number of slots in the smallest page.
 pub(super) const PAGE_SLOTS: usize = 4096 / SLOT_BYTES;
 /// Logs beyond this number have no marks.
 pub(super) const MAX_SLOTS: usize = 1 << 20;
@@ -50,11 +51,12 @@ impl MarkTable {
     }
 
     /// Adds free slots until the file has `count`. They are written, not only allocated, so that a
-    /// later sync changes no metadata of the file system.
+    /// later sync changes no metadata of the file system. It adds whole pages, so that no system
+    /// call writes to a page that has been stored to: see [`Disk::has_unified_cache`].
     pub(super) fn grow_to(&self, disk: &dyn Disk, count: usize) -> io::Result<()> {
-        let mut slots = self.slot_count()?;
+        let (mut slots, page_slots) = (self.slot_count()?, system_page_bytes() / SLOT_BYTES);
         while slots < count {
-            let added = PAGE_SLOTS - slots % PAGE_SLOTS;
+            let added = page_slots - slots % page_slots;
             disk.write_at(&self.file, &vec![0; added * SLOT_BYTES], (slots * SLOT_BYTES) as u64)?;
             slots += added;
         }

@@ -147,7 +147,7 @@ impl Segment {
         let file = environment.check_io("open a segment", self.file(environment))?;
         self.ensure_not_truncated(environment, &file)?;
         let size = usize::try_from(self.size()).unwrap_or(usize::MAX);
-        let opened = MapWriter::open(&file, capacity, size);
+        let opened = environment.open_writer(&file, capacity, size);
         let mut writer = environment.check_io("map a segment", opened)?;
         writer.avoids_mapped_writes = self.has_failed_write.load(Ordering::Relaxed);
         self.attach_map(writer.map());

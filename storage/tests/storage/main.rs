@@ -32,6 +32,7 @@ mod relocation;
 mod relocation_model;
 mod repair_sim;
 mod segment_repair;
+mod separate_caches;
 mod start;
 mod stop;
 mod sync_order;

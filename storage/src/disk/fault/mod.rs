@@ -277,6 +277,11 @@ fn read_cache(file: &File) -> io::Result<(u64, Vec<u8>)> {
 }
 
 impl Disk for FaultDisk {
+    /// A seed must take the same steps on every host.
+    fn has_unified_cache(&self, _file: &File) -> bool {
+        true
+    }
+
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File> {
         if matches!(mode, OpenMode::Read | OpenMode::Write) {
             return RealDisk.open(path, mode);

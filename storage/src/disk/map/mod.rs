@@ -11,6 +11,7 @@
 //!    the last map is dropped, or starts a new file; trimming keeps what is published.
 //! 4. The directory is locked against other processes (`.lock`).
 //! 5. A window may show a slot of the write buffer instead of the file (`buffer`).
+//! 6. Stores and system calls are mixed only where they use the same pages (`coherence`).
 //!
 //! A failing disk, a full copy-on-write file system or a program that ignores the lock can still
 //! take pages away. The map is then permanently marked as faulted, and those pages read as zeros
@@ -24,6 +25,7 @@
 pub(crate) mod arenas;
 pub(crate) mod budget;
 pub(crate) mod buffer;
+pub(crate) mod coherence;
 pub(crate) mod lines;
 pub(crate) mod page_cache;
 mod registry;
@@ -247,6 +249,11 @@ impl SegmentMap {
         self.identity.get().is_some_and(|own| own.is_some() && *own == identity_of(file))
     }
 
+    /// Returns the device of a segment's file.
+    pub(crate) fn device(&self) -> Option<u64> {
+        self.identity.get()?.map(|(device, _)| device)
+    }
+
     /// Returns a view of published bytes that keeps the map alive.
     pub(crate) fn view(self: &Arc<Self>, range: Range<usize>) -> Option<Bytes> {
         self.bytes(range.clone())?;
@@ -425,6 +432,8 @@ pub(crate) struct MapWriter {
     populated: usize,
     /// Whether small batches are written with system calls too.
     pub(crate) avoids_mapped_writes: bool,
+    /// See [`Disk::has_unified_cache`].
+    pub(crate) has_unified_cache: bool,
 }
 
 impl MapWriter {
@@ -446,7 +455,13 @@ impl MapWriter {
         map.probe_page_cache(file);
         map.watch_for_truncation(file);
         // The file may have holes beyond the published end; `reserve` allocates them.
-        Ok(Self { map, allocated: published, populated: published, avoids_mapped_writes: false })
+        Ok(Self {
+            map,
+            allocated: published,
+            populated: published,
+            avoids_mapped_writes: false,
+            has_unified_cache: false,
+        })
     }
 
     /// Returns a writer with a larger map of the same file, which must replace this one. `None` if
@@ -484,7 +499,9 @@ impl MapWriter {
     /// Whether small batches may be copied into the map. Not while the write buffer may remap it.
     #[inline]
     pub(crate) fn takes_mapped_writes(&self) -> bool {
-        !self.avoids_mapped_writes && self.map.residency.buffered_from().is_none()
+        self.has_unified_cache
+            && !self.avoids_mapped_writes
+            && self.map.residency.buffered_from().is_none()
     }
 
     pub(crate) fn map(&self) -> &Arc<SegmentMap> {
@@ -572,8 +589,7 @@ impl MapWriter {
     }
 
     /// Writes `parts` to the file after the published bytes and publishes them together. Cheaper
-    /// than [`append`](Self::append) for large batches, because no page has to be mapped. On Linux,
-    /// the file and the map share the page cache.
+    /// than [`append`](Self::append) for large batches, because no page has to be mapped.
     pub(crate) fn append_by_write(
         &mut self,
         disk: &dyn Disk,
@@ -588,6 +604,9 @@ impl MapWriter {
         }
         // Write in order, as in `append`: recovery assumes that nothing follows a zeroed header.
         disk.write_parts_at(file, parts, start as u64).map_err(MapError::Io)?;
+        if !self.has_unified_cache {
+            self.ensure_visible(file, parts)?;
+        }
         self.publish(parts, end);
         Ok(())
     }

@@ -353,7 +353,7 @@ impl LogState {
         let bytes = Some(bytes.min(capacity)).filter(|bytes| *bytes > 0)?;
         let file = disk.open(&path, OpenMode::Replace).ok()?;
         let map = || -> io::Result<MapWriter> {
-            let mut writer = MapWriter::open(&file, capacity, 0)?;
+            let mut writer = environment.open_writer(&file, capacity, 0)?;
             writer.reserve(disk, &file, bytes)?;
             Ok(writer)
         };
