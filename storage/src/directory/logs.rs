@@ -1,6 +1,5 @@
 //! Opens, closes, deletes and quarantines the logs of a data directory.
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -117,14 +116,11 @@ impl LogDirectory {
             self.admit_new_log(&topic, topic_id)?;
             self.forget_checkpoints(&topic, partition)?;
             environment.marks.release(id);
-            match environment.disk.create_directory(&directory) {
+            if !self.create_log_directory(&topic, partition)? {
                 // It appeared after the listing, or was created by an attempt that ran out of
                 // space.
-                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-                    (is_new, is_link) = (false, directory.is_symlink());
-                    self.known.lock().insert(name, None);
-                }
-                made => environment.check_io("create a log", made)?,
+                (is_new, is_link) = (false, directory.is_symlink());
+                self.known.lock().insert(name, None);
             }
         }
         if is_link && let Some(error) = broken_link(&directory) {

@@ -40,7 +40,7 @@ impl LogDirectory {
     /// record what it had. Does nothing if the log exists.
     ///
     /// # Errors
-    /// When the name is invalid, or the disk fails or is full.
+    /// When the name is invalid or taken, or the disk fails or is full.
     pub fn replace_missing_log(
         &self,
         topic: &str,
@@ -61,10 +61,7 @@ impl LogDirectory {
         if is_of_other_topic || marks == Default::default() {
             self.forget_checkpoints(topic, partition)?;
         }
-        match environment.disk.create_directory(&self.log_path(topic, partition)) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            created => environment.check_io("create a log", created)?,
-        }
+        self.create_log_directory(topic, partition)?;
         self.known.lock().insert(TopicPartition::new(topic, partition), None);
         Ok(())
     }

@@ -64,6 +64,7 @@ pub mod future_logs;
 pub(crate) mod identity;
 mod idle_logs;
 mod late_delivery;
+mod letter_case;
 mod logs;
 pub mod losses;
 pub(crate) mod maintenance;
@@ -139,6 +140,7 @@ pub struct LogDirectory {
     witness: Mutex<LossWitness>,
     has_damaged_witness: bool,
     is_kernel_known: bool,
+    ignores_case: bool,
     had_fast_writes: bool,
     has_lost_buffer: bool,
     has_damaged_journal: bool,
@@ -246,6 +248,7 @@ impl LogDirectory {
             witness: Mutex::new(witness.clone()),
             has_damaged_witness,
             is_kernel_known,
+            ignores_case: letter_case::ignores_case(path),
             had_fast_writes: replayed.had_fast_writes,
             has_lost_buffer: replayed.has_lost_buffer,
             has_damaged_journal: replayed.has_damaged_journal,

@@ -78,6 +78,9 @@ impl LogRelocation {
             let cause = "its directory has a former log of the partition; restart the node";
             return Err(MoveError::Copy(cause.to_owned()));
         }
+        if target.conflicting_topic(topic, partition).is_some() {
+            return Err(target.case_conflict(topic, partition).into());
+        }
         source.segments.begin_copy();
         if !target.has_future_log(topic, source.topic_id, partition) {
             target.remove_future_log(topic, partition).map_err(MoveError::Target)?;

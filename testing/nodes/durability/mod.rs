@@ -1,11 +1,13 @@
 //! Crashes, damaged files, failing disks and upgrades of real nodes.
 
+mod address_space;
 mod bucket_restore;
 mod crash;
 mod disk_full;
 mod failed_disks;
 mod fast_writes;
 mod hung_maintenance;
+mod letter_case;
 mod lost_markers;
 mod lost_replicas;
 mod metadata_directory;

@@ -250,9 +250,11 @@ impl BrokerLifecycle {
     }
 
     fn unchecked_registration(&self) -> UncheckedRegistration {
+        let ignores_case = self.directories.iter().any(|directory| directory.ignores_case());
+        let flag = ignores_case.then(|| (Text::from_static(features::IGNORES_CASE_FLAG), 0, 0));
         UncheckedRegistration {
             registration: self.registration.clone(),
-            features: self.features.clone(),
+            features: self.features.iter().cloned().chain(flag).collect(),
             is_migrating: false,
         }
     }
@@ -260,14 +262,15 @@ impl BrokerLifecycle {
     /// Registers with the controller on this node and unfences the broker in the same batch, so
     /// that startup needs only one sync. Returns once this broker has applied the metadata.
     async fn register_here(&self) -> Result<BrokerEpoch, ErrorCode> {
-        let registration = self.registration.clone();
+        let UncheckedRegistration { registration, features, .. } = self.unchecked_registration();
         let (id, incarnation_id) = (self.registration.id, self.registration.incarnation_id);
         let is_this_run = move |controller: &Controller| {
             let broker = controller.image().broker(id);
             broker.is_some_and(|broker| broker.incarnation_id == incarnation_id)
         };
         let nothing = || ControllerDecision { records: Vec::new(), response: () };
-        let registered = self.local().call(move |it, _| it.register_broker(&registration));
+        let registered =
+            self.local().call(move |it, _| it.register_broker(&registration, &features));
         let unfenced = self.local().call(move |controller, _| {
             if is_this_run(controller) { controller.unfence_broker(id) } else { nothing() }
         });

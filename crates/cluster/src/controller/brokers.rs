@@ -16,7 +16,7 @@ use milena_protocol::metadata_record::{
 };
 
 use super::coordinator_epochs;
-use super::features::{FeatureRange, KRAFT_VERSION, METADATA_VERSION, ranges};
+use super::features::{FeatureRange, KRAFT_VERSION, METADATA_VERSION};
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use super::sessions::BrokerSessions;
 use crate::coordinator::placement::with_placement_flag;
@@ -81,8 +81,9 @@ impl Controller {
     pub fn register_broker(
         &self,
         registration: &BrokerRegistration,
+        features: &[FeatureRange],
     ) -> ControllerDecision<BrokerEpoch> {
-        self.register(registration, &ranges())
+        self.register(registration, features)
     }
 
     pub fn admit_broker(

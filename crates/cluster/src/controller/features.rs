@@ -44,6 +44,9 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// is switched off. Release 0.3.0 forgets the records that its disk lacks.
 pub(super) const SWITCH_OFF_FLAG: &str = "milena.tier.switch.off";
 
+/// Has no levels. In a registration it says that a data directory of the broker ignores case.
+pub const IGNORES_CASE_FLAG: &str = "milena.ignores.case";
+
 /// Has no levels. In a registration it says that the broker, when it leads the ZooKeeper service,
 /// extends sessions by the time in which followers may serve their reads.
 pub const FOLLOWER_READS_FLAG: &str = "milena.zookeeper.follower.reads";

@@ -5,7 +5,7 @@ use milena_cluster::configs::StaticValues;
 use milena_cluster::controller::BrokerSessions;
 use milena_cluster::controller::alter_configs::{ConfigAlteration, ConfigOperation};
 use milena_cluster::controller::brokers::BrokerRegistration;
-use milena_cluster::controller::features::bootstrap;
+use milena_cluster::controller::features::{bootstrap, ranges};
 use milena_cluster::controller::heartbeats::BrokerHeartbeat;
 use milena_cluster::controller::topics::{MorePartitions, NewTopic, TopicRef};
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
@@ -118,7 +118,7 @@ fn handle(node: &mut Node, ask: &ClusterAction, step: usize) {
             };
             // A broker that returns as a new incarnation was fenced before.
             node.decide(|controller| controller.fence_broker(NodeId(*broker)));
-            node.decide(|controller| controller.register_broker(&registration));
+            node.decide(|controller| controller.register_broker(&registration, &ranges()));
         }
         ClusterAction::Heartbeat { broker, stops } => {
             let id = NodeId(*broker);

@@ -11,13 +11,14 @@ use milena_protocol::metadata_record::{
     MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
 
+use super::features::IGNORES_CASE_FLAG;
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use super::mutation_quota::MutationQuota;
 use crate::balance::ledger;
 use crate::configs::queues::ScheduleTargets;
 use crate::configs::{ConfigDescription, TopicTiering, broker_keys, describe_topic_with};
 use crate::eligibility::{Duty, choose_leader};
-use crate::metadata::image::{ConfigOverrides, ConfigResource, TopicImage};
+use crate::metadata::image::{ConfigOverrides, ConfigResource, INTERNAL_TOPICS, TopicImage};
 use crate::metadata::topic_names::{METADATA_TOPIC, ambiguous_metric_name};
 pub use crate::metadata::topic_names::{check_name, is_valid_name};
 use crate::mirror::ledger::TopicLinkage;
@@ -517,7 +518,29 @@ impl TopicCreation<'_> {
             );
             return Err(ControllerError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message));
         }
+        self.check_case(name)?;
         Ok(metric_name)
+    }
+
+    /// Any broker may get a replica later, so one that ignores case restricts all names.
+    fn check_case(&self, name: &str) -> Result<(), ControllerError> {
+        let image = &self.controller.image;
+        let broker = image.brokers().find(|it| it.features.contains_key(IGNORES_CASE_FLAG));
+        let Some(id) = broker.map(|it| it.id) else { return Ok(()) };
+        let created = self.records.iter().filter_map(|record| match record {
+            MetadataRecord::Topic(topic) => Some(topic.name.as_str()),
+            _ => None,
+        });
+        let existing = image.topics().map(|topic| topic.name().as_str());
+        let mut taken = existing.chain(created).chain(INTERNAL_TOPICS).chain([METADATA_TOPIC]);
+        let Some(other) = taken.find(|it| *it != name && it.eq_ignore_ascii_case(name)) else {
+            return Ok(());
+        };
+        let message = format!(
+            "Topic '{name}' collides with the topic '{other}'. A data directory of broker {id} \
+             ignores case, so choose a name that differs in more than case."
+        );
+        Err(ControllerError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message))
     }
 
     fn collision(&self, metric_name: &str) -> Option<&Text> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use milena_cluster::metadata::image::BrokerImage;
+use milena_cluster::metadata::image::{BrokerImage, MetadataImage};
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_runtime::system::log_suppressor::LogSuppressor;
@@ -142,6 +142,7 @@ impl DataDirectories {
         (topic, topic_id, index): (&str, Uuid, PartitionIndex),
         config: &LogConfig,
         is_expected: bool,
+        image: &MetadataImage,
     ) -> Result<OpenedLog, OpenLogError> {
         let located = locate_log(&self.all, (topic, topic_id, index), named)?;
         if located.is_none() {
@@ -179,7 +180,16 @@ impl DataDirectories {
             }
             directory.open_log(topic, topic_id, index, config.clone())
         };
+        let is_live = |id| {
+            image.topic_by_id(id).is_some_and(|it| it.name().as_str().eq_ignore_ascii_case(topic))
+        };
         let mut log = match open(&directory) {
+            // Two logs were copied into a directory that ignores case, and became one.
+            Err(OpenLogError::TopicIdMismatch { found, .. })
+                if directory.ignores_case() && is_live(found) =>
+            {
+                return Err(directory.case_conflict(topic, index));
+            }
             // The topic was deleted and recreated while this node was down, or the log's topic id
             // is damaged.
             Err(

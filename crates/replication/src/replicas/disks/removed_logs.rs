@@ -36,7 +36,11 @@ impl RemovedLog {
     fn is_in(&self, directory: &LogDirectory, name: &LogName) -> bool {
         match &self.partition {
             Some(partition) => partition.directory_id() == directory.id(),
-            None => directory.has_log(&name.0, name.1),
+            None => {
+                let is_of_other_topic = directory.ignores_case()
+                    && directory.topic_id_of(&name.0, name.1).is_some_and(|id| id != self.topic_id);
+                directory.has_log(&name.0, name.1) && !is_of_other_topic
+            }
         }
     }
 }

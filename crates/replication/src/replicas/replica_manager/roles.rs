@@ -345,8 +345,13 @@ impl ReplicaManager {
     fn open(&self, assignments: &[ReplicaAssignment<'_>]) -> Vec<TopicIdPartition> {
         // All before the first is opened, because that rewrites the checkpoints of deleted logs.
         for ReplicaAssignment { topic, index, .. } in assignments {
-            let name = (topic.name().clone(), *index);
-            self.queues.iter().for_each(|it| it.removed.delete(&self.directories, &name));
+            let directories = self.directories().iter();
+            let conflicting =
+                directories.filter_map(|it| it.conflicting_topic(topic.name(), *index));
+            for name in conflicting.chain([topic.name().clone()]) {
+                let name = (name, *index);
+                self.queues.iter().for_each(|it| it.removed.delete(&self.directories, &name));
+            }
         }
         let mut opened = OpenedReplicas::default();
         // New logs leave the other cores to appends.
@@ -432,6 +437,7 @@ impl ReplicaManager {
             (topic.name().as_str(), topic.id(), *index),
             &config.log,
             assignment.is_expected,
+            assignment.image,
         )?;
         if partition.replicas.len() == 1 {
             log.expect_end_before_reboot()?;
