@@ -14,6 +14,7 @@ mod group_scrape;
 mod health_report;
 pub mod marker_lag;
 pub mod network_metrics;
+mod memory_pressure;
 mod node_state;
 pub mod offset_ranges;
 mod otlp_metrics;
