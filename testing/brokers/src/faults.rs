@@ -13,9 +13,10 @@ use crate::disk_speed::DiskSpeed;
 use crate::host::{SimulatedHost, name};
 use crate::plan::{Fault, Mount, PowerCut, Remote};
 
-pub(crate) struct FaultInjector {
+/// The hosts of a simulation, with the faults of their links.
+pub struct FaultInjector {
     /// The nodes of all clusters, in the order of their names.
-    pub(crate) hosts: Vec<SimulatedHost>,
+    pub hosts: Vec<SimulatedHost>,
     /// The clients' host names.
     clients: Vec<String>,
     /// The links that drop traffic, as pairs of sender and receiver.
@@ -25,11 +26,11 @@ pub(crate) struct FaultInjector {
 }
 
 impl FaultInjector {
-    pub(crate) fn new(hosts: Vec<SimulatedHost>, clients: Vec<String>) -> Self {
+    pub fn new(hosts: Vec<SimulatedHost>, clients: Vec<String>) -> Self {
         Self { hosts, clients, dropping: Vec::new(), silenced: Vec::new() }
     }
 
-    pub(crate) fn inflict(&mut self, sim: &mut Sim<'_>, fault: Fault) -> io::Result<()> {
+    pub fn inflict(&mut self, sim: &mut Sim<'_>, fault: Fault) -> io::Result<()> {
         match fault {
             Fault::Kill(node) => self.hosts[node].kill(sim),
             Fault::Stop(node) => self.hosts[node].stop(),
@@ -91,7 +92,7 @@ impl FaultInjector {
     }
 
     /// Lets new connections pass the silenced links. Call it after every step.
-    pub(crate) fn deliver_new_connections(&mut self, sim: &Sim<'_>) {
+    pub fn deliver_new_connections(&mut self, sim: &Sim<'_>) {
         if self.silenced.is_empty() {
             return;
         }

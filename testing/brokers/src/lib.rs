@@ -8,7 +8,7 @@
 //! | [`plan`] | the fault schedule of a seed |
 //! | [`host`] | one node with its disk, starts and crashes |
 //! | [`disk_speed`] | slow and hung disks |
-//! | `faults` | what each fault does to the hosts and the network |
+//! | [`faults`] | what each fault does to the hosts and the network |
 //! | [`clients`] | writers, readers and the health watcher |
 //! | `registry_workload` | calls to the schema registry within each node |
 //! | [`layout`], [`progress`] | the topics and clients, and the phase of a run |
@@ -34,7 +34,7 @@ pub mod clients;
 mod disk;
 pub mod disk_speed;
 pub mod enumeration;
-mod faults;
+pub mod faults;
 mod fetched;
 pub mod history;
 pub mod host;

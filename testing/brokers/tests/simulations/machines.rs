@@ -5,9 +5,10 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use milena_brokers::faults::FaultInjector;
 use milena_brokers::history::RunHistory;
 use milena_brokers::host::{ClusterSetup, PORT, SimulatedHost, name};
-use milena_brokers::plan::{Mount, PowerCut};
+use milena_brokers::plan::{Fault, Mount, PowerCut};
 use milena_client::admin::Admin;
 use milena_client::client::{Client, ClientOptions};
 use milena_storage::WriteOptions;
@@ -20,7 +21,7 @@ pub const POLL_PAUSE: Duration = Duration::from_millis(10);
 const TIMEOUT: Duration = Duration::from_secs(120);
 const STACK_BYTES: usize = 16 << 20;
 
-type HostAction = Box<dyn FnOnce(&mut Sim<'static>, &mut [SimulatedHost])>;
+type HostAction = Box<dyn FnOnce(&mut Sim<'static>, &mut FaultInjector)>;
 
 /// The machines of a simulation, as its client controls them.
 #[derive(Clone, Default)]
@@ -73,8 +74,10 @@ impl Machines {
             scenario(machines).await;
             Ok(())
         });
+        let mut injector = FaultInjector::new(hosts, vec!["client".to_owned()]);
         while !sim.step().unwrap() {
-            self.0.take().into_iter().for_each(|action| action(&mut sim, &mut hosts));
+            self.0.take().into_iter().for_each(|action| action(&mut sim, &mut injector));
+            injector.deliver_new_connections(&sim);
         }
     }
 
@@ -85,9 +88,17 @@ impl Machines {
     ) -> Vec<T> {
         let (done, results) = oneshot::channel();
         self.0.borrow_mut().push(Box::new(move |sim, all| {
-            let _ = done.send(all[hosts].iter_mut().map(|host| action(host, sim)).collect());
+            let _ = done.send(all.hosts[hosts].iter_mut().map(|host| action(host, sim)).collect());
         }));
         results.await.unwrap()
+    }
+
+    pub async fn inflict(&self, fault: Fault) {
+        let (done, result) = oneshot::channel();
+        self.0.borrow_mut().push(Box::new(move |sim, all| {
+            let _ = done.send(all.inflict(sim, fault));
+        }));
+        result.await.unwrap().unwrap();
     }
 
     pub async fn cut_power(&self, hosts: Range<usize>) {

@@ -15,3 +15,4 @@ mod replays;
 mod slow_disks;
 mod steps;
 mod sync_order;
+mod written_partition;
