@@ -7,6 +7,7 @@ mod enumeration;
 mod machines;
 mod mirror;
 mod network_paths;
+mod partial_failures;
 #[cfg(feature = "long")]
 mod planted_bugs;
 mod queues;
