@@ -32,11 +32,10 @@ step() {
   commands[$1]=$(printf '%q ' "${@:3}")
 }
 
-# campaigns STAGE: prints the rows of the nemesis for a stage, except those that are known to fail.
-# campaigns STAGE 1: prints only those.
+# campaigns STAGE: prints the rows of the nemesis for a stage.
 campaigns() {
-  awk -v RS= -v stage="\nstage = \"$1\"" -v fails="${2:-0}" '
-    index($0, stage) && ($0 ~ /\nknown-failure/) == fails && match($0, /\[[a-z0-9-]+\]\n/) {
+  awk -v RS= -v stage="\nstage = \"$1\"" '
+    index($0, stage) && match($0, /\[[a-z0-9-]+\]\n/) {
       print substr($0, RSTART + 1, RLENGTH - 3)
     }' testing/nemesis/campaigns.toml
 }
@@ -147,7 +146,6 @@ report() {
   echo
   awk -v package="$package" '$1 == package { sum += $2; runs++ }
     END { printf "Package %s: %d s in %d runs.\n", package, sum, runs }' "$logs/durations"
-  campaigns "${logs##*/}" 1 2> /dev/null | xargs -r echo "Known to fail, and left out:" || true
   echo "${#failed[@]} steps failed, and ${#pending[@]} have not run. The logs are in $logs."
   ((${#failed[@]} == 0 && (${#pending[@]} == 0 || SECONDS >= minutes * 60)))
 }

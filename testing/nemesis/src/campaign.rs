@@ -50,6 +50,9 @@ pub struct Campaign {
     /// With 0, no probes are written, and outages are not checked.
     #[arg(long, default_value_t = 15)]
     pub max_outage: u64,
+    /// From this many seconds into a fault until it is healed, no outage may reach 2 s.
+    #[arg(long)]
+    pub settle_seconds: Option<u64>,
     /// Determines the sequence of faults.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
@@ -94,9 +97,6 @@ pub struct Campaign {
     /// The script of `.ci` that runs the row.
     #[arg(long, hide = true, value_parser = ["gate", "search", "changed"])]
     pub stage: Option<String>,
-    /// Why the row fails. No script runs it until that is fixed.
-    #[arg(long, hide = true)]
-    pub known_failure: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -109,8 +109,7 @@ fn list() -> RunResult<bool> {
     println!("Rows:");
     for (name, row) in Campaign::rows()? {
         Run::new(&row).map_err(|error| format!("row {name}: {error}"))?;
-        let failure = row.known_failure.map(|why| format!("; fails: {why}")).unwrap_or_default();
-        println!("  {name:28}{:9}{}{failure}", row.stage.unwrap_or_default(), row.topology);
+        println!("  {name:28}{:9}{}", row.stage.unwrap_or_default(), row.topology);
     }
     println!("\nWorkloads:");
     workload::catalog::WORKLOADS.iter().for_each(|(name, about, _)| println!("  {name:28}{about}"));

@@ -177,7 +177,9 @@ impl<'a> Run<'a> {
         let violations = failure.iter().map(ToString::to_string).chain(crashes).collect();
         let summary = format!("{} faults", rounds.len());
         let mut verdicts = vec![("cluster".to_owned(), Verdict { summary, violations })];
-        verdicts.extend(outages.map(|it| ("outages".to_owned(), it.finish(&rounds))));
+        let settling = campaign.settle_seconds.map(Duration::from_secs);
+        let (verdict, outages) = outages.map(|it| it.finish(&rounds, settling)).unzip();
+        verdicts.extend(verdict.map(|verdict| ("outages".to_owned(), verdict)));
         verdicts.extend(soak.map(|soak| ("growth".to_owned(), soak.verdict())));
         let times =
             context.recorder.inspect(|it| AcknowledgementTimes::of(it, probe.acknowledged()));
@@ -190,6 +192,7 @@ impl<'a> Run<'a> {
             verdicts,
             recovery: times.metrics(&rounds),
             rounds,
+            outages: outages.unwrap_or_default(),
         })
     }
 

@@ -4,11 +4,12 @@ use std::time::{Duration, Instant};
 
 use milena_seeds::Rng;
 
+use crate::cluster::inspect;
 use crate::cluster::plan::NodeId;
 use crate::cluster::watch::ClusterWatcher;
 use crate::deployment::Deployment;
 use crate::error::RunResult;
-use crate::fault::contract::{ActiveFault, Effect, Fault, Hit, Victims};
+use crate::fault::contract::{ActiveFault, Effect, Fault, Hit, NoEffect, Victims};
 use crate::fault::schedule::PlannedFault;
 use crate::history::operation::PartitionKey;
 use crate::history::recorder::HistoryRecorder;
@@ -22,6 +23,10 @@ const LONGEST_DISK_HOLD: Duration = Duration::from_secs(16 * 60);
 const POLL_PAUSE: Duration = Duration::from_millis(10);
 /// How often the health check and the faults' own checks run until they pass.
 const HEALTH_PAUSE: Duration = Duration::from_millis(300);
+/// How often a fault without an effect is repeated before the run fails.
+const MAX_REPEATS: u64 = 3;
+/// In this time, every link carries packets and every node checks its clock.
+const SHORTEST_REPEAT: Duration = Duration::from_secs(4);
 
 pub struct FaultRunner {
     pub deployment: Deployment,
@@ -44,18 +49,47 @@ struct Injected {
     fault: &'static Fault,
     active: ActiveFault,
     round: FaultRound,
+    /// The kind of finding with which health must name the victim, or the empty string.
+    finding: String,
 }
 
 impl FaultRunner {
-    /// Runs faults at the same time.
+    /// Runs faults at the same time. One that has no effect, as on a node that the other one has
+    /// killed, is then repeated alone.
     ///
     /// # Errors
-    /// When one cannot be injected or healed, or the cluster does not recover.
+    /// When one cannot be injected or healed, never has an effect, or the cluster does not recover.
     pub fn run_round(&mut self, faults: &[PlannedFault], duration: Duration) -> RunResult {
+        let ineffective = self.run_once(faults, duration)?;
+        let mut repeated = faults.iter().filter(|it| ineffective.contains(&it.fault.name));
+        repeated.try_for_each(|planned| self.repeat(planned, duration.max(SHORTEST_REPEAT)))
+    }
+
+    fn repeat(&mut self, planned: &PlannedFault, duration: Duration) -> RunResult {
+        let mut random = Rng::new(planned.seed);
+        for _ in 0..MAX_REPEATS {
+            let again = PlannedFault { seed: random.draw(), ..planned.clone() };
+            if self.run_once(&[again], duration)?.is_empty() {
+                return Ok(());
+            }
+        }
+        Err(format!("{} has had no effect, also in {MAX_REPEATS} repeats", planned.options).into())
+    }
+
+    /// Returns the names of the faults that had no effect.
+    fn run_once(
+        &mut self,
+        faults: &[PlannedFault],
+        duration: Duration,
+    ) -> RunResult<Vec<&'static str>> {
         let mut injected = Vec::new();
         let mut result = self.hold(faults, duration, &mut injected);
-        for Injected { fault, active, round } in &mut injected {
-            let healed = active.heal(&mut self.deployment).map(|more| {
+        for Injected { fault, active, round, .. } in &mut injected {
+            let healed = active.heal(&mut self.deployment).or_else(|error| {
+                round.had_no_effect = error.is::<NoEffect>();
+                if round.had_no_effect { Ok(error.to_string()) } else { Err(error) }
+            });
+            let healed = healed.map(|more| {
                 let separator = if round.detail.is_empty() || more.is_empty() { "" } else { ", " };
                 round.detail.extend([separator, &more]);
             });
@@ -63,11 +97,13 @@ impl FaultRunner {
         }
         injected.iter_mut().for_each(|it| it.round.healed = self.recorder.now());
         let result = result.and_then(|()| self.await_recovery(&mut injected));
+        let mut ineffective = Vec::new();
         for Injected { round, .. } in injected {
+            ineffective.extend(round.had_no_effect.then_some(round.name));
             eprintln!("{}: {round}", self.rounds.len() + 1);
             self.rounds.push(round);
         }
-        result
+        result.map(|()| ineffective)
     }
 
     fn hold(
@@ -81,19 +117,25 @@ impl FaultRunner {
             let mut random = Rng::from_state(seed);
             let taken = injected.first().and_then(|first| first.round.node);
             let topic = options.take("leader-of", String::new())?;
+            let finding = options.take("finding", String::new())?;
+            let spares_controller = options.take("spare-controller", false)?;
+            let except = controller.filter(|_| spares_controller);
             // During another fault, the cluster may not be able to name the leader.
             let is_aimed = !topic.is_empty() && injected.is_empty();
-            let leader = if is_aimed { self.leader_of(&topic)? } else { None };
+            let access = self.deployment.access();
+            let leader =
+                if is_aimed { inspect::find_leader(&access, &topic, except)? } else { None };
             let Some(victim) = self.choose_victim(fault, taken, leader, &mut random) else {
                 continue;
             };
             let mut round = self.begin_round(fault, victim, faults);
             let (claimed, detail) = (&mut claimed, String::new());
-            let mut hit = Hit { victim, controller, random, options, detail, claimed };
+            let mut hit =
+                Hit { victim, controller, spares_controller, random, options, detail, claimed };
             let active = (fault.inject)(&mut self.deployment, &mut hit)
                 .map_err(|error| format!("{} of node {}: {error}", fault.name, victim.0))?;
             round.detail = hit.detail;
-            injected.push(Injected { fault, active, round });
+            injected.push(Injected { fault, active, round, finding });
             hit.options.reject_unknown()?;
             self.watch.forget(victim);
         }
@@ -103,17 +145,15 @@ impl FaultRunner {
             self.observe(injected)?;
             std::thread::sleep(POLL_PAUSE * self.slowdown);
         }
+        for Injected { round, finding, .. } in injected.iter().filter(|it| !it.finding.is_empty()) {
+            let node = round.node.ok_or("`finding` needs a fault that hits a node")?;
+            inspect::await_finding(
+                &self.deployment.access(),
+                finding,
+                &format!("node {}", node.0),
+            )?;
+        }
         Ok(())
-    }
-
-    /// Resolves `leader-of=TOPIC`, an option of every fault, to the leader of its first partition.
-    fn leader_of(&self, topic: &str) -> RunResult<Option<NodeId>> {
-        let topics =
-            self.deployment.access().administer(&["topic", "describe", topic, "--json"])?;
-        let mut topics: serde_json::Value = serde_json::from_str(&topics)?;
-        let leader: Option<_> =
-            serde_json::from_value(topics[0]["partitions"][0]["leader"].take())?;
-        Ok(leader.map(NodeId))
     }
 
     /// Prefers leaders and the active controller, because a fault can do more harm there.
@@ -206,8 +246,15 @@ impl FaultRunner {
         if self.checks_health { Ok(self.deployment.check_health()?) } else { Ok(()) }
     }
 
-    /// Notes the nodes that have exited, and the election of another controller.
+    /// Notes the nodes that have exited, and the election of another controller. Fails at a
+    /// demotion that the fault does not justify.
     fn observe(&mut self, injected: &mut [Injected]) -> RunResult {
+        if let Some(mild) = injected.iter().find(|it| it.fault.has(Effect::DemotesNone)) {
+            let mut partitions = self.watch.views().into_values().flat_map(|view| view.partitions);
+            if let Some(shrunk) = partitions.find(|it| it.isr.len() < it.replicas.len()) {
+                return Err(format!("{} has demoted a node: {shrunk:?}", mild.fault.name).into());
+            }
+        }
         let is_damaged = injected.iter().any(|it| it.fault.has(Effect::DamagesFiles));
         let Deployment { members, mirror, .. } = &mut self.deployment;
         for cluster in [members].into_iter().chain(mirror) {

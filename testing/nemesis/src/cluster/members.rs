@@ -14,7 +14,7 @@ use super::plan::{ClusterNode, NodeId};
 use super::process::ChildProcess;
 use super::properties::QuorumKind;
 use super::{clock, milena};
-use crate::namespace;
+use crate::{namespace, tool};
 
 /// How long a node may take to exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);
@@ -31,6 +31,7 @@ pub struct NodeProcesses {
     running: BTreeMap<NodeId, ChildProcess>,
     /// Dropped after the processes in them.
     memory_limits: BTreeMap<NodeId, MemoryLimit>,
+    open_files: Option<u64>,
     /// Where the output of each node's latest process begins in its log.
     log_starts: BTreeMap<NodeId, usize>,
     /// Lines that replace the generated settings of a node.
@@ -53,6 +54,7 @@ impl NodeProcesses {
             rolled_back,
             running: BTreeMap::new(),
             memory_limits: BTreeMap::new(),
+            open_files: None,
             log_starts: BTreeMap::new(),
             own_settings: BTreeMap::new(),
         };
@@ -70,6 +72,11 @@ impl NodeProcesses {
         let limits = self.nodes.iter().map(|it| Ok((it.id, MemoryLimit::create(it.id, mib)?)));
         self.memory_limits = limits.collect::<io::Result<_>>()?;
         Ok(())
+    }
+
+    /// Sets the soft and the hard limit of each node's open files from its next start on.
+    pub fn limit_open_files(&mut self, count: u64) {
+        self.open_files = Some(count);
     }
 
     /// Replaces all settings of a node from its next start on.
@@ -146,6 +153,12 @@ impl NodeProcesses {
         let previous = self.options.previous.as_ref().filter(|_| self.rolled_back.contains(&id));
         let mut command = previous.unwrap_or(&self.options.broker).command(node);
         command.args(self.join_arguments(node)?);
+        if let Some(count) = self.open_files {
+            let mut limited = tool::find("prlimit");
+            limited.arg(format!("--nofile={count}"));
+            limited.arg(command.get_program()).args(command.get_args());
+            command = limited;
+        }
         let command = match &self.options.clock_library {
             Some(library) => clock::with_own_clock(library, node, &command),
             None => command,

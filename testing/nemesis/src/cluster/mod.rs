@@ -3,6 +3,8 @@
 pub mod access;
 pub mod broker;
 pub mod clock;
+pub mod cpu;
+pub mod inspect;
 pub mod kafka;
 pub mod launch;
 pub mod members;

@@ -79,6 +79,29 @@ impl ClusterSecurity {
         Ok(Some(Self { directory, has_built_in_ca: kind == SecurityKind::BuiltInCa }))
     }
 
+    /// Returns the path of the keystore that all nodes share.
+    pub fn keystore(&self) -> PathBuf {
+        self.directory.join("keystore.pem")
+    }
+
+    /// Renews the nodes' certificate without `clientAuth`. Returns a keystore with it.
+    pub fn issue_for_servers_only(&self) -> io::Result<String> {
+        let read = |name: &str| fs::read_to_string(self.directory.join(name));
+        let openssl = |line: &str| {
+            let mut command = tool::find("openssl");
+            tool::output(command.args(line.split(' ')).current_dir(&self.directory), "")
+        };
+        // The last section is that of the leaves.
+        let config = read("ca.conf")? + "extendedKeyUsage=serverAuth\n";
+        fs::write(self.directory.join("servers.conf"), config)?;
+        // The CA rejects a subject that it remembers.
+        fs::write(self.directory.join("index"), "")?;
+        openssl("req -new -key node.key -subj /CN=node -out request")?;
+        let issued =
+            openssl("ca -batch -notext -config servers.conf -in request -extensions leaf")?;
+        Ok(read("node.key")? + &issued)
+    }
+
     pub fn external_ca(&self) -> PathBuf {
         self.directory.join("ca.pem")
     }

@@ -11,6 +11,7 @@
 //! | `quorum`: `static`, `dynamic` or `join` | `static` | `join` | `static` |
 //! | `security`: `none`, `external-ca` or `built-in-ca` | `external-ca` | `external-ca` | `none` |
 //! | `memory-mib`: the limit of each node; 0 is none | 256 | 256 | 0 |
+//! | `open-files`: `ulimit -n` of each node; 0 inherits it | 0 | 0 | 0 |
 //! | `loopback`: no network namespaces | false | false | false |
 //! | `same-mounts`: a start does not get new mounts | false | false | false |
 //!
@@ -44,6 +45,7 @@ pub struct Topology {
     pub quorum: QuorumKind,
     pub security: SecurityKind,
     pub memory_mib: u64,
+    pub open_files: u64,
     pub is_on_loopback: bool,
     pub has_new_mounts: bool,
     pub volumes: VolumeSpec,
@@ -76,6 +78,7 @@ impl Topology {
             quorum: take_choice(spec, "quorum", quorum)?,
             security: take_choice(spec, "security", security)?,
             memory_mib: spec.take("memory-mib", memory_mib)?,
+            open_files: spec.take("open-files", 0)?,
             is_on_loopback: spec.take("loopback", false)?,
             has_new_mounts: !spec.take("same-mounts", false)?,
             volumes: VolumeSpec::parse(spec)?,

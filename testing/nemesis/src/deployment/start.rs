@@ -197,6 +197,9 @@ impl<'a> DeploymentSetup<'a> {
         if self.topology.memory_mib > 0 {
             self.optional("memory limits", members.limit_memory(self.topology.memory_mib));
         }
+        if self.topology.open_files > 0 {
+            members.limit_open_files(self.topology.open_files);
+        }
         Ok(members)
     }
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::contract::{ActiveFault, Fault, Hit};
+use super::contract::{ActiveFault, Fault, Hit, require_effect};
 use crate::cluster::clock;
 use crate::deployment::Deployment;
 use crate::error::RunResult;
@@ -40,6 +40,9 @@ fn jump(deployment: &Deployment, hit: &Hit, seconds: i64) -> RunResult<ActiveFau
         clock::set_offset(&node, 0)?;
         let latest = String::from_utf8_lossy(log.get(log_start..).unwrap_or_default());
         let is_logged = latest.contains("the clock of this machine jumped");
-        Ok(format!("the node logged {} jump", if is_logged { "a" } else { "no" }))
+        require_effect(
+            is_logged,
+            format!("the node logged {} jump", if is_logged { "a" } else { "no" }),
+        )
     }))
 }

@@ -1,5 +1,7 @@
 //! How a fault is declared, injected and healed.
 
+use std::fmt;
+
 use milena_seeds::Rng;
 
 use crate::cluster::needs::ClusterNeeds;
@@ -55,6 +57,8 @@ pub enum Effect {
     BlocksDisk,
     /// The victim may stay out of the ISRs for up to 16 minutes.
     DegradesDisk,
+    /// No replica may leave its ISR. Such a fault must be exclusive.
+    DemotesNone,
     /// It sends requests that need a healthy cluster, so it is only the first of two faults.
     NeedsHealthyCluster,
     /// It may overlap with itself on another node.
@@ -70,6 +74,8 @@ pub struct Hit<'a> {
     pub victim: NodeId,
     /// The leader of the metadata quorum.
     pub controller: Option<NodeId>,
+    /// Whether the other end of a link must not be that leader.
+    pub spares_controller: bool,
     pub random: Rng,
     /// The fault must take all options that it has.
     pub options: Spec,
@@ -84,6 +90,23 @@ pub struct Hit<'a> {
 pub struct ActiveFault {
     heal: Option<Heal>,
     recover: Option<Recover>,
+}
+
+/// The error of healing a fault that has changed nothing. The fault is healed nevertheless.
+#[derive(Debug)]
+pub struct NoEffect(String);
+
+impl fmt::Display for NoEffect {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "no effect: {}", self.0)
+    }
+}
+
+impl std::error::Error for NoEffect {}
+
+/// Returns what was measured of a fault, or else [`NoEffect`].
+pub fn require_effect(has_effect: bool, measurement: String) -> RunResult<String> {
+    if has_effect { Ok(measurement) } else { Err(NoEffect(measurement).into()) }
 }
 
 impl Fault {

@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use super::contract::Effect::Restarts;
 use super::contract::{ActiveFault, Fault, Hit, Inject, Victims};
-use super::network::drop_packets;
+use super::network::{delay_packets, drop_packets};
 use super::process;
 use crate::cluster::members::NodeProcesses;
 use crate::cluster::plan::NodeId;
 use crate::deployment::Deployment;
 use crate::error::RunResult;
-use crate::network::congestion::Congestion;
 use crate::network::filter::{DropRule, Host};
 
 pub const FAULTS: &[Fault] = &[
@@ -70,9 +69,5 @@ fn cut(deployment: &mut Deployment, _: &mut Hit) -> RunResult<ActiveFault> {
 fn delay(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
     let victim = choose_victim(deployment, hit)?;
     let delay = Duration::from_millis(hit.random.within(20, 100));
-    let congestion = Congestion::begin(deployment.node(victim)?, delay)?;
-    Ok(ActiveFault::default().on_heal(move |_| {
-        drop(congestion);
-        Ok(())
-    }))
+    delay_packets(deployment.node(victim)?, delay)
 }

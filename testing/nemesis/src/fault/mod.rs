@@ -1,6 +1,7 @@
 //! The faults: their kinds, their schedules, and how they are injected.
 
 pub mod catalog;
+pub mod certificate;
 pub mod clock;
 pub mod contract;
 pub mod disk;

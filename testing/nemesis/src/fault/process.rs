@@ -1,9 +1,10 @@
-//! Faults that end or suspend processes.
+//! Faults that end, suspend or throttle processes.
 
 use std::time::Duration;
 
-use super::contract::Effect::{Repeatable, Restarts, StopsService};
-use super::contract::{ActiveFault, Fault, Hit, Victims};
+use super::contract::Effect::{DemotesNone, Exclusive, Repeatable, Restarts, StopsService};
+use super::contract::{ActiveFault, Fault, Hit, Victims, require_effect};
+use crate::cluster::cpu::CpuQuota;
 use crate::deployment::Deployment;
 use crate::error::RunResult;
 
@@ -22,6 +23,12 @@ pub const FAULTS: &[Fault] = &[
     Fault::new("stop-all", "SIGTERM to all nodes.", stop_all)
         .on(Victims::SeveralNodes)
         .with(&[Restarts, StopsService]),
+    Fault::new("kill-quorum", "kill -9 of all dedicated controllers.", kill_quorum)
+        .on(Victims::SeveralNodes)
+        .with(&[Restarts, Exclusive]),
+    Fault::new("cpu-quota", "Each node gets 5 % of a core, or `percent`.", limit_cpu)
+        .on(Victims::SeveralNodes)
+        .with(&[DemotesNone, Exclusive]),
 ];
 
 pub(super) fn kill(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
@@ -59,4 +66,32 @@ fn kill_all(deployment: &mut Deployment, _: &mut Hit) -> RunResult<ActiveFault> 
 fn stop_all(deployment: &mut Deployment, _: &mut Hit) -> RunResult<ActiveFault> {
     deployment.stop(&deployment.node_ids())?;
     Ok(ActiveFault::default())
+}
+
+fn kill_quorum(deployment: &mut Deployment, _: &mut Hit) -> RunResult<ActiveFault> {
+    if deployment.members.nodes().iter().any(|node| node.is_broker && node.is_controller) {
+        return Err("this fault needs dedicated controllers".into());
+    }
+    deployment.controller_ids().into_iter().try_for_each(|id| deployment.kill(id))?;
+    Ok(ActiveFault::default())
+}
+
+fn limit_cpu(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
+    let percent = hit.options.take("percent", 5)?;
+    let mut quotas = Vec::new();
+    for id in deployment.node_ids() {
+        let process = deployment.members.process(id).ok_or("a node is down")?;
+        match CpuQuota::impose(process.id(), percent) {
+            Ok(quota) => quotas.push(quota),
+            Err(error) => {
+                deployment.unavailable.push(format!("CPU quotas: {error}"));
+                return Ok(ActiveFault::default());
+            }
+        }
+    }
+    Ok(ActiveFault::default().on_heal_with_detail(move |_| {
+        let periods: Vec<u64> = quotas.iter().map(CpuQuota::throttled_periods).collect();
+        let is_throttled = periods.iter().any(|count| *count > 0);
+        require_effect(is_throttled, format!("the nodes were throttled {periods:?} times"))
+    }))
 }

@@ -6,11 +6,15 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
+use serde::Serialize;
+
 /// Health may pass this long after an outage begins, because no detector is instant. It may also
 /// pass this long before the end, because a client notices a recovery only after its timeout.
 pub const HEALTH_GRACE: Duration = Duration::from_secs(5);
+/// A busy machine causes shorter outages without any fault.
+const SHORTEST_RELAPSE: Duration = Duration::from_secs(2);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum Operation {
     /// A write with `acks=all`.
     Write,
@@ -19,7 +23,7 @@ pub enum Operation {
 }
 
 /// The time between two successes of an operation on a partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Outage {
     pub partition: i32,
     pub operation: Operation,
@@ -79,6 +83,18 @@ impl OutageHistory {
         }
         let violations = too_long.into_values().chain(missed.into_values()).collect();
         OutageReport { longest, violations }
+    }
+
+    /// Describes the first outage of each fault that has already lasted for `settling`.
+    pub fn find_relapses(&self, settling: Duration) -> Vec<String> {
+        let find = |fault: &FaultPeriod| {
+            let settled_at = fault.time.start + settling;
+            let outage = self.outages.iter().find(|it| {
+                it.time.start.max(settled_at) + SHORTEST_RELAPSE <= it.time.end.min(fault.time.end)
+            })?;
+            Some(format!("{}: service is not normal after {settling:?}: {outage}", fault.name))
+        };
+        self.faults.iter().filter(|fault| !fault.may_stop_service).filter_map(find).collect()
     }
 
     /// Returns the longest part of an outage during which no fault may stop the service.

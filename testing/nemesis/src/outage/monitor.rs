@@ -13,7 +13,9 @@ use super::probe::Probe;
 use super::topic::{self, TOPIC};
 use crate::cluster::access::ClusterAccess;
 use crate::error::RunResult;
-use crate::history::outages::{FaultPeriod, HEALTH_GRACE, Operation, OutageHistory, OutageReport};
+use crate::history::outages::{
+    FaultPeriod, HEALTH_GRACE, Operation, Outage, OutageHistory, OutageReport,
+};
 use crate::report::rounds::FaultRound;
 use crate::report::verdict::Verdict;
 use crate::retry::holds_within;
@@ -67,8 +69,12 @@ impl OutageMonitor {
         self.await_successes(self.log.now().saturating_sub(SHORTEST_OUTAGE), self.limit);
     }
 
-    /// Judges the run. All faults are healed, and the nodes still run.
-    pub fn finish(mut self, rounds: &[FaultRound]) -> Verdict {
+    /// Judges the run, and returns its outages. All faults are healed, and the nodes still run.
+    pub fn finish(
+        mut self,
+        rounds: &[FaultRound],
+        settling: Option<Duration>,
+    ) -> (Verdict, Vec<Outage>) {
         // An outage that outlasts this wait exceeds the limit.
         self.await_successes(self.log.now(), self.limit);
         self.probes.abort_all();
@@ -80,6 +86,7 @@ impl OutageMonitor {
         let faults = rounds.iter().map(period).collect();
         let history = OutageHistory { faults, ..self.log.close() };
         let OutageReport { longest, mut violations } = history.check(self.limit);
+        violations.extend(settling.into_iter().flat_map(|it| history.find_relapses(it)));
         violations.extend(self.health.stop().err().map(|error| format!("health check: {error}")));
         let mut lengths: Vec<String> = longest
             .iter()
@@ -92,7 +99,7 @@ impl OutageMonitor {
             history.health.iter().filter(|sample| !sample.has_passed).count(),
             history.health.len(),
         );
-        Verdict { summary, violations }
+        (Verdict { summary, violations }, history.outages)
     }
 
     /// Waits until every probe has succeeded since a time. Returns false after the timeout.

@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::rounds::FaultRound;
 use super::statistics::RecoveryStats;
 use super::verdict::Verdict;
+use crate::history::outages::Outage;
 
 const HEADER: &str = "\
 | Fault | Rounds | Write gap | Follower gap | Back in sync | Recovered | Elected | Controller gap |
@@ -26,6 +27,7 @@ pub struct RunOutcome {
     /// Recovery times, by fault.
     pub recovery: BTreeMap<&'static str, RecoveryStats>,
     pub rounds: Vec<FaultRound>,
+    pub outages: Vec<Outage>,
 }
 
 impl RunOutcome {

@@ -14,6 +14,8 @@ pub struct FaultRound {
     pub node: Option<NodeId>,
     /// What exactly was done, such as the file that was damaged; may be empty.
     pub detail: String,
+    /// Whether it was measured to have changed nothing.
+    pub had_no_effect: bool,
     /// Whether another fault was active at the same time.
     pub overlaps: bool,
     /// Whether the faults of its round may make a partition unavailable until they are healed.

@@ -11,6 +11,7 @@ pub const WORKLOADS: &[(&str, &str, Create)] = &[
     ("records", "Producers, transactions and consumers on one topic.", super::records::create),
     ("transactions", "Transactions that also commit offsets.", super::records::create),
     ("groups", "Groups of both protocols, with changing members.", super::records::create),
+    ("leader-acks", "Lost records of acks=1 must be quarantined.", super::leader_acks::create),
     ("znodes", "ZooKeeper clients with a register, watches and a lock.", super::znodes::create),
     ("schemas", "Registers, deletes and reads schemas.", super::schemas::create),
     ("idle-groups", "Groups without members keep their offsets.", super::idle_groups::create),

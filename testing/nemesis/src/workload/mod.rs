@@ -8,6 +8,7 @@ pub mod contract;
 pub mod copier;
 pub mod crowd;
 pub mod idle_groups;
+pub mod leader_acks;
 pub mod mirroring;
 pub mod operator;
 pub mod program;

@@ -62,3 +62,11 @@ fn health_may_pass_only_at_the_edges_of_an_outage_even_if_that_is_excused() {
     assert!(check(224..225, true).starts_with("kill-all: health passed at 224.0s"));
     assert_eq!([check(210..211, false), check(204..210, true), check(220..226, true)], [""; 3]);
 }
+
+#[test]
+fn a_short_outage_is_found_once_its_fault_should_have_settled() {
+    for (outage, count) in [((100, 106), 0), ((120, 123), 1), ((129, 135), 0), ((220, 223), 0)] {
+        let relapses = history(&[outage]).find_relapses(Duration::from_secs(5));
+        assert_eq!(relapses.len(), count, "{outage:?}");
+    }
+}

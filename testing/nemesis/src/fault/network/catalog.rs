@@ -1,7 +1,9 @@
 //! The names of the network faults, and what they need.
 
 use super::{connections, cuts, packets};
-use crate::fault::contract::Effect::{NeedsHealthyCluster, Repeatable, StopsService};
+use crate::fault::contract::Effect::{
+    DemotesNone, Exclusive, NeedsHealthyCluster, Repeatable, StopsService,
+};
 use crate::fault::contract::{Fault, Inject, Victims};
 
 pub const FAULTS: &[Fault] = &[
@@ -20,6 +22,13 @@ pub const FAULTS: &[Fault] = &[
     fault("link-oneway", "Such a link breaks in one direction.", cuts::link_oneway),
     fault("blocked-port", "A node's Kafka ports are blocked.", packets::block_port),
     fault("loss", "A node loses 5 to 20 % of its packets, or `percent`.", packets::lose),
+    fault(
+        "equal-loss",
+        "All links between brokers lose 20 %, or `percent`.",
+        packets::lose_everywhere,
+    )
+    .on(Victims::SeveralNodes)
+    .with(&[DemotesNone, Exclusive, StopsService]),
     fault("large-packets", "A node loses its packets above 1,400 bytes.", packets::drop_large),
     fault("delay", "The packets to a node take 40 to 600 ms, or `ms`.", packets::delay),
     fault(
@@ -29,7 +38,7 @@ pub const FAULTS: &[Fault] = &[
     ),
     Fault::new(
         "exhausted-connections",
-        "Idle consumers fill max.connections everywhere. Options: `limit`, `restart-controller`.",
+        "Idle consumers fill all brokers. Options: `limit`, `files`, `restart-controller`.",
         connections::exhaust,
     )
     .on(Victims::SeveralNodes)

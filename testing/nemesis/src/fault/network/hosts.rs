@@ -37,8 +37,9 @@ pub(super) fn draw_peer(deployment: &Deployment, hit: &mut Hit) -> RunResult<Hos
     let is_broker = deployment.members.node(hit.victim)?.is_broker;
     // Two followers of the metadata quorum exchange nothing.
     let leader = hit.controller.filter(|leader| !is_broker && *leader != hit.victim);
+    let spared = hit.controller.filter(|_| hit.spares_controller);
     draw_node(deployment, hit, |node| {
-        leader.map_or(node.is_broker == is_broker, |id| node.id == id)
+        leader.map_or(node.is_broker == is_broker && Some(node.id) != spared, |id| node.id == id)
     })
 }
 

@@ -7,4 +7,4 @@ mod hosts;
 mod packets;
 
 pub use catalog::FAULTS;
-pub use packets::drop_packets;
+pub use packets::{delay_packets, drop_packets};

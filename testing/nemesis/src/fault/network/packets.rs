@@ -1,11 +1,13 @@
 //! Faults that drop or delay some of a node's packets.
 
+use std::io;
 use std::time::Duration;
 
 use super::hosts::{Hosts, draw_peer};
+use crate::cluster::plan::ClusterNode;
 use crate::deployment::Deployment;
 use crate::error::RunResult;
-use crate::fault::contract::{ActiveFault, Hit};
+use crate::fault::contract::{ActiveFault, Hit, require_effect};
 use crate::network::congestion::Congestion;
 use crate::network::filter::{DropCount, DropRule, Host, PacketFilter};
 use crate::network::wires::set_segmentation_offload;
@@ -18,7 +20,7 @@ pub fn drop_packets(rules: &[DropRule]) -> RunResult<ActiveFault> {
 
 fn remove_filter(filter: PacketFilter) -> RunResult<String> {
     let DropCount { dropped, seen } = filter.remove()?;
-    Ok(format!("dropped {dropped} of {seen} packets"))
+    require_effect(dropped > 0, format!("dropped {dropped} of {seen} packets"))
 }
 
 pub(super) fn block_port(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
@@ -31,6 +33,17 @@ pub(super) fn lose(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<Acti
     let percent = hit.options.take("percent", hit.random.within(5, 20))?;
     hit.detail = format!("{percent} %");
     drop_segments(deployment, hit, &format!("numgen random mod 100 < {percent}"))
+}
+
+pub(super) fn lose_everywhere(
+    deployment: &mut Deployment,
+    hit: &mut Hit,
+) -> RunResult<ActiveFault> {
+    let percent: u8 = hit.options.take("percent", 20)?;
+    let brokers = deployment.members.nodes().iter().filter(|node| node.is_broker);
+    let hosts = brokers.map(Host::of).collect::<io::Result<Vec<_>>>()?;
+    let links = (1..hosts.len()).flat_map(|it| DropRule::between(&hosts[..it], &hosts[it..=it]));
+    drop_packets(&DropRule::only(links.collect(), &format!("numgen random mod 100 < {percent}")))
 }
 
 /// Acts as a tunnel with a small MTU whose ICMP errors are lost.
@@ -53,10 +66,15 @@ fn drop_segments(deployment: &Deployment, hit: &Hit, condition: &str) -> RunResu
 pub(super) fn delay(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
     let millis = hit.options.take("ms", hit.random.within(40, 600))?;
     hit.detail = format!("by {millis} ms");
-    let node = deployment.members.node(hit.victim)?;
-    let congestion = Congestion::begin(node, Duration::from_millis(millis))?;
+    delay_packets(deployment.members.node(hit.victim)?, Duration::from_millis(millis))
+}
+
+/// Delays the packets to a node until the fault is healed, and then reports by how much.
+pub fn delay_packets(node: &ClusterNode, delay: Duration) -> RunResult<ActiveFault> {
+    let congestion = Congestion::begin(node, delay)?;
     Ok(ActiveFault::default().on_heal_with_detail(move |_| {
-        Ok(format!("a round trip took {} ms", congestion.round_trip().as_millis()))
+        let took = congestion.round_trip();
+        require_effect(took >= delay / 4, format!("a round trip took {} ms", took.as_millis()))
     }))
 }
 
