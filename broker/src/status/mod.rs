@@ -14,7 +14,7 @@ mod group_scrape;
 mod health_report;
 pub mod marker_lag;
 mod memory_pressure;
-pub mod network_metrics;
+mod network_metrics;
 pub mod node_state;
 pub mod offset_ranges;
 mod otlp_metrics;
