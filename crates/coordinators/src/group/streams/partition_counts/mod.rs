@@ -3,6 +3,9 @@
 //! A repartition topic without an explicit partition count gets the largest count among the sources
 //! of the subtopologies that write to it. Co-partitioned topics must have the same count. A
 //! changelog has one partition per task.
+//!
+//! Kafka takes only the sources whose counts it knows already. That rule applies to topologies with
+//! loops, such as foreign-key joins, and to internal topics that Kafka has created by it.
 
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::metadata::image::MetadataImage;
@@ -64,12 +67,37 @@ impl ResolvedTopology {
     }
 }
 
+/// Which sources decide the partition count of a repartition topic.
+#[derive(Clone, Copy)]
+enum CountRule {
+    /// All sources of all its writers.
+    AllSources,
+    /// The sources with a known count, of the first writer that has any.
+    KnownSources,
+}
+
 /// Computes all partition counts.
 ///
 /// # Errors
-/// STREAMS_INVALID_TOPOLOGY (130) if a repartition topic has no writer, or its count depends on
-/// itself.
+/// STREAMS_INVALID_TOPOLOGY (130) if no topic with a known count feeds a repartition topic, or the
+/// topology reads too many partitions.
 pub(super) fn resolve(
+    topology: &StreamsGroupTopologyValue,
+    topics: &MetadataImage,
+) -> Result<ResolvedTopology, GroupError> {
+    let fits = |it: &ResolvedTopology| {
+        !matches!(it.problem, Some(TopologyProblem::IncorrectlyPartitioned(_)))
+    };
+    let as_kafka = || resolve_by(CountRule::KnownSources, topology, topics);
+    match resolve_by(CountRule::AllSources, topology, topics) {
+        Ok(resolved) if fits(&resolved) => Ok(resolved),
+        Ok(resolved) => Ok(as_kafka().ok().filter(fits).unwrap_or(resolved)),
+        Err(_) => as_kafka(),
+    }
+}
+
+fn resolve_by(
+    rule: CountRule,
     topology: &StreamsGroupTopologyValue,
     topics: &MetadataImage,
 ) -> Result<ResolvedTopology, GroupError> {
@@ -89,7 +117,7 @@ pub(super) fn resolve(
         let problem = Some(TopologyProblem::MissingSourceTopics(detail));
         return Ok(ResolvedTopology { problem, ..Default::default() });
     }
-    count_repartition_topics(subtopologies, &mut counts)?;
+    count_repartition_topics(rule, subtopologies, &mut counts)?;
     let mut resolved = ResolvedTopology::default();
     if let Err(detail) = join_counts(subtopologies, &mut counts) {
         resolved.problem = Some(TopologyProblem::IncorrectlyPartitioned(detail));
@@ -168,6 +196,7 @@ fn specify(topic: &StreamsGroupTopologyTopicInfo, partitions: i32) -> InternalTo
 
 /// Derives the partition counts of repartition topics from the topics that feed them.
 fn count_repartition_topics<'a>(
+    rule: CountRule,
     subtopologies: &'a [StreamsGroupTopologySubtopology],
     counts: &mut OrdMap<&'a Text, i32>,
 ) -> Result<(), GroupError> {
@@ -180,47 +209,77 @@ fn count_repartition_topics<'a>(
     }
     let mut open: OrdSet<&Text> = OrdSet::new();
     for topic in subtopologies.iter().flat_map(|it| &it.repartition_source_topics) {
-        if !writers.contains_key(&topic.name) {
+        if topic.partitions.0 > 0 {
+            counts.insert(&topic.name, topic.partitions.0);
+        } else if writers.contains_key(&topic.name) {
+            open.insert(&topic.name);
+        } else {
             return invalid(format!(
                 "No part of the topology writes the repartition topic {}.",
                 topic.name
             ));
         }
-        if topic.partitions.0 > 0 {
-            counts.insert(&topic.name, topic.partitions.0);
-        } else {
-            open.insert(&topic.name);
-        }
     }
     while !open.is_empty() {
-        // Once for each subtopology, not for each topic that it writes.
-        let largest_input = |subtopology| {
-            let mut inputs = topology::sources(subtopology);
-            inputs
-                .try_fold(None, |most: Option<i32>, name| Some(most.max(Some(*counts.get(name)?))))
-        };
-        let largest_inputs: Vec<_> = subtopologies.iter().map(largest_input).collect();
-        let decided: Vec<(&Text, i32)> = open
-            .iter()
-            .filter_map(|name| {
-                let feeds = writers.get(*name)?.iter().map(|index| *largest_inputs.get(*index)?);
-                let known: Option<Vec<Option<i32>>> = feeds.collect();
-                Some((*name, known?.into_iter().flatten().max()?))
-            })
-            .collect();
-        if decided.is_empty() {
+        let open_count = open.len();
+        match rule {
+            CountRule::AllSources => count_by_all(subtopologies, &writers, &mut open, counts),
+            CountRule::KnownSources => count_by_known(subtopologies, &mut open, counts),
+        }
+        if open.len() == open_count {
             let names: Vec<&str> = open.iter().map(|name| &***name).collect();
             return invalid(format!(
-                "The partition counts of the repartition topics {} depend on each other.",
+                "The partition counts of the repartition topics {} depend only on each other. Set \
+                 the count of one of them.",
                 names.join(", ")
             ));
         }
-        for (name, count) in decided {
-            open.remove(name);
-            counts.insert(name, count);
-        }
     }
     Ok(())
+}
+
+/// One round of [`CountRule::AllSources`].
+fn count_by_all<'a>(
+    subtopologies: &'a [StreamsGroupTopologySubtopology],
+    writers: &OrdMap<&'a Text, Vec<usize>>,
+    open: &mut OrdSet<&'a Text>,
+    counts: &mut OrdMap<&'a Text, i32>,
+) {
+    // Once for each subtopology, not for each topic that it writes.
+    let largest_input = |subtopology| {
+        let mut inputs = topology::sources(subtopology);
+        inputs.try_fold(None, |most: Option<i32>, name| Some(most.max(Some(*counts.get(name)?))))
+    };
+    let largest_inputs: Vec<_> = subtopologies.iter().map(largest_input).collect();
+    let decided: Vec<(&Text, i32)> = open
+        .iter()
+        .filter_map(|name| {
+            let feeds = writers.get(*name)?.iter().map(|index| *largest_inputs.get(*index)?);
+            let known: Option<Vec<Option<i32>>> = feeds.collect();
+            Some((*name, known?.into_iter().flatten().max()?))
+        })
+        .collect();
+    for (name, count) in decided {
+        open.remove(name);
+        counts.insert(name, count);
+    }
+}
+
+/// One round of [`CountRule::KnownSources`].
+fn count_by_known<'a>(
+    subtopologies: &'a [StreamsGroupTopologySubtopology],
+    open: &mut OrdSet<&'a Text>,
+    counts: &mut OrdMap<&'a Text, i32>,
+) {
+    for subtopology in subtopologies {
+        let known = topology::sources(subtopology).filter_map(|name| counts.get(name).copied());
+        let Some(count) = known.max() else { continue };
+        for name in &subtopology.repartition_sink_topics {
+            if open.remove(name) {
+                counts.insert(name, count);
+            }
+        }
+    }
 }
 
 /// Gives co-partitioned topics the same count, or returns why that is impossible.

@@ -94,7 +94,7 @@ fn joined_topics_have_the_same_count() {
 
 /// Resolution must terminate for such topologies.
 #[test]
-fn loops_and_topics_without_a_writer_are_rejected() {
+fn loops_without_a_source_and_topics_without_a_writer_are_rejected() {
     let part = |id: &str, reads: &str, writes: &str| StreamsGroupTopologySubtopology {
         repartition_source_topics: vec![internal(reads, 0)],
         repartition_sink_topics: names(&[writes]),
@@ -103,5 +103,48 @@ fn loops_and_topics_without_a_writer_are_rejected() {
     for parts in [vec![part("0", "r", "s"), part("1", "s", "r")], vec![part("0", "r", "s")]] {
         let error = resolve(&topology(parts), &topics(&[])).unwrap_err();
         assert_eq!(error.code, ErrorCode::STREAMS_INVALID_TOPOLOGY);
+    }
+}
+
+fn feeding(id: &str, source: &str, reads: &str, writes: &str) -> StreamsGroupTopologySubtopology {
+    StreamsGroupTopologySubtopology {
+        repartition_source_topics: vec![internal(reads, 0)],
+        repartition_sink_topics: names(&[writes]),
+        copartition_groups: vec![StreamsGroupTopologyCopartitionGroup {
+            source_topics: vec![0],
+            repartition_source_topics: vec![0],
+            ..Default::default()
+        }],
+        ..subtopology(id, &[source])
+    }
+}
+
+#[test]
+fn each_topic_of_a_foreign_key_join_follows_its_table() {
+    let join = topology(vec![
+        feeding("0", "left", "responses", "subscriptions"),
+        feeding("1", "right", "subscriptions", "responses"),
+    ]);
+    let resolved = resolve(&join, &topics(&[("left", 3), ("right", 5)])).unwrap();
+    assert_eq!(missing(&resolved), [("responses", 3), ("subscriptions", 5)]);
+}
+
+#[test]
+fn a_subtopology_may_feed_itself() {
+    let rekeying = topology(vec![feeding("0", "table", "by-key", "by-key")]);
+    let resolved = resolve(&rekeying, &topics(&[("table", 4)])).unwrap();
+    assert_eq!(missing(&resolved), [("by-key", 4)]);
+}
+
+#[test]
+fn a_topic_with_two_writers_may_have_the_count_that_kafka_gave_it() {
+    let mut merging = counting();
+    merging.subtopologies.push(StreamsGroupTopologySubtopology {
+        repartition_sink_topics: names(&["by-key"]),
+        ..subtopology("2", &["wide"])
+    });
+    for (count, fits) in [(2, true), (5, false), (8, true)] {
+        let existing = topics(&[("in", 2), ("wide", 8), ("by-key", count), ("counts", count)]);
+        assert_eq!(resolve(&merging, &existing).unwrap().problem.is_none(), fits, "{count}");
     }
 }
