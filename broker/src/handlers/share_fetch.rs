@@ -265,9 +265,18 @@ impl ShareFetchOperation<'_> {
         opened
     }
 
+    /// Whether the minimum is available, or a limit would keep more records out of the response.
     fn has_enough(&self, live: &[Arc<LiveSharePartition>]) -> bool {
-        self.min_bytes <= 1
-            || live.iter().map(|live| live.available_bytes()).sum::<u64>() >= self.min_bytes
+        let wanted_bytes = self.min_bytes.min(self.max_bytes as u64);
+        let mut total = 0_i64;
+        let reaches_limit = |live: &Arc<LiveSharePartition>| {
+            let count = live.available_offsets();
+            total = total.saturating_add(count);
+            total >= self.max_records || count >= live.max_record_locks()
+        };
+        wanted_bytes <= 1
+            || live.iter().any(reaches_limit)
+            || live.iter().map(|live| live.available_bytes()).sum::<u64>() >= wanted_bytes
     }
 
     /// Acquires what is available, within the limits of the whole request.

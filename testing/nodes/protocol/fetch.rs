@@ -127,6 +127,21 @@ fn a_fetch_waits_for_its_bytes_and_then_takes_what_there_is() {
     assert_eq!(records_of(&response.responses[0].partitions[0]).len(), 3 * bytes);
 }
 
+#[test]
+fn a_fetch_does_not_wait_for_bytes_that_it_cannot_return() {
+    let mut broker = Broker::with_topic(&[("segment.bytes", "1048576")]);
+    for _ in 0..3 {
+        assert!(broker.produce("t", large(400_000)).error_code.is_none());
+    }
+    // The read ends at the partition's limit, and then at the end of the first segment.
+    for limit in [1, 500_000, i32::MAX] {
+        let mut request = fetch_request("t", 0, LONG_MS);
+        (request.min_bytes, request.max_bytes) = (2_000_000, i32::MAX);
+        request.topics[0].partitions[0].partition_max_bytes = limit;
+        assert!(!records_of(&fetch(&mut broker.connection, &request)).is_empty(), "{limit}");
+    }
+}
+
 /// One large batch must not block a partition, and many must not fill the client's memory.
 #[test]
 fn only_the_first_partition_with_records_may_exceed_the_limits() {

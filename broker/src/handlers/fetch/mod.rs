@@ -1,8 +1,9 @@
 //! Fetch (1), versions 4–18.
 //!
-//! The response is sent immediately if there are enough records, if a partition has an error, or if
-//! the client does not want to wait. Otherwise the fetch waits for the partitions' offsets to
-//! advance. The response holds zero-copy views of the log. Its first batch may exceed the limits.
+//! The response is sent immediately if there are enough records, if a partition has an error or
+//! more records than one read returns, or if the client does not want to wait. Otherwise the fetch
+//! waits for the partitions' offsets to advance. The response holds zero-copy views of the log. Its
+//! first batch may exceed the limits.
 //!
 //! A follower reads up to the log end offset, and its fetch offset reports its progress to the
 //! leader. Only nodes may be followers. A consumer may read from a follower, up to the high
@@ -218,6 +219,10 @@ struct PartitionReadResult {
     diverging: Option<(LeaderEpoch, Offset)>,
     aborted: Option<Vec<FetchAbortedTransaction>>,
     records: Bytes,
+    /// The offset before which the local log had records to read; none if it was not read.
+    readable_end: Option<Offset>,
+    /// The records fill the space that the response has for this partition.
+    is_at_limit: bool,
     /// A replica closer to the consumer, from which it should fetch.
     preferred_replica: Option<NodeId>,
     /// The follower needs the new high watermark at once.

@@ -196,7 +196,10 @@ impl FetchOperation<'_> {
         }
         match read {
             Ok(None) => found.is_on_disk = true,
-            Ok(Some(slice)) => found.records = slice.records,
+            Ok(Some(slice)) => {
+                found.is_at_limit = slice.records.len() >= limit.max_bytes;
+                (found.records, found.readable_end) = (slice.records, Some(limit.upper));
+            }
             Err(error) => {
                 *found = PartitionReadResult {
                     high_watermark: offsets.high_watermark,

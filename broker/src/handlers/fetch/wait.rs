@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
+use milena_protocol::record::run::Batches;
 use milena_runtime::system::task_timer;
 
 use super::pass::ReadPass;
@@ -27,6 +28,7 @@ impl FetchOperation<'_> {
         times: &mut Option<FetchTimes>,
     ) -> Option<ReadPass> {
         let (mut now, mut deadline, mut is_first) = (period.start, period.end, true);
+        let mut earlier_bytes = usize::MAX;
         loop {
             let mut pass = self.begin_pass(session, is_first);
             if !pass.is_complete() {
@@ -36,7 +38,9 @@ impl FetchOperation<'_> {
             if std::mem::take(&mut is_first) {
                 deadline = self.remote_deadline(&pass.results, deadline);
             }
-            if self.is_enough(&pass) || now >= deadline {
+            // A response that still grows is not searched, which would cost time for each append.
+            let has_grown = pass.bytes > std::mem::replace(&mut earlier_bytes, pass.bytes);
+            if self.is_enough(&pass) || now >= deadline || (!has_grown && has_backlog(&pass)) {
                 self.report_failing_store(&mut pass);
                 return Some(pass);
             }
@@ -84,9 +88,19 @@ impl FetchOperation<'_> {
     fn is_enough(&self, ReadPass { session, results, bytes, .. }: &ReadPass) -> bool {
         *bytes >= self.limits.min_bytes.max(1)
             || (self.limits.min_bytes == 0 && !awaits_remote(results))
-            // A remote read is bounded by its block, so waiting would not add to it.
-            || (*bytes > 0 && results.iter().any(|(_, found)| found.remote.is_some()))
+            // Waiting would not add to a full read, or to a remote one, which its block bounds.
+            || (*bytes > 0 && results.iter().any(|(_, it)| it.is_at_limit || it.remote.is_some()))
             || results.iter().any(|(_, found)| found.must_include() || found.has_new_high_watermark)
             || session.partition_count() == 0
     }
+}
+
+/// Whether there are records to respond with, and a read has left others behind: at the end of a
+/// segment, or before a batch that does not fit. Only the next fetch can return those.
+fn has_backlog(pass: &ReadPass) -> bool {
+    pass.bytes > 0
+        && pass.results.iter().any(|(_, found)| {
+            let end = Batches::new(&found.records).last().map(|batch| batch.next_offset());
+            end < found.readable_end
+        })
 }

@@ -394,6 +394,17 @@ impl LiveSharePartition {
         self.next_offset(self.upper()).is_some_and(|offset| !is_loading(offset))
     }
 
+    /// The number of offsets from the first deliverable record on.
+    pub fn available_offsets(&self) -> i64 {
+        let upper = self.upper();
+        self.next_offset(upper).map_or(0, |from| upper.0 - from.0)
+    }
+
+    /// The most records that the group may have locked at a time.
+    pub fn max_record_locks(&self) -> i64 {
+        self.inspect(|it| it.settings().max_record_locks)
+    }
+
     /// The size of the log from the first deliverable record on.
     pub fn available_bytes(&self) -> u64 {
         let upper = self.upper();
