@@ -6,13 +6,17 @@
 //! | snappy | xerial stream; a single raw block is accepted too |
 //! | lz4 | one LZ4 frame, written with independent 64 KiB blocks |
 //! | zstd | zstd frames, window at most 8 MiB, or 128 MiB for contents of 32 MiB |
+//!
+//! An encoding is *portable* if the Java client, librdkafka and every release of Milena can read
+//! it. The encoder writes only those, and the decoder recognizes the others.
 
 use std::io::{self, Read, Write};
 
+use flate2::bufread::{GzDecoder, MultiGzDecoder};
 use zstd::stream::zio::Reader;
 
 use super::zstd_context::{ZSTD_CONTEXTS, ZstdContext};
-use super::{lz4, snappy};
+use super::{lz4, snappy, zstd_frame};
 
 /// The codec of a batch's records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -88,8 +92,6 @@ const LZ4_FAST_LEVEL: i32 = 9;
 /// nearest of these.
 const LZ4_DENSE_LEVELS: std::ops::RangeInclusive<i32> = 3..=12;
 
-/// log₂ of the largest zstd window accepted for contents of any size.
-const ZSTD_WINDOW_LOG: u32 = 23;
 /// log₂ of the largest zstd window accepted at all, which is the limit of other readers too. The
 /// highest levels declare it even for a few bytes.
 const ZSTD_LARGEST_WINDOW_LOG: u32 = 27;
@@ -223,6 +225,9 @@ impl<W: Write> Encoder<W> {
                 // The codec allocates memory for the announced size.
                 encoder.set_pledged_src_size(Some(plain_bytes as u64))?;
                 encoder.include_contentsize(true)?;
+                if level > zstd_frame::LAST_SMALL_WINDOW_LEVEL {
+                    encoder.window_log(zstd_frame::WINDOW_LOG)?;
+                }
                 Self::Zstd(encoder)
             }
         })
@@ -261,12 +266,16 @@ impl<W: Write> Write for Encoder<W> {
 /// and one block for the others, as large as its decompressed contents.
 pub struct Decoder<'a> {
     stream: Stream<'a>,
-    left_bytes: usize,
+    compressed: &'a [u8],
+    read_bytes: usize,
+    limit_bytes: usize,
 }
 
 enum Stream<'a> {
     None(&'a [u8]),
-    Gzip(Box<flate2::bufread::MultiGzDecoder<&'a [u8]>>),
+    Gzip(Box<GzDecoder<&'a [u8]>>),
+    /// The members after the first, which librdkafka ignores.
+    LaterGzip(Box<MultiGzDecoder<&'a [u8]>>),
     Snappy(snappy::Blocks<'a>),
     Lz4(lz4::Frame<'a>),
     Zstd(Reader<&'a [u8], ZstdContext>),
@@ -280,28 +289,36 @@ impl<'a> Decoder<'a> {
     pub fn begin(
         codec: Compression,
         compressed: &'a [u8],
-        limit_bytes: usize,
+        mut limit_bytes: usize,
     ) -> Result<Self, CompressionError> {
         let corrupt = |_| CompressionError::Corrupt(codec);
-        let mut left_bytes = limit_bytes;
         let stream = match codec {
             Compression::None => Stream::None(compressed),
-            Compression::Gzip => {
-                Stream::Gzip(Box::new(flate2::bufread::MultiGzDecoder::new(compressed)))
-            }
+            Compression::Gzip => Stream::Gzip(Box::new(GzDecoder::new(compressed))),
             Compression::Snappy => Stream::Snappy(snappy::Blocks::open(compressed, limit_bytes)),
             Compression::Lz4 => Stream::Lz4(lz4::Frame::open(compressed).map_err(corrupt)?),
             Compression::Zstd => {
-                let mut window_log_max = ZSTD_WINDOW_LOG;
-                if zstd_window_log(compressed) > ZSTD_WINDOW_LOG {
+                let mut window_log_max = zstd_frame::WINDOW_LOG;
+                if zstd_frame::has_large_window(compressed) {
                     window_log_max = ZSTD_LARGEST_WINDOW_LOG;
-                    left_bytes = left_bytes.min(ZSTD_LARGE_WINDOW_PLAIN_BYTES);
+                    limit_bytes = limit_bytes.min(ZSTD_LARGE_WINDOW_PLAIN_BYTES);
                 }
                 let context = ZSTD_CONTEXTS.take(window_log_max).map_err(corrupt)?;
                 Stream::Zstd(Reader::new(compressed, context))
             }
         };
-        Ok(Self { stream, left_bytes })
+        Ok(Self { stream, compressed, read_bytes: 0, limit_bytes })
+    }
+
+    /// Whether everything after the header is portable. The contents must have been read.
+    pub(super) fn has_portable_body(&self) -> bool {
+        match &self.stream {
+            Stream::None(_) | Stream::Gzip(_) => true,
+            Stream::LaterGzip(_) => false,
+            Stream::Snappy(blocks) => !blocks.is_concatenated,
+            Stream::Lz4(frame) => !frame.has_unusual_block,
+            Stream::Zstd(_) => !zstd_frame::lacks_size(self.compressed, self.read_bytes as u64),
+        }
     }
 
     /// Converts an error of [`Read::read`].
@@ -317,28 +334,36 @@ impl Read for Decoder<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let read = match &mut self.stream {
             Stream::None(bytes) => bytes.read(out)?,
-            Stream::Gzip(decoder) => decoder.read(out)?,
+            Stream::Gzip(decoder) => {
+                let read = decoder.read(out)?;
+                let rest = *decoder.get_ref();
+                if read == 0 && !out.is_empty() && !rest.is_empty() {
+                    self.stream = Stream::LaterGzip(Box::new(MultiGzDecoder::new(rest)));
+                    return self.read(out);
+                }
+                read
+            }
+            Stream::LaterGzip(decoder) => decoder.read(out)?,
             Stream::Snappy(decoder) => decoder.read(out)?,
             Stream::Lz4(decoder) => decoder.read(out)?,
             Stream::Zstd(decoder) => decoder.read(out)?,
         };
-        self.left_bytes = match self.left_bytes.checked_sub(read) {
-            Some(left_bytes) => left_bytes,
-            None => return Err(io::ErrorKind::FileTooLarge.into()),
-        };
+        self.read_bytes = self.read_bytes.saturating_add(read);
+        if self.read_bytes > self.limit_bytes {
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
         Ok(read)
     }
 }
 
-/// log₂ of the window that a zstd frame declares (RFC 8878, 3.1.1.1.2), rounded down. 0 if it
-/// declares none, because it is a single segment.
-fn zstd_window_log(frame: &[u8]) -> u32 {
-    const IS_ONE_SEGMENT: u8 = 1 << 5;
-    match frame {
-        [_, _, _, _, descriptor, window, ..] if descriptor & IS_ONE_SEGMENT == 0 => {
-            10 + u32::from(window >> 3)
-        }
-        _ => 0,
+/// Whether the first bytes show nothing that a client cannot read. Decompresses nothing.
+#[inline]
+pub fn has_portable_header(codec: Compression, compressed: &[u8]) -> bool {
+    match codec {
+        Compression::None | Compression::Gzip => true,
+        Compression::Snappy => !snappy::has_early_version(compressed),
+        Compression::Lz4 => !lz4::is_linked(compressed),
+        Compression::Zstd => zstd_frame::has_portable_header(compressed),
     }
 }
 
@@ -354,6 +379,8 @@ pub fn decompress(
 ) -> Result<(), CompressionError> {
     out.clear();
     let mut decoder = Decoder::begin(codec, compressed, limit_bytes)?;
+    // A large window needs no lower limit here: no more of it is used than `out` holds.
+    decoder.limit_bytes = limit_bytes;
     let read = match codec {
         Compression::Lz4 => lz4::read_blocks(&mut decoder, out),
         _ => decoder.read_to_end(out).map(drop),
@@ -461,14 +488,45 @@ mod tests {
         let limit_bytes = 200 << 20;
         for window_log in [20, 23, 24, 27] {
             let frame = compressed(window_log, b"a few bytes");
-            assert_eq!(zstd_window_log(&frame), window_log);
+            assert_eq!(zstd_frame::has_large_window(&frame), window_log > 23);
+            assert!(is_portable(Compression::Zstd, &frame));
             decompress(Compression::Zstd, &frame, limit_bytes, &mut out).unwrap();
             assert_eq!(out, b"a few bytes");
         }
         let zeros = vec![0; ZSTD_LARGE_WINDOW_PLAIN_BYTES + 1];
-        let large = decompress(Compression::Zstd, &compressed(27, &zeros), limit_bytes, &mut out);
+        let large = plain_bytes(Compression::Zstd, &compressed(27, &zeros), limit_bytes);
         assert_eq!(large, Err(CompressionError::TooLarge { limit_bytes }));
-        decompress(Compression::Zstd, &compressed(20, &zeros), limit_bytes, &mut out).unwrap();
+        plain_bytes(Compression::Zstd, &compressed(20, &zeros), limit_bytes).unwrap();
+        decompress(Compression::Zstd, &compressed(27, &zeros), limit_bytes, &mut out).unwrap();
+    }
+
+    fn is_portable(codec: Compression, compressed: &[u8]) -> bool {
+        let mut decoder = Decoder::begin(codec, compressed, usize::MAX).unwrap();
+        io::copy(&mut decoder, &mut io::sink()).unwrap();
+        has_portable_header(codec, compressed) && decoder.has_portable_body()
+    }
+
+    #[test]
+    fn what_is_written_is_portable() {
+        let plain = vec![0; 9 << 20];
+        let highest = (Compression::Zstd, Some(20));
+        for (codec, level) in CODECS.map(|codec| (codec, None)).into_iter().chain([highest]) {
+            assert!(is_portable(codec, &compress(codec, level, &plain).unwrap()), "{codec:?}");
+        }
+    }
+
+    #[test]
+    fn large_zstd_frames_that_a_client_cannot_read_become_portable() {
+        let codec = Compression::Zstd;
+        let mut compressor = zstd::bulk::Compressor::new(1).unwrap();
+        compressor.window_log(24).unwrap();
+        let one_segment = compressor.compress(&vec![0; 9 << 20]).unwrap();
+        let without_size = zstd::encode_all(io::repeat(0).take(34_000_000), 1).unwrap();
+        for frame in [one_segment, without_size] {
+            assert!(!is_portable(codec, &frame));
+            let changed = recompress(codec, &frame, usize::MAX, (codec, None), 1 << 20).unwrap();
+            assert!(is_portable(codec, &changed));
+        }
     }
 
     /// Some clients send raw snappy blocks.

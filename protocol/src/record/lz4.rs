@@ -60,6 +60,14 @@ pub(crate) struct Frame<'a> {
     block: Vec<u8>,
     position: usize,
     is_finished: bool,
+    /// Whether a block was empty, at which the Java client stops, or liblz4 could not read it.
+    pub(super) has_unusual_block: bool,
+}
+
+/// Whether the bytes start a frame of linked blocks, which the Java client rejects.
+pub(super) fn is_linked(bytes: &[u8]) -> bool {
+    let flags = bytes.strip_prefix(&MAGIC.to_le_bytes()).and_then(<[u8]>::first);
+    flags.is_some_and(|flags| flags & INDEPENDENT == 0)
 }
 
 impl<'a> Frame<'a> {
@@ -100,6 +108,7 @@ impl<'a> Frame<'a> {
             block: Vec::new(),
             position: 0,
             is_finished: false,
+            has_unusual_block: false,
         })
     }
 
@@ -149,6 +158,7 @@ impl<'a> Frame<'a> {
             None => self.block.extend_from_slice(stored),
         }
         let plain = direct.or(self.block.get(self.position..)).unwrap_or_default();
+        self.has_unusual_block |= plain.is_empty();
         self.produced_bytes += plain.len() as u64;
         if self.flags & CONTENT_CHECKSUM != 0 {
             self.checksum.write(plain);
@@ -192,6 +202,7 @@ impl<'a> Frame<'a> {
             }
             self.block.clear();
         }
+        self.has_unusual_block = true;
         append_sequences(stored, &mut self.block, self.position + most).ok_or_else(damaged)
     }
 

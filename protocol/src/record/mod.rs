@@ -18,6 +18,7 @@ pub mod schema_validation;
 mod snappy;
 pub mod validate;
 mod zstd_context;
+mod zstd_frame;
 
 pub use batch::{Batch, BatchError, SharedBatch};
 pub use builder::{BatchBuilder, BatchOptions};

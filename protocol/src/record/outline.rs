@@ -98,6 +98,11 @@ impl<'a> Outlines<'a> {
         Ok(self.window.fill(1)? > 0)
     }
 
+    /// As [`Decoder::has_portable_body`], after [`Self::has_rest`] has reached the end.
+    pub(super) fn has_portable_body(&self) -> bool {
+        self.window.decoder.has_portable_body()
+    }
+
     /// Calls `visit` with each whole record and its size, for which the window may grow. Returns
     /// false if it has stopped before a record of more than `max_bytes`.
     pub(super) fn visit_records(

@@ -25,27 +25,44 @@ pub(crate) struct Blocks<'a> {
     limit_bytes: usize,
     block: Vec<u8>,
     position: usize,
+    /// Whether another stream has followed the first, which librdkafka cannot read.
+    pub(super) is_concatenated: bool,
+}
+
+/// Whether the bytes start a stream with a version below 1, which the Java client rejects.
+pub(super) fn has_early_version(bytes: &[u8]) -> bool {
+    let version = bytes.get(MAGIC_BYTES..).and_then(<[u8]>::first_chunk::<4>);
+    after_header(bytes).is_some() && version.is_some_and(|it| i32::from_be_bytes(*it) < 1)
+}
+
+/// The blocks of a stream. Only the magic is compared, because other writers use other versions.
+fn after_header(bytes: &[u8]) -> Option<&[u8]> {
+    let has_magic = bytes.first_chunk::<MAGIC_BYTES>() == HEADER.first_chunk();
+    bytes.get(HEADER.len()..).filter(|_| has_magic)
 }
 
 impl<'a> Blocks<'a> {
     /// Starts to read. A block that would exceed the limit is an error with
     /// [`io::ErrorKind::FileTooLarge`].
     pub(crate) fn open(bytes: &'a [u8], limit_bytes: usize) -> Self {
-        // Only the magic is compared, because other writers use other versions.
-        let has_magic = bytes.first_chunk::<MAGIC_BYTES>() == HEADER.first_chunk();
-        let stream = bytes.get(HEADER.len()..).filter(|_| has_magic);
+        let stream = after_header(bytes);
         Self {
             rest: stream.unwrap_or(bytes),
             is_stream: stream.is_some(),
             limit_bytes,
             block: Vec::new(),
             position: 0,
+            is_concatenated: false,
         }
     }
 
     /// Decompresses the next block, into `out` if it fits and into `self.block` otherwise. Returns
     /// the number of bytes in `out`.
     fn next_block(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        if let Some(rest) = after_header(self.rest) {
+            (self.rest, self.is_concatenated) = (rest, true);
+            return Ok(0);
+        }
         let block = if self.is_stream {
             let (length, after) = self.rest.split_first_chunk::<4>().ok_or_else(damaged)?;
             let length = u32::from_be_bytes(*length) as usize;

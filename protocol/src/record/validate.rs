@@ -51,6 +51,8 @@ pub struct Validated {
     pub record_count: i32,
     /// Whether the header has the correct largest timestamp.
     pub header_timestamp_matches: bool,
+    /// False if decompression has found something that one of the clients cannot read.
+    pub has_portable_body: bool,
 }
 
 /// The reason why a batch is rejected.
@@ -152,6 +154,7 @@ pub fn validate(
             max_timestamp_delta: batch.last_offset_delta(),
             record_count: batch.record_count(),
             header_timestamp_matches: true,
+            has_portable_body: true,
         });
     }
     let mut walk = Walk::new(batch, rules);
@@ -165,7 +168,7 @@ pub fn validate(
             walk.plain_size(outline.total_bytes);
             walk.record(outline);
         }
-        outlines.has_rest().map_err(Invalid::unreadable)?
+        walk.read_end(&mut outlines).map_err(Invalid::unreadable)?
     };
     walk.finish(batch, has_rest)
 }
@@ -202,6 +205,7 @@ struct Walk<'a> {
     max: (i64, i32),
     next: i32,
     faults: Faults,
+    has_portable_body: bool,
 }
 
 impl<'a> Walk<'a> {
@@ -221,6 +225,7 @@ impl<'a> Walk<'a> {
             max: (i64::MIN, 0),
             next: 0,
             faults: Faults::default(),
+            has_portable_body: true,
         }
     }
 
@@ -259,7 +264,7 @@ impl<'a> Walk<'a> {
             self.record(Outline::of(record, bytes));
         })?;
         if is_complete {
-            return outlines.has_rest();
+            return self.read_end(&mut outlines);
         }
         self.faults.add(self.next, ErrorCode::INVALID_RECORD, || {
             format!(
@@ -268,6 +273,13 @@ impl<'a> Walk<'a> {
             )
         });
         Ok(false)
+    }
+
+    /// Decompresses what follows the last record, and returns whether there is anything.
+    fn read_end(&mut self, outlines: &mut Outlines<'_>) -> Result<bool, OutlineError> {
+        let has_rest = outlines.has_rest()?;
+        self.has_portable_body = outlines.has_portable_body();
+        Ok(has_rest)
     }
 
     /// Checks the decompressed size of the next record.
@@ -342,6 +354,7 @@ impl<'a> Walk<'a> {
             max_timestamp_delta: self.max.1,
             record_count: self.next,
             header_timestamp_matches: max_timestamp == batch.max_timestamp(),
+            has_portable_body: self.has_portable_body,
         })
     }
 }

@@ -9,7 +9,7 @@ use milena_protocol::record::batch::{
     TimestampType, patch,
 };
 use milena_protocol::record::compression::{
-    Compression, CompressionError, recompress as recompress_records,
+    Compression, CompressionError, has_portable_header, recompress as recompress_records,
 };
 use milena_protocol::record::control::ControlType;
 use milena_protocol::record::deliver_at::check_delivery_times;
@@ -60,7 +60,7 @@ pub(crate) enum StoredForm {
         /// The header, before the offset and epoch are assigned.
         head: [u8; HEADER_BYTES],
     },
-    /// Rewritten, because the log's configuration requires it.
+    /// Rewritten, because the log's configuration requires it, or a client could not read it.
     Rebuilt {
         /// The whole batch, before the offset and epoch are assigned.
         batch: Vec<u8>,
@@ -246,10 +246,13 @@ fn reshape(
         LogCompression::Producer => (source, None),
         LogCompression::Fixed(target, level) => (target, level),
     };
-    if target == source && !stamps && validated.header_timestamp_matches {
+    let keeps_records = target == source
+        && validated.has_portable_body
+        && has_portable_header(source, batch.records_bytes());
+    if keeps_records && !stamps && validated.header_timestamp_matches {
         return as_sent(batch);
     }
-    let mut bytes = if target == source {
+    let mut bytes = if keeps_records {
         batch.bytes().to_vec()
     } else {
         recompress(batch, config, source, (target, level))?

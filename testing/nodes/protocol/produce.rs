@@ -258,3 +258,35 @@ fn batch_validation_checks_the_checksum_but_no_record() {
     let invalid = with_records(&good, Compression::None, |records| records[OFFSET_DELTA] = 8);
     assert_eq!(broker.produce("t", invalid).error_code, ErrorCode::NONE);
 }
+
+/// Each encoding is valid, but stops either the Java client or librdkafka.
+#[test]
+fn records_that_a_client_could_not_read_are_compressed_again() {
+    use Compression::{Gzip, Lz4, Snappy};
+
+    let mut broker = Broker::with_topic(&[]);
+    let original = batch(&[1, 2]);
+    let (header, plain) = original.split_at(HEADER_BYTES);
+    let encode = |codec, plain: &[u8]| compress(codec, None, plain).unwrap();
+    let in_two = |codec| [encode(codec, &plain[..5]), encode(codec, &plain[5..])].concat();
+    let (lz4, snappy) = (encode(Lz4, plain), encode(Snappy, plain));
+    for (what, codec, records) in [
+        ("linked blocks", Lz4, [&lz4[..4], &[0x40, 0x40, 0xc0], &lz4[7..]].concat()),
+        ("an empty block", Lz4, [&lz4[..7], &[0, 0, 0, 0x80], &lz4[7..]].concat()),
+        ("version 0", Snappy, [&snappy[..8], &[0; 4], &snappy[12..]].concat()),
+        ("two streams", Snappy, in_two(Snappy)),
+        ("two members", Gzip, in_two(Gzip)),
+    ] {
+        let mut sent = [header, &records].concat();
+        let length = i32::try_from(sent.len() - 12).unwrap();
+        sent[8..12].copy_from_slice(&length.to_be_bytes());
+        let parsed = Batch::parse(&original).unwrap().0;
+        patch::stamp(&mut sent, parsed.attributes().with_codec(codec), parsed.max_timestamp());
+        let produced = broker.produce("t", sent.into());
+        assert_eq!(produced.error_code, ErrorCode::NONE, "{what}");
+        let stored = broker.fetch("t", produced.base_offset.0).records.unwrap().0;
+        let stored = Batch::parse(&stored).unwrap().0;
+        stored.verify_crc().unwrap();
+        assert_eq!(stored.records_bytes(), encode(codec, plain), "{what}");
+    }
+}
