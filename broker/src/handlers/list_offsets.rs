@@ -2,8 +2,8 @@
 //!
 //! Sentinels: −1 latest, −2 earliest, −3 the record with the largest timestamp, −4 earliest local,
 //! −5 latest tiered, −6 earliest not yet tiered. Searches by timestamp cover both tiers, also for
-//! −3, for which Kafka searches only the disk. Only leaders respond, except to −4 with the
-//! debugging replica id, with which a leader asks its followers after tiering is switched off.
+//! −3, for which Kafka searches only the disk. Only leaders respond, except to the debugging
+//! replica id. With that id and −4, a leader asks its followers after tiering is switched off.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -156,10 +156,12 @@ impl OffsetLookup {
             return Err(ErrorCode::UNSUPPORTED_VERSION);
         }
         let topic = resolve::existing_topic(&self.broker, TopicKey::Name(topic))?;
-        if self.is_debugging && requested.timestamp.0 == EARLIEST_LOCAL {
+        if self.is_debugging {
             let partition = self.broker.replicas.hosting(&topic.id, requested.partition_index)?;
-            // Otherwise the start of a follower's disk may still move.
-            if !partition.is_tiered() && !partition.may_lack_records() {
+            // The leader relies on the start of a follower's disk, so it must not move any more.
+            let may_move = partition.is_tiered() || partition.may_lack_records();
+            if requested.timestamp.0 != EARLIEST_LOCAL || !may_move {
+                partition.check_epoch(requested.current_leader_epoch)?;
                 return Ok(partition);
             }
         }
