@@ -338,3 +338,21 @@ fn no_setting_that_is_read_at_the_start_can_be_altered() {
         }
     }
 }
+
+#[test]
+fn a_group_setting_has_the_source_of_the_broker_setting_that_it_inherits() {
+    let mut broker = Broker::start(&["group.consumer.session.timeout.ms=50000"]);
+    let mut source = |kind, name, key| {
+        describe_configs(&mut broker.connection, kind, name, &[key]).remove(0).config_source
+    };
+    let inherited = source(GROUP, "g", "consumer.session.timeout.ms");
+    assert_eq!(inherited, source(BROKER, "1", "group.consumer.session.timeout.ms"));
+}
+
+#[test]
+fn the_store_type_of_a_listener_can_be_altered_and_described() {
+    let (mut broker, key) = (Broker::start(&[]), "listener.name.plaintext.ssl.truststore.type");
+    assert_eq!(broker.alter(BROKER, "1", &[(key, "PKCS12")]), ErrorCode::NONE);
+    let described = describe_configs(&mut broker.connection, BROKER, "1", &[key]);
+    assert_eq!(described[0].value.as_deref(), Some("PKCS12"));
+}

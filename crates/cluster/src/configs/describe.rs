@@ -173,11 +173,13 @@ pub fn describe_broker(
         let is_secret = resolver.is_secret(declaration);
         described(declaration, value, is_secret, synonyms, !declaration.is_dynamic())
     });
+    let of_listeners = describe_listener_overrides(resolver, wanted);
     let custom = resolver
         .static_values
         .keys()
         .filter(|name| broker(name).is_none_or(|declaration| declaration.name != **name))
         .filter(|name| is_wanted(name, wanted))
+        .filter(|name| of_listeners.iter().all(|it| it.name != **name))
         .map(|name| ConfigDescription {
             declaration: broker(name),
             name: name.clone(),
@@ -192,7 +194,29 @@ pub fn describe_broker(
                 source: ConfigValueSource::StaticBroker,
             }],
         });
-    known.chain(custom).collect()
+    known.chain(custom).chain(of_listeners.iter().cloned()).collect()
+}
+
+/// Describes what was set at runtime for single listeners of this broker.
+fn describe_listener_overrides(
+    resolver: &ConfigResolver<'_>,
+    wanted: Option<&[Text]>,
+) -> Vec<ConfigDescription> {
+    let name = resolver.node.0.to_string().into();
+    let resource = ConfigResource { kind: ConfigResource::BROKER, name };
+    let overrides = resolver.image.config(&resource).into_iter().flat_map(|it| it.iter());
+    overrides
+        .filter(|(name, _)| name.starts_with("listener.name.") && is_wanted(name, wanted))
+        .filter_map(|(name, value)| {
+            // Kafka may have stored keys that Milena reads only from the file.
+            let declaration = broker(name).filter(|it| it.is_dynamic())?;
+            let (name, value) = (name.to_string(), Some(value.to_string()));
+            let source = ConfigValueSource::DynamicBroker;
+            let synonyms = vec![ConfigSynonym { name: name.clone(), value: value.clone(), source }];
+            let description = described(declaration, value, false, synonyms, false);
+            Some(ConfigDescription { name, ..description })
+        })
+        .collect()
 }
 
 /// Describes the effective keys of a group, whether it exists or not. What the group does not
@@ -204,8 +228,10 @@ pub fn describe_group_of(
 ) -> Vec<ConfigDescription> {
     let resource = ConfigResource { kind: ConfigResource::GROUP, name: Text::from(group) };
     let overrides = resolver.image.config(&resource);
+    let is_set = |name: &str| overrides.is_some_and(|overrides| overrides.contains_key(name));
     let wanted = of_groups().iter().filter(|declaration| is_wanted(declaration.name, wanted));
     wanted
+        .filter(|it| !it.is_unlisted || it.name.starts_with("milena.") || is_set(it.name))
         .map(|declaration| {
             let own = overrides.and_then(|overrides| overrides.get(declaration.name));
             let own =
@@ -216,7 +242,16 @@ pub fn describe_group_of(
             };
             let is_secret = own.is_none()
                 && declaration.broker_synonym.is_some_and(|synonym| resolver.is_secret(synonym));
-            described(declaration, value, is_secret, own.into_iter().collect(), false)
+            let mut synonyms: Vec<_> = own.into_iter().collect();
+            match declaration.broker_synonym {
+                Some(synonym) => synonyms.extend(broker_synonyms(resolver, synonym)),
+                None => synonyms.extend(declaration.default.map(|default| ConfigSynonym {
+                    name: declaration.name.to_owned(),
+                    value: Some(default.to_owned()),
+                    source: ConfigValueSource::Default,
+                })),
+            }
+            described(declaration, value, is_secret, synonyms, false)
         })
         .collect()
 }

@@ -18,9 +18,8 @@ use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::client_metrics::ClientPatterns;
 use crate::configs::queues::{self, SCHEDULE_GROUP, ScheduleTargets};
 use crate::configs::{
-    self, BrokenRule, ConfigDeclaration, ConfigEffect, ConfigResolver, ConfigType,
-    ConfigUpdateMode, TopicTiering, broken_group_rules, broken_rules, client_metrics_keys,
-    elements, topic_keys,
+    self, BrokenRule, ConfigDeclaration, ConfigResolver, ConfigType, ConfigUpdateMode,
+    TopicTiering, broken_group_rules, broken_rules, client_metrics_keys, elements, topic_keys,
 };
 use crate::metadata::image::{ConfigOverrides, ConfigResource, OWN_FORMATS_LEVEL, TopicImage};
 use crate::metadata::topic_names::check_name;
@@ -389,13 +388,8 @@ impl Controller {
             return Ok(None);
         }
         let declaration = declared(resource.kind, name)?;
-        match (resource.kind, declaration.effect) {
-            (ConfigResource::BROKER, _) => check_dynamic(declaration, name, resource)?,
-            (ConfigResource::GROUP, ConfigEffect::None(why)) => {
-                let message = format!("{name} cannot be set for a group: {why}. Remove it.");
-                return Err(invalid_config(message));
-            }
-            _ => {}
+        if resource.kind == ConfigResource::BROKER {
+            check_dynamic(declaration, name, resource)?;
         }
         let Some(value) = value else {
             let message = format!("Null value not supported for : {name}");
@@ -529,6 +523,9 @@ fn check_dynamic(
         }
         ConfigUpdateMode::PerBroker if resource.name.is_empty() => {
             rejected("can only be set per broker")
+        }
+        _ if name.starts_with("ssl.keystore.") || name.starts_with("ssl.truststore.") => {
+            rejected("needs the prefix of a listener")
         }
         ConfigUpdateMode::PerBroker | ConfigUpdateMode::Cluster => Ok(()),
     }

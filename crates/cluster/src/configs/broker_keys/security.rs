@@ -77,7 +77,7 @@ keys! { SECURITY_KEYS =>
     SSL_KEYSTORE_PASSWORD: Option<Secret<String>> = password("ssl.keystore.password")
         .per_listener();
     /// The keystore format: JKS, PKCS12 or PEM.
-    SSL_KEYSTORE_TYPE: String = string("ssl.keystore.type").default("JKS")
+    SSL_KEYSTORE_TYPE: String = string("ssl.keystore.type").default("JKS").per_broker()
         .without_effect(STORE_TYPE);
     /// Rules that map a certificate's subject to a principal name.
     SSL_PRINCIPAL_MAPPING_RULES: String = string("ssl.principal.mapping.rules").default("DEFAULT")
@@ -105,7 +105,7 @@ keys! { SECURITY_KEYS =>
     SSL_TRUSTSTORE_PASSWORD: Option<Secret<String>> = password("ssl.truststore.password")
         .per_listener();
     /// The truststore format: JKS, PKCS12 or PEM.
-    SSL_TRUSTSTORE_TYPE: String = string("ssl.truststore.type").default("JKS")
+    SSL_TRUSTSTORE_TYPE: String = string("ssl.truststore.type").default("JKS").per_broker()
         .without_effect(STORE_TYPE);
     /// Principals that bypass all ACLs, separated by semicolons: `User:admin;User:broker`. The list
     /// must include the nodes' own principals.
