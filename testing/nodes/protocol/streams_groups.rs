@@ -41,6 +41,8 @@ fn heartbeat(connection: &mut Connection, epoch: i32) -> StreamsGroupHeartbeatRe
     };
     let response = connection.ask(&request, 1);
     assert_eq!(response.error_code, ErrorCode::NONE, "{:?}", response.error_message);
+    assert_eq!(response.task_offset_interval_ms, 60_000);
+    assert_eq!(response.acceptable_recovery_lag, 10_000);
     response
 }
 

@@ -77,6 +77,10 @@ keys! { ALL =>
     /// A member that sends no heartbeat for this long is removed.
     SHARE_SESSION_TIMEOUT_MS: Duration = int("share.session.timeout.ms").default("45000")
         .at_least(1).inherits(broker_keys::GROUP_SHARE_SESSION_TIMEOUT_MS.declaration);
+    /// The largest lag, in offsets, at which a member of the group counts as caught up.
+    STREAMS_ACCEPTABLE_RECOVERY_LAG: i64 = long("streams.acceptable.recovery.lag")
+        .default("10000").at_least(0).unlisted()
+        .inherits(broker_keys::GROUP_STREAMS_ACCEPTABLE_RECOVERY_LAG.declaration);
     /// The minimum interval between assignment updates for the group.
     STREAMS_ASSIGNMENT_INTERVAL_MS: Duration = int("streams.assignment.interval.ms")
         .default("1000").at_least(0)
@@ -101,4 +105,8 @@ keys! { ALL =>
     /// A member that sends no heartbeat for this long is removed.
     STREAMS_SESSION_TIMEOUT_MS: Duration = int("streams.session.timeout.ms").default("45000")
         .at_least(1).inherits(broker_keys::GROUP_STREAMS_SESSION_TIMEOUT_MS.declaration);
+    /// How often members of the group report the offsets of their tasks.
+    STREAMS_TASK_OFFSET_INTERVAL_MS: Duration = int("streams.task.offset.interval.ms")
+        .default("60000").at_least(1).unlisted()
+        .inherits(broker_keys::GROUP_STREAMS_TASK_OFFSET_INTERVAL_MS.declaration);
 }

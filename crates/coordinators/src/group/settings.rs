@@ -91,6 +91,12 @@ impl GroupSettings {
                 .group_override(id, group_keys::STREAMS_INITIAL_REBALANCE_DELAY_MS)
                 .unwrap_or(self.streams.initial_rebalance_delay),
             standby_replicas: standbys.unwrap_or(self.streams.standby_replicas),
+            task_offset_interval: resolver
+                .group_override(id, group_keys::STREAMS_TASK_OFFSET_INTERVAL_MS)
+                .unwrap_or(self.streams.task_offset_interval),
+            acceptable_recovery_lag: resolver
+                .group_override(id, group_keys::STREAMS_ACCEPTABLE_RECOVERY_LAG)
+                .unwrap_or(self.streams.acceptable_recovery_lag),
         }
     }
 }

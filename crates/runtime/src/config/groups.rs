@@ -56,6 +56,9 @@ impl Config {
                 },
                 initial_rebalance_delay: self
                     .get(broker_keys::GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS),
+                task_offset_interval: self.get(broker_keys::GROUP_STREAMS_TASK_OFFSET_INTERVAL_MS),
+                acceptable_recovery_lag: self
+                    .get(broker_keys::GROUP_STREAMS_ACCEPTABLE_RECOVERY_LAG),
                 standby_replicas: self
                     .get(broker_keys::GROUP_STREAMS_NUM_STANDBY_REPLICAS)
                     .unsigned_abs() as usize,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use milena_protocol::record::Compression;
 
-use super::super::declaration::{boolean, class, int, list, short, string};
+use super::super::declaration::{boolean, class, int, list, long, short, string};
 use super::super::key::keys;
 use super::super::reasons::{
     COORDINATOR, ONE_ASSIGNOR, PLUGIN, PURGATORY, SNAPSHOTS, STICKY_ASSIGNOR, THREADS,
@@ -86,6 +86,9 @@ keys! { SHARE_GROUPS_KEYS =>
     /// A member of a share group that sends no heartbeat for this long is removed.
     GROUP_SHARE_SESSION_TIMEOUT_MS: Duration = int("group.share.session.timeout.ms")
         .default("45000").at_least(1);
+    /// The largest lag, in offsets, at which a member of a streams group counts as caught up.
+    GROUP_STREAMS_ACCEPTABLE_RECOVERY_LAG: i64 = long("group.streams.acceptable.recovery.lag")
+        .default("10000").at_least(0).unlisted();
     /// The minimum interval between assignment updates for a streams group.
     GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS: Duration = int("group.streams.assignment.interval.ms")
         .default("1000").at_least(0).at_run_time();
@@ -121,6 +124,9 @@ keys! { SHARE_GROUPS_KEYS =>
     /// The smallest streams.session.timeout.ms that a group may set.
     GROUP_STREAMS_MIN_SESSION_TIMEOUT_MS: Duration = int("group.streams.min.session.timeout.ms")
         .default("45000").at_least(1);
+    /// The smallest streams.task.offset.interval.ms that a group may set.
+    GROUP_STREAMS_MIN_TASK_OFFSET_INTERVAL_MS: Duration =
+        int("group.streams.min.task.offset.interval.ms").default("15000").at_least(1).unlisted();
     /// The number of standby replicas for each task.
     GROUP_STREAMS_NUM_STANDBY_REPLICAS: i32 = int("group.streams.num.standby.replicas")
         .default("0").at_least(0);
@@ -131,6 +137,9 @@ keys! { SHARE_GROUPS_KEYS =>
     /// A member of a streams group that sends no heartbeat for this long is removed.
     GROUP_STREAMS_SESSION_TIMEOUT_MS: Duration = int("group.streams.session.timeout.ms")
         .default("45000").at_least(1);
+    /// How often members of streams groups report the offsets of their tasks.
+    GROUP_STREAMS_TASK_OFFSET_INTERVAL_MS: Duration = int("group.streams.task.offset.interval.ms")
+        .default("60000").at_least(1).unlisted();
     /// The class that keeps the descriptions of topologies.
     GROUP_STREAMS_TOPOLOGY_DESCRIPTION_PLUGIN_CLASS: Option<String> =
         class("group.streams.topology.description.plugin.class").without_effect(PLUGIN);

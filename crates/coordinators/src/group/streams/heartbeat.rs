@@ -120,6 +120,8 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
             member_id,
             member_epoch,
             heartbeat_interval_ms,
+            task_offset_interval_ms: to_millis(context.settings.task_offset_interval),
+            acceptable_recovery_lag: context.settings.acceptable_recovery_lag,
             status: Some(Vec::new()),
             endpoint_information_epoch,
             ..Default::default()
@@ -260,6 +262,8 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
             member_id: member.id.clone(),
             member_epoch: member.epoch,
             heartbeat_interval_ms,
+            task_offset_interval_ms: to_millis(context.settings.task_offset_interval),
+            acceptable_recovery_lag: context.settings.acceptable_recovery_lag,
             // Without a list, Kafka Streams would keep the last one that it received.
             status: Some(status.map_or_else(Vec::new, |status| statuses(&status.list))),
             active_tasks: ids(TaskRole::Active),

@@ -80,6 +80,7 @@ impl<H: StreamsHost> StreamsSimulation<H> {
                 },
                 initial_rebalance_delay: Duration::from_millis(rng.below(2) * 3_000),
                 standby_replicas: standbys,
+                ..Default::default()
             },
             ..Default::default()
         });
