@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use milena_cluster::configs::broker_keys::CORDONED_LOG_DIRS;
+use milena_cluster::controller::alter_configs::ConfigOperation;
 use milena_cluster::metadata::image::ConfigResource;
 use milena_protocol::api::alter_configs::{
     AlterConfigsRequest, AlterConfigsResource, AlterConfigsResourceResponse, AlterConfigsResponse,
@@ -16,6 +18,7 @@ use super::incremental_alter_configs::{
     alter_authorized, may_alter, reload_stores, unknown_directory,
 };
 use crate::broker::Broker;
+use crate::request_steps::cordon::{CordonChange, is_this_broker};
 use crate::request_steps::forward;
 
 pub async fn handle(
@@ -49,9 +52,26 @@ pub async fn handle(
     if request.resources.is_empty() && !rejected.is_empty() {
         return AlterConfigsResponse { responses: rejected, ..Default::default() };
     }
-    let mut response = forward::forward_to_controller(broker, context, request, decide).await;
+    let cordon = cordon_change(&broker, &request.resources).filter(|_| !request.validate_only);
+    let mut response =
+        forward::forward_to_controller(Arc::clone(&broker), context, request, decide).await;
+    let is_accepted = response.responses.iter().any(|it| {
+        it.error_code.is_none() && is_this_broker(&broker, it.resource_type, &it.resource_name)
+    });
+    if is_accepted && let Some(cordon) = cordon {
+        cordon.until_in_force(&broker).await;
+    }
     response.responses.extend(rejected);
     response
+}
+
+fn cordon_change(broker: &Broker, resources: &[AlterConfigsResource]) -> Option<CordonChange> {
+    let own =
+        resources.iter().find(|it| is_this_broker(broker, it.resource_type, &it.resource_name))?;
+    Some(match own.configs.iter().find(|it| it.name.as_str() == CORDONED_LOG_DIRS.name()) {
+        Some(config) => CordonChange::new(ConfigOperation::Set, config.value.as_deref()),
+        None => CordonChange::new(ConfigOperation::Delete, None),
+    })
 }
 
 async fn decide(

@@ -28,6 +28,7 @@ use milena_runtime::telemetry::broker_loggers::{self, BROKER_LOGGER};
 
 use super::execute_command;
 use crate::broker::Broker;
+use crate::request_steps::cordon::{CordonChange, is_this_broker};
 use crate::request_steps::{client_change, forward, schedule_target};
 use crate::services::ca::certificates::reload_on_request;
 
@@ -78,14 +79,32 @@ pub async fn handle(
             None => resources.push(resource),
         }
     }
+    let cordon = cordon_change(&broker, &resources).filter(|_| !validate_only);
     let mut response = if resources.is_empty() {
         IncrementalAlterConfigsResponse::default()
     } else {
         let request = IncrementalAlterConfigsRequest { resources, validate_only };
-        forward::forward_to_controller(broker, context, request, decide).await
+        forward::forward_to_controller(Arc::clone(&broker), context, request, decide).await
     };
+    let is_accepted = response.responses.iter().any(|it| {
+        it.error_code.is_none() && is_this_broker(&broker, it.resource_type, &it.resource_name)
+    });
+    if is_accepted && let Some(cordon) = cordon {
+        cordon.until_in_force(&broker).await;
+    }
     response.responses.extend(responded);
     response
+}
+
+fn cordon_change(
+    broker: &Broker,
+    resources: &[IncrementalAlterConfigsResource],
+) -> Option<CordonChange> {
+    let own =
+        resources.iter().find(|it| is_this_broker(broker, it.resource_type, &it.resource_name))?;
+    let key = broker_keys::CORDONED_LOG_DIRS.name();
+    let config = own.configs.iter().find(|it| it.name.as_str() == key)?;
+    Some(CordonChange::new(Change::from_number(config.config_operation)?, config.value.as_deref()))
 }
 
 /// Executes a command that an earlier release has sent as a setting.
@@ -219,7 +238,7 @@ pub(super) fn unknown_directory<'a>(
     (kind, name): (i8, &str),
     mut added: impl Iterator<Item = (&'a str, Option<&'a str>)>,
 ) -> Option<String> {
-    if kind != ConfigResource::BROKER || name.parse() != Ok(broker.node_id.0) {
+    if !is_this_broker(broker, kind, name) {
         return None;
     }
     let key = broker_keys::CORDONED_LOG_DIRS;

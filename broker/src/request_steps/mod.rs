@@ -2,6 +2,7 @@
 //! and taking a change to the active controller.
 
 pub mod client_change;
+pub mod cordon;
 pub mod described_groups;
 pub mod forward;
 pub mod groups;
