@@ -369,7 +369,8 @@ impl GroupCoordinator {
         let mut records = Vec::new();
         let topics = request.topics.into_iter().map(|topic| {
             let group = self.groups.get(&id).filter(|group| !group.is_deserted());
-            let is_read = group.and_then(|group| group.subscribes(&topic.name)).unwrap_or(false);
+            // Members whose subscriptions are unknown may read any topic.
+            let is_read = group.is_some_and(|group| group.subscribes(&topic.name) != Some(false));
             let error_code =
                 if is_read { ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC } else { ErrorCode::NONE };
             let partitions = topic.partitions.iter().map(|requested| {

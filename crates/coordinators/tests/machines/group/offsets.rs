@@ -17,7 +17,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Uuid};
 
 use super::requests::commit_request;
-use super::world::{CoordinatorFixture, GROUP, undelayed_settings};
+use super::world::{CoordinatorFixture, GROUP, JoiningMember, undelayed_settings};
 use crate::consumer_topics::{Topics, incarnation};
 
 const NONE: ErrorCode = ErrorCode::NONE;
@@ -286,6 +286,16 @@ fn offsets_of_subscribed_topics_cannot_be_deleted() {
     world.leave(&members[0].id);
     assert_eq!(deleted(&mut world), NONE);
     assert_eq!(committed(&mut world), -1);
+}
+
+#[test]
+fn offsets_cannot_be_deleted_while_a_subscription_is_unknown() {
+    let mut world = CoordinatorFixture::new();
+    let mut member = JoiningMember::named("unreadable");
+    member.metadata.clear();
+    assert_eq!(world.join(&member).error_code, NONE);
+    let Reply::DeleteOffsets(response) = world.ask(delete_offset()) else { panic!("wrong reply") };
+    assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC);
 }
 
 /// A new topic must not inherit the offsets of a deleted one with the same name.
