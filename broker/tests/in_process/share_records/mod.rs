@@ -7,6 +7,8 @@ mod letters;
 mod member;
 mod order;
 
+use std::time::Duration;
+
 use milena_broker::embedded::EmbeddedNode;
 use milena_client::admin::Admin;
 use milena_client::client::{Client, ClientOptions};
@@ -15,6 +17,7 @@ use milena_protocol::api::share_fetch::ShareFetchRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::record::Batch;
+use tokio::time::timeout;
 
 use member::{ACCEPT, GAP, Member, REJECT, RELEASE, RENEW, acquired, configure, request};
 
@@ -106,6 +109,21 @@ async fn each_record_goes_to_one_member_until_it_is_accepted() {
 
     node.produce(1).await;
     assert_eq!(other.fetch().await, [(10, 10, 1)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fetch_does_not_wait_for_more_than_it_may_return() {
+    let node = QueueNode::with_group("workers", &[]).await;
+    let mut member = node.join("workers", "one").await;
+    let waiting = || ShareFetchRequest { min_bytes: 1 << 20, ..request() };
+    for limited in [
+        ShareFetchRequest { max_records: 5, ..waiting() },
+        ShareFetchRequest { max_bytes: 50, ..waiting() },
+    ] {
+        node.produce(10).await;
+        let fetched = timeout(Duration::from_secs(20), member.fetch_with(limited, &[])).await;
+        assert!(!acquired(&fetched.expect("a response before the wait ends")).is_empty());
+    }
 }
 
 /// A client with the wrong epoch gets an error, and can recover from it.
