@@ -8,8 +8,11 @@ use milena_harness::process::cluster::{Cluster, FindBy, quorum, topic};
 use milena_harness::process::serve;
 use milena_harness::rest_client::{call, cluster_path};
 use milena_harness::settings::HTTP;
+use milena_protocol::api::list_offsets::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::NodeId;
+use milena_protocol::ids::{NodeId, Timestamp};
 use serde_json::json;
 
 /// Returns the size of a topic's records.
@@ -119,13 +122,9 @@ fn a_cordoned_broker_gets_nothing_new() {
         assert!(alter(&mut other, BROKER, "2", &[("cordoned.log.dirs", directories)]).is_none())
     };
     cordon("");
-    until("partitions on both", || create("both", 1, 2) == ErrorCode::NONE);
+    assert_eq!(create("both", 1, 2), ErrorCode::NONE);
     cordon("*");
-    let mut count = 0;
-    until("no new partitions are placed there", || {
-        count += 1;
-        create(&format!("late-{count}"), 1, 2) == rejected
-    });
+    assert_eq!(create("late", 1, 2), rejected, "the cordon is in force once it is acknowledged");
 
     let mut connection = cluster.node(1).connect();
     let partitions = topic(&mut connection, "one").partitions;
@@ -189,4 +188,18 @@ fn five_nodes_write_on_without_two() {
     cluster.until_live(&[1, 2, 3, 4, 5]);
     cluster.until_in_sync("kept", 5);
     assert_eq!(cluster.write("kept", batch(&[1])), 3);
+}
+
+#[test]
+fn every_replica_lists_its_offsets_for_the_debugging_replica_id() {
+    let cluster = Cluster::live(2, &[]);
+    cluster.create("t", 1, 2, &[]);
+    cluster.write("t", batch(&[1]));
+    let partitions = vec![ListOffsetsPartition { timestamp: Timestamp(-1), ..Default::default() }];
+    let topics = vec![ListOffsetsTopic { name: "t".into(), partitions }];
+    let request = ListOffsetsRequest { replica_id: NodeId(-2), topics, ..Default::default() };
+    for node in cluster.up() {
+        let mut connection = node.connect();
+        until("the log end", || connection.ask(&request, 7).topics[0].partitions[0].offset.0 > 0);
+    }
 }
