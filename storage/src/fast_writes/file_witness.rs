@@ -10,6 +10,10 @@
 //! files reject too. A third line, before both, stays once the cluster has had links or fences.
 //! A fourth, before all, stays from `milena.version` 5 on: a node of 0.4.0 that is its own
 //! controller does not check that level.
+//!
+//! Kafka's `add-controller` reads the file of a running node, so each version must be a number that
+//! it knows. Kafka reads `00` as the format that has `broker.id` instead of `node.id`: its tool
+//! finds the directory id, and its server stops for lack of a node id.
 
 use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
@@ -29,19 +33,22 @@ const META: &str = "meta.properties";
 const GUARD_START: &str = "\n# Fast writes";
 const GUARD: &str = "\n# Fast writes are in use. Before another program or an earlier release can \
                      use this\n# directory, start Milena and stop it with SIGTERM, which removes \
-                     these lines.\nversion=milena-fast-writes\n";
+                     these lines.\nversion=00\n";
 const UNDELIVERED_GUARD_START: &str = "\n# Files named *.undelivered";
 const UNDELIVERED_GUARD: &str = "\n# Files named *.undelivered hold records that their logs lack. \
                                  These lines are removed\n# with the last of them: see \
                                  docs/operate/durability.md.\n\
-                                 version=milena-undelivered-records\n";
+                                 version=00\n";
 const MIRROR_GUARD_START: &str = "\n# Mirroring";
 const MIRROR_GUARD: &str = "\n# Mirroring is in use. An earlier release would accept writes to \
-                            mirrors and to\n# read-only topics.\nversion=milena-mirroring\n";
+                            mirrors and to\n# read-only topics.\nversion=00\n";
 const LEVEL_GUARD_START: &str = "\n# milena.version is 5";
-/// Those releases compare the text with `1`. Kafka's `add-controller` must still read a number.
+/// Those releases compare the text with `1`. Kafka accepts this version.
 const LEVEL_GUARD: &str = "\n# milena.version is 5. Releases up to 0.4.0 would deliver records \
                            early or out of order.\nversion=01\n";
+/// What earlier releases wrote instead of `00`.
+const NAMED_VERSIONS: [&str; 3] =
+    ["milena-fast-writes", "milena-undelivered-records", "milena-mirroring"];
 
 /// The name of a witness. Patterns such as `write-buffer*` must not match it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,9 +118,7 @@ pub(crate) fn has_fast_writes_guard(root: &Path) -> bool {
 
 /// Whether a version in `meta.properties` is that of a guard.
 pub(crate) fn is_guard_version(version: &str) -> bool {
-    [GUARD, UNDELIVERED_GUARD, MIRROR_GUARD, LEVEL_GUARD]
-        .iter()
-        .any(|it| it.ends_with(&format!("\nversion={version}\n")))
+    matches!(version, "00" | "01") || NAMED_VERSIONS.contains(&version)
 }
 
 fn before_fast_writes_guard(meta: &str) -> &str {
@@ -137,7 +142,12 @@ pub(crate) fn update_guards(disk: &dyn Disk, root: &Path, has_undelivered: bool)
     if new == old {
         return Ok(());
     }
-    checkpoint::replace_atomically(disk, &path, new.as_bytes(), DurabilityLevel::PowerLoss)
+    let replaced =
+        checkpoint::replace_atomically(disk, &path, new.as_bytes(), DurabilityLevel::PowerLoss);
+    // The guards of an earlier release protect as well, so a full disk may keep them.
+    let renumber = |text: String, version: &&str| text.replace(version, "00");
+    let is_equivalent = NAMED_VERSIONS.iter().fold(old, renumber) == new;
+    replaced.or_else(|error| if is_equivalent && is_full(&error) { Ok(()) } else { Err(error) })
 }
 
 pub(crate) fn add_mirror_guard(disk: &dyn Disk, root: &Path) -> io::Result<()> {
@@ -197,6 +207,17 @@ fn format_id(id: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn kafkas_tools_can_parse_the_version_of_every_guard() {
+        for (guard, number) in
+            [(GUARD, 0), (UNDELIVERED_GUARD, 0), (MIRROR_GUARD, 0), (LEVEL_GUARD, 1)]
+        {
+            let (_, version) = guard.trim_end().rsplit_once("\nversion=").unwrap();
+            assert_eq!(version.parse::<i32>(), Ok(number));
+            assert!(is_guard_version(version));
+        }
+    }
 
     #[test]
     fn zeros_after_the_guard_of_undelivered_records_are_ignored() {

@@ -77,7 +77,7 @@ fn kafka_and_earlier_releases_cannot_open_a_directory_until_it_is_replayed() {
     let original = meta();
     fill_buffer(&directory, &mut open_log(&directory, LogConfig::default()));
     drop(directory);
-    assert!(meta().ends_with("\nversion=milena-fast-writes\n"), "{}", meta());
+    assert!(meta().ends_with("\nversion=00\n"), "{}", meta());
 
     let directory = open(root.path(), Arc::new(FaultDisk::new()));
     assert_eq!(meta(), original, "after the replay");

@@ -29,7 +29,7 @@ fn a_directory_with_mirrors_has_a_version_that_earlier_releases_reject() {
     let (source, mut destination, _link) = mirrored(&[]);
     destination.nodes[0].stop();
     let meta = fs::read_to_string(destination.nodes[0].directory().join("meta.properties"));
-    assert!(meta.unwrap().ends_with("\nversion=milena-mirroring\n"));
+    assert!(meta.unwrap().ends_with("read-only topics.\nversion=00\n"));
     destination.nodes[0].start();
     Link::at(destination.address()).until_copied("t", write(&source, "t", "b=1") + 1);
 }
