@@ -9,6 +9,7 @@ use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_client::client::Client;
 use milena_client::metadata::{Metadata, Topic};
+use milena_cluster::mirror::settings::describe_same_cluster_id;
 use milena_protocol::acl::AclOperation;
 use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::api::metadata::MetadataRequest;
@@ -71,11 +72,7 @@ impl Mirrors {
             return Err("the source has no cluster id; it must be Apache Kafka 2.8 or later".into());
         }
         if check.cluster_id == self.cluster_id {
-            return Err(format!(
-                "{} is this cluster; run the command against the destination, and give the other \
-                 cluster as the source",
-                request.settings.bootstrap
-            ));
+            return Err(describe_same_cluster_id(&check.cluster_id));
         }
         let brokers: Vec<_> =
             metadata.brokers.keys().map(|id| check_broker(&client, *id)).collect();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use milena_client::ClientError;
 use milena_client::admin::Admin;
-use milena_cluster::mirror::settings::LinkSettings;
+use milena_cluster::mirror::settings::{LinkSettings, describe_same_cluster_id};
 use milena_protocol::ids::NodeId;
 use milena_reports::format::controls::escape_controls;
 use milena_reports::mirror::{CheckRequest, CheckScope, SourceCheck, SourceCheckQuery};
@@ -57,10 +57,7 @@ fn combine(
 ) -> Result<SourceCheck, String> {
     let BrokerResponses { responses, failures } = checks;
     if !own_id.is_empty() && responses.iter().any(|(_, check)| check.cluster_id == own_id) {
-        return Err(format!(
-            "the source is this cluster itself ({own_id}). Run the command against the \
-             destination, and give the other cluster with --from"
-        ));
+        return Err(describe_same_cluster_id(own_id));
     }
     for (broker, check) in &responses {
         if let Some(error) = &check.error {
@@ -106,6 +103,7 @@ mod tests {
             ([("a", None), ("b", None)], "to cluster b from broker 2"),
             ([("a", None), ("", Some("no file"))], "the check on broker 2 fails: no file"),
             ([("own", None), ("own", None)], "this cluster itself"),
+            ([("own", None), ("own", None)], "a cluster.id of its own"),
         ] {
             let error = combined(&checks).unwrap_err();
             assert!(error.contains(expected), "{error}");

@@ -125,6 +125,19 @@ fn is_address(address: &str) -> bool {
     })
 }
 
+/// Explains why a source that reports this cluster's id cannot be linked. It may be another
+/// cluster: copied settings give two clusters the same ids and even the same advertised addresses.
+pub fn describe_same_cluster_id(cluster_id: &str) -> String {
+    format!(
+        "both ends of the link have the cluster id {cluster_id}, and a link needs two different \
+         ids. If the source's address leads to this cluster itself, run the command against the \
+         destination, and give the other cluster as the source. If these are two clusters, they \
+         were created with the same cluster.id (CLUSTER_ID) or controller.quorum.voters, or from \
+         copied disks: create the destination again, on empty data directories and with a \
+         cluster.id of its own"
+    )
+}
+
 /// Checks the name of a link, which appears in metric labels, URLs and commands.
 ///
 /// # Errors

@@ -10,7 +10,7 @@ use crate::controller::machine::{Controller, ControllerDecision, ControllerError
 use crate::controller::topics::TopicRef;
 use crate::mirror::commands::{MirrorCommand, StoppedPartition};
 use crate::mirror::ledger::{self, Link, MirrorPhase, MirroredTopic, ProducerIdRanges};
-use crate::mirror::settings::{LinkSettings, validate_link_name};
+use crate::mirror::settings::{LinkSettings, describe_same_cluster_id, validate_link_name};
 use crate::tier::DeletedTopic;
 
 const MAX_LINKS: usize = 100;
@@ -123,12 +123,12 @@ impl LedgerEdit<'_> {
         context: CommandContext<'_>,
     ) -> Result<Link, ControllerError> {
         validate_link_name(name).and_then(|()| settings.validate()).or_else(invalid)?;
-        if source_cluster_id.is_empty() || source_cluster_id == context.cluster_id {
-            return invalid(format!(
-                "The source has no cluster id of its own: this cluster is {}. Run the command \
-                 against the destination, and give the other cluster as the source.",
-                context.cluster_id
-            ));
+        if source_cluster_id.is_empty() {
+            let message = "The source has no cluster id. It must be Apache Kafka 2.8 or later.";
+            return invalid(message.to_owned());
+        }
+        if source_cluster_id == context.cluster_id {
+            return invalid(describe_same_cluster_id(source_cluster_id));
         }
         let links = ledger::links(self.image);
         match links.get(name) {
