@@ -1,5 +1,7 @@
 //! Allocates producer ids from a block of this broker. Blocks come from the controller (KIP-730).
 
+use std::sync::atomic::{AtomicI16, Ordering};
+
 use milena_cluster::mirror::ledger::ProducerIdRanges;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::ProducerId;
@@ -13,13 +15,16 @@ use crate::controller::active_controller::ActiveController;
 pub struct ProducerIds {
     /// The next id, and the end of the block.
     block: Mutex<(i64, i64)>,
+    /// Why the last request for a block failed, so that each cause is logged once.
+    last_error: AtomicI16,
 }
 
 impl ProducerIds {
     /// Allocates an id that no other producer of the cluster has.
     ///
     /// # Errors
-    /// The controller's error if it does not allocate a new block.
+    /// COORDINATOR_LOAD_IN_PROGRESS if the controller does not allocate a new block. Producers
+    /// retry this code without looking for a coordinator, which only transactional ones have.
     pub async fn next(
         &self,
         metadata: &MetadataCache,
@@ -32,8 +37,15 @@ impl ProducerIds {
         if block.0 >= block.1 || block.0 < base {
             let node = controller.local().node();
             let epoch = metadata.image().broker(node).map(|known| known.epoch);
-            let epoch = epoch.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
-            *block = controller.allocate_producer_ids(epoch).await?;
+            let allocated = match epoch {
+                Some(epoch) => controller.allocate_producer_ids(epoch).await,
+                None => Err(ErrorCode::BROKER_ID_NOT_REGISTERED),
+            };
+            let code = allocated.err().unwrap_or(ErrorCode::NONE);
+            if self.last_error.swap(code.0, Ordering::Relaxed) != code.0 && !code.is_none() {
+                warn!(%code, "new producers wait until the controller allocates producer ids");
+            }
+            *block = allocated.map_err(|_| ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?;
         }
         let id = block.0;
         block.0 += 1;

@@ -8,6 +8,7 @@ use milena_harness::process::cluster::{Cluster, FindBy, quorum, topic};
 use milena_harness::process::serve;
 use milena_harness::rest_client::{call, cluster_path};
 use milena_harness::settings::HTTP;
+use milena_protocol::api::init_producer_id::InitProducerIdRequest;
 use milena_protocol::api::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
@@ -87,6 +88,16 @@ fn a_lone_controller_is_ready_and_describes_the_cluster() {
         assert_eq!(get("/quorum")["leader_id"], 1, "node {}", node.id);
         assert_eq!(call(node, "GET", "/metrics", "").status, 200, "node {}", node.id);
     }
+}
+
+#[test]
+fn a_new_producer_gets_a_retriable_error_while_the_controller_is_down() {
+    let mut cluster = Cluster::split(1, 1, FindBy::Voters, &[]);
+    cluster.until_live(&[2]);
+    let mut connection = cluster.node(2).connect();
+    cluster.node(1).kill();
+    let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
+    assert_eq!(connection.ask(&request, 4).error_code, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
 }
 
 #[test]
