@@ -40,13 +40,24 @@ pub async fn handle(
     forward::forward_to_controller(broker, context, request, decide).await
 }
 
-/// Creates the topics that a request of another API needs, as that request's principal.
+/// Creates the topics that a request of another API needs, as that request's principal. The
+/// defaults that are set on this broker take precedence over the controller's.
 pub(super) async fn create_implicitly(
     broker: &Arc<Broker>,
     context: &RequestContext,
-    topics: Vec<CreateTopicsTopic>,
+    mut topics: Vec<CreateTopicsTopic>,
     timeout_ms: i32,
 ) -> CreateTopicsResponse {
+    for topic in &mut topics {
+        let image = broker.metadata.image();
+        let resolver = broker.resolver(&image);
+        if topic.num_partitions == -1 {
+            topic.num_partitions = resolver.automatic_partition_count();
+        }
+        if topic.replication_factor == -1 {
+            topic.replication_factor = resolver.automatic_replication_factor();
+        }
+    }
     let request = CreateTopicsRequest { topics, timeout_ms, validate_only: false };
     // The request may be forwarded, encoded in the version that the context has.
     let (api, version) = (ApiKey::CreateTopics, CreateTopicsRequest::VERSIONS.max);

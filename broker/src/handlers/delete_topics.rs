@@ -22,9 +22,21 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
-use crate::request_steps::{client_change, throttle};
+use crate::request_steps::{client_change, forward, throttle};
 
 pub async fn handle(
+    broker: Arc<Broker>,
+    context: RequestContext,
+    request: DeleteTopicsRequest,
+) -> DeleteTopicsResponse {
+    // This broker's setting protects topics even if the active controller lacks it.
+    if !broker.config.get(broker_keys::DELETE_TOPIC_ENABLE) {
+        return decide(broker, context, request).await;
+    }
+    forward::forward_to_controller(broker, context, request, decide).await
+}
+
+async fn decide(
     broker: Arc<Broker>,
     context: RequestContext,
     request: DeleteTopicsRequest,

@@ -3,6 +3,7 @@
 mod audit_topic;
 mod broker_state;
 mod client_metrics_export;
+mod controller_settings;
 pub mod debug;
 mod directory_check;
 mod error;

@@ -23,6 +23,7 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct OwnTopic {
     pub name: Arc<str>,
     retention_ms: &'static str,
+    replication_factor: i16,
     metadata: Arc<MetadataCache>,
     controller: ActiveController,
     network: BrokerConnector,
@@ -38,9 +39,11 @@ impl OwnTopic {
         purpose: PeerPurpose,
     ) -> Self {
         let Controllers { local, link, .. } = &broker.controllers;
+        let image = broker.metadata.image();
         Self {
             name: name.into(),
             retention_ms,
+            replication_factor: broker.resolver(&image).automatic_replication_factor(),
             metadata: broker.metadata.clone(),
             controller: ActiveController::new(local.clone(), &link.listener, &broker.config),
             network: BrokerConnector::new(purpose, &broker.config, broker.metadata.clone()),
@@ -85,7 +88,7 @@ impl OwnTopic {
             id: new_uuid(),
             // A single partition gives a total order.
             partitions: 1,
-            replication_factor: -1,
+            replication_factor: self.replication_factor,
             assignments: Vec::new(),
             configs: vec![
                 // The brokers' default may be compaction, which ignores the retention.

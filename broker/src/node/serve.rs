@@ -23,6 +23,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+use super::controller_settings;
 use super::debug;
 use super::debug::socket::DebugSocket;
 use super::error::ServeError;
@@ -359,6 +360,7 @@ fn start_background_tasks(
     tasks::spawn(degraded_disks::redirect_clients(broker.clone()));
     tasks::spawn(degraded_disks::exclude_held_followers(broker.clone()));
     tasks.spawn("isolation", membership::isolation::watch_isolation(broker.clone()));
+    tasks::spawn(controller_settings::warn_of_differences(broker.clone()));
     orphaned_tokens::spawn_job(broker);
     maintenance::spawn_tasks(logs, tasks, jobs);
     let peers = broker.peers.questions.apart();

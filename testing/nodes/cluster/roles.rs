@@ -1,10 +1,12 @@
 //! Nodes that are only controllers, nodes that are only brokers, and a cluster of five nodes.
 
+use milena_harness::background::Background;
 use milena_harness::command::{CommandLine, failed};
 use milena_harness::process::broker::{
-    BROKER, alter, batch, create_replicated, fetch, fetch_request, records_of, until, until_some,
+    BROKER, alter, batch, create_replicated, delete_topic, fetch, fetch_request, records_of, until,
+    until_some,
 };
-use milena_harness::process::cluster::{Cluster, FindBy, quorum, topic};
+use milena_harness::process::cluster::{Cluster, FindBy, made, quorum, topic};
 use milena_harness::process::serve;
 use milena_harness::rest_client::{call, cluster_path};
 use milena_harness::settings::HTTP;
@@ -98,6 +100,39 @@ fn a_new_producer_gets_a_retriable_error_while_the_controller_is_down() {
     cluster.node(1).kill();
     let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
     assert_eq!(connection.ask(&request, 4).error_code, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+}
+
+#[test]
+fn an_automatically_created_topic_has_the_defaults_of_the_broker() {
+    let mut cluster = Cluster::alone(&[]);
+    cluster.grow(1, &["process.roles=broker", "num.partitions=6", "default.replication.factor=2"]);
+    let mut connection = cluster.node(2).connect();
+    until("the topic exists", || !made(&mut connection, "t").partitions.is_empty());
+    cluster.until_known("t");
+    let factors: Vec<usize> = cluster.replicas("t").iter().map(Vec::len).collect();
+    assert_eq!(factors, [2; 6]);
+}
+
+#[test]
+fn a_broker_disables_deletion_although_the_controller_allows_it() {
+    let mut cluster = Cluster::alone(&[]);
+    cluster.grow(1, &["process.roles=broker", "delete.topic.enable=false"]);
+    cluster.until_created("t", 1, 1, &[]);
+    let code = delete_topic(&mut cluster.node(2).connect(), "t");
+    assert_eq!(code, ErrorCode::TOPIC_DELETION_DISABLED);
+}
+
+#[test]
+fn a_broker_warns_of_settings_that_the_controller_does_not_follow() {
+    let cluster = Cluster::alone(&[]);
+    let directory = tempfile::tempdir().unwrap();
+    let settings =
+        ["process.roles=broker", "min.insync.replicas=2", "unclean.leader.election.enable=true"];
+    let mut command = serve(directory.path(), &settings);
+    let broker = Background::spawn(command.env("MILENA_JOIN", cluster.address()));
+    for warning in ["overridden by a lower cluster-wide value", "decides by its own value"] {
+        until(warning, || broker.stderr().contains(warning));
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use milena_base::collections::OrdMap;
 use milena_client::error::ClientError;
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
-use milena_cluster::configs::topic_keys;
+use milena_cluster::configs::{ConfigResolver, topic_keys};
 use milena_cluster::controller::topics::NewTopic;
 use milena_coordinators::share::letter_route::DeadLetterRoute;
 use milena_coordinators::share::partition::DeadLetters;
@@ -67,14 +67,18 @@ impl DeadLetterWriter {
         of_group.failed_requests += u64::from(has_failed);
     }
 
-    pub(super) async fn create_topic(&self, route: &DeadLetterRoute) -> Result<(), String> {
+    pub(super) async fn create_topic(
+        &self,
+        route: &DeadLetterRoute,
+        resolver: ConfigResolver<'_>,
+    ) -> Result<(), String> {
         let key = topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name();
         let kind = topic_keys::MESSAGE_TIMESTAMP_TYPE.name();
         let topic = NewTopic {
             name: route.topic.clone(),
             id: new_uuid(),
-            partitions: -1,
-            replication_factor: -1,
+            partitions: resolver.automatic_partition_count(),
+            replication_factor: resolver.automatic_replication_factor(),
             assignments: Vec::new(),
             configs: vec![
                 (key.into(), Some("true".into())),

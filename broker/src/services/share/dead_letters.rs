@@ -73,7 +73,8 @@ impl LiveSharePartition {
             let found = self.route(&metadata.image());
             match &found {
                 Ok(Some(route)) if route.partitions.is_none() => {
-                    self.context().letters.create_topic(route).await?;
+                    let (context, image) = (self.context(), metadata.image_owned());
+                    context.letters.create_topic(route, context.resolver(&image)).await?;
                 }
                 Ok(route) => return Ok(route.clone()),
                 Err(fault) => self.note_letters(Some(fault.to_string())),

@@ -96,6 +96,18 @@ impl<'a> ConfigResolver<'a> {
         self.broker_override(key.declaration).map(|value| key.typed(Some(&value)))
     }
 
+    /// The partition count to request for a topic that this node creates automatically: its own
+    /// `num.partitions`, or −1 for the active controller's if that is not set.
+    pub fn automatic_partition_count(&self) -> i32 {
+        self.broker_set(broker_keys::NUM_PARTITIONS).unwrap_or(-1)
+    }
+
+    /// As [`Self::automatic_partition_count`], for `default.replication.factor`.
+    pub fn automatic_replication_factor(&self) -> i16 {
+        let factor = self.broker_set(broker_keys::DEFAULT_REPLICATION_FACTOR);
+        factor.map_or(-1, |factor| i16::try_from(factor).unwrap_or(i16::MAX))
+    }
+
     /// The canonical value that one source sets for exactly this key.
     pub fn value_at(
         &self,

@@ -62,7 +62,7 @@ macro_rules! with_api_rows {
             => respond_later(create_topics::handle);
         delete_topics::DeleteTopicsRequest 1..=6, ActiveController,
             [Delete Cluster, Delete Topic, Describe Topic]
-            => forward_or(delete_topics::handle);
+            => respond_later(delete_topics::handle);
         delete_records::DeleteRecordsRequest 0..=2, Broker, [Delete Topic]
             => respond_later(delete_records::handle);
         // Version 6 is not stable yet (KIP-939).

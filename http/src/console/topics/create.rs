@@ -31,7 +31,9 @@ pub fn form<'a>(context: &HttpRequestContext, input: &'a FormInput) -> Form<'a> 
     let setting =
         |name: &str, label: &str| setting_field(name, label, name).placeholder(&default(name));
     let count = |name: &str, label: &str, value: i32| {
-        let known = may_read_defaults.then(|| format!("Default ({value})"));
+        // These defaults are the controllers'.
+        let is_known = may_read_defaults && context.broker.config.process_roles.controller;
+        let known = is_known.then(|| format!("Default ({value})"));
         Field::text(name, label).placeholder(known.as_deref().unwrap_or("Default"))
     };
     let partitions = resolver.broker(broker_keys::NUM_PARTITIONS);
