@@ -30,7 +30,10 @@ pub async fn handle(
     let response =
         match broker.controllers.local.call_quorum(quorum::QuorumRequest::DescribeQuorum).await {
             Ok(response) => response,
-            Err(error_code) => return DescribeQuorumResponse { error_code, ..Default::default() },
+            Err(_) => {
+                let error_code = ErrorCode::REQUEST_TIMED_OUT;
+                return DescribeQuorumResponse { error_code, ..Default::default() };
+            }
         };
     let view = broker.controllers.local.quorum();
     let mut named = NamedPartitions::default();

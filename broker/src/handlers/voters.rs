@@ -156,7 +156,9 @@ async fn call_quorum(
     upgrade(broker).await?;
     let deadline = Instant::now() + CHANGE_TIMEOUT;
     loop {
-        let response = broker.controllers.local.call_quorum(request.clone()).await?;
+        let response = broker.controllers.local.call_quorum(request.clone()).await;
+        // The quorum member has dropped the request, so the outcome is unknown.
+        let response = response.map_err(|_| ErrorCode::REQUEST_TIMED_OUT)?;
         if response.error != ErrorCode::REQUEST_TIMED_OUT || Instant::now() >= deadline {
             return Ok(response);
         }
