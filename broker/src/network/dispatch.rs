@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use milena_client::simulation;
 use milena_cluster::liveness::ClientService;
 use milena_protocol::api::header::RequestHeader;
 use milena_protocol::api::node_fetch::FetchRequest;
@@ -26,7 +27,7 @@ use milena_replication::peers::PeerPurpose;
 use milena_runtime::request::api_table::{self, RespondingNode};
 use milena_runtime::request::{
     ConnectionPeer, IncomingRequest, ListenerScope, RequestContext, RequestRejection,
-    ResponseAction, ResponseFuture, StartedRequest,
+    ResponseAction, ResponseFuture, StartedRequest, simulated_responses,
 };
 use milena_runtime::system::tasks;
 use milena_runtime::telemetry::otlp::span::OpenSpan;
@@ -217,6 +218,9 @@ impl<R: Request> ApiResponse for ResponseTo<R> {
     }
 
     fn encode(&self, context: &RequestContext) -> ResponseAction {
+        if simulation::is_active() && !PeerPurpose::is_node_client_id(&context.client_id) {
+            simulated_responses::observe::<R>(&self.0, context.version);
+        }
         context.respond::<R>(&self.0)
     }
 }

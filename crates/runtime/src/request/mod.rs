@@ -5,6 +5,7 @@ pub mod api_table;
 pub mod duplicates;
 mod exchange;
 pub mod rejected_batches;
+pub mod simulated_responses;
 pub mod tracer;
 
 pub use accounting::ResponseAccounting;

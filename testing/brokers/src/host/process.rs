@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use milena_broker::api::Broker;
 use milena_broker::server::{Node, NodeEnvironment};
 use milena_runtime::config::Config;
+use milena_runtime::request::simulated_responses;
 use milena_runtime::system::clock::simulate_offset;
 use milena_runtime::system::simulated_waits::{self, DiskWork};
 use milena_storage::LogDirectory;
@@ -16,6 +17,7 @@ use tokio::sync::watch;
 
 use super::setup::name;
 use crate::disk_speed::DiskSpeed;
+use crate::error_codes::assert_handled;
 use crate::history::RunHistory;
 use crate::progress::RunProgress;
 use crate::registry_workload::RegistryWorkload;
@@ -80,6 +82,7 @@ impl BrokerProcess {
     pub(super) async fn run(self) -> turmoil::Result {
         wait_until_set(self.may_start.clone()).await;
         self.install_disk_model();
+        simulated_responses::install(assert_handled);
         simulate_offset(self.clock_offset);
         let who = name(self.node);
         self.history.note(None, format_args!("{who} starts"));
