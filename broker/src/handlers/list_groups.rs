@@ -31,6 +31,10 @@ pub async fn handle(
         match shard.call(GroupRequest::List { states, types }).await {
             Ok(Reply::List(listed)) => groups.extend(listed),
             Ok(_) => {}
+            // The coordinator has just moved. Clients do not retry NOT_COORDINATOR here.
+            Err(ErrorCode::NOT_COORDINATOR) => {
+                fault = Some(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
+            }
             Err(code) => fault = Some(code),
         }
     }

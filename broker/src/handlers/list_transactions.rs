@@ -39,6 +39,10 @@ pub async fn handle(
                 all.transaction_states.extend(listed.transaction_states)
             }
             Ok(_) => {}
+            // The coordinator has just moved. Clients do not retry NOT_COORDINATOR here.
+            Err(ErrorCode::NOT_COORDINATOR) => {
+                all.error_code = ErrorCode::COORDINATOR_LOAD_IN_PROGRESS;
+            }
             Err(code) => all.error_code = code,
         }
     }
