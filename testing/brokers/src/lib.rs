@@ -15,6 +15,7 @@
 //! | `fetched` | the records of a fetch response |
 //! | [`history`] | what clients observed |
 //! | [`check`] | invariants between the history and the logs |
+//! | [`error_codes`] | the error codes that a response to a client may have |
 //! | [`planted`] | bugs that must be found |
 //! | [`run`] | the simulation driver |
 //! | [`processes`] | runs a seed in a process of its own |
@@ -34,7 +35,8 @@ pub mod clients;
 mod disk;
 pub mod disk_speed;
 pub mod enumeration;
-pub mod faults;
+pub pub mod error_codes;
+mod faults;
 mod fetched;
 pub mod history;
 pub mod host;

@@ -6,8 +6,8 @@ use milena_harness::process::broker::{
     BROKER, alter, batch, create_replicated, delete_topic, fetch, fetch_request, records_of, until,
     until_some,
 };
-use milena_harness::process::cluster::{Cluster, FindBy, made, quorum, topic};
-use milena_harness::process::serve;
+use milena_harness::process::cluster::{Cluster, FindBy, free_ports, made, quorum, topic};
+use milena_harness::process::{Connection, serve};
 use milena_harness::rest_client::{call, cluster_path};
 use milena_harness::settings::HTTP;
 use milena_protocol::api::init_producer_id::InitProducerIdRequest;
@@ -133,6 +133,36 @@ fn a_broker_warns_of_settings_that_the_controller_does_not_follow() {
     for warning in ["overridden by a lower cluster-wide value", "decides by its own value"] {
         until(warning, || broker.stderr().contains(warning));
     }
+}
+
+/// The controller audits a new topic, and must reach the broker to write that event.
+#[test]
+fn a_dedicated_controller_finds_the_listener_at_which_it_reaches_a_broker() {
+    let [quorum_port, inside, closed] = free_ports(3)[..] else { unreachable!() };
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let voters = format!("controller.quorum.voters=1@127.0.0.1:{quorum_port}");
+    let shared = [voters.as_str(), "controller.listener.names=CONTROLLER"];
+    let start = |index: usize, own: &[&str]| {
+        Background::spawn(&mut serve(directories[index].path(), &[&shared[..], own].concat()))
+    };
+    let listener = format!("listeners=CONTROLLER://127.0.0.1:{quorum_port}");
+    let _controller =
+        start(0, &["process.roles=controller", "node.id=1", &listener, "milena.audit.topic=audit"]);
+    let settings = [
+        "process.roles=broker",
+        "node.id=2",
+        &format!("listeners=OUT://127.0.0.1:0,IN://127.0.0.1:{inside}"),
+        &format!("advertised.listeners=OUT://127.0.0.1:{closed},IN://127.0.0.1:{inside}"),
+        "listener.security.protocol.map=OUT:PLAINTEXT,IN:PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "inter.broker.listener.name=IN",
+    ];
+    let _broker = start(1, &settings);
+    let address = format!("127.0.0.1:{inside}");
+    let mut connection = until_some("the broker", || Connection::open(&address));
+    until("a topic", || !made(&mut connection, "t").partitions.is_empty());
+    until("the event", || {
+        !records_of(&fetch(&mut connection, &fetch_request("audit", 0, 0))).is_empty()
+    });
 }
 
 #[test]

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use futures_util::future::select_ok;
 use milena_client::client::{Client, ClientOptions};
 use milena_client::connection::Connection;
 use milena_client::error::ClientError;
 use milena_client::metadata::host_and_port;
-use milena_cluster::metadata::image::BrokerImage;
+use milena_cluster::metadata::image::{BrokerImage, EndpointImage};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::NodeId;
-use milena_runtime::config::Config;
+use milena_runtime::config::{Config, SecurityProtocol};
 use milena_runtime::metadata::MetadataCache;
 
 use super::dialer::NodeDialer;
@@ -19,8 +20,12 @@ use super::purpose::PeerPurpose;
 #[derive(Clone, Debug)]
 pub struct BrokerConnector {
     metadata: Arc<MetadataCache>,
+    /// Empty on a dedicated controller whose settings do not name the brokers' listener.
     listener: Text,
     dialer: NodeDialer,
+    /// On such a controller, the protocol of its own listener if that is encrypted, and a dialer
+    /// with the credentials for it.
+    as_controller: Option<Arc<(SecurityProtocol, NodeDialer)>>,
 }
 
 /// Why there is no connection to a broker.
@@ -41,16 +46,31 @@ impl BrokerConnector {
     /// Connects to the listener that brokers use among themselves.
     pub fn new(purpose: PeerPurpose, config: &Config, metadata: Arc<MetadataCache>) -> Self {
         let listener = config.inter_broker_listener_name.as_str().into();
-        Self { metadata, listener, dialer: NodeDialer::new(purpose, config) }
+        let dialer = NodeDialer::new(purpose, config);
+        let own_name = config.controller_listener_names.first();
+        let own = config.listeners.iter().find(|listener| Some(&listener.name) == own_name);
+        let as_controller = own
+            .map(|listener| listener.security_protocol)
+            .filter(|it| it.is_encrypted() && config.inter_broker_listener_name.is_empty())
+            .map(|protocol| Arc::new((protocol, dialer.with_controller_security(config))));
+        Self { metadata, listener, dialer, as_controller }
     }
 
     pub async fn dial(&self, broker: NodeId) -> Result<Connection, BrokerUnreachable> {
-        let address = {
+        let (dialer, addresses) = {
             let image = self.metadata.image();
             let broker = image.broker(broker).ok_or(BrokerUnreachable::NotRegistered)?;
-            self.address(broker).ok_or(BrokerUnreachable::NoListener)?
+            self.route(broker)
         };
-        self.dialer.dial_broker(&address, broker).await.map_err(BrokerUnreachable::Client)
+        if addresses.is_empty() {
+            return Err(BrokerUnreachable::NoListener);
+        }
+        let mut attempts = Vec::new();
+        for address in &addresses {
+            attempts.push(Box::pin(dialer.dial_broker(address, broker)));
+        }
+        let (connection, _) = select_ok(attempts).await.map_err(BrokerUnreachable::Client)?;
+        Ok(connection)
     }
 
     /// A client of the cluster that reaches the brokers in the same way.
@@ -60,13 +80,18 @@ impl BrokerConnector {
     #[expect(clippy::disallowed_methods, reason = "the client connects as the dialer does")]
     pub async fn client(&self) -> Result<Client, ClientError> {
         let image = self.metadata.image_owned();
-        let live = image.brokers().filter(|broker| !broker.fenced);
+        let (mut dialer, mut bootstrap) = (&self.dialer, Vec::new());
+        for broker in image.brokers().filter(|broker| !broker.fenced) {
+            let (chosen, addresses) = self.route(broker);
+            dialer = chosen;
+            bootstrap.extend(addresses);
+        }
         let options = ClientOptions {
-            bootstrap: live.filter_map(|broker| self.address(broker)).collect(),
+            bootstrap,
             connection: self.dialer.options(),
             ..ClientOptions::new("")
         };
-        let client = Client::connect_over(options, self.dialer.transport()).await?;
+        let client = Client::connect_over(options, dialer.transport()).await?;
         match (client.metadata().cluster_id.as_deref(), self.dialer.cluster_id()) {
             (Some(theirs), Some(ours)) if theirs != ours => {
                 let why = format!("one of them leads to cluster {theirs}, not to {ours}");
@@ -78,11 +103,24 @@ impl BrokerConnector {
         }
     }
 
-    /// Where a broker listens for other brokers. A node that is only a controller may have no
-    /// listener of that name and not know it, so any endpoint is better than none.
-    fn address(&self, broker: &BrokerImage) -> Option<String> {
+    /// Returns how to reach a broker, and the addresses to try. A controller that does not know the
+    /// brokers' listener tries all whose protocol it can use.
+    fn route(&self, broker: &BrokerImage) -> (&NodeDialer, Vec<String>) {
+        let address = |it: &EndpointImage| host_and_port(&it.host, i32::from(it.port));
+        if self.listener.is_empty() {
+            let secured =
+                self.as_controller.as_deref().map(|(protocol, dialer)| (*protocol, dialer));
+            let plain = (SecurityProtocol::Plaintext, &self.dialer);
+            for (protocol, dialer) in std::iter::once(plain).chain(secured) {
+                let usable =
+                    broker.endpoints.iter().filter(|it| it.security_protocol == protocol.id());
+                let addresses: Vec<String> = usable.map(address).collect();
+                if !addresses.is_empty() {
+                    return (dialer, addresses);
+                }
+            }
+        }
         let named = broker.endpoints.iter().find(|endpoint| endpoint.name == self.listener);
-        let endpoint = named.or(broker.endpoints.first())?;
-        Some(host_and_port(&endpoint.host, i32::from(endpoint.port)))
+        (&self.dialer, named.or(broker.endpoints.first()).map(address).into_iter().collect())
     }
 }

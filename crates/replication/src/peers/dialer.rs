@@ -44,6 +44,13 @@ impl NodeDialer {
         }
     }
 
+    /// Returns a dialer for the same purpose that authenticates as on the controllers' listener.
+    pub(super) fn with_controller_security(&self, config: &Config) -> Self {
+        let mut dialer = self.clone();
+        dialer.transport.security = config.peer_security.controllers.clone();
+        dialer
+    }
+
     /// The request timeout, which also bounds connecting.
     pub fn timeout(&self) -> Duration {
         self.options.request_timeout

@@ -233,6 +233,18 @@ impl Config {
                 self.peer_security.brokers =
                     peer_security::read(reading, name, *protocol, mechanism);
             }
+            // As in Kafka, this setting names the listener after its protocol.
+            None if !self.process_roles.broker
+                && !self.controller_listener_names.is_empty()
+                && reading.is_set("security.inter.broker.protocol")
+                && let Some(protocol) = protocol =>
+            {
+                let mechanism = broker_keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL;
+                let name = reading.get(broker_keys::SECURITY_INTER_BROKER_PROTOCOL).to_uppercase();
+                self.peer_security.brokers =
+                    peer_security::read(reading, &name, protocol, mechanism);
+                self.inter_broker_listener_name = name;
+            }
             None if requested.is_some() => {
                 let expected = format!("a name from listeners: {}", self.names());
                 reading.reject("inter.broker.listener.name", expected);

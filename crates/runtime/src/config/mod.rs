@@ -35,7 +35,7 @@ pub use client_ca::ClientCa;
 pub use cordoned::{is_cordoned, unknown_cordoned_dirs};
 pub use error::{ConfigError, ConfigWarning};
 pub use listener_security::ListenerSecurity;
-pub use listeners::{ConfiguredVoter, HostPort, HttpListener, ZooKeeperListener};
+pub use listeners::{ConfiguredVoter, HostPort, HttpListener, SecurityProtocol, ZooKeeperListener};
 pub use milena_auth::properties::parse as parse_properties;
 pub use milena_cluster::configs::Secret;
 pub use protection::check_stored_settings;

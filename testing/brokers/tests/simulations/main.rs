@@ -4,6 +4,7 @@ mod brokers;
 mod bucket;
 mod command;
 mod enumeration;
+mod error_codes;
 mod machines;
 mod mirror;
 mod network_paths;

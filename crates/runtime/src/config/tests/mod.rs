@@ -453,6 +453,18 @@ fn a_node_listens_where_it_is_advertised() {
 }
 
 #[test]
+fn a_dedicated_controller_accepts_the_protocol_of_the_brokers() {
+    let config = loaded(&[
+        "process.roles=controller",
+        "node.id=1",
+        "listeners=CONTROLLER://127.0.0.1:9093",
+        "controller.listener.names=CONTROLLER",
+        "security.inter.broker.protocol=PLAINTEXT",
+    ]);
+    assert_eq!(config.inter_broker_listener_name, "PLAINTEXT");
+}
+
+#[test]
 fn a_dedicated_controller_authenticates_to_the_brokers_listener() {
     let config = loaded(&[
         "process.roles=controller",
