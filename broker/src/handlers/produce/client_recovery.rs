@@ -7,7 +7,7 @@
 //!   OUT_OF_ORDER_SEQUENCE_NUMBER it fails the batch and continues with a new producer id. It does
 //!   not resend earlier batches under that id, so nothing is stored twice.
 
-use milena_cluster::replica::rejected_batches::RejectedBatches;
+use milena_cluster::replica::rejected_batches::{self, StoredProducer};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::record::Batch;
 use milena_protocol::record::expected_offset::OffsetConflict;
@@ -47,36 +47,29 @@ pub(super) fn adapt_to_client(
     }
 }
 
-/// Whether the log could accept a batch although its predecessor was rejected.
-///
-/// An unknown producer may begin with any sequence. And after an abort, librdkafka reuses the
-/// sequence numbers of unacknowledged records, so its second batch can be the one that fits. It
-/// would take that acknowledgement for one of both.
+/// Applies [`rejected_batches::may_overtake`] to a partition's log.
 #[cold]
 pub(super) fn may_overtake(partition: &Partition, batch: &Batch<'_>) -> bool {
-    !partition.producer_states().knows_producer(batch.producer_id())
-        || begins_transaction(partition, batch)
+    let is_known = partition.producer_states().knows_producer(batch.producer_id());
+    rejected_batches::may_overtake(is_known, || begins_transaction(partition, batch))
 }
 
-/// Returns the error of a rejected batch for [`RejectedBatches::note`].
-///
-/// After a final error, the sequence gap normally stops the next batch. Reused numbers leave no
-/// gap, and the producer does not learn of the error if the response is lost.
+/// Applies [`rejected_batches::successor_error`] to a partition's log.
 #[cold]
 pub(super) fn successor_error(
     partition: Option<&Partition>,
     rejected: &Batch<'_>,
     code: ErrorCode,
 ) -> ErrorCode {
-    if RejectedBatches::is_retried(code) || !rejected.attributes().is_transactional() {
-        return code;
-    }
-    let last = (rejected.producer_epoch(), rejected.last_sequence());
-    let leaves_no_gap = |partition: &Partition| {
-        let producer = partition.producer_states().find(rejected.producer_id());
-        producer.is_some_and(|it| (it.producer_epoch, it.last_sequence) == last)
-    };
-    if partition.is_none_or(leaves_no_gap) { ErrorCode::UNKNOWN_PRODUCER_ID } else { code }
+    let is_transactional = rejected.attributes().is_transactional();
+    let end = is_transactional.then(|| (rejected.producer_epoch(), rejected.last_sequence()));
+    rejected_batches::successor_error(code, end, || {
+        match partition.map(|it| it.producer_states().find(rejected.producer_id())) {
+            None => StoredProducer::NoLog,
+            Some(None) => StoredProducer::Unknown,
+            Some(Some(it)) => StoredProducer::At(it.producer_epoch, it.last_sequence),
+        }
+    })
 }
 
 /// Lets librdkafka abort and bump its epoch if a transaction begins with the wrong sequence.

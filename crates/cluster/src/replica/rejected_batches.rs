@@ -95,6 +95,46 @@ impl RejectedBatches {
     }
 }
 
+/// What a partition's log knows about a producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoredProducer {
+    /// This broker has no open log of the partition.
+    NoLog,
+    Unknown,
+    /// Its epoch and its last sequence.
+    At(ProducerEpoch, Sequence),
+}
+
+/// Whether the log could accept a batch although its predecessor was rejected.
+///
+/// An unknown producer may begin with any sequence. And after an abort, librdkafka reuses the
+/// sequence numbers of unacknowledged records, so its second batch can be the one that fits. It
+/// would take that acknowledgement for one of both.
+pub fn may_overtake(is_producer_known: bool, begins_transaction: impl FnOnce() -> bool) -> bool {
+    !is_producer_known || begins_transaction()
+}
+
+/// Returns the error of a rejected batch for [`RejectedBatches::note`]. `transactional_end` is the
+/// batch's epoch and last sequence, if it is transactional. `stored` is called only if it matters.
+///
+/// After a final error, the sequence gap normally stops the next batch. Reused numbers leave no
+/// gap, and the producer does not learn of the error if the response is lost.
+pub fn successor_error(
+    code: ErrorCode,
+    transactional_end: Option<(ProducerEpoch, Sequence)>,
+    stored: impl FnOnce() -> StoredProducer,
+) -> ErrorCode {
+    let Some(end) = transactional_end.filter(|_| !RejectedBatches::is_retried(code)) else {
+        return code;
+    };
+    let leaves_gap = match stored() {
+        StoredProducer::NoLog => false,
+        StoredProducer::Unknown => true,
+        StoredProducer::At(epoch, sequence) => (epoch, sequence) != end,
+    };
+    if leaves_gap { code } else { ErrorCode::UNKNOWN_PRODUCER_ID }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -149,5 +189,25 @@ mod tests {
             rejected.note(PARTITION, batch(0, first), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         }
         assert_eq!(rejected.errors.len(), MAX_REJECTIONS);
+    }
+
+    #[test]
+    fn only_the_first_batch_of_a_producer_or_a_transaction_may_overtake() {
+        assert!(may_overtake(false, || false));
+        assert!(may_overtake(true, || true));
+        assert!(!may_overtake(true, || false));
+    }
+
+    #[test]
+    fn a_final_error_stops_the_successor_in_a_transaction_unless_a_gap_does() {
+        let end = Some((ProducerEpoch(1), Sequence(9)));
+        let at = |sequence| StoredProducer::At(ProducerEpoch(1), Sequence(sequence));
+        let (invalid, retried) = (ErrorCode::INVALID_RECORD, ErrorCode::NOT_ENOUGH_REPLICAS);
+        for stored in [at(9), StoredProducer::NoLog] {
+            assert_eq!(successor_error(invalid, end, || stored), ErrorCode::UNKNOWN_PRODUCER_ID);
+            assert_eq!(successor_error(invalid, None, || stored), invalid);
+            assert_eq!(successor_error(retried, end, || stored), retried);
+        }
+        assert_eq!(successor_error(invalid, end, || at(4)), invalid);
     }
 }

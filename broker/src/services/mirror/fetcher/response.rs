@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use milena_cluster::mirror::partition::{BatchHeader, CopyAction, SourceResponse};
 use milena_cluster::mirror::progress::StopReason;
+use milena_cluster::replica::bulk_copy::is_mirror_backlog;
 use milena_cluster::replica::follower::EpochEnd;
 use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::error_code::ErrorCode;
@@ -26,8 +27,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Apache Kafka returns UNKNOWN_SERVER_ERROR while its remote tier is overloaded. After this long
 /// the partition counts as stopped, so that it does not hold back the offsets of all groups.
 const OVERLOAD_GRACE: Duration = Duration::from_secs(60);
-/// An append of this size counts as a backlog even if it reaches the source's end.
-const BACKLOG_BYTES: usize = 1 << 20;
 
 /// The whole, intact batches at the start of a partition's records. Its lists are reused.
 #[derive(Debug, Default)]
@@ -192,8 +191,8 @@ impl ResponseStep<'_> {
     /// Returns whether all batches were appended.
     fn append(&mut self, records: &[u8], at: MirrorAppend, last: Option<BatchHeader>) -> bool {
         let partition = &self.copy.partition;
-        let is_backlog = records.len() >= BACKLOG_BYTES
-            || last.is_some_and(|last| Some(last.end_offset) < self.state.source_end);
+        let end = last.map(|last| last.end_offset);
+        let is_backlog = is_mirror_backlog(records.len(), end, self.state.source_end);
         let fits = || space_for_copies(partition.reader()) > records.len() as u64;
         // A log that starts again frees its space.
         if is_backlog && at.restart_at.is_none() && !partition.gate().run(fits) {
