@@ -12,6 +12,7 @@ mod clocks;
 mod controllers;
 mod damage;
 mod diagnosis;
+mod directory;
 mod finding;
 mod gather;
 mod hidden_partition;
@@ -38,6 +39,7 @@ pub use check::ClusterHealthCheck;
 pub use controllers::{ControllerQuery, unsurveyed_controllers};
 pub use damage::{DamageReport, UndecidedTransaction};
 pub use diagnosis::Diagnosis;
+pub use directory::DirectoryReport;
 pub use finding::Finding;
 pub use gather::{ClusterHealth, check_cluster, check_stop, observations};
 pub use hidden_partition::HiddenPartition;
@@ -52,8 +54,7 @@ pub use problem::{Problem, ProblemKind, ProblemResource};
 pub use quorum::LAGGING_VOTER_AFTER;
 pub use replica_losses::ReplicaLosses;
 pub use report::{
-    BrokerReport, DirectoryReport, HealthQuery, ObservationsQuery, RepairCounts,
-    long_transactions_request,
+    BrokerReport, HealthQuery, ObservationsQuery, RepairCounts, long_transactions_request,
 };
 pub use stop_check::{StopCheck, StopVerdict};
 pub use survey::{BrokerResponse, BrokerSurvey, RESPONSE_TIMEOUT, Responsiveness, survey_brokers};

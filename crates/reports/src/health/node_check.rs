@@ -13,13 +13,14 @@ use super::catalog::{
 };
 use super::clocks::skewed_clocks;
 use super::damage::ClusterDamage;
+use super::directory::DirectoryReport;
 use super::finding::{AffectedItems, Finding};
 use super::mirror_check::MirrorCheck;
 use super::observations::{HeldLetters, NodeObservations, SlowFollower};
 use super::offline_storage::OfflineStorageCheck;
 use super::problem::ProblemCheck;
 use super::replica_losses::ClusterLosses;
-use super::report::{BrokerReport, DirectoryReport};
+use super::report::BrokerReport;
 use super::tier_check::TierCheck;
 use super::unavailable::UnavailableBrokers;
 use crate::balance::BalanceAdvice;

@@ -10,8 +10,9 @@ use milena_client::tcp::TcpStream;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use tokio::time::timeout;
 
+use super::directory::DirectoryReport;
 use super::partition::PartitionState;
-use super::report::{BrokerReport, DirectoryReport};
+use super::report::BrokerReport;
 use super::unavailable::{UnavailableBroker, UnavailableBrokers};
 
 /// How long a health check waits for a broker, or for the leader of the metadata quorum.

@@ -10,9 +10,10 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestam
 use super::*;
 use crate::format::names::{Name, NameKind};
 use crate::health::catalog::MISSING_VOTERS;
+use crate::health::directory::DirectoryReport;
 use crate::health::hidden_partition::HiddenPartition;
 use crate::health::observations::{DegradedDisk, HeldLetters, NodeObservations, SlowFollower};
-use crate::health::report::{BrokerReport, DirectoryReport};
+use crate::health::report::BrokerReport;
 use crate::health::unavailable::UnavailableBroker;
 
 /// A partition's leader (-1 for none), replicas, in-sync replicas and adding replicas.
