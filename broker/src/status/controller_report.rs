@@ -38,6 +38,7 @@ fn own_problems(observed: NodeObservations) -> NodeObservations {
         problems: observed.problems,
         stalls: observed.stalls,
         stalled_seconds: observed.stalled_seconds,
+        controller_directory: observed.controller_directory,
         offline_storage: observed.offline_storage,
         damaged_ranges: observed.damaged_ranges,
         replica_losses: observed.replica_losses,

@@ -62,6 +62,7 @@ pub fn observations(broker: &Broker) -> NodeObservations {
         // Not from the last sample: a node that has just started must not seem healthy.
         offline_storage: broker.replicas.storage_failures().into_iter().collect(),
         exhaustion: broker.replicas.recent_exhaustion().map(|error| error.to_string()),
+        controller_directory: controller_directory(broker),
         degraded_disks: degraded_disks(broker),
         replica_losses: broker.replicas.losses(),
         tier: tier_problems(&broker.tier_sources()),
@@ -112,6 +113,14 @@ pub fn directories(broker: &Broker) -> Vec<DirectoryReport> {
         ..DirectoryReport::default()
     });
     open.chain(unusable).collect()
+}
+
+fn controller_directory(broker: &Broker) -> Option<DirectoryReport> {
+    if broker.config.process_roles.broker {
+        return None;
+    }
+    let mut all = broker.replicas.all_directories();
+    all.find(|it| it.path() == broker.config.metadata_location).map(|it| describe_space(it))
 }
 
 fn describe_space(directory: &LogDirectory) -> DirectoryReport {

@@ -78,7 +78,7 @@ impl HttpRequestContext {
         let request = |broker: Arc<Broker>, node| async move {
             let sent_at = Instant::now();
             let observations = controller_problems(&broker, node).await.unwrap_or_default();
-            let report = Arc::new(BrokerReport { observations, ..BrokerReport::default() });
+            let report = Arc::new(BrokerReport::of_controller(observations));
             Some(ReceivedReport { report, sent_at, received_at: Instant::now() })
         };
         let cached = self.nodes.reports.refresh(node, timeout, &self.broker, request).await;

@@ -1,8 +1,10 @@
 //! `milena cluster health` with dedicated controllers, and with limited permissions.
 
 use milena_harness::command::{CommandLine, assert_contains, stdout};
+use milena_harness::files::copy_directory;
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::{Cluster, FindBy};
+use milena_harness::process::small_disk::SmallDisk;
 use milena_harness::settings::AUTHORIZER;
 
 const SETTINGS: [&str; 2] = [AUTHORIZER, "allow.everyone.if.no.acl.found=true"];
@@ -52,4 +54,18 @@ fn a_failing_job_of_a_dedicated_controller_is_reported() {
     // The controller cannot write the event about this creation.
     cluster.create("events", 1, 1, &[("max.message.bytes", "100")]);
     cluster.until_reported("audit topic on node 1");
+}
+
+#[test]
+fn a_dedicated_controller_that_lacks_disk_space_is_reported() {
+    let Some(disk) = SmallDisk::make(64) else { return };
+    // The others keep the quorum, whatever the full disk does to this one.
+    let mut cluster = Cluster::split(3, 1, FindBy::Voters, &[]);
+    cluster.node(1).stop();
+    copy_directory(cluster.node(1).directory(), &disk.seen_from_outside().join("data"));
+    cluster.node(1).start_on(&disk);
+    cluster.until_healthy();
+    disk.fill();
+    let item = format!("{}/data of node 1 (", disk.path().display());
+    cluster.until_outcome("cluster health --json", |it| stdout(it).contains(&item));
 }

@@ -215,7 +215,7 @@ async fn query_through_brokers(
     for (broker, _) in &survey.reports {
         let response = timeout(RESPONSE_TIMEOUT, status::query(&separate, *broker, &query)).await;
         if let Ok(Ok(Some(observations))) = response {
-            let report = BrokerReport { observations, ..BrokerReport::default() };
+            let report = BrokerReport::of_controller(observations);
             return Some((controller, Arc::new(report)));
         }
     }

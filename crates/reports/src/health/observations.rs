@@ -5,6 +5,7 @@ use milena_protocol::ids::{NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::damage::DamageReport;
+use super::directory::DirectoryReport;
 use super::mirror_problems::MirrorProblems;
 use super::offline_storage::OfflineStorage;
 use super::problem::Problem;
@@ -49,6 +50,9 @@ pub struct NodeObservations {
     /// Its own degraded directories, and those of the broker that the controller has demoted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub degraded_disks: Vec<DegradedDisk>,
+    /// The directory of its metadata log, if it is a dedicated controller.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub controller_directory: Option<DirectoryReport>,
     /// Data directories and logs that are offline.
     pub offline_storage: OfflineStorage,
     /// Why it has just rejected records, if it lacks descriptors, maps or memory.

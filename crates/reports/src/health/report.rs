@@ -74,6 +74,12 @@ impl BrokerReport {
     /// are unavailable, which must not make the broker look unresponsive.
     pub const TRANSACTIONS_TIMEOUT: Duration = Duration::from_millis(500);
 
+    /// The report of a dedicated controller whose observations a broker has relayed.
+    pub fn of_controller(mut observations: NodeObservations) -> Self {
+        let metadata_directory = observations.controller_directory.take();
+        Self { metadata_directory, observations, ..Self::default() }
+    }
+
     pub async fn request(connection: &Connection, broker: NodeId) -> Result<Self, ClientError> {
         let mut report = match status::query_over(connection, broker, &HealthQuery).await? {
             Some(report) => report,
