@@ -689,6 +689,7 @@ impl<'a> ProduceAppender<'a> {
     ) {
         self.node.metrics.failed_produce(partition.counters(&self.node.metrics));
         let AppendFault { code, message, records } = fault;
+        partition.last_rejection().note(code);
         *reply = ProducePartitionResponse {
             record_errors: records
                 .into_iter()

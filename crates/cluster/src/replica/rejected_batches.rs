@@ -95,6 +95,13 @@ impl RejectedBatches {
     }
 }
 
+/// Whether a leader's rejection of a batch is due to the cluster, and not to the batch or its
+/// producer.
+pub fn is_cluster_fault(code: ErrorCode) -> bool {
+    code == ErrorCode::UNKNOWN_SERVER_ERROR
+        || RejectedBatches::is_retried(code) && code != ErrorCode::CONCURRENT_TRANSACTIONS
+}
+
 /// What a partition's log knows about a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoredProducer {

@@ -14,21 +14,26 @@
 //! | admit | too few in-sync replicas | the metadata |
 //! | append | full or offline; no descriptors or memory | the report on storage |
 //! | acknowledge | a sync or a follower stalls | this watch |
+//! | check, admit or append | any other | this watch, from the errors that producers get |
 
 use std::time::Duration;
 
 use milena_base::collections::OrdMap;
 use milena_cluster::metadata::image::{MetadataImage, TopicImage};
 use milena_cluster::mirror::ledger::TopicLinkage;
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::partition::TopicIdPartition;
 use milena_runtime::telemetry::problems::Failure;
+use tokio::time::Instant;
 
 use super::partition::Partition;
 use super::replica_manager::ReplicaManager;
 
 /// A busy disk may be in a shorter stall at every check.
 const MIN_DISK_STALL: Duration = Duration::from_secs(10);
+/// Longer than a producer's backoff, but too short for one rejection to become a problem.
+const REJECTION_MEMORY: Duration = Duration::from_secs(10);
 
 /// Compares each partition's progress with that at the previous check.
 #[derive(Debug, Default)]
@@ -36,6 +41,14 @@ pub struct WriteWatch {
     /// The log end that each high watermark has yet to reach, in the leadership that began with
     /// this epoch.
     awaited_ends: OrdMap<TopicIdPartition, (LeaderEpoch, Offset)>,
+    rejections: OrdMap<TopicIdPartition, SeenRejection>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct SeenRejection {
+    code: ErrorCode,
+    seen_at: Instant,
+    log_end: Offset,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -50,6 +63,8 @@ enum WriteObstacle {
     OutdatedSettings,
     #[error("records are not committed, because a sync or an in-sync follower stalls")]
     Uncommitted,
+    #[error("the leader stores nothing, and rejects writes with {0}")]
+    Rejecting(ErrorCode),
 }
 
 impl WriteWatch {
@@ -86,7 +101,7 @@ impl WriteWatch {
         }
         let (offsets, since) = (partition.reader().offsets(), partition.leading_since());
         if offsets.high_watermark >= offsets.log_end_offset {
-            return None;
+            return self.check_rejections(earlier, partition, offsets.log_end_offset);
         }
         // A busy partition always has uncommitted records, but not the same ones.
         let awaited = earlier.awaited_ends.get(&partition.key()).copied();
@@ -95,6 +110,21 @@ impl WriteWatch {
         self.awaited_ends
             .insert(partition.key(), overdue.unwrap_or((since, offsets.log_end_offset)));
         overdue.map(|_| WriteObstacle::Uncommitted)
+    }
+
+    fn check_rejections(
+        &mut self,
+        earlier: &Self,
+        partition: &Partition,
+        log_end: Offset,
+    ) -> Option<WriteObstacle> {
+        let before = earlier.rejections.get(&partition.key()).filter(|it| it.log_end == log_end);
+        let latest = match partition.last_rejection().take() {
+            Some(code) => SeenRejection { code, seen_at: Instant::now(), log_end },
+            None => *before.filter(|it| it.seen_at.elapsed() < REJECTION_MEMORY)?,
+        };
+        self.rejections.insert(partition.key(), latest);
+        before.map(|_| WriteObstacle::Rejecting(latest.code))
     }
 }
 
@@ -112,15 +142,41 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
-    async fn a_partition_stalls_only_while_the_same_records_are_uncommitted() {
-        let root = tempfile::tempdir().unwrap();
+    fn durable_partition(root: &tempfile::TempDir) -> (LogDirectory, Arc<Partition>) {
         let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
         let directory = LogDirectory::open(root.path(), options, Arc::new(RealDisk)).unwrap();
         // A durable log commits nothing until a request starts a sync.
         let config = LogConfig { flush_messages: 1, ..LogConfig::default() };
         let log = directory.open_log("t", Uuid::from_u128(9 << 64), PartitionIndex(0), config);
         let partition = Arc::new(Partition::led_alone(directory.id(), log.unwrap()));
+        (directory, partition)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn rejections_count_while_they_recur_and_nothing_is_stored() {
+        let root = tempfile::tempdir().unwrap();
+        let (_directory, partition) = durable_partition(&root);
+        let (mut watch, fault) = (WriteWatch::default(), ErrorCode::UNKNOWN_SERVER_ERROR);
+        let mut check = |code, log_end| {
+            partition.last_rejection().note(code);
+            let earlier = std::mem::take(&mut watch);
+            watch.check_rejections(&earlier, &partition, Offset(log_end))
+        };
+        for code in [ErrorCode::CORRUPT_MESSAGE, ErrorCode::INVALID_RECORD] {
+            assert_eq!(check(code, 0), None);
+        }
+        for log_end in [0, 1] {
+            assert_eq!(check(fault, log_end), None);
+            assert_eq!(check(ErrorCode::NONE, log_end), Some(WriteObstacle::Rejecting(fault)));
+        }
+        tokio::time::advance(REJECTION_MEMORY).await;
+        assert_eq!(check(ErrorCode::NONE, 1), None);
+    }
+
+    #[tokio::test]
+    async fn a_partition_stalls_only_while_the_same_records_are_uncommitted() {
+        let root = tempfile::tempdir().unwrap();
+        let (_directory, partition) = durable_partition(&root);
         let mut batch = BatchBuilder::new(BatchOptions::default());
         batch.append(Timestamp(1), None, Some(b"v"), &[]);
         let batch = batch.build().unwrap();
