@@ -48,6 +48,11 @@ impl BucketOwner {
         Some(Self::parse(BUCKET.text(image, OWNER)?).unwrap_or_default())
     }
 
+    /// Whether it stands for an unreadable entry, and so must not be stored.
+    pub fn is_substitute(self) -> bool {
+        self == Self::default()
+    }
+
     fn parse(value: &str) -> Option<Self> {
         let (incarnation, id) = value.split_once(':')?;
         Some(Self { incarnation: incarnation.parse().ok()?, id: Uuid::parse(id)? })

@@ -63,6 +63,11 @@ async fn save_condition(
     cluster: &SavedCluster,
     empty: EmptyBucket,
 ) -> Result<Condition, TierError> {
+    if cluster.owner.is_substitute() {
+        let reason = "this node cannot read the owner of the bucket in the metadata; upgrade it if \
+                      a later release has written that";
+        return Err(TierError::Configuration(reason.to_owned()));
+    }
     let Some((bytes, version)) = unless_missing(store.get(METADATA).await)? else {
         if empty == EmptyBucket::Reject && !has_traces_of(store, cluster).await? {
             let reason = "the bucket has nothing of what this cluster has saved; mount it or \

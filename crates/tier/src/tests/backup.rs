@@ -132,3 +132,11 @@ async fn a_deposed_leader_does_not_replace_the_tree_of_its_successor() {
     }
     assert_eq!(load_tree(&*store, OWNER).await.unwrap(), Some(tree(2)));
 }
+
+#[tokio::test]
+async fn an_unreadable_owner_adopts_no_bucket() {
+    let cluster = SavedCluster { owner: BucketOwner::default(), ..cluster() };
+    let empty = MemoryStore::default();
+    let error = save_cluster(&empty, &cluster, EmptyBucket::Adopt).await.unwrap_err();
+    assert!(error.to_string().contains("cannot read the owner"), "{error}");
+}
