@@ -101,10 +101,11 @@ impl SetAsideReview {
         };
         let doubts_metadata = found.iter().any(|(_, kept)| is_metadata(kept));
         let mut had_former_replicas = false;
-        replicas.discard_former_replicas(|image, former| {
+        let discarded = replicas.discard_former_replicas(|image, former| {
             had_former_replicas = true;
-            if doubts_metadata { OrdSet::new() } else { self.find_reassigned(former, image) }
+            if doubts_metadata { Ok(OrdSet::new()) } else { self.find_reassigned(former, image) }
         });
+        failures.extend(discarded.err());
         let proven = match doubts_metadata {
             true => OrdSet::new(),
             false => self.find_deleted(found.iter().map(|(_, kept)| kept), &replicas.image()),
@@ -138,15 +139,15 @@ impl SetAsideReview {
         &self,
         former: Vec<FormerReplica>,
         image: &MetadataImage,
-    ) -> OrdSet<FormerReplica> {
+    ) -> Result<OrdSet<FormerReplica>, Failure> {
         let topics = former.iter().map(|replica| replica.key.topic_id).collect();
-        let Some(last_known) = self.last_known else { return OrdSet::new() };
-        let Some(search) = self.search(topics, image) else { return OrdSet::new() };
+        let Some(last_known) = self.last_known else { return Ok(OrdSet::new()) };
+        let search = self.search(topics, image)?;
         let is_reassigned = |replica: &FormerReplica| {
             let partition = image.partition(replica.key.topic_id, replica.key.partition);
             partition.is_some_and(|it| search.is_reassigned(*replica, it.leader_epoch, last_known))
         };
-        former.into_iter().filter(is_reassigned).collect()
+        Ok(former.into_iter().filter(is_reassigned).collect())
     }
 
     /// Returns the paths of the topics whose deletion a committed record proves.
@@ -164,20 +165,24 @@ impl SetAsideReview {
             return OrdSet::new();
         }
         let topics = candidates.iter().map(|(_, topic_id)| *topic_id).collect();
-        let Some(search) = self.search(topics, image) else { return OrdSet::new() };
+        // They stay reported, and the next review searches again.
+        let Ok(search) = self.search(topics, image) else { return OrdSet::new() };
         let (proven, unproven): (Vec<_>, Vec<_>) =
             candidates.into_iter().partition(|(_, topic_id)| search.is_deleted(*topic_id));
         self.unproven = unproven.into_iter().collect();
         proven.into_iter().map(|(path, _)| path).collect()
     }
 
-    fn search(&self, topics: OrdSet<Uuid>, image: &MetadataImage) -> Option<RemovalSearch> {
+    fn search(
+        &self,
+        topics: OrdSet<Uuid>,
+        image: &MetadataImage,
+    ) -> Result<RemovalSearch, Failure> {
         let mut search = RemovalSearch::new(self.broker.node_id, topics);
-        if let Err(error) = self.read_log(&mut search, image) {
-            debug!(%error, "cannot search the metadata log for removals");
-            return None;
-        }
-        Some(search)
+        self.read_log(&mut search, image).map_err(|error| {
+            Failure::new(&format!("cannot search the metadata log for removed replicas: {error}"))
+        })?;
+        Ok(search)
     }
 
     /// Replays what is retained of the metadata log up to a committed image.

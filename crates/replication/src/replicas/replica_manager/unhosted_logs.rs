@@ -47,17 +47,23 @@ impl ReplicaManager {
 
     /// Deletes the logs of the former replicas that `find_removed` returns for the given image, and
     /// quarantines the others. It is not called if there are none. Blocks.
-    pub fn discard_former_replicas(
+    ///
+    /// # Errors
+    /// That of `find_removed`. All logs then stay for the next call.
+    pub fn discard_former_replicas<E>(
         &self,
-        find_removed: impl FnOnce(&MetadataImage, Vec<FormerReplica>) -> OrdSet<FormerReplica>,
-    ) {
+        find_removed: impl FnOnce(
+            &MetadataImage,
+            Vec<FormerReplica>,
+        ) -> Result<OrdSet<FormerReplica>, E>,
+    ) -> Result<(), E> {
         let image = self.image();
         let found: Vec<_> = (0..self.queues.len()).map(|it| self.list_former(&image, it)).collect();
         if found.iter().all(OrdMap::is_empty) {
-            return;
+            return Ok(());
         }
         let all = || found.iter().flat_map(|former| former.keys().copied());
-        let removed = find_removed(&image, all().collect());
+        let removed = find_removed(&image, all().collect())?;
         // A deletion takes the logs of that name from all directories, so each needs its proof.
         let kept: OrdSet<TopicIdPartition> =
             all().filter(|it| !removed.contains(it)).map(|it| it.key).collect();
@@ -77,6 +83,7 @@ impl ReplicaManager {
                 }
             }
         }
+        Ok(())
     }
 
     /// The former replicas in a directory that do not wait for deletion yet, with their topics.
@@ -112,5 +119,45 @@ impl ReplicaManager {
             FormerReplica { key, last_epoch: directory.last_epoch_of(key) },
             topic.name().clone(),
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use milena_cluster::configs::StaticValues;
+    use milena_cluster::metadata::delta::MetadataChanges;
+    use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Uuid};
+    use milena_protocol::metadata_record::{MetadataRecord, PartitionRecord, TopicRecord};
+    use milena_storage::{DirectoryOptions, LogConfig, RealDisk, RecordValidation};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_former_replica_keeps_its_name_until_a_search_succeeds() {
+        let (root, node) = (tempfile::tempdir().unwrap(), NodeId(1));
+        let (topic_id, partition_id) = (Uuid::from_u128(9 << 64), PartitionIndex(0));
+        let open = || {
+            let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(node) };
+            Arc::new(LogDirectory::open(root.path(), options, Arc::new(RealDisk)).unwrap())
+        };
+        drop(open().open_log("t", topic_id, partition_id, LogConfig::default()).unwrap());
+        let replicas = vec![NodeId(2)];
+        let partition = PartitionRecord { topic_id, partition_id, replicas, ..Default::default() };
+        let topic = MetadataRecord::from(TopicRecord { name: "t".into(), topic_id });
+        let mut image = MetadataImage::default();
+        for (offset, record) in (0..).zip([topic, partition.into()]) {
+            image.replay(Offset(offset), LeaderEpoch(1), &record).unwrap();
+        }
+        let (values, validation) = (StaticValues::default(), RecordValidation::Records);
+        let manager = Arc::new(ReplicaManager::new(node, values, validation, vec![open()]));
+        let changes = MetadataChanges::between(&MetadataImage::default(), &image);
+        manager.apply(&Arc::new(image), &changes);
+
+        for (found, stays) in [(Err("unreadable"), true), (Ok(OrdSet::new()), false)] {
+            assert_eq!(manager.discard_former_replicas(|_, _| found).is_err(), stays);
+            assert_eq!(root.path().join("t-0").exists(), stays);
+        }
     }
 }
