@@ -30,6 +30,10 @@ struct ReplicaHistory {
     later_epochs: Option<i32>,
     /// Whether an unclean election has happened since it was last in sync.
     is_passed_over: bool,
+    /// Whether the records include the partition's creation, or show the replica in sync.
+    has_known_origin: bool,
+    /// How many leader epochs the records begin.
+    epoch_count: i32,
 }
 
 impl ReplicaHistory {
@@ -53,6 +57,8 @@ impl ReplicaHistory {
         let is_in_sync = record.leader == node || names(&record.isr) == Some(true);
         let is_unclean = record.leader_recovery_state > 0;
         self.is_passed_over = !is_in_sync && (self.is_passed_over || is_unclean);
+        self.has_known_origin |= is_in_sync;
+        self.epoch_count += i32::from(begins_epoch);
     }
 }
 
@@ -63,15 +69,17 @@ pub struct RemovalSearch {
     wanted: OrdSet<Uuid>,
     deleted: OrdSet<Uuid>,
     replicas: OrdMap<TopicIdPartition, ReplicaHistory>,
+    first_offset: Option<Offset>,
 }
 
 impl RemovalSearch {
     pub fn new(node: NodeId, wanted: OrdSet<Uuid>) -> Self {
-        Self { node, wanted, deleted: OrdSet::new(), replicas: OrdMap::new() }
+        Self { node, wanted, deleted: OrdSet::new(), replicas: OrdMap::new(), first_offset: None }
     }
 
     /// Reads the next committed record.
     pub fn replay(&mut self, offset: Offset, record: &MetadataRecord) {
+        self.first_offset.get_or_insert(offset);
         match record {
             MetadataRecord::RemoveTopic(topic) if self.wanted.contains(&topic.topic_id) => {
                 self.deleted.insert(topic.topic_id);
@@ -86,6 +94,7 @@ impl RemovalSearch {
                 history.assign(offset, it.replicas.contains(&self.node));
                 // It may set any epoch.
                 history.later_epochs = None;
+                history.has_known_origin = true;
             }
             MetadataRecord::PartitionChange(it) if self.wanted.contains(&it.topic_id) => {
                 let key = TopicIdPartition::new(it.topic_id, it.partition_id);
@@ -126,7 +135,11 @@ impl RemovalSearch {
             (Some(last_epoch), Some(later_epochs)) => last_epoch.0 < leader_epoch.0 - later_epochs,
             _ => removed_at > last_known,
         };
-        is_log_older && !history.is_passed_over
+        // A snapshot may have replaced an unclean election that the broker has missed.
+        let has_all_elections = history.has_known_origin
+            || replica.last_epoch.is_some_and(|it| it.0 >= leader_epoch.0 - history.epoch_count)
+            || removed_at > last_known && self.first_offset <= Some(last_known.plus(1));
+        is_log_older && has_all_elections && !history.is_passed_over
     }
 }
 
@@ -208,5 +221,26 @@ mod tests {
         assert!(!is_reassigned(&[move_to(1), unclean(), move_to(2)], Some(1), 0));
         assert!(!is_reassigned(&[move_to(1), move_to(2), unclean()], Some(1), 0));
         assert!(is_reassigned(&[move_to(1), unclean(), elect(1), move_to(2)], Some(3), 0));
+    }
+
+    #[test]
+    fn a_log_is_kept_if_a_snapshot_may_hide_an_unclean_election() {
+        let start = PartitionChangeRecord { removing_replicas: Some(vec![NodeId(1)]), ..elect(2) };
+        // These begin the epochs 6 and 7.
+        let mut search = search([]);
+        search.replay(Offset(10), &start.into());
+        search.replay(Offset(11), &move_to(2).into());
+        let key = TopicIdPartition::new(TOPIC, PartitionIndex(0));
+        for (epoch, known, is_deleted) in [
+            (None, 8, false),
+            (None, 9, true),
+            (Some(4), 8, false),
+            (Some(4), 11, false),
+            (Some(5), 8, true),
+        ] {
+            let replica = FormerReplica { key, last_epoch: epoch.map(LeaderEpoch) };
+            let verdict = search.is_reassigned(replica, LeaderEpoch(7), Offset(known));
+            assert_eq!(verdict, is_deleted, "epoch {epoch:?}, offset {known}");
+        }
     }
 }
