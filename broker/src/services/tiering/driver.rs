@@ -77,7 +77,14 @@ fn start_or_wake(tiering: &Arc<Tiering>, key: TopicIdPartition, warning: &Shared
     drop(partitions);
     // Readers may have come before the task.
     log.partition.progress().wake();
-    tasks::spawn(drive(Arc::clone(tiering), log, Arc::clone(warning)));
+    let (tiering, warning) = (Arc::clone(tiering), Arc::clone(warning));
+    tasks::spawn(async move {
+        tokio::select! {
+            biased;
+            () = drive(Arc::clone(&tiering), Arc::clone(&log), warning) => {}
+            () = tiering.recheck_failed_reads(&log) => {}
+        }
+    });
 }
 
 async fn drive(tiering: Arc<Tiering>, log: Arc<RemoteLog>, warning: SharedWarning) {

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
+use milena_base::backoff::Backoff;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::tier::{AbortedRange, Manifest};
 use milena_protocol::ids::Offset;
@@ -29,6 +30,8 @@ use super::state::Tiering;
 
 /// The pause before a failed remote read is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The longest pause between two repetitions of a failed read for which no client waits.
+const MAX_RECHECK_PAUSE: Duration = Duration::from_secs(8);
 /// The most offsets of one partition that are being loaded. Further readers wait for one of them.
 const MAX_LOADS: usize = 64;
 
@@ -191,6 +194,25 @@ impl Tiering {
             log.state.lock().loading.remove(&from);
             log.partition.progress().wake();
         });
+    }
+
+    /// Repeats a partition's failed read while it is reported, because its client may have left,
+    /// or been served from the cache. Never returns.
+    pub(super) async fn recheck_failed_reads(&self, log: &RemoteLog) {
+        loop {
+            log.read_failed.notified().await;
+            let mut backoff = Backoff::new(RETRY_PAUSE, MAX_RECHECK_PAUSE);
+            loop {
+                tokio::time::sleep(backoff.next_delay()).await;
+                let Some(from) = log.failed_offset() else { break };
+                let limit = ReadLimit::new(from.plus(1), 1);
+                // Boxed, so that the task of each partition stays small.
+                let read = Box::pin(self.read_current(log, from, limit, Purpose::Preload));
+                if !log.partition.is_only_remote(from) || read.await.is_ok() {
+                    log.note_read(from, None);
+                }
+            }
+        }
     }
 
     pub(super) async fn read_remote(

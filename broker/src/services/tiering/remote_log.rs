@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use super::error::TieringError;
 use super::status::{PartitionTierStatus, TransferCounts};
 
-/// How long a failed read is reported if no client reads that offset again.
+/// How long a failed read is reported and repeated if no client reads that offset again.
 const FAILED_READ_MEMORY: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Default)]
@@ -87,6 +87,8 @@ pub(super) struct RemoteLog {
     pub(super) state: Mutex<RemoteLogState>,
     /// Wakes the partition's task.
     pub(super) changed: Notify,
+    /// Signals a new [`Self::failed_offset`].
+    pub(super) read_failed: Notify,
     pub(super) copy: TransferMeter,
     pub(super) fetch: TransferMeter,
     pub(super) delete: TransferMeter,
@@ -101,6 +103,7 @@ impl RemoteLog {
             reloaded_at: tokio::sync::Mutex::default(),
             state: Mutex::default(),
             changed: Notify::new(),
+            read_failed: Notify::new(),
             copy: TransferMeter::default(),
             fetch: TransferMeter::default(),
             delete: TransferMeter::default(),
@@ -227,6 +230,7 @@ impl RemoteLog {
             state.read_error = Some(error.clone());
             if matches!(error, TieringError::Bucket(TierError::Store(_))) {
                 state.failed_read = Some((offset, Instant::now(), error.clone()));
+                self.read_failed.notify_one();
             }
             if state.read_warning.is_news() {
                 warn!(%partition, %error, "cannot read from the remote tier; retrying");
@@ -234,6 +238,13 @@ impl RemoteLog {
         } else if state.damage.replace((offset, error.clone())).is_none_or(|it| it.1 != *error) {
             error!(%partition, %error, "records in the remote tier are unreadable");
         }
+    }
+
+    /// The offset of the failed read that health reports.
+    pub(super) fn failed_offset(&self) -> Option<Offset> {
+        let state = self.state.lock();
+        let (offset, at, _) = state.failed_read.as_ref()?;
+        (at.elapsed() <= FAILED_READ_MEMORY).then_some(*offset)
     }
 
     /// A leader's note about the bucket, given when the cluster's state was saved there.

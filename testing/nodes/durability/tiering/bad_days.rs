@@ -168,3 +168,13 @@ fn rot_within_a_large_object_that_no_disk_has_fails_the_health_check() {
     flip(&rotten, 2_000_000, 0x40);
     until("no problem", || tiered.problems().is_empty() && !mark.exists());
 }
+
+#[test]
+fn a_failed_read_ends_with_the_outage_although_no_client_repeats_it() {
+    let tiered = Tiered::offloaded(batch(&[1]));
+    tiered.set_store_away(true);
+    until("a failed read", || tiered.fetch(0).error_code == ErrorCode::KAFKA_STORAGE_ERROR);
+    tiered.until_unhealthy("cannot be read from the bucket");
+    tiered.set_store_away(false);
+    tiered.cluster.until_healthy();
+}
