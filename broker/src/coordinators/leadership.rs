@@ -4,32 +4,11 @@
 use std::sync::Arc;
 
 use milena_cluster::coordinator::CoordinatorMachine;
-use milena_coordinators::group::{GroupCoordinator, GroupRequest};
-use milena_protocol::codec::Text;
 use milena_replication::replicas::ReplicaManager;
 use milena_runtime::jobs::{Failure, Job, JobBoard, JobError, JobSpec, Step, Wake};
-use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
 
 use super::shards::CoordinatorShards;
-
-/// Removes the offsets of topics as they are deleted.
-pub async fn maintain_groups(
-    groups: Arc<CoordinatorShards<GroupCoordinator>>,
-    mut deleted: UnboundedReceiver<Vec<Text>>,
-) {
-    while let Some(topics) = deleted.recv().await {
-        // A coordinator that cannot be loaded now removes the offsets when it loads.
-        for shard in groups.all().await.shards {
-            let requested = shard.call(GroupRequest::TopicsDeleted(topics.clone())).await;
-            if let Err(code) = requested {
-                // They are not served for a new topic with the same name, because its id differs.
-                let partition = shard.partition();
-                debug!(%partition, %code, "cannot remove the offsets of deleted topics yet");
-            }
-        }
-    }
-}
 
 /// Starts a job that unloads and loads coordinators as partition leadership moves. They have work
 /// without a request: the markers of a decided transaction, or obsolete records to delete.

@@ -9,6 +9,7 @@ mod key_migration;
 mod leadership;
 mod load;
 pub mod lost_markers;
+mod offset_cleanup;
 pub mod producer_ids;
 mod resources;
 mod shard;

@@ -11,12 +11,12 @@ use milena_replication::replicas::ReplicaManager;
 use milena_runtime::config::Config;
 use milena_runtime::jobs::JobBoard;
 use milena_runtime::request::tracer::Tracer;
-use milena_runtime::system::named_task::TaskBoard;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::groups::group_coordinators;
-use super::leadership::{follow_leadership, maintain_groups};
+use super::leadership::follow_leadership;
 use super::lost_markers::LostMarkers;
+use super::offset_cleanup;
 use super::producer_ids::ProducerIds;
 use super::resources::CoordinatorResources;
 use super::shard::CoordinatorShard;
@@ -72,19 +72,18 @@ impl Coordinators {
         Self { groups, transactions, producer_ids, txn_partitions, lost_markers }
     }
 
-    /// Starts the tasks that load coordinators, restore lost markers, and remove the offsets of
+    /// Starts the jobs that load coordinators, restore lost markers, and remove the offsets of
     /// deleted topics.
-    pub fn spawn_tasks(
+    pub fn spawn_jobs(
         &self,
         replicas: &Arc<ReplicaManager>,
         deleted_topics: UnboundedReceiver<Vec<Text>>,
-        tasks: &TaskBoard,
         jobs: &JobBoard,
     ) {
         let Self { groups, transactions, .. } = self;
         follow_leadership("transaction coordinators", transactions, replicas, jobs);
         self.lost_markers.clone().spawn_job(jobs);
         follow_leadership("group coordinators", groups, replicas, jobs);
-        tasks.spawn("groups", maintain_groups(groups.clone(), deleted_topics));
+        offset_cleanup::spawn_job(groups.clone(), deleted_topics, jobs);
     }
 }

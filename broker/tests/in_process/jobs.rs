@@ -47,6 +47,7 @@ async fn fail_each(jobs: &JobBoard, admin: &Admin) {
         let spec = specs.iter().find(|spec| spec.name == name);
         assert_eq!(spec.map(|spec| spec.kind), Some(ProblemKind::FailingJob), "{name}");
     }
+    assert!(specs.iter().any(|spec| spec.name == "offset cleanup"));
     for spec in specs {
         let expected = format!("{} on node 1: an injected failure", spec.name);
         let is_in = |findings: &[Finding]| findings.iter().any(|it| it.which.contains(&expected));

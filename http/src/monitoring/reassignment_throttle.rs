@@ -11,12 +11,15 @@ use milena_admin::reassignment::{
 use milena_base::collections::OrdMap;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::api::PeerPurpose;
+use milena_client::ClientError;
 use milena_client::admin::{Admin, Resource};
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
 use milena_protocol::api::ApiKey;
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
-use milena_runtime::system::log_suppressor::LogSuppressor;
+use milena_reports::health::ProblemKind;
 use milena_runtime::system::tasks;
+use milena_runtime::telemetry::problems::{self, ProblemSource};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::context::error::Failure;
@@ -55,8 +58,7 @@ impl ConsoleThrottle {
         Ok(LockedThrottle { applied: self.0.clone().lock_owned().await, caller, admin })
     }
 
-    async fn remove_when_idle(self) {
-        let mut failures = LogSuppressor::default();
+    async fn remove_when_idle(self, source: Arc<ProblemSource>) {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let mut applied = self.0.lock().await;
@@ -68,6 +70,7 @@ impl ConsoleThrottle {
                 continue;
             }
             if owner.broker.metadata.image().reassignments().next().is_some() {
+                source.report(Vec::new());
                 continue;
             }
             match throttle.restore(admin).await {
@@ -75,10 +78,7 @@ impl ConsoleThrottle {
                     *applied = None;
                     return;
                 }
-                Err(error) if failures.is_news() => {
-                    tracing::warn!(%error, "cannot remove the reassignment throttle yet");
-                }
-                Err(_) => {}
+                Err(error) => source.report(vec![removal_failure(&error)]),
             }
         }
     }
@@ -111,7 +111,9 @@ impl LockedThrottle<'_> {
         let (owner, admin) = (caller.clone(), admin.clone());
         *self.applied = Some(AppliedThrottle { throttle, owner, admin, is_extended: true });
         let shared = ConsoleThrottle(OwnedMutexGuard::mutex(&self.applied).clone());
-        tasks::spawn(shared.remove_when_idle());
+        let board = &caller.broker.metrics.observed.problems;
+        let source = board.source(ProblemKind::FailingAuxiliaryJob, "throttle removal");
+        tasks::spawn(shared.remove_when_idle(source));
         Ok(())
     }
 
@@ -159,6 +161,15 @@ impl LockedThrottle<'_> {
         }
         Ok(())
     }
+}
+
+/// Leaves out the error's message, which may name a topic or a user.
+fn removal_failure(error: &ClientError) -> problems::Failure {
+    let code = error.code().unwrap_or(ErrorCode::BROKER_NOT_AVAILABLE);
+    let cause = format!("{code}; remove the reassignment throttle in this node's console");
+    let failure = problems::Failure::new(&cause);
+    let denials = [ErrorCode::TOPIC_AUTHORIZATION_FAILED, ErrorCode::CLUSTER_AUTHORIZATION_FAILED];
+    if denials.contains(&code) { failure.permanent() } else { failure }
 }
 
 /// A throttle that has recorded a denied topic could never be removed from it.

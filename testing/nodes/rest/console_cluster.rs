@@ -5,9 +5,9 @@ use std::time::{Duration, SystemTime};
 use milena_auth::authority::Authority;
 use milena_harness::command::CommandLine;
 use milena_harness::process::broker::{large, produce_request, until};
-use milena_harness::process::cluster::{Cluster, Node, topic};
+use milena_harness::process::cluster::{Cluster, FindBy, Node, topic};
 use milena_harness::rest_client::{Rest, call, cluster_path};
-use milena_harness::settings::HTTP;
+use milena_harness::settings::{AUTHORIZER, HTTP};
 use milena_protocol::error_code::ErrorCode;
 
 use crate::rest::fixture::{assert_response, send_form};
@@ -199,4 +199,23 @@ fn a_node_that_hangs_is_named() {
     let overview = page(cluster.node(1), "/console");
     assert!(!overview.contains('`') && !overview.contains("cluster remove"), "{overview}");
     drop(hung);
+}
+
+#[test]
+fn a_throttle_that_cannot_be_removed_is_a_warning() {
+    let settings = [HTTP, AUTHORIZER, "allow.everyone.if.no.acl.found=true"];
+    let mut cluster = Cluster::split(1, 2, FindBy::Voters, &settings);
+    cluster.until_live(&[2, 3]);
+    cluster.until_created("t", 1, 1, &[("retention.ms", "-1")]);
+    // More than a first fetch returns, whatever the throttle.
+    for _ in 0..3 {
+        cluster.write("t", large(900_000));
+    }
+    cluster.until_known("t");
+    submit(cluster.node(2), "/console/moves", "topic=t&partition=&nodes=2%2C+3&rate=1");
+    until("it moves", || page(cluster.node(2), "/console/moves").contains("<progress"));
+    // The first ACL on the topic denies all other operations.
+    cluster.run("acl add ANONYMOUS describe --topic t");
+    submit(cluster.node(2), "/console/moves/cancel", "all=yes");
+    cluster.until_prints("cluster health --json", "throttle removal on node 2");
 }
