@@ -157,6 +157,13 @@ pub(super) async fn are_topics_saved(
     let resolver = broker.resolver(image);
     let mut wanted = TopicTiering::topics(&resolver)
         .filter(|it| topic.is_none_or(|name| it.name().as_str() == name));
+    // Settings that keep changing are never saved as the image has them. Later ones do as well.
+    let current = broker.metadata.image_owned();
+    if settings_revision(&current) > settings_revision(image)
+        && (image.offset().plus(1)..=current.offset()).contains(&saved.metadata_offset)
+    {
+        return Ok(wanted.all(|it| overrides.contains_key(&it.id())));
+    }
     Ok(wanted.all(|it| overrides.get(&it.id()) == Some(&&SavedTopic::of(it, &resolver).overrides)))
 }
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
-use milena_cluster::tier::BucketOwner;
+use milena_cluster::tier::{BucketOwner, settings_revision};
 use milena_reports::tier::FlushReport;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::checkpoint::{are_topics_saved, note_state_saved, write_checkpoints};
 use super::offsets::{forget_lost_offsets, save_changed};
@@ -16,6 +16,8 @@ use crate::broker::Broker;
 
 /// How long a report waits for the store. The command asks again.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How much of that it waits for the save of its settings. The next report may have newer ones.
+const SETTINGS_WAIT: Duration = Duration::from_millis(1500);
 const POLL_PAUSE: Duration = Duration::from_millis(50);
 
 /// Starts a flush of one topic or of all, and reports how far it has got.
@@ -24,7 +26,7 @@ pub async fn flush_report(broker: &Broker, topic: Option<&str>) -> Option<FlushR
     let image = broker.metadata.image_owned();
     broker.tiering.begin_flush(topic);
     let tree_end = topic.is_none().then(|| begin_tree_flush(broker)).flatten();
-    let saved = timeout(REPORT_TIMEOUT, save_state(broker, &image, topic)).await;
+    let saved = timeout(REPORT_TIMEOUT, save_state(broker, &image, topic, SETTINGS_WAIT)).await;
     let unsaved = saved.unwrap_or_else(|_| Err("the store is slow to respond".to_owned())).err();
     let unsaved = broker.tiering.rival_error().map(|error| error.to_string()).or(unsaved);
     let mut report = FlushReport { unsaved, ..FlushReport::default() };
@@ -75,7 +77,7 @@ pub async fn flush_before_stopping(broker: &Broker) {
         while is_reachable && are_topics_saved(broker, &image, None).await == Ok(false) {
             sleep(4 * POLL_PAUSE).await;
         }
-        if is_reachable && save_state(broker, &image, None).await.is_ok() {
+        if is_reachable && save_state(broker, &image, None, Duration::ZERO).await.is_ok() {
             let _ = write_checkpoints(broker).await;
         }
     };
@@ -86,16 +88,25 @@ pub async fn flush_before_stopping(broker: &Broker) {
     }
 }
 
-/// Saves the group offsets, and checks that the topics and the ZooKeeper tree are saved.
+/// Saves the group offsets, and checks that the topics and the ZooKeeper tree are saved. It waits
+/// at most `wait` for the saved topics and the token to catch up with the image.
 async fn save_state(
     broker: &Broker,
     image: &MetadataImage,
     topic: Option<&str>,
+    wait: Duration,
 ) -> Result<(), String> {
     let started_at = broker.clock.now();
-    let (are_saved, token) =
-        tokio::join!(are_topics_saved(broker, image, topic), broker.tiering.confirm_token());
-    let are_saved = are_saved?;
+    let (deadline, revision) = (Instant::now() + wait, settings_revision(image));
+    let (are_saved, token) = loop {
+        let confirming = broker.tiering.confirm_token(revision);
+        let (are_saved, token) = tokio::join!(are_topics_saved(broker, image, topic), confirming);
+        let are_saved = are_saved?;
+        if are_saved && token.is_ok() || Instant::now() >= deadline {
+            break (are_saved, token);
+        }
+        sleep(4 * POLL_PAUSE).await;
+    };
     // Without the token, what the bucket has may be a copy's, and that may still change it.
     token.map_err(|error| error.to_string())?;
     if !are_saved {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use milena_base::sort::StableSort;
 use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_cluster::tier::{BucketOwner, TokenHolder, TokenStep, WriterToken, settings_revision};
-use milena_protocol::ids::NodeId;
+use milena_protocol::ids::{NodeId, Offset};
 use milena_protocol::partition::TopicIdPartition;
 use milena_runtime::system::{blocking, entropy};
 use milena_tier::TierError;
@@ -76,13 +76,14 @@ impl Tiering {
     /// Reads from the bucket that no other directory can write there. It is safe to cancel.
     ///
     /// # Errors
-    /// If this node does not hold its token, that is challenged, or a request fails.
-    pub async fn confirm_token(&self) -> Result<(), TierError> {
+    /// If this node does not hold its token, that is challenged or older than the settings of
+    /// `revision`, or a request fails.
+    pub async fn confirm_token(&self, revision: Offset) -> Result<(), TierError> {
         let bucket = self.probed_bucket().await?;
         if !self.needs_token() {
             return Ok(());
         }
-        if self.holds_current_token(bucket) {
+        if self.holds_token() && bucket.token.revision.load(Ordering::Acquire) >= revision.0 {
             let stored = StoredToken::load(&*bucket.store, self.owner(), self.node).await?;
             let token = stored.and_then(|it| it.token).filter(|it| !it.is_challenged);
             let holder = bucket.token.holder.lock().await;

@@ -113,3 +113,20 @@ fn earlier_metadata_that_is_put_back_is_saved_again() {
     std::fs::write(&path, &earlier).unwrap();
     until("the next save", || std::fs::read(&path).unwrap() != earlier);
 }
+
+#[test]
+fn a_flush_ends_while_the_settings_keep_changing() {
+    let tiered = with_fresh_records(&[]);
+    let mut retention_ms = 1_000_000_000_u64;
+    let mut change = || {
+        retention_ms += 1;
+        assert!(tiered.alter(&[("retention.ms", &retention_ms.to_string())]).is_none());
+    };
+    change();
+    let mut flush = tiered.command("tier flush --timeout 30").spawn().unwrap();
+    while flush.try_wait().unwrap().is_none() {
+        change();
+    }
+    assert!(flush.wait().unwrap().success());
+    assert_restorable(&tiered);
+}
