@@ -44,13 +44,18 @@ impl<'a> LedgerEdit<'a> {
         ControllerDecision { records, response }
     }
 
-    pub(super) fn link(&self, name: &str) -> Result<Link, ControllerError> {
+    pub(super) fn require_readable(&self, name: &str) -> Result<(), ControllerError> {
         if ledger::is_link_unreadable(self.image, name) {
             return invalid(format!(
                 "Link {name} cannot be read. Upgrade the nodes if a later release has written it, \
                  or else fail it over and delete it."
             ));
         }
+        Ok(())
+    }
+
+    pub(super) fn link(&self, name: &str) -> Result<Link, ControllerError> {
+        self.require_readable(name)?;
         ledger::link(self.image, name).ok_or_else(|| {
             let message = format!(
                 "This cluster has no link {name:?}. A link belongs to the cluster that receives \
