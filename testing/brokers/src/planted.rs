@@ -49,17 +49,18 @@ impl PlantedBug {
     }
 
     /// Returns a seed that exposes the bug quickly, or would if brokers did not tolerate it.
-    pub fn revealing_seed(self) -> u64 {
+    /// `None` if few schedules do, so that the bug has a scripted scenario instead.
+    pub fn revealing_seed(self) -> Option<u64> {
         match self {
             Self::RetriesWithoutSequences
             | Self::UndecidedIsVisible
             | Self::UndecidedAtFollowers
             | Self::UncleanElections
-            | Self::DeletedRecordsComeBack => 0,
-            Self::AcknowledgedByLeader | Self::ZnodeVersionIsIgnored => 1,
-            Self::NobodyIsEligible => 4,
-            Self::UnsyncedMetadataCounts => 7,
-            Self::LossyRestartStaysInIsr => 12,
+            | Self::DeletedRecordsComeBack => Some(0),
+            Self::AcknowledgedByLeader | Self::ZnodeVersionIsIgnored => Some(1),
+            Self::NobodyIsEligible => Some(4),
+            Self::UnsyncedMetadataCounts => Some(7),
+            Self::LossyRestartStaysInIsr => None,
         }
     }
 

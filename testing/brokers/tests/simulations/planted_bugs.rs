@@ -17,7 +17,8 @@ const BUCKET_SEEDS: u64 = 12;
 #[test]
 fn each_bug_of_three_brokers_is_found() {
     let is_missed = |bug: &PlantedBug| {
-        let seeds = std::iter::once(bug.revealing_seed()).chain(0..BROKERS_SEEDS);
+        let Some(first) = bug.revealing_seed() else { return false };
+        let seeds = std::iter::once(first).chain(0..BROKERS_SEEDS);
         let run = |seed| violation(brokers::simulation(seed).arg(bug.name()));
         !bug.is_survived() && !finds_among("BROKERS", bug.name(), seeds, &run)
     };
@@ -28,7 +29,7 @@ fn each_bug_of_three_brokers_is_found() {
 #[test]
 fn a_cluster_survives_the_bugs_that_it_tolerates() {
     for bug in PlantedBug::ALL.into_iter().filter(|bug| bug.is_survived()) {
-        let found = violation(brokers::simulation(bug.revealing_seed()).arg(bug.name()));
+        let found = violation(brokers::simulation(bug.revealing_seed().unwrap()).arg(bug.name()));
         assert_eq!(found, None, "{}", bug.name());
     }
 }

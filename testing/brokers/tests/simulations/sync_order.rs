@@ -34,7 +34,7 @@ const GROUP: &str = "workers";
 const VALUE: &str = "record";
 const LINK: &str = "link";
 
-async fn create(admin: &Admin, topic: NewTopic) {
+pub async fn create(admin: &Admin, topic: NewTopic) {
     let name = topic.name.clone();
     admin.create_topics(&[topic], false).await.unwrap().remove(0).1.unwrap();
     end_of(admin, &name).await;
@@ -51,7 +51,7 @@ async fn sync_every_record(admin: &Admin, topic: &str) {
     admin.alter_configs(&Resource::Topic(topic.to_owned()), &change, false).await.unwrap();
 }
 
-async fn produce(admin: &Admin, topic: &str) {
+pub async fn produce(admin: &Admin, topic: &str) {
     send(admin, NewRecord::new(topic)).await;
 }
 
@@ -71,7 +71,7 @@ async fn end_of(admin: &Admin, topic: &str) -> i64 {
 }
 
 /// The number of records, which the end offset exceeds after lost offsets were skipped.
-async fn record_count(admin: &Admin, topic: &str) -> usize {
+pub async fn record_count(admin: &Admin, topic: &str) -> usize {
     end_of(admin, topic).await;
     let mut consumer = Consumer::new(admin.client(), ConsumerOptions::default());
     consumer.assign(topic, PartitionIndex(0), Start::Beginning);
