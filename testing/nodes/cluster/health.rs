@@ -59,8 +59,7 @@ fn a_failing_job_of_a_dedicated_controller_is_reported() {
 #[test]
 fn a_dedicated_controller_that_lacks_disk_space_is_reported() {
     let Some(disk) = SmallDisk::make(64) else { return };
-    // The others keep the quorum, whatever the full disk does to this one.
-    let mut cluster = Cluster::split(3, 1, FindBy::Voters, &[]);
+    let mut cluster = Cluster::split(1, 1, FindBy::Voters, &[]);
     cluster.node(1).stop();
     copy_directory(cluster.node(1).directory(), &disk.seen_from_outside().join("data"));
     cluster.node(1).start_on(&disk);

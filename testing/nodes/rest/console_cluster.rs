@@ -203,7 +203,8 @@ fn a_node_that_hangs_is_named() {
 
 #[test]
 fn a_throttle_that_cannot_be_removed_is_a_warning() {
-    let settings = [HTTP, AUTHORIZER, "allow.everyone.if.no.acl.found=true"];
+    let settings =
+        [HTTP, "http.authentication=optional", AUTHORIZER, "allow.everyone.if.no.acl.found=true"];
     let mut cluster = Cluster::split(1, 2, FindBy::Voters, &settings);
     cluster.until_live(&[2, 3]);
     cluster.until_created("t", 1, 1, &[("retention.ms", "-1")]);
