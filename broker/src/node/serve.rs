@@ -368,7 +368,7 @@ fn start_background_tasks(
     tiering::spawn_jobs(&broker.tiering, jobs);
     let (replicas, controller) = (broker.replicas.clone(), active_controller(broker));
     directory_assignments::spawn_job(broker.node_id, replicas, controller, jobs);
-    broker.coordinators.spawn_tasks(&broker.replicas, deleted_topics, tasks, jobs);
+    broker.coordinators.spawn_jobs(&broker.replicas, deleted_topics, jobs);
     broker.share.spawn_jobs(&broker.config, &broker.replicas, jobs);
 }
 

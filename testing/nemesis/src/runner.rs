@@ -15,8 +15,8 @@ use crate::history::operation::PartitionKey;
 use crate::history::recorder::HistoryRecorder;
 use crate::report::rounds::FaultRound;
 
-/// How long a cluster may take to recover. Health reports a failed remote read for two minutes.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(150);
+/// How long a cluster may take to recover.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 /// How much longer a node whose disk keeps relapsing may stay out of the ISRs.
 const LONGEST_DISK_HOLD: Duration = Duration::from_secs(16 * 60);
 /// How often the state of the cluster is checked.

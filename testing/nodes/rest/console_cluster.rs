@@ -213,7 +213,8 @@ fn a_throttle_that_cannot_be_removed_is_a_warning() {
         cluster.write("t", large(900_000));
     }
     cluster.until_known("t");
-    submit(cluster.node(2), "/console/moves", "topic=t&partition=&nodes=2%2C+3&rate=1");
+    let other = if cluster.replicas("t") == [[2]] { 3 } else { 2 };
+    submit(cluster.node(2), "/console/moves", &format!("topic=t&partition=0&nodes={other}&rate=1"));
     until("it moves", || page(cluster.node(2), "/console/moves").contains("<progress"));
     // The first ACL on the topic denies all other operations.
     cluster.run("acl add ANONYMOUS describe --topic t");

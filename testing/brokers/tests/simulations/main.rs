@@ -5,6 +5,7 @@ mod bucket;
 mod command;
 mod enumeration;
 mod error_codes;
+mod lossy_restart;
 mod machines;
 mod mirror;
 mod network_paths;

@@ -123,6 +123,7 @@ impl LedgerEdit<'_> {
         context: CommandContext<'_>,
     ) -> Result<Link, ControllerError> {
         validate_link_name(name).and_then(|()| settings.validate()).or_else(invalid)?;
+        self.require_readable(name)?;
         if source_cluster_id.is_empty() {
             let message = "The source has no cluster id. It must be Apache Kafka 2.8 or later.";
             return invalid(message.to_owned());
@@ -242,5 +243,68 @@ impl LedgerEdit<'_> {
         for (id, _) in ledger::fences(image).filter(|(id, _)| is_gone(*id)) {
             self.records.push(ledger::fence_record(id, None));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::ids::{LeaderEpoch, Offset};
+    use milena_protocol::metadata_record::FeatureLevelRecord;
+
+    use super::*;
+    use crate::configs::StaticValues;
+    use crate::metadata::image::{MILENA_VERSION, MIRROR_LEVEL, MetadataImage};
+    use crate::metadata::private::MIRROR;
+    use crate::mirror::ledger::FenceMethod;
+
+    fn on_unreadable_link(command: &MirrorCommand) -> Result<Vec<MetadataRecord>, ControllerError> {
+        let level = FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level: MIRROR_LEVEL };
+        let records =
+            [MetadataRecord::from(level), MIRROR.sibling("links").text_record("a", Some("?"))];
+        let mut image = MetadataImage::default();
+        for (offset, record) in (0..).zip(&records) {
+            image.replay(Offset(offset), LeaderEpoch(1), record).unwrap();
+        }
+        let controller = Controller::new(NodeId(1), StaticValues::default(), image);
+        let context = CommandContext { cluster_id: "here", now: Timestamp(1), random: 1 };
+        let ControllerDecision { records, response } = controller.command_mirror(command, context);
+        response.map(|_| records)
+    }
+
+    #[test]
+    fn an_unreadable_link_is_neither_changed_nor_used() {
+        let (link, source) = (|| "a".to_owned(), || "there".to_owned());
+        let settings =
+            || LinkSettings { bootstrap: "source:9092".to_owned(), ..LinkSettings::default() };
+        for command in [
+            MirrorCommand::Create {
+                link: link(),
+                settings: settings(),
+                source_cluster_id: source(),
+            },
+            MirrorCommand::Alter { link: link(), settings: settings() },
+            MirrorCommand::Pause { link: link(), topics: Vec::new() },
+            MirrorCommand::Resume { link: link(), topics: Vec::new() },
+            MirrorCommand::Promote {
+                link: link(),
+                topics: Vec::new(),
+                fence: FenceMethod::ReadOnly,
+            },
+            MirrorCommand::Reverse {
+                link: link(),
+                settings: settings(),
+                source_cluster_id: source(),
+                topics: Vec::new(),
+            },
+        ] {
+            let error = format!("{:?}", on_unreadable_link(&command).unwrap_err());
+            assert!(error.contains("Link a cannot be read"), "{command:?}: {error}");
+        }
+    }
+
+    #[test]
+    fn an_unreadable_link_can_be_deleted() {
+        let deletion = MirrorCommand::Delete { link: "a".to_owned(), deletes_mirrors: false };
+        assert_eq!(on_unreadable_link(&deletion).unwrap(), [ledger::link_record("a", None)]);
     }
 }

@@ -13,6 +13,7 @@
 //! | `PartitionThrottle` | the replication throttle |
 //! | `InheritedRange` | the offsets whose transactions may have lost their markers |
 //! | `CompletenessFlags` | whether the log may lack records |
+//! | `LastRejection` | the last error that a valid write has met |
 //!
 //! [`Completeness`], [`LostRecords`], [`ProducerStates`] and [`TierCuts`] do not know it either.
 //! Each borrows the lock and the few parts that its job needs. These files combine the parts:
@@ -48,6 +49,7 @@ pub use self::completeness::Completeness;
 use self::completeness::CompletenessFlags;
 pub use self::identity::PartitionIdentity;
 use self::inherited_range::InheritedRange;
+pub use self::last_rejection::LastRejection;
 use self::location::LogLocation;
 pub use self::lost_records::LostRecords;
 pub(crate) use self::lost_records::NextLeader;
@@ -79,6 +81,7 @@ pub mod followers;
 mod identity;
 pub mod inherited;
 mod inherited_range;
+mod last_rejection;
 mod location;
 mod log_sync;
 mod lost_records;
@@ -116,6 +119,7 @@ pub struct Partition {
     identity: PartitionIdentity,
     syncs: Arc<LogSyncs>,
     inherited: InheritedRange,
+    last_rejection: LastRejection,
 }
 
 impl Partition {
@@ -137,6 +141,7 @@ impl Partition {
             settings: PublishedSettings::new(&state),
             undecided: state.stable.published(),
             inherited: InheritedRange::default(),
+            last_rejection: LastRejection::default(),
             progress: PartitionWaiters::default(),
             log_end_waiters: PartitionWaiters::default(),
             counters: OnceLock::new(),
@@ -167,6 +172,11 @@ impl Partition {
             .lead(standing, LeaderSettings { min_insync_replicas: 1, max_lag })
             .expect("the log is new");
         partition
+    }
+
+    /// Where rejected writes are noted for the health check.
+    pub fn last_rejection(&self) -> &LastRejection {
+        &self.last_rejection
     }
 
     /// Holds the partition's lock while `hang` runs, for tests.
