@@ -150,6 +150,11 @@ impl ControllerDriver {
         self.quorum.view()
     }
 
+    /// Follows [`Self::quorum`] from another thread or a callback.
+    pub fn watch_quorum(&self) -> tokio::sync::watch::Receiver<QuorumView> {
+        self.quorum.watch()
+    }
+
     /// Returns a sender that delivers messages to this driver once its thread runs.
     pub fn inbox(&self) -> ControllerInbox {
         self.inbox.clone()

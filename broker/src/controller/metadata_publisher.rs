@@ -39,6 +39,7 @@ pub struct MetadataPublisher {
     descriptors: Option<DescriptorAllocation>,
     /// Whether an image has taken effect.
     has_begun: bool,
+    is_active_controller: bool,
 }
 
 impl MetadataPublisher {
@@ -59,7 +60,13 @@ impl MetadataPublisher {
             deleted_topics,
             descriptors: None,
             has_begun: false,
+            is_active_controller: false,
         }
+    }
+
+    /// Notes the quorum's leader, which counts the unclean elections in the next images.
+    pub fn set_active_controller(&mut self, leader: NodeId) {
+        self.is_active_controller = leader == self.node;
     }
 
     /// Publishes the next image, which differs from the one before it by these changes.
@@ -128,6 +135,9 @@ impl MetadataPublisher {
         users.follow(image, changes);
         let unclean = metadata.publish(image.clone(), changes);
         UncleanElection::log(&unclean, self.node);
+        if self.is_active_controller {
+            metadata.count_unclean_elections(&unclean);
+        }
         if !changes.removed_topics.is_empty() {
             // The receiver is gone only when the process ends.
             let _ = self.deleted_topics.send(changes.removed_topics.values().cloned().collect());

@@ -260,12 +260,14 @@ fn start_controller(
     node: NodeId,
 ) -> Result<ControllerHandle, StartError> {
     let nodes = config.nodes.clone();
+    let quorum = driver.watch_quorum();
     driver
         .publish_to(Box::new(move |image, changes| {
             // Also before this run's registration: the quorum's connections depend on it.
             if nodes.follow(image) {
                 publisher.recheck_nodes();
             }
+            publisher.set_active_controller(quorum.borrow().leader);
             publisher.publish(image, changes);
         }))
         .map_err(StartError::System)?;

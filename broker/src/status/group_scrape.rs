@@ -201,7 +201,7 @@ fn add_group_states(
             state.rows_left_out += 1;
             continue;
         };
-        state.ages_left_out += usize::from(one.lag_seconds.is_none());
+        state.ages_left_out += usize::from(one.has_committed() && one.lag_seconds.is_none());
         group.partitions.push(one);
     }
     state.groups = groups.into_values().collect();
@@ -220,7 +220,7 @@ fn partition_state(
         Some(local) => {
             let mut lag = PartitionLag::new(partition, Some(committed.offset));
             lag.set_range(local_range(&local, isolation));
-            if Instant::now() < until {
+            if committed.offset.0 >= 0 && Instant::now() < until {
                 read_age(broker, &mut lag, &local, isolation);
             }
             lag

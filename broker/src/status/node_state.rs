@@ -14,7 +14,7 @@ use milena_protocol::ids::NodeId;
 use milena_reports::health::PartitionHealth;
 use milena_runtime::config::Config;
 use milena_runtime::telemetry::scrape::state::{
-    CertificateState, GroupsState, LogDirectoryState, NodeState, PartitionState,
+    CertificateState, GroupsState, LogDirectoryState, NodeState, OfflinePartition, PartitionState,
     QuorumReplicaState, QuorumState,
 };
 use milena_storage::FailureScope;
@@ -80,6 +80,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
                 leader: partition.leader(),
                 is_leader: partition.is_leading(),
                 leader_epoch: described.leader_epoch,
+                elections_won: partition.elections_won(),
                 leader_is_preferred: described.replicas.first() == Some(&partition.leader()),
                 standing: PartitionHealth::of(described, min_in_sync),
                 eligible_leaders: described.elr.len(),
@@ -98,6 +99,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
         node_id: broker.node_id,
         cluster_id: broker.cluster_id.to_string(),
         address: address.unwrap_or_default(),
+        is_broker: broker.config.process_roles.broker,
         is_active_controller: quorum.leader == broker.node_id,
         active_brokers: image.brokers().filter(|node| !node.fenced).count(),
         fenced_brokers: image.brokers().filter(|node| node.fenced).count(),
@@ -105,7 +107,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
             .topics()
             .map(|topic| (topic.name().to_string(), topic.partitions().len()))
             .collect(),
-        offline_partitions: count(&image, |one| one.leader == NodeId::NONE),
+        offline_partitions: offline_partitions(&image),
         preferred_replica_imbalance: count(&image, |one| one.replicas.first() != Some(&one.leader)),
         unclean_leader_elections: broker.metadata.unclean_elections(),
         quorum: QuorumState {
@@ -164,6 +166,17 @@ pub fn certificates(config: &Config) -> Vec<CertificateState> {
     certificates.into_iter().collect()
 }
 
+fn offline_partitions(image: &MetadataImage) -> Vec<OfflinePartition> {
+    let mut offline = Vec::new();
+    for topic in image.topics() {
+        for (partition, it) in topic.partitions().filter(|(_, it)| it.leader == NodeId::NONE) {
+            let topic = topic.name().to_string();
+            offline.push(OfflinePartition { topic, partition, replicas: it.replicas.len() });
+        }
+    }
+    offline
+}
+
 fn count(image: &MetadataImage, holds: impl Fn(&PartitionImage) -> bool) -> usize {
     let partitions = image.topics().flat_map(|topic| topic.partitions());
     partitions.filter(|(_, partition)| holds(partition)).count()
@@ -219,7 +232,7 @@ mod tests {
             delta.replay(Offset(1), LeaderEpoch(1), &partition.into()).unwrap();
         }
         let image = delta.image();
-        assert_eq!(count(image, |one| one.leader == NodeId::NONE), 1);
+        assert_eq!(offline_partitions(image).len(), 1);
         assert_eq!(count(image, |one| one.replicas.first() != Some(&one.leader)), 2);
     }
 }

@@ -91,7 +91,6 @@ impl MetadataCache {
         let unclean =
             changed.filter_map(|(id, index)| UncleanElection::of(&before, &image, id, index));
         let unclean: Vec<UncleanElection> = unclean.collect();
-        self.unclean_elections.fetch_add(unclean.len() as u64, Ordering::Relaxed);
         self.record_fencings(&before, &image);
         self.image.store(image);
         if changes.security {
@@ -162,6 +161,12 @@ impl MetadataCache {
     /// leader.
     pub fn unclean_elections(&self) -> u64 {
         self.unclean_elections.load(Ordering::Relaxed)
+    }
+
+    /// Adds to [`Self::unclean_elections`]. Only the active controller does, so that a sum over
+    /// all nodes counts each election once.
+    pub fn count_unclean_elections(&self, elections: &[UncleanElection]) {
+        self.unclean_elections.fetch_add(elections.len() as u64, Ordering::Relaxed);
     }
 }
 
@@ -273,7 +278,7 @@ mod tests {
             (vec![change(2, &[2], -1)], 1),
         ];
         for (records, count) in steps {
-            replay(&published, &records);
+            published.count_unclean_elections(&replay(&published, &records));
             assert_eq!(published.unclean_elections(), count, "behind {records:?}");
         }
     }

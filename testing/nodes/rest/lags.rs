@@ -176,7 +176,7 @@ fn transactions_count_as_groups_see_them() {
 }
 
 #[test]
-fn assigned_partitions_without_an_offset_count_everywhere() {
+fn assigned_partitions_without_an_offset_have_an_upper_bound_everywhere() {
     let rest = start("t", 3);
     let mut connection = rest.process.connect();
     produce(&mut connection, "t", batch(&[now_ms(); 7]), -1);
@@ -195,8 +195,10 @@ fn assigned_partitions_without_an_offset_count_everywhere() {
         let page = rest.page(&format!("/console/groups/{group}"));
         assert_contains(&page, &["≤ 7", "counts all records of 1 partition"]);
         assert_contains(&run(&format!("group describe {group}")), &["lag at most 7 records"]);
-        let sum = format!("_lag_sum{{consumergroup=\"{group}\",topic=\"t\"}} 7\n");
-        assert_contains(&rest.call("GET", "/metrics", "").body, &[&sum]);
+        let labels = format!("consumergroup=\"{group}\",topic=\"t\"");
+        let sum = format!("_lag_sum{{{labels}}} 0\n");
+        let bound = format!("_lag_upper_bound{{{labels},partition=\"0\"}} 7\n");
+        assert_contains(&rest.call("GET", "/metrics", "").body, &[&sum, &bound]);
     }
     let pages = ["/console/groups", "/console/topics/t/groups"].map(|path| rest.page(path));
     for list in pages.into_iter().chain([run("group list")]) {
@@ -230,7 +232,7 @@ fn a_scrape_lists_each_assigned_partition_once_across_pages() {
     commit_each(&mut connection, "g", ("t", 450..550, 0), ("", -1));
     join_consumers(&mut connection, "g", "member", "t");
     let page = rest.call("GET", "/metrics", "").body;
-    assert_eq!(page.matches("kafka_consumergroup_lag{").count(), 600);
+    assert_eq!(page.matches("kafka_consumergroup_current_offset{").count(), 600);
 }
 
 #[test]

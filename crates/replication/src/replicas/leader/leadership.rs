@@ -1,7 +1,7 @@
 //! A partition's leadership, readable without the partition lock. Only the lock holder changes it,
 //! except for its fence.
 
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, Ordering};
 
 use milena_cluster::replica::follower::LeaderAndEpoch;
 use milena_protocol::error_code::ErrorCode;
@@ -17,6 +17,7 @@ pub struct Leadership {
     is_own: AtomicBool,
     /// −1 where this broker does not lead.
     own_since: AtomicI32,
+    elections_won: AtomicU32,
     epoch_start: AtomicI64,
     pub(crate) fence: ReplicaFence,
 }
@@ -29,6 +30,7 @@ impl Default for Leadership {
             epoch: AtomicI32::new(LeaderEpoch::NONE.0),
             is_own: AtomicBool::new(false),
             own_since: AtomicI32::new(LeaderEpoch::NONE.0),
+            elections_won: AtomicU32::new(0),
             epoch_start: AtomicI64::new(0),
             fence: ReplicaFence::default(),
         }
@@ -57,6 +59,10 @@ impl Leadership {
     #[inline]
     pub fn own_since(&self) -> LeaderEpoch {
         LeaderEpoch(self.own_since.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn elections_won(&self) -> u32 {
+        self.elections_won.load(Ordering::Relaxed)
     }
 
     /// Where the log ended when this broker's epoch as the leader began.
@@ -112,6 +118,7 @@ impl Leadership {
         if was_own != is_own {
             let since = if is_own { epoch } else { LeaderEpoch::NONE };
             self.own_since.store(since.0, Ordering::Release);
+            self.elections_won.fetch_add(u32::from(is_own), Ordering::Relaxed);
         }
         self.is_own.store(is_own, Ordering::Release);
         was_own || is_own
@@ -135,5 +142,6 @@ mod tests {
         assert_eq!(since(1, 4), LeaderEpoch(3));
         assert_eq!(since(2, 5), LeaderEpoch::NONE);
         assert_eq!(since(1, 6), LeaderEpoch(6));
+        assert_eq!(leadership.elections_won(), 2);
     }
 }

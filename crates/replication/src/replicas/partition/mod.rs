@@ -237,6 +237,11 @@ impl Partition {
         self.leadership.is_own() && !self.leadership.is_fenced()
     }
 
+    /// How often this replica has become the leader since it was opened.
+    pub fn elections_won(&self) -> u32 {
+        self.leadership.elections_won()
+    }
+
     /// The first leader epoch of this broker's unbroken leadership; −1 if it does not lead.
     #[inline]
     pub fn leading_since(&self) -> LeaderEpoch {

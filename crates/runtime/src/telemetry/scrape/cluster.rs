@@ -8,20 +8,29 @@ use super::{MetricsCollector, MetricsPage};
 
 impl MetricsCollector {
     pub(super) fn controller(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
-        let state = &self.state;
-        let partitions = state.topics.iter().map(|(_, partitions)| partitions).sum::<usize>();
         let prefix = "kafka_controller_kafkacontroller";
+        page.gauge(
+            &format!("{prefix}_activecontrollercount"),
+            "1 on the active controller, 0 elsewhere",
+            usize::from(self.state.is_active_controller),
+        )?;
+        page.counter(
+            "kafka_controller_controllerstats_uncleanleaderelections",
+            "Unclean leader elections while this node was the active controller",
+            self.state.unclean_leader_elections,
+        )?;
+        let Some(state) = self.state.of_cluster() else { return Ok(()) };
+        let partitions = state.topics.iter().map(|(_, partitions)| partitions).sum::<usize>();
         let metrics = [
-            (
-                "activecontrollercount",
-                "1 on the active controller, 0 elsewhere",
-                usize::from(state.is_active_controller),
-            ),
             ("activebrokercount", "Active (unfenced) brokers", state.active_brokers),
             ("fencedbrokercount", "Fenced brokers", state.fenced_brokers),
             ("globaltopiccount", "Topics in the cluster", state.topics.len()),
             ("globalpartitioncount", "Partitions in the cluster", partitions),
-            ("offlinepartitionscount", "Partitions without a leader", state.offline_partitions),
+            (
+                "offlinepartitionscount",
+                "Partitions without a leader",
+                state.offline_partitions.len(),
+            ),
             (
                 "preferredreplicaimbalancecount",
                 "Partitions not led by their preferred replica",
@@ -31,11 +40,7 @@ impl MetricsCollector {
         for (name, help, value) in metrics {
             page.gauge(&format!("{prefix}_{name}"), help, value)?;
         }
-        page.counter(
-            "kafka_controller_controllerstats_uncleanleaderelections",
-            "Unclean leader elections",
-            state.unclean_leader_elections,
-        )
+        Ok(())
     }
 
     pub(super) fn quorum(&self, page: &mut MetricsPage<'_>) -> fmt::Result {

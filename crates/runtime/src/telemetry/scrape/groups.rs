@@ -20,7 +20,7 @@ impl MetricsCollector {
             let name = "kafka_consumergroup_max_lag_seconds";
             let help = "Maximum consumer lag of a group, as the age of the oldest unread record";
             let rows = state.groups.iter().filter_map(|group| {
-                let seconds = group.partitions.iter().filter_map(|one| one.lag_seconds);
+                let seconds = group.committed().filter_map(|one| one.lag_seconds);
                 Some((GroupLabels::of(group), seconds.reduce(f64::max)?))
             });
             page.rows(name, help, rows)
@@ -84,14 +84,14 @@ impl MetricsCollector {
         type GroupGauge = fn(&GroupPartitionState) -> i64;
         let families: [(&str, &str, GroupGauge); 2] = [
             ("current_offset_sum", "Sum of a group's committed offsets in a topic", |one| {
-                one.current_offset.0.max(0)
+                one.current_offset.0
             }),
             ("lag_sum", "Consumer lag of a group in a topic, in offsets", |one| one.lag),
         ];
         for (name, help, metric) in families {
             let rows = self.state.groups.groups.iter().flat_map(|group| {
                 let mut sums: OrdMap<&str, i64> = OrdMap::new();
-                for one in &group.partitions {
+                for one in group.committed() {
                     let sum = sums.entry(&one.topic).or_default();
                     *sum = sum.saturating_add(metric(one));
                 }
@@ -111,18 +111,25 @@ impl MetricsCollector {
         };
         page.rows(
             "kafka_consumergroup_current_offset",
-            "Committed offset of a group",
+            "Committed offset of a group, -1 if none",
             partitions().map(|(labels, one)| (labels, one.current_offset.0)),
         )?;
+        let uncommitted = partitions().filter(|(_, one)| !one.has_committed());
+        page.rows(
+            "milena_consumergroup_lag_upper_bound",
+            "Offsets in an assigned partition in which the group has not committed",
+            uncommitted.map(|(labels, one)| (labels, one.lag)),
+        )?;
+        let committed = || partitions().filter(|(_, one)| one.has_committed());
         page.rows(
             "kafka_consumergroup_lag",
             "Consumer lag of a group in offsets, up to the high watermark",
-            partitions().map(|(labels, one)| (labels, one.lag)),
+            committed().map(|(labels, one)| (labels, one.lag)),
         )?;
         page.rows(
             "kafka_consumergroup_lag_seconds",
             "Consumer lag of a group, as the age of the oldest unread record by its timestamp",
-            partitions().filter_map(|(labels, one)| Some((labels, one.lag_seconds?))),
+            committed().filter_map(|(labels, one)| Some((labels, one.lag_seconds?))),
         )
     }
 }

@@ -103,7 +103,11 @@ struct MetricsCollector {
 impl MetricsCollector {
     fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         self.topics(page)?;
-        self.replicas(page)?;
+        // Dashboards count the brokers by these series.
+        if self.state.is_broker {
+            self.broker_info(page)?;
+            self.replicas(page)?;
+        }
         self.controller(page)?;
         self.quorum(page)?;
         self.network(page)?;
@@ -429,12 +433,15 @@ impl MetricsCollector {
         Ok(())
     }
 
-    fn process(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
+    fn broker_info(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         let id = self.state.node_id.to_string();
         let mut family =
             page.family("kafka_broker_info", "This broker and its address", MetricType::Gauge)?;
         let labels = [("id", id.as_str()), ("address", self.state.address.as_str())];
-        family.add(&labels, 1i64)?;
+        family.add(&labels, 1i64)
+    }
+
+    fn process(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         let mut family =
             page.family("milena_build", "Version and cluster of this node", MetricType::Gauge)?;
         let labels = [("version", release::VERSION), ("cluster_id", &self.state.cluster_id)];

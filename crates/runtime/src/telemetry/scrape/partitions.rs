@@ -6,24 +6,20 @@ use milena_reports::health::PartitionHealth;
 use prometheus_client::metrics::MetricType;
 
 use super::page::Family;
-use super::state::PartitionState;
+use super::state::{OfflinePartition, PartitionState};
 use super::{MetricsCollector, MetricsPage};
 
 /// Partitions on the page. Further ones are only counted.
 pub const MAX_PARTITIONS: usize = 10_000;
 
+type PartitionGauge = fn(&PartitionState) -> i64;
+
 impl MetricsCollector {
     pub(super) fn partitions(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
-        let name = "kafka_topic_partitions";
-        let mut family = page.family(name, "Partitions of a topic", MetricType::Gauge)?;
-        for (topic, partitions) in self.state.topics.iter().take(MAX_PARTITIONS) {
-            let labels = [("topic", topic.as_str())];
-            family.add(&labels, *partitions)?;
-        }
+        self.exporter_metrics(page)?;
         self.leader_metrics(page)?;
         let reported = self.state.partitions.iter().take(MAX_PARTITIONS);
-        type PartitionGauge = fn(&PartitionState) -> i64;
-        let families: [(&str, &str, PartitionGauge); 10] = [
+        let families: [(&str, &str, PartitionGauge); 4] = [
             (
                 "milena_partition_eligible_leaders",
                 "Eligible leader replicas: out of sync, but with every acknowledged record",
@@ -38,22 +34,6 @@ impl MetricsCollector {
                 p.standing.is_moving.into()
             }),
             ("kafka_log_log_size", "Bytes on disk", |p| p.log_bytes as i64),
-            (
-                "kafka_topic_partition_current_offset",
-                "High watermark: the end of the records that consumers may read",
-                |p| p.high_watermark.0,
-            ),
-            ("kafka_topic_partition_oldest_offset", "Log start offset", |p| p.log_start_offset.0),
-            ("kafka_topic_partition_leader", "Leader, -1 if none", |p| p.leader.0.into()),
-            (
-                "kafka_topic_partition_leader_is_preferred",
-                "Whether the preferred replica is the leader",
-                |p| p.leader_is_preferred.into(),
-            ),
-            ("kafka_topic_partition_replicas", "Replicas", |p| p.standing.replicas as i64),
-            ("kafka_topic_partition_in_sync_replica", "In-sync replicas", |p| {
-                p.standing.in_sync as i64
-            }),
         ];
         for (name, help, metric) in families {
             let mut family = page.family(name, help, MetricType::Gauge)?;
@@ -64,17 +44,11 @@ impl MetricsCollector {
         let name = "kafka_log_log_retentionsizeinpercent";
         let help = "Size as a percentage of retention.bytes, unless the topic is tiered";
         let mut family = page.family(name, help, MetricType::Gauge)?;
-        for state in reported.clone() {
+        for state in reported {
             if let Some(percent) = state.retention_bytes.and_then(|it| percent(state.log_bytes, it))
             {
                 partition_gauge(&mut family, state, percent)?;
             }
-        }
-        let name = "kafka_topic_partition_under_replicated_partition";
-        let mut family =
-            page.family(name, "Whether the partition is under-replicated", MetricType::Gauge)?;
-        for state in reported {
-            partition_gauge(&mut family, state, state.standing.is_under_replicated().into())?;
         }
         self.lags(page)?;
         let left_out = self.state.partitions.len().saturating_sub(MAX_PARTITIONS);
@@ -83,6 +57,56 @@ impl MetricsCollector {
             "Partitions omitted because of the series limit",
             left_out,
         )
+    }
+
+    /// The metrics of `kafka_exporter`, whose dashboards expect each series once in a cluster. A
+    /// partition is reported by its leader, or without one by the active controller.
+    fn exporter_metrics(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
+        let cluster = self.state.of_cluster();
+        let topics = cluster.iter().flat_map(|it| &it.topics).take(MAX_PARTITIONS);
+        let rows = topics.map(|(topic, count)| ([("topic", topic.as_str())], *count));
+        page.rows("kafka_topic_partitions", "Partitions of a topic", rows)?;
+        type OfflineGauge = fn(&OfflinePartition) -> Option<i64>;
+        let families: [(&str, &str, PartitionGauge, OfflineGauge); 7] = [
+            (
+                "current_offset",
+                "High watermark: the end of the records that consumers may read",
+                |p| p.high_watermark.0,
+                |_| None,
+            ),
+            ("oldest_offset", "Log start offset", |p| p.log_start_offset.0, |_| None),
+            ("leader", "Leader, -1 if none", |p| p.leader.0.into(), |_| Some(-1)),
+            (
+                "leader_is_preferred",
+                "Whether the preferred replica is the leader",
+                |p| p.leader_is_preferred.into(),
+                |_| Some(0),
+            ),
+            ("replicas", "Replicas", |p| p.standing.replicas as i64, |p| Some(p.replicas as i64)),
+            ("in_sync_replica", "In-sync replicas", |p| p.standing.in_sync as i64, |_| Some(0)),
+            (
+                "under_replicated_partition",
+                "Whether the partition is under-replicated",
+                |p| p.standing.is_under_replicated().into(),
+                |_| Some(1),
+            ),
+        ];
+        for (name, help, of_led, of_offline) in families {
+            let name = format!("kafka_topic_partition_{name}");
+            let mut family = page.family(&name, help, MetricType::Gauge)?;
+            // `has_leader` is from the same image as the offline partitions, so none is in both.
+            let hosted = self.state.partitions.iter().take(MAX_PARTITIONS);
+            for state in hosted.filter(|it| it.is_leader && it.standing.has_leader) {
+                partition_gauge(&mut family, state, of_led(state))?;
+            }
+            for state in cluster.iter().flat_map(|it| &it.offline_partitions).take(MAX_PARTITIONS) {
+                let Some(value) = of_offline(state) else { continue };
+                let index = state.partition.to_string();
+                let labels = [("topic", state.topic.as_str()), ("partition", index.as_str())];
+                family.add(&labels, value)?;
+            }
+        }
+        Ok(())
     }
 
     /// Metrics that only the leader of a partition sets, as in Kafka. Summed over all nodes they

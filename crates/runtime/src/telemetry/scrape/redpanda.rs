@@ -38,6 +38,7 @@ struct RedpandaCollector(MetricsCollector);
 impl RedpandaCollector {
     fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         self.node(page)?;
+        self.cluster(page)?;
         self.disks(page)?;
         self.requests(page)?;
         self.topics(page)?;
@@ -70,17 +71,26 @@ impl RedpandaCollector {
         let moving = state.partitions.iter().filter(|one| one.standing.is_moving).count();
         let name = "redpanda_cluster_partition_moving_to_node";
         page.gauge(name, "Partitions on this node that are being reassigned", moving)?;
+        let connections = [([("redpanda_server", "kafka")], metrics.connections())];
+        page.rows("redpanda_rpc_active_connections", "Open connections", connections.into_iter())
+    }
+
+    fn cluster(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
+        let Some(state) = self.0.state.of_cluster() else { return Ok(()) };
         let partitions: usize = state.topics.iter().map(|(_, partitions)| partitions).sum();
         for (name, help, count) in [
             ("brokers", "Brokers in the cluster", state.active_brokers + state.fenced_brokers),
             ("topics", "Topics in the cluster", state.topics.len()),
             ("partitions", "Partitions in the cluster", partitions),
-            ("unavailable_partitions", "Partitions without a leader", state.offline_partitions),
+            (
+                "unavailable_partitions",
+                "Partitions without a leader",
+                state.offline_partitions.len(),
+            ),
         ] {
             page.gauge(&format!("redpanda_cluster_{name}"), help, count)?;
         }
-        let connections = [([("redpanda_server", "kafka")], metrics.connections())];
-        page.rows("redpanda_rpc_active_connections", "Open connections", connections.into_iter())
+        Ok(())
     }
 
     fn disks(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
@@ -152,27 +162,29 @@ impl RedpandaCollector {
     }
 
     fn partitions(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
-        type PartitionGauge = fn(&PartitionState) -> i64;
+        type PartitionGauge = fn(&PartitionState) -> Option<i64>;
         let families: [(&str, &str, PartitionGauge); 3] = [
-            ("redpanda_kafka_max_offset", "High watermark", |one| one.high_watermark.0),
+            ("redpanda_kafka_max_offset", "High watermark", |one| {
+                one.is_leader.then_some(one.high_watermark.0)
+            }),
             ("redpanda_kafka_under_replicated_replicas", "Out-of-sync replicas", |one| {
                 let missing = one.standing.expected_in_sync().saturating_sub(one.standing.in_sync);
-                i64::try_from(missing).unwrap_or(i64::MAX)
+                one.is_leader.then_some(missing as i64)
             }),
-            ("redpanda_raft_leadership_changes", "Leader changes", |one| {
-                i64::from(one.leader_epoch.0)
+            // Followers report it too, because a series that begins with a change has no rate.
+            ("redpanda_raft_leadership_changes", "Elections that this replica has won", |one| {
+                Some(one.elections_won.into())
             }),
         ];
         for (name, help, metric) in families {
-            let led =
-                self.0.state.partitions.iter().take(MAX_PARTITIONS).filter(|one| one.is_leader);
-            let rows = led.map(|one| {
+            let rows = self.0.state.partitions.iter().take(MAX_PARTITIONS).filter_map(|one| {
+                let value = metric(one)?;
                 let labels = [
                     (NAMESPACE.0, NAMESPACE.1.to_owned()),
                     ("redpanda_topic", one.topic.clone()),
                     ("redpanda_partition", one.partition.to_string()),
                 ];
-                (labels, metric(one))
+                Some((labels, value))
             });
             page.rows(name, help, rows)?;
         }
@@ -192,7 +204,7 @@ impl RedpandaCollector {
         });
         page.rows("redpanda_kafka_consumer_group_topics", "Topics that a group consumes", topics)?;
         let offsets = groups.iter().flat_map(|group| {
-            group.partitions.iter().map(|one| {
+            group.committed().map(|one| {
                 let labels = [
                     ("redpanda_group", group.group.clone()),
                     ("redpanda_topic", one.topic.clone()),

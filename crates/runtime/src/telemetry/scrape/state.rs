@@ -30,6 +30,8 @@ pub struct NodeState {
     /// The advertised address, as `host:port`; empty if each client gets the address it connected
     /// to.
     pub address: String,
+    /// False on a dedicated controller.
+    pub is_broker: bool,
     pub is_active_controller: bool,
     /// Brokers that are registered and not fenced.
     pub active_brokers: usize,
@@ -38,10 +40,10 @@ pub struct NodeState {
     /// Topics of the cluster and how many partitions each has.
     pub topics: Vec<(String, usize)>,
     /// Partitions of the cluster without a leader.
-    pub offline_partitions: usize,
+    pub offline_partitions: Vec<OfflinePartition>,
     /// Partitions of the cluster that are not led by their preferred replica.
     pub preferred_replica_imbalance: usize,
-    /// Elections of a replica that was not in sync.
+    /// Elections of a replica that was not in sync, while this node was the active controller.
     pub unclean_leader_elections: u64,
     /// The metadata quorum as this node sees it.
     pub quorum: QuorumState,
@@ -84,6 +86,22 @@ pub struct NodeState {
     pub request_memory_waits: u64,
     /// The memory from which the node derives its budgets.
     pub memory_limit_bytes: usize,
+}
+
+impl NodeState {
+    /// The state of the whole cluster, if this node reports it. Only the active controller does,
+    /// so that a sum over all nodes counts it once.
+    pub(super) fn of_cluster(&self) -> Option<&Self> {
+        self.is_active_controller.then_some(self)
+    }
+}
+
+/// A partition without a leader.
+#[derive(Clone, Debug)]
+pub struct OfflinePartition {
+    pub topic: String,
+    pub partition: PartitionIndex,
+    pub replicas: usize,
 }
 
 /// The throttling totals for one kind of quota since startup.
@@ -211,6 +229,8 @@ pub struct PartitionState {
     pub leader: NodeId,
     pub is_leader: bool,
     pub leader_epoch: LeaderEpoch,
+    /// How often this replica has become the leader since it was opened.
+    pub elections_won: u32,
     /// Whether the leader is the first of the replicas.
     pub leader_is_preferred: bool,
     /// Its replicas, and how many are in sync.
@@ -256,6 +276,13 @@ pub struct GroupState {
     pub partitions: Vec<GroupPartitionState>,
 }
 
+impl GroupState {
+    /// The partitions in which the lag is known.
+    pub(super) fn committed(&self) -> impl Iterator<Item = &GroupPartitionState> {
+        self.partitions.iter().filter(|one| one.has_committed())
+    }
+}
+
 /// The progress of a group in a partition.
 #[derive(Clone, Debug, Default)]
 pub struct GroupPartitionState {
@@ -263,8 +290,16 @@ pub struct GroupPartitionState {
     pub partition: PartitionIndex,
     /// The committed offset; −1 without one.
     pub current_offset: Offset,
-    /// The consumer lag: the offsets from there to the high watermark.
+    /// The consumer lag: the offsets from there to the high watermark. Without a committed
+    /// offset, it counts the whole log and is only an upper bound.
     pub lag: i64,
     /// The age of the oldest record that the group has not read, by its timestamp.
     pub lag_seconds: Option<f64>,
+}
+
+impl GroupPartitionState {
+    /// Whether the group's position is known. Some consumers read without ever committing.
+    pub fn has_committed(&self) -> bool {
+        self.current_offset.0 >= 0
+    }
 }

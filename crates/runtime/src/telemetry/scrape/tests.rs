@@ -9,8 +9,8 @@ use milena_reports::health::PartitionHealth;
 use super::partitions::MAX_PARTITIONS;
 use super::state::{
     CertificateState, GroupPartitionState, GroupState, GroupsState, LatencyStats,
-    LogDirectoryState, PartitionState, QuorumPerformance, QuorumReplicaState, QuorumState,
-    ThrottleTotals, ThrottledClient,
+    LogDirectoryState, OfflinePartition, PartitionState, QuorumPerformance, QuorumReplicaState,
+    QuorumState, ThrottleTotals, ThrottledClient,
 };
 use super::*;
 use crate::telemetry::metrics::DURATION_BOUNDS_US;
@@ -20,6 +20,7 @@ fn node() -> NodeState {
         node_id: NodeId(1),
         cluster_id: "c".to_owned(),
         address: "127.0.0.1:9092".to_owned(),
+        is_broker: true,
         is_active_controller: true,
         active_brokers: 1,
         topics: vec![("orders".to_owned(), 1)],
@@ -70,6 +71,7 @@ fn node() -> NodeState {
                 is_moving: true,
             },
             leader_epoch: LeaderEpoch(6),
+            elections_won: 2,
             eligible_leaders: 1,
             log_start_offset: Offset(5),
             high_watermark: Offset(9),
@@ -298,6 +300,68 @@ fn only_the_leader_counts_a_partition_for_the_cluster() {
     let reported = page.lines().filter(|line| line.starts_with("kafka_cluster_partition_"));
     assert_eq!(reported.clone().count(), 5);
     assert!(reported.clone().all(|line| line.ends_with(" 0")), "{page}");
+}
+
+/// Returns the series on both pages whose names start with one of the prefixes.
+fn series(state: &NodeState, prefixes: &[&str]) -> Vec<String> {
+    let pages = [Metrics::encode, Metrics::encode_for_redpanda]
+        .map(|encode| encode(&Metrics::new(), state.clone(), ExpositionFormat::OpenMetrics, None));
+    let lines = pages.iter().flat_map(|page| page.lines());
+    lines.filter(|line| prefixes.iter().any(|it| line.starts_with(it))).map(str::to_owned).collect()
+}
+
+#[test]
+fn a_follower_repeats_nothing_that_dashboards_sum() {
+    let mut state = NodeState { is_active_controller: false, ..node() };
+    state.partitions[0].is_leader = false;
+    let summed = ["kafka_topic_", "kafka_controller_kafkacontroller_", "redpanda_cluster_topics"];
+    let expected = ["kafka_controller_kafkacontroller_activecontrollercount 0"];
+    assert_eq!(series(&state, &summed), expected);
+}
+
+#[test]
+fn a_follower_reports_the_elections_that_it_has_won() {
+    let mut state = node();
+    state.partitions[0].is_leader = false;
+    assert!(series(&state, &["redpanda_raft_leadership_changes"]).concat().ends_with("} 2"));
+}
+
+#[test]
+fn the_active_controller_reports_offline_partitions_without_offsets() {
+    let offline = OfflinePartition { topic: "t".into(), partition: PartitionIndex(0), replicas: 3 };
+    let state = NodeState { partitions: Vec::new(), offline_partitions: vec![offline], ..node() };
+    let expected = [
+        ("leader", -1),
+        ("leader_is_preferred", 0),
+        ("replicas", 3),
+        ("in_sync_replica", 0),
+        ("under_replicated_partition", 1),
+    ]
+    .map(|(name, n)| format!("kafka_topic_partition_{name}{{topic=\"t\",partition=\"0\"}} {n}"));
+    assert_eq!(series(&state, &["kafka_topic_partition_"]), expected);
+}
+
+#[test]
+fn a_dedicated_controller_is_not_counted_as_a_broker() {
+    let state = NodeState { is_broker: false, ..node() };
+    let found = series(&state, &["kafka_server_replicamanager_", "kafka_broker_info"]);
+    assert!(found.is_empty(), "{found:?}");
+}
+
+#[test]
+fn a_partition_without_a_commit_has_no_lag() {
+    let mut state = node();
+    for partition in &mut state.groups.groups[0].partitions {
+        partition.current_offset = Offset(-1);
+    }
+    let lags = [
+        "kafka_consumergroup_lag",
+        "kafka_consumergroup_max_lag",
+        "redpanda_kafka_consumer_group_committed",
+    ];
+    let found = series(&state, &lags);
+    assert!(found.is_empty(), "{found:?}");
+    assert_eq!(series(&state, &["milena_consumergroup_lag_upper_bound"]).len(), 2);
 }
 
 #[test]
