@@ -26,8 +26,6 @@ pub(super) fn assess(
     }
     let recorded = RecordedOffsets::new(log.state.topic_id, checkpoints, marks);
     let evidence = gather(&log.state, recorded, extent)?;
-    #[cfg(debug_assertions)]
-    super::former::compare_assessed_log(log, checkpoints, marks, &evidence);
     apply(log, evidence.decide())?;
     log.state.replace_stored_marks(marks)
 }

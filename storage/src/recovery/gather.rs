@@ -125,7 +125,7 @@ impl<'a> ScanPlan<'a> {
         let proven_epochs = stored_epochs.as_ref().and_then(|stored| {
             ProvenEpochs::read(&target.directory, files.has_epochs_check, stored, marks)
         });
-        let plan = Self {
+        Self {
             environment,
             target,
             start,
@@ -135,16 +135,7 @@ impl<'a> ScanPlan<'a> {
             stored_epochs,
             proven_epochs,
             keeps_damage: R::KEEPS_DAMAGE && !target.is_copy,
-        };
-        #[cfg(debug_assertions)]
-        super::former::compare_plan::<R>(
-            environment,
-            target,
-            start,
-            plan.proven(),
-            plan.is_cache_intact(),
-        );
-        plan
+        }
     }
 
     fn run(

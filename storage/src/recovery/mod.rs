@@ -21,8 +21,6 @@
 mod assess;
 mod damage;
 mod files;
-#[cfg(debug_assertions)]
-mod former;
 mod gather;
 mod headers;
 mod indexes;

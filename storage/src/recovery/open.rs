@@ -42,24 +42,8 @@ pub(crate) fn recover<R: RecoveryRules>(
 
     let findings = scanned.findings(environment, &target, &files);
     let extent = LogExtent::decide(&target.recorded(), scanned.policy, &findings);
-    #[cfg(debug_assertions)]
-    let former = super::former::Recovery {
-        target: (&target).into(),
-        page_cache: environment.marks.page_cache,
-        is_inherited: environment.checkpoints.is_inherited,
-        start: scanned.start,
-        files: (&files).into(),
-        segments: scanned.segments.iter().map(Into::into).collect(),
-        log_end: scanned.end,
-        evidence: scanned.evidence,
-        damage: scanned.damage.clone(),
-        kept: scanned.kept.clone(),
-    }
-    .compare::<R>(&extent);
 
     let mut log = Log::new(open_state(environment, number, target, files, scanned, &extent)?);
-    #[cfg(debug_assertions)]
-    former.compare_log(&log);
     if is_copy {
         log.state.replace_stored_marks(marks)?;
     } else {

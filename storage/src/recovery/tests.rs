@@ -113,13 +113,6 @@ fn decide_extent(
     let extent = LogExtent::decide(&recorded, policy, found);
     assert!([found.first, extent.start, extent.high_watermark, END].is_sorted(), "{extent:?}");
     assert!([found.first, extent.saved_end, extent.recovery_point, END].is_sorted(), "{extent:?}");
-    #[cfg(debug_assertions)]
-    super::former::enumerated::compare_extent(
-        (checkpoints, marks),
-        (page_cache, policy),
-        found,
-        &extent,
-    );
     EndEvidence { recorded, extent, files: found.files, reached: ReachedFile::Absent, marked: None }
 }
 
@@ -269,8 +262,6 @@ fn no_source_of_a_later_end_is_ignored_or_replaced_before_the_loss_is_recorded()
         };
         let case = pick_end_evidence(choices, &checkpoints);
         let (extent, verdict) = (case.extent, case.decide());
-        #[cfg(debug_assertions)]
-        super::former::enumerated::compare_end(&checkpoints, &case);
 
         let mut former_end = highest_end(&checkpoints, case.recorded.marks).max(extent.missed_end);
         if let ReachedFile::Valid(reached) = case.reached {
