@@ -126,21 +126,25 @@ impl Connection {
         options: ConnectionOptions,
         transport: &Transport,
     ) -> Result<Self, ClientError> {
-        Self::open_boxed(address, options, transport).await
+        Self::open_configured(address, options, transport, |_| {}).await
     }
 
-    fn open_boxed<'a>(
+    /// As [`Connection::open_over`], with a function that sets options of the connected socket.
+    #[doc(hidden)]
+    pub fn open_configured<'a>(
         address: &'a str,
         options: ConnectionOptions,
         transport: &'a Transport,
+        configure: fn(&tokio::net::TcpStream),
     ) -> BoxedResult<'a, Self> {
-        Box::pin(Self::establish(address, options, transport))
+        Box::pin(Self::establish(address, options, transport, configure))
     }
 
     async fn establish(
         address: &str,
         options: ConnectionOptions,
         transport: &Transport,
+        configure: fn(&tokio::net::TcpStream),
     ) -> Result<Self, ClientError> {
         let unreachable =
             |why: String| ClientError::Unreachable { tried: vec![(address.to_owned(), why)] };
@@ -152,6 +156,9 @@ impl Connection {
         };
         stream.set_nodelay(true).map_err(|error| unreachable(error.to_string()))?;
         size_receive_buffer(&stream, transport.receive_buffer_bytes);
+        if let Some(socket) = tcp::of_system(&stream) {
+            configure(socket);
+        }
         let retirement = transport.security.identity().map(Retirement::new);
         let trust = transport.security.server_trust();
         let secured = transport.security.encrypt(address, stream);

@@ -14,7 +14,7 @@ use milena_cluster::wire::WireContext;
 use milena_protocol::api::Request;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
-use milena_replication::peers::{NodeDialer, PeerPurpose};
+use milena_replication::peers::{NodeDialer, PeerPurpose, await_with_pings};
 use milena_runtime::config::{Config, HostPort};
 use milena_runtime::system::erased::Erased;
 use milena_runtime::system::log_suppressor::LogSuppressor;
@@ -126,7 +126,7 @@ impl ActiveController {
             _ = watch.wait_for(has_moved) => return Err(ErrorCode::BROKER_NOT_AVAILABLE),
         };
         *is_sent = true;
-        exchange(connection).await.map_err(|error| {
+        await_with_pings(&connection, exchange(Arc::clone(&connection))).await.map_err(|error| {
             debug!(%error, "the active controller did not respond");
             ErrorCode::BROKER_NOT_AVAILABLE
         })

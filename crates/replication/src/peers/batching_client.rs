@@ -16,6 +16,7 @@ use tokio::sync::oneshot;
 
 use super::batched_request::BatchedRequest;
 use super::broker_connector::BrokerConnector;
+use super::pings::await_with_pings;
 
 /// The maximum number of items per request.
 const MAX_BATCH_ITEMS: usize = 500;
@@ -147,7 +148,8 @@ async fn send_items<J: BatchedRequest>(
     let requests = J::merge_items(items);
     let sent: Vec<_> = requests.iter().map(|request| connection.submit(request, version)).collect();
     for (request, reply) in requests.iter().zip(sent) {
-        let response = reply.map_err(pending)?.wait().await.map_err(pending)?;
+        let response = reply.map_err(pending)?.wait();
+        let response = await_with_pings(&connection, response).await.map_err(pending)?;
         responses.extend(J::split_response(request, response));
     }
     *known = Some(connection);

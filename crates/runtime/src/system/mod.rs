@@ -16,6 +16,7 @@ pub mod log_suppressor;
 pub mod memory;
 pub mod named_task;
 pub mod private_file;
+pub mod retransmissions;
 pub mod retries;
 pub mod service_manager;
 pub mod simulated_waits;
