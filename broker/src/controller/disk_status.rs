@@ -67,13 +67,6 @@ impl DiskStatus {
         self.hold.borrow().as_ref().filter(|hold| hold.broker == broker).cloned()
     }
 
-    /// Chooses the broker to which clients send admin requests: the first that is not held. A held
-    /// one may be unable to find the active controller.
-    pub fn admin_broker(&self, live: impl Iterator<Item = NodeId>) -> NodeId {
-        let held = self.hold.borrow().as_ref().map(|hold| hold.broker);
-        live.min_by_key(|id| Some(*id) == held).unwrap_or(NodeId::NONE)
-    }
-
     /// Syncs one byte in a directory, unless it is offline.
     pub async fn check(&self, directory: Arc<LogDirectory>) {
         if directory.is_offline() {

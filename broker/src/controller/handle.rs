@@ -321,6 +321,14 @@ impl ControllerHandle {
         &self.network
     }
 
+    /// Chooses the broker to which clients send admin requests: the first that is not held. A held
+    /// one may be unreachable, or unable to find the active controller.
+    pub fn admin_broker(&self, live: impl Iterator<Item = NodeId>) -> NodeId {
+        let by_disk = self.disks.hold.borrow().as_ref().map(|hold| hold.broker);
+        let is_held = |id: &NodeId| Some(*id) == by_disk || self.network.hold_of(*id).is_some();
+        live.min_by_key(is_held).unwrap_or(NodeId::NONE)
+    }
+
     /// Demotes an unresponsive broker, if this node's controller is the active one.
     pub fn report_unresponsive_broker(&self, broker: NodeId) {
         self.inbox.notify(ControllerEvent::BrokerUnresponsive(broker));

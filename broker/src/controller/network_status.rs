@@ -1,5 +1,6 @@
 //! What this node knows about faulty network paths, and its side of other brokers' probes.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use milena_base::collections::OrdMap;
@@ -14,8 +15,8 @@ use tokio::time::Instant;
 const PROBE_BYTES: usize = 9 << 10;
 /// The most brokers that probes may name between two steps of the monitor.
 const MAX_HINTS: usize = 16;
-/// The controller decides on heartbeats, so they are frequent for this long after a new finding.
-const URGENT_TIME: Duration = Duration::from_secs(5);
+/// The controller decides on heartbeats, so they are frequent for this long after a new fault.
+const URGENT_TIME: Duration = Duration::from_secs(8);
 const URGENT_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A probe. Its name lists both ends of overdue fetches as `BROKER:MILLISECONDS`, and is padded
@@ -44,8 +45,10 @@ impl StatusQuery for PathProbeQuery {
 
 #[derive(Debug, Default)]
 pub struct NetworkStatus {
-    /// The hold in the last heartbeat response.
-    pub hold: watch::Sender<Option<NetworkHold>>,
+    /// The holds in the last heartbeat response.
+    pub holds: watch::Sender<Vec<NetworkHold>>,
+    /// Whether there are any, so that requests normally take no lock.
+    has_holds: AtomicBool,
     /// Signals that there are hints to take.
     pub hinted: Notify,
     hints: Mutex<OrdMap<NodeId, Duration>>,
@@ -54,7 +57,7 @@ pub struct NetworkStatus {
 }
 
 impl NetworkStatus {
-    /// The brokers to which this one's path is faulty or recovering.
+    /// The brokers to which this one's path is not healthy.
     pub fn findings(&self) -> Vec<(NodeId, PathCondition)> {
         self.findings.lock().clone()
     }
@@ -63,14 +66,22 @@ impl NetworkStatus {
     pub fn set_findings(&self, findings: &[(NodeId, PathCondition)]) -> bool {
         let before = std::mem::replace(&mut *self.findings.lock(), findings.to_vec());
         let has_changed = before != findings;
-        if has_changed {
+        if has_changed && findings.iter().any(|(_, it)| it.is_faulty()) {
             *self.changed_at.lock() = Some(Instant::now());
         }
         has_changed
     }
 
-    pub fn set_hold(&self, hold: Option<NetworkHold>) {
-        self.hold.send_if_modified(|known| std::mem::replace(known, hold) != *known);
+    pub fn set_holds(&self, holds: Vec<NetworkHold>) {
+        self.has_holds.store(!holds.is_empty(), Ordering::SeqCst);
+        self.holds.send_if_modified(|known| std::mem::replace(known, holds) != *known);
+    }
+
+    pub fn hold_of(&self, broker: NodeId) -> Option<NetworkHold> {
+        if !self.has_holds.load(Ordering::SeqCst) {
+            return None;
+        }
+        self.holds.borrow().iter().find(|hold| hold.broker == broker).cloned()
     }
 
     /// The time until the next heartbeat, which is at most the configured one.

@@ -28,6 +28,11 @@ impl SharedDetector {
         outputs
     }
 
+    /// The watched peers that are being probed.
+    pub fn suspects(&self) -> Vec<NodeId> {
+        self.machine.lock().suspects()
+    }
+
     /// Waits for the next step, so that periodic work needs no wake-up of its own.
     pub async fn stepped(&self) {
         self.stepped.notified().await;

@@ -116,7 +116,7 @@ fn brokers(broker: &Broker, peer: &ConnectionPeer, with_fenced: bool) -> Describ
         })
         .collect();
     let live = brokers.iter().filter(|node| !node.is_fenced).map(|node| node.broker_id);
-    (broker.controllers.local.disks().admin_broker(live), brokers)
+    (broker.controllers.local.admin_broker(live), brokers)
 }
 
 /// Lists the active controller and all voters. A voter's address is the one it registered for this

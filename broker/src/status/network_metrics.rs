@@ -17,7 +17,7 @@ pub(super) struct NetworkMetrics {
 impl NetworkMetrics {
     pub(super) fn of(broker: &Broker) -> Self {
         let network = broker.controllers.local.network();
-        let is_held = network.hold.borrow().as_ref().is_some_and(|it| it.broker == broker.node_id);
+        let is_held = network.hold_of(broker.node_id).is_some();
         Self { findings: network.findings(), is_held }
     }
 }
@@ -26,8 +26,10 @@ impl FeatureMetrics for NetworkMetrics {
     fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         page.rows(
             "milena_network_path_fault",
-            "2 if the path to a broker is broken, 1 if it loses packets, 0 while it recovers",
-            self.findings.iter().map(|(peer, it)| ([("peer", peer.to_string())], *it as i32)),
+            "2 if the path to a broker is broken, 1 if it loses packets, 0 while it is tested",
+            self.findings
+                .iter()
+                .map(|(peer, it)| ([("peer", peer.to_string())], (*it as i32).max(0))),
         )?;
         let help = "1 if this broker is demoted because of the network, 0 otherwise";
         page.gauge("milena_network_demoted", help, i32::from(self.is_held))

@@ -15,7 +15,7 @@ pub(super) enum Unreadiness {
     Starting,
     #[error("this broker is fenced; see its log for why its heartbeats fail")]
     Fenced,
-    #[error("this broker cannot apply metadata, because a disk is degraded")]
+    #[error("this broker cannot apply metadata, because a disk or its network is degraded")]
     OutdatedMetadata,
     #[error("this node knows no leader of the metadata quorum")]
     NoQuorumLeader,

@@ -80,7 +80,7 @@ pub fn handle(
         };
         let brokers = broker.endpoints.live_brokers(&image, &context.peer);
         let live = brokers.iter().map(|broker| broker.node_id);
-        let controller_id = broker.controllers.local.disks().admin_broker(live);
+        let controller_id = broker.controllers.local.admin_broker(live);
         MetadataResponse {
             brokers: brokers
                 .into_iter()

@@ -1,4 +1,4 @@
-//! Drives the [`PathMonitor`] of this broker, and publishes its findings for the heartbeats and the
+//! Drives the [`PathMonitor`] of this node, and publishes its findings for the heartbeats and the
 //! health check.
 
 use std::sync::Arc;
@@ -53,16 +53,18 @@ pub async fn watch_paths(broker: Arc<Broker>) {
     let problems = broker.metrics.observed.problems.source(ProblemKind::FaultyPath, "replication");
     let (clock, local) = (SteadyClock::default(), &broker.controllers.local);
     loop {
-        watch.step(clock.now()).await;
-        let findings = watch.monitor.findings();
+        let now = clock.now();
+        watch.step(now).await;
+        let findings = watch.monitor.findings(now);
         if local.network().set_findings(&findings) {
+            debug!(?findings, "the findings about network paths have changed");
             local.disks().heartbeat_due.notify_one();
         }
-        let hold = local.network().hold.borrow().clone();
-        let cause = describe(broker.node_id, &findings, hold.as_ref());
+        let holds = local.network().holds.borrow().clone();
+        let cause = describe(broker.node_id, &findings, &holds);
         problems.report(cause.iter().map(|cause| Failure::new(cause).permanent()).collect());
-        if cause.is_some() && hold.is_some_and(|hold| hold.blames(broker.node_id)) {
-            resign_if_active(&broker).await;
+        if cause.is_some() {
+            watch.resign_if_faulty(now, &holds).await;
         }
         match watch.monitor.deadline() {
             Some(deadline) => sleep_until(clock.at(deadline)).await,
@@ -87,8 +89,12 @@ impl PathWatch {
         let peers = self.update_peers();
         let lanes = self.broker.replicas.lanes();
         let overdue = lanes.sample_overdue(now, self.fetch_wait);
-        let hints = self.broker.controllers.local.network().take_hints();
-        let (sample, mut outputs) = (PathSample { peers, overdue, hints, rounds }, Vec::new());
+        let local = &self.broker.controllers.local;
+        let hints = local.network().take_hints();
+        let is_broker = self.broker.config.process_roles.broker;
+        let late = if is_broker { Vec::new() } else { local.detector().suspects() };
+        let (sample, mut outputs) =
+            (PathSample { peers, overdue, hints, late, rounds }, Vec::new());
         self.monitor.step(now, &sample, &mut outputs);
         for output in outputs {
             match output {
@@ -116,17 +122,22 @@ impl PathWatch {
         let before = std::mem::replace(&mut self.registrations, current);
         self.registrations.iter().filter(|it| before.contains(it)).map(|(id, _)| *id).collect()
     }
-}
 
-/// The other voters may be unable to fetch this node's demotion from it.
-async fn resign_if_active(broker: &Broker) {
-    let controllers = &broker.controllers;
-    let view = controllers.local.quorum();
-    let has_resigned = *controllers.local.disks().resigned_in.lock() == Some(view.epoch);
-    let explicit_timeout = broker.config.explicit(broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS);
-    if view.is_leading && view.members.len() > 2 && !has_resigned && explicit_timeout.is_none() {
-        warn!("resigning as active controller: this node's network is faulty");
-        controllers.active.hand_over(&view).await;
+    /// A faulty active controller delays every metadata change, including its own demotion.
+    async fn resign_if_faulty(&mut self, now: MonotonicTime, holds: &[NetworkHold]) {
+        let (config, controllers) = (&self.broker.config, &self.broker.controllers);
+        let view = controllers.local.quorum();
+        let has_resigned = *controllers.local.disks().resigned_in.lock() == Some(view.epoch);
+        let explicit_timeout = config.explicit(broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS);
+        if !view.is_leading || view.members.len() < 3 || has_resigned || explicit_timeout.is_some()
+        {
+            return;
+        }
+        let is_blamed = holds.iter().any(|hold| hold.blames(self.broker.node_id));
+        if is_blamed || !config.process_roles.broker && self.monitor.try_resign(now) {
+            warn!("resigning as active controller: this node's network is faulty");
+            controllers.active.hand_over(&view).await;
+        }
     }
 }
 
@@ -134,12 +145,12 @@ async fn resign_if_active(broker: &Broker) {
 fn describe(
     node: NodeId,
     findings: &[(NodeId, PathCondition)],
-    hold: Option<&NetworkHold>,
+    holds: &[NetworkHold],
 ) -> Option<String> {
     let mut parts = Vec::new();
     for (peer, condition) in findings {
         let state = match condition {
-            PathCondition::Recovering => continue,
+            PathCondition::Doubtful | PathCondition::Recovering => continue,
             PathCondition::Lossy => "lose packets",
             PathCondition::Broken => "carry no data",
         };
@@ -148,12 +159,12 @@ fn describe(
     if parts.is_empty() {
         return None;
     }
-    parts.push(match hold {
-        Some(hold) if hold.blames(hold.broker) => {
+    for hold in holds {
+        parts.push(if hold.peers.len() > 1 {
             format!("node {} is demoted, because several of its paths are faulty", hold.broker)
-        }
-        Some(hold) => format!("node {} is demoted to avoid one path", hold.broker),
-        None => "the controller has reported no demotion".to_owned(),
-    });
+        } else {
+            format!("node {} is demoted to avoid one path", hold.broker)
+        });
+    }
     Some(parts.join("; "))
 }

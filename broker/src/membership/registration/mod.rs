@@ -470,7 +470,7 @@ impl BrokerLifecycle {
         };
         let state = HeartbeatAnswer::in_response(&response)?;
         self.local().disks().set_hold(DiskHold::in_response(&response));
-        self.local().network().set_hold(NetworkHold::in_response(&response));
+        self.local().network().set_holds(NetworkHold::in_response(&response));
         Ok(state)
     }
 }

@@ -37,7 +37,7 @@ impl Controller {
         if !records.is_empty() {
             return records;
         }
-        self.replace_leaders(&|it| it.leader == hold.broker && hold.replica_of(it).is_some())
+        self.replace_leaders(&|it| hold.moves_leader(it))
     }
 
     fn demote_unfit_replicas(&self, broker: NodeId) -> Vec<MetadataRecord> {

@@ -119,10 +119,10 @@ impl Controller {
             records = view.hand_over_full_directories(beat.id, full_for);
         }
         // On any broker's heartbeat, since those of the held one may not arrive.
-        if records.is_empty()
-            && let Some(hold) = sessions.network.due_demotion()
-        {
-            records = view.avoid_faulty_paths(hold);
+        for hold in sessions.network.due_demotions() {
+            if records.is_empty() {
+                records = view.avoid_faulty_paths(hold);
+            }
         }
         records.extend(self.cordon(broker, beat.cordoned_log_dirs.as_deref()));
         // Other records may change the same partitions.

@@ -15,9 +15,15 @@ use milena_base::collections::OrdMap;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
 
 use crate::eligibility::{BrokerReport, BrokerReports, ReplicaCondition};
-use crate::liveness::{DegradedDirectory, DiskHold, NetworkArbiter, PathFault, worst_condition};
+use crate::liveness::{
+    DegradedDirectory, DiskHold, NetworkArbiter, NetworkReports, PathCondition, PathFault,
+    worst_condition,
+};
 use crate::metadata::image::{BrokerImage, MetadataImage};
 use crate::time::MonotonicTime;
+
+/// Slightly more than the default interval of heartbeats.
+const MISSED_HEARTBEAT: Duration = Duration::from_millis(2200);
 
 /// The time of each broker's last heartbeat, its report, and the metadata offset that it had read.
 #[derive(Clone, Debug)]
@@ -164,18 +170,25 @@ impl BrokerSessions {
         }
     }
 
-    /// Decides on the network hold from the last reports. That of an unresponsive broker is stale.
+    /// Decides on the network holds from the last reports. A frozen broker is demoted already, and
+    /// a hold would only delay its return, so the findings about it start none.
     pub(super) fn judge_network(&mut self, now: MonotonicTime, controller: NodeId) {
+        let is_frozen = |known: &BrokerSession| {
+            known.is_unresponsive
+                && known.last_contact_at.is_none_or(|at| now.since(at) > MISSED_HEARTBEAT)
+        };
         let mut faults = Vec::new();
-        for (from, known) in self.unfenced().filter(|(_, known)| !known.is_unresponsive) {
-            for &(to, condition) in &known.report.paths {
+        for (from, known) in self.unfenced().filter(|(_, known)| !is_frozen(known)) {
+            for &(to, found) in &known.report.paths {
                 if let Some(peer) = self.brokers.get(&to).filter(|peer| !peer.is_fenced) {
+                    let condition = if is_frozen(peer) { PathCondition::Recovering } else { found };
                     let heartbeat_at = peer.last_contact_at.unwrap_or_default();
                     faults.push(PathFault { from: *from, to, condition, heartbeat_at });
                 }
             }
         }
-        self.network.update(now, controller, &faults);
+        let broker_count = self.unfenced().count();
+        self.network.update(now, &NetworkReports { controller, broker_count, faults });
     }
 
     /// Grants, renews or ends the hold. One broker has it, until it has recovered, its session has
@@ -214,7 +227,7 @@ impl BrokerSessions {
         BrokerReports {
             by_broker: findings.collect(),
             held,
-            network_hold: self.network.hold().cloned(),
+            network_holds: self.network.holds().to_vec(),
             unresponsive: unresponsive.map(|(id, _)| *id).collect(),
         }
     }

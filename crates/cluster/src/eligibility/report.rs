@@ -37,7 +37,7 @@ pub struct BrokerReports {
     pub(crate) by_broker: OrdMap<NodeId, Arc<BrokerReport>>,
     /// The broker that has the [hold](crate::liveness::DiskHold).
     pub(crate) held: Option<NodeId>,
-    pub(crate) network_hold: Option<NetworkHold>,
+    pub(crate) network_holds: Vec<NetworkHold>,
     /// The brokers that have sent no heartbeat since the controller found them unresponsive.
     pub(crate) unresponsive: Vec<NodeId>,
 }
@@ -66,7 +66,7 @@ impl BrokerReports {
     /// space if it has one, but that may be any of its degraded ones.
     pub fn of_new_replica(&self, broker: Option<&BrokerImage>) -> ConditionSet {
         let is_held = |hold: &&NetworkHold| broker.is_some_and(|it| it.id == hold.broker);
-        let network = self.network_hold.as_ref().filter(is_held).map(|it| it.condition.into());
+        let network = self.network_holds.iter().find(is_held).map(|it| it.condition.into());
         let known = ConditionSet::of_registration(broker).with(network);
         let Some((broker, report)) = self.find(broker) else { return known };
         let BrokerReport { low, full, .. } = report;
@@ -83,7 +83,7 @@ impl BrokerReports {
     pub fn of_network(&self, broker: NodeId, partition: &PartitionImage) -> ConditionSet {
         let applies = |it: &&NetworkHold| it.broker == broker && it.replica_of(partition).is_some();
         ConditionSet::default()
-            .with(self.network_hold.as_ref().filter(applies).map(|it| it.condition.into()))
+            .with(self.network_holds.iter().find(applies).map(|it| it.condition.into()))
             .with_if(ReplicaCondition::Unreachable, self.unresponsive.contains(&broker))
     }
 

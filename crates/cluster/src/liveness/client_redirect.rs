@@ -17,8 +17,8 @@ const APPLY_TIME: Duration = Duration::from_millis(50);
 /// has new metadata. Those that still come later write to partitions that could not move.
 const REDIRECT_TIME: Duration = Duration::from_secs(3);
 
-/// Which requests of clients a broker serves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Which requests of clients a broker serves, from most to fewest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ClientService {
     Full = 0,
     /// Its metadata is outdated, so it names no leaders. It serves the partitions that it has kept.

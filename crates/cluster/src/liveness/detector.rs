@@ -80,6 +80,12 @@ impl<R: DetectorRules> FailureDetector<R> {
         }
     }
 
+    /// The watched peers that have been silent for long enough to be probed.
+    pub fn suspects(&self) -> Vec<NodeId> {
+        let suspects = self.peers.iter().filter(|(_, it)| matches!(it, PeerState::Suspect { .. }));
+        suspects.map(|(id, _)| *id).collect()
+    }
+
     /// When the next [`DetectorInput::Tick`] is due; none while no peer is watched.
     pub fn deadline(&self) -> Option<MonotonicTime> {
         self.deadline

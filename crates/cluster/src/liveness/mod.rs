@@ -9,7 +9,7 @@
 //! ([`DiskMonitor`]) and reports them in its heartbeats. The controller grants one [`DiskHold`].
 //!
 //! A node that is only partly reachable may respond too, so each broker reports whose data it
-//! cannot get ([`PathMonitor`]). From all reports, the controller grants one [`NetworkHold`].
+//! cannot get ([`PathMonitor`]). From all reports, the controller grants [`NetworkHold`]s.
 //!
 //! Safety never depends on a verdict: it only starts an election or shrinks an ISR, which may
 //! happen at any time.
@@ -19,7 +19,9 @@ mod detector;
 mod disk_hold;
 mod disk_monitor;
 mod isolation;
+mod network_arbiter;
 mod network_hold;
+mod network_redirect;
 mod path_monitor;
 mod rules;
 
@@ -31,6 +33,8 @@ pub use disk_hold::{
 };
 pub use disk_monitor::{DirectorySample, DiskMonitor, DiskOutput, DiskSample};
 pub use isolation::{PeerContact, PeerSurvey, ServedTopics};
-pub use network_hold::{NetworkArbiter, NetworkHold, PathCondition, PathFault};
+pub use network_arbiter::{NetworkArbiter, NetworkReports, PathFault};
+pub use network_hold::{NetworkHold, PathCondition};
+pub use network_redirect::NetworkRedirect;
 pub use path_monitor::{PATH_PROBE_TIMEOUT, PathMonitor, PathOutput, PathSample, ProbeRound};
 pub use rules::{DefaultDetectorRules, DetectorRules};

@@ -154,7 +154,7 @@ impl HeartbeatAnswer {
 }
 
 impl ControllerApi for BrokerHeartbeatRequest {
-    type Reply = (HeartbeatAnswer, Option<DiskHold>, Option<NetworkHold>);
+    type Reply = (HeartbeatAnswer, Option<DiskHold>, Vec<NetworkHold>);
 
     /// Records the heartbeat first, because even a rejected request shows that the broker is alive.
     fn decide_result(
@@ -167,8 +167,9 @@ impl ControllerApi for BrokerHeartbeatRequest {
         controller.record_heartbeat(now.instant, &beat, sessions);
         let ControllerDecision { records, response } = controller.heartbeat(&beat, sessions);
         controller.note_demotion(beat.id, &records, sessions);
-        let response = response
-            .map(|response| (response, sessions.hold().cloned(), sessions.network.hold().cloned()));
+        let response = response.map(|response| {
+            (response, sessions.hold().cloned(), sessions.network.holds().to_vec())
+        });
         ControllerDecision { records, response }
     }
 

@@ -8,13 +8,14 @@ use milena_protocol::ids::NodeId;
 use crate::liveness::{NetworkHold, PathCondition};
 
 impl NetworkHold {
-    /// Decodes the hold. Apache Kafka and earlier releases never report one.
-    pub fn in_response(response: &BrokerHeartbeatResponse) -> Option<Self> {
-        response.network_holds.first().map(|hold| Self {
+    /// Decodes the holds. Apache Kafka and earlier releases never report one.
+    pub fn in_response(response: &BrokerHeartbeatResponse) -> Vec<Self> {
+        let holds = response.network_holds.iter().map(|hold| Self {
             broker: hold.broker_id,
             peers: hold.peers.clone(),
             condition: decode_condition(hold.condition),
-        })
+        });
+        holds.collect()
     }
 
     pub(super) fn to_wire(&self) -> HeartbeatNetworkHold {
@@ -37,7 +38,8 @@ pub(super) fn decode_path(path: &HeartbeatFaultyPath) -> (NodeId, PathCondition)
 fn decode_condition(code: i8) -> PathCondition {
     match code {
         0 => PathCondition::Recovering,
+        1 => PathCondition::Lossy,
         2 => PathCondition::Broken,
-        _ => PathCondition::Lossy,
+        _ => PathCondition::Doubtful,
     }
 }

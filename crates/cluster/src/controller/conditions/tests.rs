@@ -232,3 +232,16 @@ fn an_unresponsive_broker_rejoins_only_after_a_heartbeat() {
     controller.record_heartbeat(MonotonicTime(3000), &heartbeat(IDS[2], Disk::Fine), &mut sessions);
     assert!(controller.with_reports(&sessions).verdict(&partition, IDS[2], duty).is_eligible());
 }
+
+#[test]
+fn a_frozen_broker_gets_no_network_hold() {
+    let controller = controller([Member::InSync; 3], LEADER);
+    let mut sessions = sessions(&controller, [Disk::Fine; 3]);
+    sessions.mark_unresponsive(LEADER);
+    let mut beat = heartbeat(IDS[1], Disk::Fine);
+    beat.report.paths.push((LEADER, PathCondition::Broken));
+    for now in [6000, 7000] {
+        controller.record_heartbeat(MonotonicTime(now), &beat, &mut sessions);
+    }
+    assert!(sessions.network.holds().is_empty());
+}

@@ -32,7 +32,13 @@ const WITNESSES: usize = 2;
 /// Just below TCP's shortest retransmission timeout.
 const RETRANSMISSION_DELAY: Duration = Duration::from_millis(180);
 /// A path is lossy if this many of its last eight rounds were uneven.
-const LOSSY_ROUNDS: u32 = 4;
+const LOSSY_ROUNDS: u32 = 5;
+/// A path is doubtful if this many of its last 32 rounds were uneven.
+const DOUBTFUL_ROUNDS: u32 = 3;
+/// A path is also doubtful while a round has taken this long.
+const DOUBT_AFTER: Duration = Duration::from_millis(600);
+/// The shortest time between two resignations, since the other voters may be no better off.
+const RESIGNATION_INTERVAL: Duration = Duration::from_secs(600);
 /// How long a path must work to recover. Each relapse doubles that.
 const RECOVERY_TIME: Duration = Duration::from_secs(2);
 const MAX_RELAPSES: u32 = 4;
@@ -69,6 +75,8 @@ pub struct PathSample {
     pub overdue: OrdMap<NodeId, Duration>,
     /// The same for both ends of the fetches that the probes of other brokers have named.
     pub hints: OrdMap<NodeId, Duration>,
+    /// On a dedicated controller, the brokers whose fetch of the metadata is late.
+    pub late: Vec<NodeId>,
     pub rounds: Vec<(NodeId, ProbeRound)>,
 }
 
@@ -85,8 +93,9 @@ pub enum PathOutput {
 pub struct PathMonitor {
     paths: OrdMap<NodeId, PathState>,
     blocked_until: MonotonicTime,
-    /// When this node last ran again after a pause. Rounds that began earlier prove nothing.
+    /// When this node last ran again after a pause. Rounds that began earlier prove no fault.
     resumed_at: MonotonicTime,
+    resigned_at: Option<MonotonicTime>,
     deadline: Option<MonotonicTime>,
 }
 
@@ -100,7 +109,8 @@ impl PathMonitor {
         self.paths.retain(|id, _| sample.peers.contains(id));
         for (id, round) in &sample.rounds {
             let Some(path) = self.paths.get_mut(id) else { continue };
-            if !std::mem::take(&mut path.is_probing) || path.probed_at < self.resumed_at {
+            let is_void = *round != ProbeRound::Even && path.probed_at < self.resumed_at;
+            if !std::mem::take(&mut path.is_probing) || is_void {
                 continue;
             }
             path.record_round(now, *round, now < self.blocked_until);
@@ -126,24 +136,40 @@ impl PathMonitor {
         self.deadline
     }
 
-    /// The brokers to which the path is faulty or recovering, in the order of their ids.
-    pub fn findings(&self) -> Vec<(NodeId, PathCondition)> {
-        self.paths.iter().filter_map(|(id, path)| Some((*id, path.condition?))).collect()
+    /// The brokers to which the path is not healthy, in the order of their ids.
+    pub fn findings(&self, now: MonotonicTime) -> Vec<(NodeId, PathCondition)> {
+        self.paths.iter().filter_map(|(id, path)| Some((*id, path.finding(now)?))).collect()
+    }
+
+    /// Whether a dedicated controller that is active should resign now: several of its paths are
+    /// faulty, and none that it probes is healthy.
+    pub fn try_resign(&mut self, now: MonotonicTime) -> bool {
+        let is_healthy = |path: &PathState| path.is_watched(now) && path.finding(now).is_none();
+        let is_due = self.findings(now).iter().filter(|(_, it)| it.is_faulty()).count() > 1
+            && !self.paths.values().any(is_healthy)
+            && self.resigned_at.is_none_or(|at| now.since(at) >= RESIGNATION_INTERVAL);
+        if is_due {
+            self.resigned_at = Some(now);
+        }
+        is_due
     }
 
     fn raise_suspicions(&mut self, now: MonotonicTime, sample: &PathSample) {
-        for (fetches, witnesses) in [(&sample.overdue, WITNESSES), (&sample.hints, 0)] {
-            for (suspect, overdue) in fetches {
-                if *overdue < SUSPECT_AFTER || !sample.peers.contains(suspect) {
-                    continue;
+        let late = sample.late.iter().map(|id| (id, &SUSPECT_AFTER));
+        for (suspect, overdue) in sample.overdue.iter().chain(&sample.hints).chain(late) {
+            if *overdue < SUSPECT_AFTER || !sample.peers.contains(suspect) {
+                continue;
+            }
+            if *overdue >= BLOCKED_AFTER {
+                self.blocked_until = now.plus(BLOCKED_AFTER);
+            }
+            let others = sample.peers.iter().filter(|id| *id != suspect);
+            for id in others.take(WITNESSES).chain([suspect]) {
+                let path = self.paths.entry(*id).or_default();
+                if !path.is_watched(now) {
+                    (path.uneven_rounds, path.silent_rounds) = (0, 0);
                 }
-                if *overdue >= BLOCKED_AFTER {
-                    self.blocked_until = now.plus(BLOCKED_AFTER);
-                }
-                let others = sample.peers.iter().filter(|id| *id != suspect);
-                for id in others.take(witnesses).chain([suspect]) {
-                    self.paths.entry(*id).or_default().watched_until = now.plus(WATCH_TIME);
-                }
+                path.watched_until = now.plus(WATCH_TIME);
             }
         }
     }
@@ -157,7 +183,9 @@ struct PathState {
     /// When the last round began.
     probed_at: MonotonicTime,
     /// One bit for each of the last rounds with a response, set if it was uneven.
-    uneven_rounds: u8,
+    uneven_rounds: u32,
+    /// One bit for each of the last rounds, set if it was silent.
+    silent_rounds: u32,
     /// When a round last found it broken or lossy.
     faulty_at: MonotonicTime,
     recoveries: u32,
@@ -170,21 +198,33 @@ impl PathState {
         self.is_probing || self.condition.is_some() || now < self.watched_until
     }
 
+    fn finding(&self, now: MonotonicTime) -> Option<PathCondition> {
+        let is_doubtful = count_last(self.uneven_rounds | self.silent_rounds, 3) > 0
+            || self.uneven_rounds.count_ones() >= DOUBTFUL_ROUNDS
+            || self.is_probing && now.since(self.probed_at) >= DOUBT_AFTER;
+        let doubt = (is_doubtful && self.is_watched(now)).then_some(PathCondition::Doubtful);
+        self.condition.filter(|it| it.is_faulty()).or(doubt).or(self.condition)
+    }
+
     fn record_round(&mut self, now: MonotonicTime, round: ProbeRound, is_blocked: bool) {
+        self.silent_rounds = (self.silent_rounds << 1) | u32::from(round == ProbeRound::Silent);
         if round == ProbeRound::Silent {
-            if is_blocked || self.condition.is_some() {
+            // Heavy loss silences a whole round now and then.
+            let may_be_loss =
+                count_last(self.uneven_rounds, 8) > 1 && count_last(self.silent_rounds, 2) < 2;
+            if !may_be_loss && (is_blocked || self.condition.is_some()) {
                 (self.condition, self.faulty_at) = (Some(PathCondition::Broken), now);
                 self.reconnections = 0;
             }
             return;
         }
-        self.uneven_rounds = (self.uneven_rounds << 1) | u8::from(round == ProbeRound::Uneven);
+        self.uneven_rounds = (self.uneven_rounds << 1) | u32::from(round == ProbeRound::Uneven);
         if round == ProbeRound::Uneven {
             self.watched_until = now.plus(WATCH_TIME);
         }
         // A few lucky rounds must not end a finding.
         let limit = if self.condition.is_some() { LOSSY_ROUNDS / 2 } else { LOSSY_ROUNDS };
-        if self.uneven_rounds.count_ones() >= limit {
+        if count_last(self.uneven_rounds, 8) >= limit {
             (self.condition, self.faulty_at) = (Some(PathCondition::Lossy), now);
         } else if now.since(self.faulty_at) < RECOVERY_TIME * 2_u32.pow(self.recoveries) {
             self.condition = self.condition.and(Some(PathCondition::Recovering));
@@ -205,6 +245,11 @@ impl PathState {
         }
         is_due
     }
+}
+
+/// Counts the set bits of the latest rounds in a history.
+fn count_last(history: u32, rounds: u32) -> u32 {
+    (history << (u32::BITS - rounds)).count_ones()
 }
 
 #[cfg(test)]

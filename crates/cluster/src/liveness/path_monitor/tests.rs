@@ -24,7 +24,7 @@ impl MonitorFixture {
             self.now += 100;
             self.monitor.step(MonotonicTime(self.now), &sample, &mut self.outputs);
         }
-        self.monitor.findings().first().map(|(_, condition)| *condition)
+        self.monitor.findings(MonotonicTime(self.now)).first().map(|(_, condition)| *condition)
     }
 }
 
@@ -41,7 +41,7 @@ fn a_monitor_without_a_suspicion_neither_probes_nor_wakes() {
 #[test]
 fn a_path_is_broken_only_if_fetches_are_blocked_and_stays_so_without_them() {
     let mut fixture = MonitorFixture::default();
-    assert_eq!(fixture.run(20, 300, Silent), None);
+    assert_eq!(fixture.run(20, 300, Silent), Some(PathCondition::Doubtful));
     assert_eq!(fixture.run(5, 1000, Silent), Some(PathCondition::Broken));
     assert_eq!(fixture.run(1000, 0, Silent), Some(PathCondition::Broken));
 }
@@ -81,4 +81,19 @@ fn a_slow_response_is_given_up_only_until_the_limit_exceeds_it() {
     assert_eq!(fixture.run(600, 5000, Even), None);
     let reconnections = fixture.outputs.iter().filter(|it| **it == PathOutput::Reconnect(LEADER));
     assert_eq!(reconnections.count(), 2);
+}
+
+#[test]
+fn a_dedicated_controller_resigns_once_and_only_if_all_its_paths_are_lossy() {
+    for (third, expected) in [(Uneven, 1), (Even, 0)] {
+        let peers = [1, 2, 3].map(NodeId).to_vec();
+        let rounds = peers.iter().copied().zip([Uneven, Uneven, third]).collect();
+        let sample = PathSample { peers, late: vec![LEADER], rounds, ..PathSample::default() };
+        let (mut monitor, mut resignations) = (PathMonitor::default(), 0);
+        for now in (0..60_000).step_by(100).map(MonotonicTime) {
+            monitor.step(now, &sample, &mut Vec::new());
+            resignations += u32::from(monitor.try_resign(now));
+        }
+        assert_eq!(resignations, expected);
+    }
 }
