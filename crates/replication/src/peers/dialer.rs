@@ -6,6 +6,7 @@ use std::time::Duration;
 use milena_auth::node_certificate::NodeCertificate;
 use milena_client::connection::{Connection, ConnectionOptions, Transport};
 use milena_client::error::ClientError;
+use milena_cluster::liveness::is_demotion_enabled;
 use milena_cluster::quorum::ReplicaKey;
 use milena_cluster::trust::NodeStanding;
 use milena_cluster::wire::WireContext;
@@ -13,6 +14,7 @@ use milena_protocol::ids::{NodeId, Uuid};
 use milena_runtime::config::Config;
 use milena_runtime::security::NodeDirectory;
 use milena_runtime::system::log_suppressor::LogSuppressor;
+use milena_runtime::system::retransmissions::limit_retransmissions;
 use parking_lot::Mutex;
 
 use super::connect_timeouts::ConnectTimeouts;
@@ -24,6 +26,8 @@ use super::purpose::PeerPurpose;
 pub struct NodeDialer {
     options: ConnectionOptions,
     transport: Transport,
+    /// Whether a silent connection fails before the timeout of its request.
+    fails_early: bool,
     connect_timeouts: Arc<ConnectTimeouts>,
     /// None until the node knows its cluster.
     cluster_id: Option<Arc<str>>,
@@ -37,6 +41,7 @@ impl NodeDialer {
         Self {
             options: purpose.connection_options(config),
             transport: purpose.transport(config),
+            fails_early: is_demotion_enabled(config.static_values()),
             connect_timeouts: Arc::new(ConnectTimeouts::new(config)),
             cluster_id: config.cluster_id.as_deref().map(Arc::from),
             wrong_peers: Arc::default(),
@@ -79,7 +84,12 @@ impl NodeDialer {
     pub async fn dial(&self, address: &str) -> Result<Connection, ClientError> {
         let mut options = self.options.clone();
         options.connect_timeout = options.connect_timeout.min(self.connect_timeouts.next(address));
-        let opened = Connection::open_over(address, options, &self.transport).await;
+        let opened = if self.fails_early {
+            Connection::open_configured(address, options, &self.transport, limit_retransmissions)
+                .await
+        } else {
+            Connection::open_over(address, options, &self.transport).await
+        };
         self.connect_timeouts.record(address, opened.is_ok());
         let connection = opened?;
         let is_revoked = |(nodes, server): (&NodeDirectory, NodeCertificate)| {
