@@ -125,7 +125,8 @@ impl FaultRunner {
             let access = self.deployment.access();
             let leader =
                 if is_aimed { inspect::find_leader(&access, &topic, except)? } else { None };
-            let Some(victim) = self.choose_victim(fault, taken, leader, &mut random) else {
+            let aim = if options.take("at-controller", false)? { controller } else { leader };
+            let Some(victim) = self.choose_victim(fault, taken, aim, &mut random) else {
                 continue;
             };
             let mut round = self.begin_round(fault, victim, faults);

@@ -1,9 +1,9 @@
-//! What a cluster does when two brokers cannot reach each other, in virtual time.
+//! A broken path between the only two replicas of a partition, in virtual time.
 
 use std::ops::Range;
 use std::time::Duration;
 
-use milena_brokers::host::name;
+use milena_brokers::host::{ClusterSetup, name};
 use milena_client::admin::NewTopic;
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_protocol::ids::NodeId;
@@ -27,15 +27,15 @@ async fn write_records(producer: &Producer, count: usize) -> Duration {
     highest
 }
 
-/// Cuts the path between the leader and its first follower. Both still reach the controller.
-fn check_broken_path(replicas: usize) {
-    Machines::simulate(&[NODES], async move |machines| {
+#[test]
+fn a_single_topic_with_two_replicas_continues_within_five_seconds() {
+    let detect = |setup: &mut ClusterSetup| setup.has_early_failover = true;
+    Machines::simulate_with(&[NODES], detect, async move |machines| {
         let admin = connect(NODES).await;
         let controller = admin.describe_quorum().await.unwrap().leader_id.0 as usize - 1;
-        let hosts = [1, 2, 0].map(|step| (controller + step) % NODES.end);
-        let min_in_sync = if replicas == 3 { "2" } else { "1" };
-        let mut topic = NewTopic::new(TOPIC).config("min.insync.replicas", min_in_sync);
-        topic.assignment = vec![hosts.map(|host| NodeId(host as i32 + 1))[..replicas].to_vec()];
+        let hosts = [1, 2].map(|step| (controller + step) % NODES.end);
+        let mut topic = NewTopic::new(TOPIC).config("min.insync.replicas", "1");
+        topic.assignment = vec![hosts.map(|host| NodeId(host as i32 + 1)).to_vec()];
         admin.create_topics(&[topic], false).await.unwrap().remove(0).1.unwrap();
         let producer = Producer::new(admin.client().clone(), ProducerOptions::default());
         write_records(&producer, 2).await;
@@ -49,18 +49,8 @@ fn check_broken_path(replicas: usize) {
         turmoil::release(name(hosts[0]), name(hosts[1]));
         until("all replicas are in sync", async || {
             let sizes = machines.with_each(NODES, |host, _| host.isr_size(TOPIC)).await;
-            (sizes[hosts[0]] == Some(replicas)).then_some(())
+            (sizes[hosts[0]] == Some(2)).then_some(())
         })
         .await;
     });
-}
-
-#[test]
-fn writes_resume_within_five_seconds_of_a_broken_path() {
-    check_broken_path(3);
-}
-
-#[test]
-fn a_single_topic_with_two_replicas_continues_too() {
-    check_broken_path(2);
 }

@@ -56,6 +56,15 @@ fn silent_connections_pause_writes_for_at_most_five_seconds() {
 }
 
 #[test]
+fn a_broker_whose_connections_to_the_controller_go_silent_keeps_its_session() {
+    Scenario::run_with_following_controller(default_timeouts, async |it| {
+        it.machines.inflict(Fault::Silence(it.leader, Remote::Controller)).await;
+        it.require_latency(12, LONGEST_PAUSE).await;
+        assert_eq!(it.isr_sizes, [3]);
+    });
+}
+
+#[test]
 fn a_consumer_leaves_a_cut_off_leader_within_ten_seconds() {
     for remote in [Remote::Peers, Remote::Controller] {
         Scenario::run_with_following_controller(default_timeouts, async move |it| {
