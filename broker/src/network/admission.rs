@@ -29,7 +29,7 @@ use tokio::time::{sleep, timeout};
 
 use super::authentication::{LoginError, LoginStep, SaslLogin, SaslSession, bare_frame};
 use super::dispatch;
-use super::frame::{BadFrame, FrameBuffer};
+use super::frame::{BadFrame, FIRST_BYTES, FrameBuffer};
 use crate::broker::Broker;
 use crate::client_stream::{ClientStream, TlsServerStream, is_temporary};
 use crate::services::ca::identity::protocol::MAX_MESSAGE_BYTES;
@@ -387,7 +387,9 @@ impl<'a> UnauthenticatedConnection<'a> {
                 return Ok(frame);
             }
             let capacity = self.buffer.wanted_capacity(max_bytes);
-            if !self.memory.resize(capacity).await {
+            // The limit on connections bounds the first buffers. If they counted, a few hundred
+            // silent clients would keep nodes from authenticating.
+            if !self.memory.resize(capacity.saturating_sub(FIRST_BYTES)).await {
                 return Err(AdmissionError::OutOfMemory);
             }
             self.buffer.prepare_read(max_bytes);

@@ -11,7 +11,6 @@ use milena_replication::peers::InterBrokerClients;
 use milena_replication::replicas::ReplicaManager;
 use milena_runtime::config::Config;
 use milena_runtime::limits::ClientLimits;
-use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_runtime::metadata::MetadataCache;
 use milena_runtime::request::tracer::Tracer;
 use milena_runtime::security::tokens::token_key;
@@ -42,8 +41,8 @@ pub(super) fn publish_targets(config: &Config, resources: &NodeResources) -> Pub
     let (node, static_values) = (resources.node_id, config.static_values());
     let resolver = ConfigResolver { node, static_values, image: &image };
     let limits = ClientLimits::new(
-        max_request_bytes(config),
-        request_budget(config).unwrap_or_else(|| MemoryPart::Requests.bytes()),
+        config.get(broker_keys::SOCKET_REQUEST_MAX_BYTES),
+        request_budget(config),
         idle_timeout(config),
         config.listeners.iter().map(|listener| listener.name.clone()).collect(),
         &resolver,
@@ -164,10 +163,4 @@ fn idle_timeout(config: &Config) -> Duration {
 fn request_budget(config: &Config) -> Option<usize> {
     let bytes = usize::try_from(config.get(broker_keys::QUEUED_MAX_REQUEST_BYTES));
     bytes.ok().filter(|bytes| *bytes > 0)
-}
-
-/// `socket.request.max.bytes`, within the half of a derived budget that partial frames leave.
-fn max_request_bytes(config: &Config) -> usize {
-    let room = request_budget(config).unwrap_or_else(|| MemoryPart::Requests.bytes() / 2);
-    config.get(broker_keys::SOCKET_REQUEST_MAX_BYTES).min(room)
 }

@@ -36,10 +36,11 @@ pub struct ClientLimits {
 }
 
 impl ClientLimits {
-    /// Creates the startup limits. `listeners` holds the listener names.
+    /// Creates the startup limits. `listeners` holds the listener names. Without
+    /// `request_budget_bytes`, that budget is derived from the memory.
     pub fn new(
         max_request_bytes: usize,
-        request_budget_bytes: usize,
+        request_budget_bytes: Option<usize>,
         idle_timeout: Duration,
         listeners: Vec<String>,
         resolver: &ConfigResolver<'_>,
@@ -57,7 +58,10 @@ impl ClientLimits {
             connections,
             quotas: Arc::new(QuotaMeters::new(resolver)),
             passwords: PasswordThrottle::new(delay),
-            requests: MemoryBudget::new(request_budget_bytes),
+            requests: match request_budget_bytes {
+                Some(bytes) => MemoryBudget::new(bytes),
+                None => MemoryBudget::with_oversized(MemoryPart::Requests.bytes()),
+            },
             responses: Arc::new(ResponseBudget::new(response_bytes)),
             node_responses: Arc::new(ResponseBudget::new(MemoryPart::NodeResponses.bytes())),
             changes: Arc::default(),

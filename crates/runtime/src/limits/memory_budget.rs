@@ -5,8 +5,11 @@
 //!
 //! Partial frames that filled the budget would all wait for each other. So they grow in steps only
 //! within its first half. Beyond that, connections reserve whole frames, in turn.
+//!
+//! A budget that the operator has not chosen must not reject a request for its size. It lets one
+//! reservation at a time be oversized: that one counts as a quarter, however large it is.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{Mutex, Notify};
@@ -22,6 +25,9 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct MemoryBudget {
     limit_bytes: usize,
     held_bytes: AtomicUsize,
+    /// A larger reservation is oversized.
+    max_counted_bytes: usize,
+    has_oversized: AtomicBool,
     freed: Notify,
     /// Held by the reservation that gets memory next.
     turn: Mutex<()>,
@@ -36,12 +42,19 @@ impl MemoryBudget {
         Self {
             limit_bytes,
             held_bytes: AtomicUsize::new(0),
+            max_counted_bytes: usize::MAX,
+            has_oversized: AtomicBool::new(false),
             freed: Notify::new(),
             turn: Mutex::new(()),
             entry: Mutex::new(()),
             waiting: AtomicUsize::new(0),
             waits: AtomicU64::new(0),
         }
+    }
+
+    /// Creates a budget that one reservation at a time may exceed.
+    pub fn with_oversized(limit_bytes: usize) -> Self {
+        Self { max_counted_bytes: limit_bytes / 4, ..Self::new(limit_bytes) }
     }
 
     /// The size of the budget.
@@ -64,10 +77,10 @@ impl MemoryBudget {
         self.held_bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether more than half is held, so that connections should not keep buffers for later.
+    /// Whether so much is held that connections should not keep buffers for later.
     #[inline]
     pub fn is_scarce(&self) -> bool {
-        self.held_bytes() > self.limit_bytes / 2
+        self.held_bytes() > self.limit_bytes / 2 || self.has_oversized.load(Ordering::Relaxed)
     }
 
     /// Takes `bytes` if they fit.
@@ -138,7 +151,8 @@ impl<'a> MemoryReservation<'a> {
             let _turn = budget.turn.lock().await;
             self.resize_when_freed(bytes).await
         };
-        bytes <= budget.limit_bytes && timeout(QUEUE_TIMEOUT, resized).await.unwrap_or(false)
+        bytes.min(budget.max_counted_bytes) <= budget.limit_bytes
+            && timeout(QUEUE_TIMEOUT, resized).await.unwrap_or(false)
     }
 
     /// Whether nothing is reserved.
@@ -169,7 +183,9 @@ impl<'a> MemoryReservation<'a> {
     /// As [`Self::try_resize`], but grows only within the first half of the budget.
     #[inline]
     pub fn try_resize_unless_scarce(&mut self, bytes: usize) -> bool {
-        bytes == self.bytes || self.try_resize_within(bytes, self.budget.limit_bytes / 2)
+        bytes == self.bytes
+            || (bytes <= self.budget.max_counted_bytes
+                && self.try_resize_within(bytes, self.budget.limit_bytes / 2))
     }
 
     /// As [`Self::try_resize`], but may exceed the budget by a quarter, which others cannot take.
@@ -179,11 +195,23 @@ impl<'a> MemoryReservation<'a> {
     }
 
     fn try_resize_within(&mut self, bytes: usize, limit_bytes: usize) -> bool {
-        if bytes < self.bytes {
-            self.budget.give_back(self.bytes - bytes);
-        } else if bytes > self.bytes && !self.budget.try_take(bytes - self.bytes, limit_bytes) {
+        let (budget, max_bytes) = (self.budget, self.budget.max_counted_bytes);
+        let (before, after) = (self.bytes.min(max_bytes), bytes.min(max_bytes));
+        let (was_oversized, is_oversized) = (self.bytes > max_bytes, bytes > max_bytes);
+        let becomes_oversized = is_oversized && !was_oversized;
+        if becomes_oversized && budget.has_oversized.swap(true, Ordering::AcqRel) {
             return false;
         }
+        if after > before && !budget.try_take(after - before, limit_bytes) {
+            if becomes_oversized {
+                budget.has_oversized.store(false, Ordering::Release);
+            }
+            return false;
+        }
+        if was_oversized && !is_oversized {
+            budget.has_oversized.store(false, Ordering::Release);
+        }
+        budget.give_back(before.saturating_sub(after));
         self.bytes = bytes;
         true
     }
@@ -191,7 +219,7 @@ impl<'a> MemoryReservation<'a> {
 
 impl Drop for MemoryReservation<'_> {
     fn drop(&mut self) {
-        self.budget.give_back(self.bytes);
+        self.try_resize(0);
     }
 }
 
@@ -223,6 +251,16 @@ mod tests {
         };
         let granted = tokio::join!(large.resize_in_turn(50), small.resize_in_turn(5), overtake);
         assert_eq!((granted, budget.waiting()), ((true, true, true), 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_reservation_at_a_time_is_oversized_and_leaves_room() {
+        let budget = MemoryBudget::with_oversized(100);
+        let [mut first, mut second] = [&budget; 2].map(MemoryReservation::new);
+        assert!(first.resize_in_turn(500).await);
+        assert!(second.try_resize(20) && !second.try_resize(500));
+        drop(first);
+        assert!(second.try_resize(500));
     }
 
     /// Buffers never exceed the budget, and a connection does not wait for ever.

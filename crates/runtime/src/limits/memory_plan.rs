@@ -1,7 +1,8 @@
 //! Divides a node's memory among everything that can take much of it.
 //!
-//! The parts add up to at most three quarters, even with every feature in use. The rest is for the
-//! program, the metadata, the state of connections and partitions, and the page cache.
+//! The buffers and caches add up to at most seven eighths, even with every feature at its limit.
+//! The rest is for the program, the page cache, and state such as metadata. State cannot wait or be
+//! evicted, so its limits are not part of the sum: they reject only what the node could not hold.
 
 use std::sync::LazyLock;
 
@@ -41,9 +42,9 @@ pub enum MemoryPart {
     QueueIndexes,
     /// Parsed schemas.
     SchemaCache,
-    /// The ZooKeeper service's nodes.
+    /// The ZooKeeper service's nodes, which are state.
     ZooKeeperTree,
-    /// The ZooKeeper service's watches.
+    /// The ZooKeeper service's watches, which are state.
     ZooKeeperWatches,
 }
 
@@ -55,7 +56,7 @@ impl MemoryPart {
 
     fn bytes_of(self, node_bytes: usize) -> usize {
         let (share, max_mib) = match self {
-            Self::Requests | Self::ZooKeeperTree => (32, 1024),
+            Self::Requests => (32, 1024),
             Self::Logins => (2, 16),
             Self::Responses => (16, 512),
             Self::NodeResponses => (8, 512),
@@ -67,7 +68,8 @@ impl MemoryPart {
             Self::TierCache => (16, 256),
             Self::QueueIndexes => (6, 512),
             Self::SchemaCache => (2, 64),
-            Self::ZooKeeperWatches => (8, 256),
+            Self::ZooKeeperTree => (192, 1024),
+            Self::ZooKeeperWatches => (192, 256),
         };
         (node_bytes.max(MIN_PLANNED_BYTES) / WHOLE * share).min(max_mib.saturating_mul(1 << 20))
     }
@@ -118,7 +120,7 @@ mod tests {
 
     /// A node with two listeners, four fetchers and two mirror lanes.
     #[test]
-    fn all_parts_together_leave_a_quarter() {
+    fn buffers_and_caches_leave_an_eighth() {
         let parts = [
             (MemoryPart::Requests, 1),
             (MemoryPart::Logins, 2),
@@ -132,12 +134,10 @@ mod tests {
             (MemoryPart::TierCache, 1),
             (MemoryPart::QueueIndexes, 1),
             (MemoryPart::SchemaCache, 1),
-            (MemoryPart::ZooKeeperTree, 1),
-            (MemoryPart::ZooKeeperWatches, 1),
         ];
         for bytes in [128 << 20, 256 << 20, 2 << 30] {
             let sum: usize = parts.iter().map(|(part, count)| part.bytes_of(bytes) * count).sum();
-            assert!(sum + MemoryPart::Requests.bytes_of(bytes) / 4 <= bytes / 4 * 3, "{bytes}");
+            assert!(sum + MemoryPart::Requests.bytes_of(bytes) / 4 <= bytes / 8 * 7, "{bytes}");
         }
     }
 

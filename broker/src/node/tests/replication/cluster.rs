@@ -299,7 +299,7 @@ pub(super) fn broker(
     let resolver = ConfigResolver { node, static_values: &values, image: &image };
     let limits = Arc::new(ClientLimits::new(
         1 << 20,
-        1 << 30,
+        Some(1 << 30),
         Duration::from_secs(600),
         Vec::new(),
         &resolver,

@@ -96,7 +96,6 @@ keys! { CONNECTIONS_KEYS =>
     /// automatically.
     SOCKET_RECEIVE_BUFFER_BYTES: i32 = int("socket.receive.buffer.bytes").default("102400");
     /// The maximum size of a request.
-    /// Unless queued.max.request.bytes is set, a sixteenth of the node's memory also limits it.
     SOCKET_REQUEST_MAX_BYTES: usize = int("socket.request.max.bytes").default("104857600")
         .at_least(1);
     /// The send buffer size of client sockets. If -1 or unset, the operating system tunes it
