@@ -33,6 +33,8 @@ pub enum DisconnectReason {
     BadLogin(LoginError),
     /// The memory for requests is used up.
     OutOfMemory,
+    /// The kernel holds too much for the connections that wait for that memory.
+    SocketBacklog,
     /// The client did not read a response, and others needed its memory.
     Evicted,
     /// The client has to use another broker, because a disk of this one is degraded.
@@ -67,6 +69,9 @@ impl fmt::Display for DisconnectReason {
             Self::SessionEnded(end) => write!(f, "{end}"),
             Self::BadLogin(error) => write!(f, "{error}"),
             Self::OutOfMemory => f.write_str("queued.max.request.bytes is used up"),
+            Self::SocketBacklog => {
+                f.write_str("too many requests wait in socket buffers; give the node more memory")
+            }
             Self::Evicted => f.write_str(EVICTED),
             Self::Redirected => f.write_str("this node is degraded, so clients must use another"),
             Self::Failed(error) => write!(f, "{error}"),

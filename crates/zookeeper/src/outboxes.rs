@@ -13,8 +13,8 @@ use milena_base::collections::OrdMap;
 pub const SENT_REPORT_BYTES: usize = 64 << 10;
 /// A connection's requests wait while it has this many unsent bytes.
 const PAUSE_BYTES: usize = 1 << 20;
-/// The limit on unsent bytes of all connections, beyond [`SENT_REPORT_BYTES`] each.
-const MAX_BACKLOG_BYTES: usize = 256 << 20;
+/// This much of the longest queue does not count as backlog, so that any one response can be sent.
+const EXEMPT_BYTES: usize = 33 << 20;
 /// The largest buffer that a connection keeps while it has nothing to send.
 const IDLE_BYTES: usize = 16 << 10;
 
@@ -113,13 +113,17 @@ impl Outboxes {
         }
     }
 
-    /// If the backlog exceeds its limit, drops the largest queue and returns its connection, which
-    /// the caller must close.
-    pub fn evict(&mut self) -> Option<u64> {
-        if self.backlog_bytes <= MAX_BACKLOG_BYTES {
+    /// If the backlog exceeds `max_bytes`, drops the largest queue and returns its connection,
+    /// which the caller must close.
+    pub fn evict(&mut self, max_bytes: usize) -> Option<u64> {
+        if self.backlog_bytes <= max_bytes {
             return None;
         }
-        let (&connection, _) = self.by_connection.iter().max_by_key(|(_, it)| it.unsent_bytes)?;
+        let (&connection, largest) =
+            self.by_connection.iter().max_by_key(|(_, it)| it.unsent_bytes)?;
+        if self.backlog_bytes - largest.backlog_bytes().min(EXEMPT_BYTES) <= max_bytes {
+            return None;
+        }
         self.remove(connection);
         self.open(connection);
         Some(connection)
@@ -192,5 +196,21 @@ impl Outboxes {
         }
         let backlog_bytes: usize = self.by_connection.values().map(Outbox::backlog_bytes).sum();
         assert_eq!(backlog_bytes, self.backlog_bytes, "the backlog differs from the queues");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_one_queue_may_exceed_the_limit() {
+        let mut outboxes = Outboxes::default();
+        let evicted = [(1, 300_000), (2, 200_000)].map(|(connection, bytes)| {
+            outboxes.open(connection);
+            outboxes.push(connection, 0, 0, |frames| frames.resize(bytes, 0));
+            outboxes.evict(1_000)
+        });
+        assert_eq!(evicted, [None, Some(1)]);
     }
 }

@@ -4,6 +4,7 @@
 //! A page holds about one megabyte, unless its first record alone is larger. Such a page reserves
 //! memory from a budget that all pages share, and holds it until the response is sent.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -24,6 +25,7 @@ use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use milena_protocol::record::Batch;
 use milena_protocol::record::run::Batches;
 use milena_reports::format::timestamp;
+use milena_runtime::limits::memory_plan::max_decompressions;
 use milena_runtime::system::blocking;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
@@ -49,7 +51,8 @@ pub const MAX_HEADERS: usize = 100_000;
 static LARGE_RECORD_BUDGET: Semaphore = Semaphore::const_new(MAX_RECORD_BYTES / BUDGET_UNIT_BYTES);
 /// Limits how many pages are filled at the same time, since each may need a decompression window of
 /// up to 8 MiB.
-pub static PAGE_PERMITS: Semaphore = Semaphore::const_new(4);
+pub static PAGE_PERMITS: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new(max_decompressions().clamp(2, 4)));
 const BUDGET_UNIT_BYTES: usize = 1 << 10;
 /// How long to wait for a partition to get a new leader, or for the leader to know a new topic.
 const LEADER_CHANGE_TIMEOUT: Duration = Duration::from_secs(2);

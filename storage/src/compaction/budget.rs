@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 pub(super) const ENTRY_BYTES: u64 = 24;
 
 /// The memory budget of one pass. Compressed batches need up to three times the filter's
-/// `PLAIN_LIMIT_BYTES` in addition: for the original, filtered and recompressed batch.
+/// `IN_MEMORY_BYTES` in addition, for the original, filtered and recompressed batch, or the size of
+/// their largest record.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct CompactionBudget {
     /// The size of the offset map in bytes: `log.cleaner.dedupe.buffer.size` divided by the number

@@ -31,8 +31,9 @@ use super::transactions::TransactionTracker;
 use crate::index::AbortedTransaction;
 use crate::index::producers::LastTrace;
 
-/// Batches that decompress to more than this are read one record at a time. A batch with a record
-/// larger than this is retained unchanged, as are all later tombstones.
+/// Batches that decompress to more than this are read one record at a time.
+const IN_MEMORY_BYTES: usize = 4 << 20;
+/// A batch with a record larger than this is retained unchanged, as are all later tombstones.
 pub(super) const PLAIN_LIMIT_BYTES: usize = 32 << 20;
 
 /// Buffers that are reused across batches.
@@ -91,7 +92,7 @@ impl FilterBuffers {
     ) -> Result<Option<&'p [u8]>, UnreadableBatch> {
         match batch.attributes().codec().ok_or(UnreadableBatch)? {
             Compression::None => Ok(Some(batch.records_bytes())),
-            codec => match decompress(codec, batch.records_bytes(), PLAIN_LIMIT_BYTES, plain) {
+            codec => match decompress(codec, batch.records_bytes(), IN_MEMORY_BYTES, plain) {
                 Ok(()) => Ok(Some(plain)),
                 Err(CompressionError::TooLarge { .. }) => Ok(None),
                 Err(CompressionError::Corrupt(_)) => Err(UnreadableBatch),

@@ -115,6 +115,7 @@ pub fn settings() -> ServerSettings {
         container_check_interval_ms: 1000,
         max_tree_bytes: 1 << 20,
         max_watch_bytes: 1 << 20,
+        max_backlog_bytes: 256 << 20,
         snapshot_threshold_bytes: 1 << 20,
     }
 }

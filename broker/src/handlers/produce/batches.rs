@@ -8,7 +8,7 @@ use milena_protocol::api::produce::{ProducePartitionData, ProduceRequest, Produc
 use milena_protocol::codec::{Records, Text};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
-use milena_protocol::record::expansion::estimate_plain_bytes;
+use milena_protocol::record::expansion::{ExpansionBudget, estimate_plain_bytes};
 use milena_protocol::record::{Batch, Compression, SharedBatch};
 use milena_replication::replicas::error_codes::{AppendFault, append_fault};
 use milena_storage::AppendError;
@@ -85,15 +85,28 @@ impl ProducedBatches {
         self.topics.iter().flat_map(|topic| &topic.partitions)
     }
 
+    /// Whether its batches may decompress to megabytes.
+    #[inline]
+    pub(super) fn has_large_decompression(&self) -> bool {
+        let mut bytes = 0usize;
+        for topic in &self.topics {
+            for batch in topic.partitions.iter().filter_map(|it| it.batch.as_ref().ok()) {
+                let batch = batch.view();
+                if batch.attributes().codec() != Some(Compression::None) {
+                    bytes = bytes.saturating_add(plain_bytes(&batch));
+                    if bytes >= COSTLY_PLAIN_BYTES || ExpansionBudget::must_measure(&batch) {
+                        return true;
+                    }
+                }
+            }
+        }
+        false
+    }
+
     /// Whether appending its batches may delay the other connections of this thread.
     pub fn is_costly(&self) -> bool {
-        if self.topics.iter().map(|it| it.partitions.len()).sum::<usize>() >= COSTLY_PARTITIONS {
-            return true;
-        }
-        let batches = self.partitions().filter_map(|it| Some(it.batch.as_ref().ok()?.view()));
-        let compressed = batches.filter(|it| it.attributes().codec() != Some(Compression::None));
-        let sizes = compressed.map(|batch| plain_bytes(&batch));
-        sizes.fold(0, usize::saturating_add) >= COSTLY_PLAIN_BYTES
+        self.topics.iter().map(|it| it.partitions.len()).sum::<usize>() >= COSTLY_PARTITIONS
+            || self.has_large_decompression()
     }
 }
 

@@ -12,6 +12,7 @@
 pub mod batches;
 mod blocked_partitions;
 mod client_recovery;
+mod decompression;
 mod schema_checks;
 pub mod transaction_verification;
 
@@ -71,7 +72,7 @@ pub enum ProduceOutcome {
     Waiting(PendingAppends),
     /// Nothing is appended yet: the transaction must first be verified with its coordinator.
     Requesting(Box<UnverifiedProduce>),
-    /// Nothing is appended yet: a disk does not respond.
+    /// Nothing is appended yet: a disk does not respond, or too many batches are decompressed.
     Blocked(Box<BlockedProduce>),
     /// Some batches are not appended yet: the schema registry must first catch up.
     Deferred(Box<DeferredProduce>),
@@ -119,7 +120,7 @@ pub struct UnverifiedProduce {
     request: ProducedBatches,
 }
 
-/// A request that waits for a disk.
+/// A request that waits for a disk, or for a permit to decompress.
 pub struct BlockedProduce {
     broker: Arc<Broker>,
     context: RequestContext,
@@ -190,7 +191,9 @@ pub fn begin(
     request: ProduceRequest,
 ) -> ProduceOutcome {
     let request = ProducedBatches::parse(request, context.version);
-    if blocked_partitions::any(broker, context, &request) {
+    let permit =
+        request.has_large_decompression().then(|| broker.limits.decompressions().try_acquire());
+    if matches!(permit, Some(Err(_))) || blocked_partitions::any(broker, context, &request) {
         let (broker, context) = (broker.clone(), context.clone());
         return ProduceOutcome::Blocked(Box::new(BlockedProduce { broker, context, request }));
     }
@@ -200,7 +203,16 @@ pub fn begin(
 impl BlockedProduce {
     async fn wait_and_append(self: Box<Self>) -> ProduceOutcome {
         let Self { broker, context, mut request } = *self;
-        blocked_partitions::wait(&broker, &context, &mut request).await;
+        let _permit = loop {
+            blocked_partitions::wait(&broker, &context, &mut request).await;
+            if !request.has_large_decompression() {
+                break None;
+            }
+            let permit = decompression::wait(&broker, &request).await;
+            if !blocked_partitions::any(&broker, &context, &request) {
+                break permit;
+            }
+        };
         append_if_verified(&broker, &context, request)
     }
 }
@@ -227,6 +239,7 @@ impl UnverifiedProduce {
     async fn verify_and_append(self: Box<Self>) -> ProduceOutcome {
         let Self { broker, context, verification, request } = *self;
         let verified = verification.verify(&broker, &context).await;
+        let _permit = decompression::wait(&broker, &request).await;
         append(&broker, &context, request, verified, None)
     }
 }

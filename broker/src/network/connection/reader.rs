@@ -156,17 +156,36 @@ impl<'a> RequestReader<'a> {
     /// As [`Self::try_read`], after waiting for the memory.
     async fn read_once(&mut self, socket: &mut ClientSocket) -> Result<bool, DisconnectReason> {
         if !self.try_reserve_frame(socket) {
-            self.shrink_buffer();
-            let bytes = self.buffer.final_capacity(self.max_bytes);
-            let queued_at = Instant::now();
-            if !Box::pin(self.memory.resize_in_turn(bytes)).await {
-                return Err(DisconnectReason::OutOfMemory);
-            }
-            self.buffer.grow_to(bytes);
-            // The wait does not count towards the client's timeout.
-            self.frame_began_at = self.frame_began_at.map(|at| at + queued_at.elapsed());
+            Box::pin(self.wait_for_memory(socket)).await?;
         }
         self.try_read(socket)
+    }
+
+    /// Queues for the memory of the whole frame. Meanwhile the kernel goes on receiving, and only
+    /// closing the connection frees that memory.
+    async fn wait_for_memory(&mut self, socket: &mut ClientSocket) -> Result<(), DisconnectReason> {
+        self.shrink_buffer();
+        let (bytes, queued_at) = (self.buffer.final_capacity(self.max_bytes), Instant::now());
+        let backlog = self.limits.socket_backlog().filter(|_| !self.is_node);
+        let stream = &mut socket.stream;
+        let exceeded = async move {
+            match backlog {
+                Some(budget) => budget.exceeded_by(move || stream.unread_bytes()).await,
+                None => std::future::pending().await,
+            }
+        };
+        let is_reserved = tokio::select! {
+            biased;
+            is_reserved = self.memory.resize_in_turn(bytes) => is_reserved,
+            () = exceeded => return Err(DisconnectReason::SocketBacklog),
+        };
+        if !is_reserved {
+            return Err(DisconnectReason::OutOfMemory);
+        }
+        self.buffer.grow_to(bytes);
+        // The wait does not count towards the client's timeout.
+        self.frame_began_at = self.frame_began_at.map(|at| at + queued_at.elapsed());
+        Ok(())
     }
 
     /// Reserves the memory for [`Self::try_read`]. Returns false if that would have to wait.

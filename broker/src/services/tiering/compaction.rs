@@ -19,7 +19,7 @@ use milena_storage::{
     AbortedTransaction, CompactionBudget, DetachedCompaction, DetachedPass, FilteredBatches,
     ReadError,
 };
-use milena_tier::{MAX_OBJECT_BYTES, ObjectContent, TierWriter};
+use milena_tier::{ObjectContent, TierWriter};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::cut::load_producers;
@@ -30,8 +30,6 @@ use super::remote_log::RemoteLog;
 use super::state::{COMPACTION_SHARES, Tiering};
 use super::upload::aborted_range;
 
-/// A result of this size is not merged with the next.
-const MERGED_BYTES: usize = MAX_OBJECT_BYTES / 2;
 /// At least the memory that one key takes in an offset map.
 const BYTES_PER_KEY: u64 = 32;
 
@@ -271,8 +269,10 @@ async fn filter(
         pass.compaction.filter(records, aborted, &mut pass.result).map(|()| true)
     };
     (pass, _) = visit(tiering, log, &manifest, &object, pass, filter).await?;
+    // A result of this size is not merged with the next.
+    let merged_bytes = MemoryPart::TierObject.bytes() / 2;
     // A large object is not rewritten just to take up small ones.
-    if pass.result.records.len() >= MERGED_BYTES {
+    if pass.result.records.len() >= merged_bytes {
         let merged = std::mem::take(&mut pass.merged);
         replace(tiering, log, writer, &merged, earlier, None).await?;
     } else {
@@ -283,7 +283,7 @@ async fn filter(
     }
     pass.merged.push(object);
     let clean_end = pass.unfiltered.is_empty().then(|| pass.compaction.clean_end());
-    if pass.result.records.len() >= MERGED_BYTES || clean_end.is_some() {
+    if pass.result.records.len() >= merged_bytes || clean_end.is_some() {
         let (merged, result) = (std::mem::take(&mut pass.merged), std::mem::take(&mut pass.result));
         replace(tiering, log, writer, &merged, result, clean_end).await?;
     }

@@ -12,6 +12,7 @@ use milena_cluster::configs::{TopicTiering, broker_keys, topic_keys};
 use milena_cluster::tier::{AbortedRange, Change, UploadBacklog, UploadPlan, UploadPolicy};
 use milena_protocol::ids::Offset;
 use milena_protocol::record::run::Batches;
+use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_storage::{AbortedTransaction, BackgroundPacer, LogReader, ProducerSnapshot, ReadLimit};
 use milena_tier::store::{Unpaced, UploadPacer};
 use milena_tier::{MAX_OBJECT_BYTES, ObjectContent, TierWriter};
@@ -70,19 +71,22 @@ impl Uploader {
     ) -> Result<Duration, TieringError> {
         let rate = tiering.copy_rate();
         let interval = tiering.setting(broker_keys::MILENA_TIER_UPLOAD_INTERVAL_MS);
-        let has_compaction_deadline = tiering.resolve(|resolver| {
-            let name = log.partition.topic();
-            let lag_ms = || resolver.topic(name, topic_keys::MAX_COMPACTION_LAG_MS).unsigned_abs();
-            resolver.topic(name, topic_keys::CLEANUP_POLICY).compact
-                && Duration::from_millis(lag_ms()) < interval
-        });
+        let name = log.partition.topic();
+        let is_compacted = tiering.resolve(|it| it.topic(name, topic_keys::CLEANUP_POLICY).compact);
+        let has_compaction_deadline = is_compacted && {
+            let lag_ms = tiering.resolve(|it| it.topic(name, topic_keys::MAX_COMPACTION_LAG_MS));
+            Duration::from_millis(lag_ms.unsigned_abs()) < interval
+        };
+        // An upload holds only views of the log, but compaction copies an object.
+        let max_bytes =
+            if is_compacted { MemoryPart::TierObject.bytes() } else { MAX_OBJECT_BYTES };
         let policy = UploadPolicy {
             partition: log.partition.key(),
             topic,
             interval,
             has_compaction_deadline,
             task_interval: tiering.setting(broker_keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS),
-            object_bytes: rate.unsigned_abs().clamp(LEAST_THROTTLED_BYTES, MAX_OBJECT_BYTES as u64),
+            object_bytes: rate.unsigned_abs().clamp(LEAST_THROTTLED_BYTES, max_bytes as u64),
         };
         let (from, offsets) = (writer.manifest().end_offset, log.partition.reader().offsets());
         // Only what is synced: after a power loss the log must not be shorter than the bucket.

@@ -66,6 +66,7 @@ impl Config {
             max_watch_bytes: self
                 .explicit(broker_keys::MILENA_ZOOKEEPER_MAX_WATCH_BYTES)
                 .unwrap_or_else(|| MemoryPart::ZooKeeperWatches.bytes()),
+            max_backlog_bytes: MemoryPart::ZooKeeperResponses.bytes(),
             snapshot_threshold_bytes: self
                 .get(broker_keys::MILENA_ZOOKEEPER_SNAPSHOT_THRESHOLD_BYTES),
         }

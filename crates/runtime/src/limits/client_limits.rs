@@ -8,16 +8,18 @@ use std::thread;
 use std::time::Duration;
 
 use milena_cluster::configs::{ConfigResolver, HostLimit, broker_keys};
+use tokio::sync::Semaphore;
 
 use super::connection_quotas::{ConnectionCap, ConnectionLimits, ConnectionQuotas};
 use super::memory_budget::MemoryBudget;
-use super::memory_plan::MemoryPart;
+use super::memory_plan::{self, MemoryPart};
 use super::quota_meters::QuotaMeters;
 use super::response_budget::ResponseBudget;
 use crate::request::ConnectionPeer;
 use crate::security::password_throttle::PasswordThrottle;
 use crate::system::blocking_calls::check_may_block;
 use crate::system::descriptors::DescriptorAllocation;
+use crate::system::memory;
 
 /// The limits in force.
 #[derive(Debug)]
@@ -29,6 +31,8 @@ pub struct ClientLimits {
     quotas: Arc<QuotaMeters>,
     passwords: PasswordThrottle,
     requests: MemoryBudget,
+    socket_backlog: Option<MemoryBudget>,
+    decompressions: Semaphore,
     responses: Arc<ResponseBudget>,
     node_responses: Arc<ResponseBudget>,
     /// Counts changes, so that host names that were resolved for an older change are dropped.
@@ -51,6 +55,7 @@ impl ClientLimits {
         let response_bytes = resolver
             .broker_set(broker_keys::MILENA_QUEUED_MAX_RESPONSE_BYTES)
             .unwrap_or_else(|| MemoryPart::Responses.bytes());
+        let counts_sockets = !milena_client::simulation::is_active() && memory::includes_sockets();
         Self {
             max_request_bytes,
             idle_timeout,
@@ -62,6 +67,9 @@ impl ClientLimits {
                 Some(bytes) => MemoryBudget::new(bytes),
                 None => MemoryBudget::with_oversized(MemoryPart::Requests.bytes()),
             },
+            socket_backlog: counts_sockets
+                .then(|| MemoryBudget::new(MemoryPart::SocketBacklog.bytes())),
+            decompressions: Semaphore::new(memory_plan::max_decompressions()),
             responses: Arc::new(ResponseBudget::new(response_bytes)),
             node_responses: Arc::new(ResponseBudget::new(MemoryPart::NodeResponses.bytes())),
             changes: Arc::default(),
@@ -116,6 +124,17 @@ impl ClientLimits {
     /// The memory budget for requests, shared by all connections.
     pub fn requests(&self) -> &MemoryBudget {
         &self.requests
+    }
+
+    /// The budget for the unread bytes of connections that wait for [`Self::requests`]. `None` if
+    /// they do not count towards the node's memory.
+    pub fn socket_backlog(&self) -> Option<&MemoryBudget> {
+        self.socket_backlog.as_ref()
+    }
+
+    /// The permits for large decompressions of produce requests.
+    pub fn decompressions(&self) -> &Semaphore {
+        &self.decompressions
     }
 
     /// The memory for responses that clients have not read.

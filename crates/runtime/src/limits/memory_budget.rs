@@ -13,12 +13,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{Mutex, Notify};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// How long a connection waits for memory before it is closed.
 pub const MEMORY_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same, including the wait for its turn. Clients have usually given up by then.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The bounds of the pause between two measurements, which doubles.
+const MIN_MEASURE_PAUSE: Duration = Duration::from_millis(10);
+const MAX_MEASURE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The bytes that all buffers may hold together.
 #[derive(Debug)]
@@ -81,6 +84,15 @@ impl MemoryBudget {
     #[inline]
     pub fn is_scarce(&self) -> bool {
         self.held_bytes() > self.limit_bytes / 2 || self.has_oversized.load(Ordering::Relaxed)
+    }
+
+    /// Counts memory that grows by itself, and returns once the bytes from `measure` do not fit.
+    pub async fn exceeded_by(&self, mut measure: impl FnMut() -> usize) {
+        let (mut reservation, mut pause) = (MemoryReservation::new(self), MIN_MEASURE_PAUSE);
+        while reservation.try_resize(measure()) {
+            sleep(pause).await;
+            pause = (pause * 2).min(MAX_MEASURE_PAUSE);
+        }
     }
 
     /// Takes `bytes` if they fit.
@@ -261,6 +273,21 @@ mod tests {
         assert!(second.try_resize(20) && !second.try_resize(500));
         drop(first);
         assert!(second.try_resize(500));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn measured_memory_ends_only_where_it_grows_beyond_the_budget() {
+        let (budget, mut bytes) = (MemoryBudget::new(100), 0);
+        let grow = || {
+            bytes += 10;
+            bytes
+        };
+        tokio::select! {
+            biased;
+            () = budget.exceeded_by(|| 60) => {}
+            () = budget.exceeded_by(grow) => {}
+        }
+        assert_eq!((bytes, budget.held_bytes()), (50, 0));
     }
 
     /// Buffers never exceed the budget, and a connection does not wait for ever.

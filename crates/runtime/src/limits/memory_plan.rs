@@ -14,6 +14,8 @@ const WHOLE: usize = 256;
 const MIN_PLANNED_BYTES: usize = 128 << 20;
 /// An arena of the allocator keeps freed memory for its own threads, so a small node has few.
 const BYTES_PER_ARENA: usize = 128 << 20;
+/// The window of zstd is 2 MiB at its default level, and 8 MiB at level 19.
+const BYTES_PER_DECOMPRESSION: usize = 4 << 20;
 
 /// A consumer of memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +30,10 @@ pub enum MemoryPart {
     NodeResponses,
     /// The buffers of the kernel and of TLS.
     Sockets,
+    /// What the kernel has received for connections that wait for [`Self::Requests`].
+    SocketBacklog,
+    /// The windows of large decompressions.
+    Decompression,
     /// Its pages are always dirty, so it stays well below the share at which writeback starts.
     WriteBuffer,
     /// The keys of a compaction. Tiered topics have a second such buffer.
@@ -38,10 +44,14 @@ pub enum MemoryPart {
     MirrorFetch,
     /// Records from the object store.
     TierCache,
+    /// An object of a compacted topic, which compaction rewrites in memory.
+    TierObject,
     /// The indexes of blocked and scheduled records.
     QueueIndexes,
     /// Parsed schemas.
     SchemaCache,
+    /// Responses and events that ZooKeeper clients have not read.
+    ZooKeeperResponses,
     /// The ZooKeeper service's nodes, which are state.
     ZooKeeperTree,
     /// The ZooKeeper service's watches, which are state.
@@ -61,13 +71,16 @@ impl MemoryPart {
             Self::Responses => (16, 512),
             Self::NodeResponses => (8, 512),
             Self::Sockets => (24, usize::MAX),
-            Self::WriteBuffer => (8, usize::MAX),
+            Self::SocketBacklog => (48, usize::MAX),
+            Self::WriteBuffer | Self::Decompression => (8, usize::MAX),
             Self::Compaction => (8, 128),
             Self::ReplicaFetch => (2, 10),
             Self::MirrorFetch => (2, 32),
             Self::TierCache => (16, 256),
+            Self::TierObject => (8, 64),
             Self::QueueIndexes => (6, 512),
             Self::SchemaCache => (2, 64),
+            Self::ZooKeeperResponses => (8, 256),
             Self::ZooKeeperTree => (192, 1024),
             Self::ZooKeeperWatches => (192, 256),
         };
@@ -84,6 +97,11 @@ pub fn node_bytes() -> usize {
 /// Returns how many arenas the allocator may have.
 pub fn max_arenas() -> usize {
     (node_bytes() / BYTES_PER_ARENA).max(1)
+}
+
+/// Returns how many large decompressions may run at once.
+pub fn max_decompressions() -> usize {
+    MemoryPart::Decompression.bytes() / BYTES_PER_DECOMPRESSION
 }
 
 /// The limits on the buffers of a client's socket. `None` leaves a size to the kernel.
@@ -134,6 +152,10 @@ mod tests {
             (MemoryPart::TierCache, 1),
             (MemoryPart::QueueIndexes, 1),
             (MemoryPart::SchemaCache, 1),
+            (MemoryPart::SocketBacklog, 1),
+            (MemoryPart::Decompression, 1),
+            (MemoryPart::TierObject, 1),
+            (MemoryPart::ZooKeeperResponses, 1),
         ];
         for bytes in [128 << 20, 256 << 20, 2 << 30] {
             let sum: usize = parts.iter().map(|(part, count)| part.bytes_of(bytes) * count).sum();

@@ -2,17 +2,31 @@
 
 use std::path::Path;
 
+/// The controllers and files of memory limits. Version 2 names no controller.
+const LIMITS: [(&str, &str); 3] =
+    [("", "memory.max"), ("", "memory.high"), ("memory", "memory.limit_in_bytes")];
+
 /// Returns the machine's memory or the lowest limit of the process's cgroups, in bytes.
 pub fn usable_bytes() -> usize {
     let machine = rustix::system::sysinfo();
     let total = (machine.totalram as usize).saturating_mul(machine.mem_unit as usize);
+    own_limit(&LIMITS).map_or(total, |limit| limit.min(total))
+}
+
+/// Whether socket buffers count towards a limit of this process, as in a cgroup of version 2.
+/// Otherwise the kernel bounds them by itself.
+pub fn includes_sockets() -> bool {
+    own_limit(&LIMITS[..2]).is_some()
+}
+
+fn own_limit(limits: &[(&str, &str)]) -> Option<usize> {
     let own = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    cgroup_limit(Path::new("/sys/fs/cgroup"), &own).map_or(total, |limit| limit.min(total))
+    cgroup_limit(Path::new("/sys/fs/cgroup"), &own, limits)
 }
 
 /// Returns the lowest limit of the cgroups in `own`, the text of `/proc/self/cgroup`, and of their
 /// parents. systemd limits a service or its slice; a container sees its own cgroup as the root.
-fn cgroup_limit(root: &Path, own: &str) -> Option<usize> {
+fn cgroup_limit(root: &Path, own: &str, limits: &[(&str, &str)]) -> Option<usize> {
     let cgroup_of = |controller: &str| {
         let found = own.lines().find_map(|line| {
             let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
@@ -20,9 +34,7 @@ fn cgroup_limit(root: &Path, own: &str) -> Option<usize> {
         });
         Path::new(found.unwrap_or_default().trim_start_matches('/'))
     };
-    // The line of version 2 names no controller.
-    let limits = [("", "memory.max"), ("", "memory.high"), ("memory", "memory.limit_in_bytes")];
-    let files = limits.into_iter().flat_map(|(controller, file)| {
+    let files = limits.iter().flat_map(|&(controller, file)| {
         let cgroups = cgroup_of(controller).ancestors();
         cgroups.map(move |cgroup| root.join(controller).join(cgroup).join(file))
     });
@@ -40,7 +52,7 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, format!("{limit}\n")).unwrap();
         }
-        cgroup_limit(root.path(), own)
+        cgroup_limit(root.path(), own, &LIMITS)
     }
 
     #[test]

@@ -79,7 +79,7 @@ impl Server {
 
     /// Closes the connections that read too slowly for all unsent bytes to stay within their limit.
     pub(super) fn evict_slow_readers(&mut self) {
-        while let Some(connection) = self.outboxes.evict() {
+        while let Some(connection) = self.outboxes.evict(self.settings.max_backlog_bytes) {
             self.hang_up(connection);
         }
     }

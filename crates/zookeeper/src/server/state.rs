@@ -37,6 +37,8 @@ pub struct ServerSettings {
     pub container_check_interval_ms: u64,
     pub max_tree_bytes: usize,
     pub max_watch_bytes: usize,
+    /// The limit on the unsent bytes of all connections.
+    pub max_backlog_bytes: usize,
     /// A snapshot starts when the log exceeds twice the size of one by this much.
     pub snapshot_threshold_bytes: usize,
 }
