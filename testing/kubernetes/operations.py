@@ -135,6 +135,8 @@ def single(release: Release) -> None:
     limits = {"cpu": "500m", "memory": "256Mi"}
     release.install({"replicas": 1, "resources": {"requests": limits, "limits": limits}})
     load = release.start_load()
+    budget = release.milena("cluster config get queued.max.request.bytes --broker 0")
+    assert str(32 << 20) in budget, budget
     with release.scenario("restart a single node", min_in_sync=0):
         before = release.pod(0)
         release.upgrade({"config": {"log.retention.bytes": 1 << 40}})

@@ -90,10 +90,18 @@ fn broker_synonyms(
     }
     // Kafka shows no defaults for keys that it does not list.
     synonyms.extend(family().filter(|it| !it.is_unlisted).filter_map(|declaration| {
-        let default = resolver.grown_default(declaration).or(declaration.default)?;
+        let default = default_in_force(resolver, declaration)?;
         Some(synonym(declaration, Some(default.to_owned()), ConfigValueSource::Default))
     }));
     synonyms.into_iter().skip_while(|synonym| synonym.name != declaration.name).collect()
+}
+
+fn default_in_force<'a>(
+    resolver: &ConfigResolver<'a>,
+    declaration: &ConfigDeclaration,
+) -> Option<&'a str> {
+    let lowered = resolver.static_values.lowered_default(declaration.name);
+    lowered.or(resolver.grown_default(declaration)).or(declaration.default)
 }
 
 pub fn describe_topic(
@@ -165,9 +173,11 @@ pub fn describe_broker(
     let set = |declaration: &'static ConfigDeclaration| {
         PLACES.into_iter().find_map(|source| resolver.value_at(declaration, source))
     };
-    let known = known.filter(|it| !it.is_unlisted || set(it).is_some()).map(|declaration| {
+    let is_lowered = |name: &str| resolver.static_values.lowered_default(name).is_some();
+    let known = known.filter(|it| !it.is_unlisted || set(it).is_some() || is_lowered(it.name));
+    let known = known.map(|declaration| {
         let synonyms = broker_synonyms(resolver, declaration);
-        let default = || resolver.grown_default(declaration).or(declaration.default);
+        let default = || default_in_force(resolver, declaration);
         let value = set(declaration).or_else(|| default().map(Cow::Borrowed));
         let value = value.map(Cow::into_owned);
         let is_secret = resolver.is_secret(declaration);

@@ -13,6 +13,7 @@ use super::secret::HIDDEN;
 pub struct StaticValues {
     values: OrdMap<String, String>,
     secret: OrdSet<String>,
+    lowered_defaults: OrdMap<String, String>,
 }
 
 impl StaticValues {
@@ -30,6 +31,17 @@ impl StaticValues {
         self.values.insert(name, value);
     }
 
+    /// Notes that this node has lowered a key's default to fit its memory.
+    pub fn lower_default(&mut self, name: String, value: String) {
+        self.lowered_defaults.insert(name, value);
+    }
+
+    /// The default to display instead of the declared one. Settings are validated against the
+    /// declared one, so that they are valid on every node.
+    pub fn lowered_default(&self, name: &str) -> Option<&str> {
+        self.lowered_defaults.get(name).map(String::as_str)
+    }
+
     pub fn is_secret(&self, name: &str) -> bool {
         self.secret.contains(name)
     }
@@ -45,7 +57,7 @@ impl Deref for StaticValues {
 
 impl FromIterator<(String, String)> for StaticValues {
     fn from_iter<I: IntoIterator<Item = (String, String)>>(values: I) -> Self {
-        Self { values: values.into_iter().collect(), secret: OrdSet::new() }
+        Self { values: values.into_iter().collect(), ..Self::default() }
     }
 }
 

@@ -30,6 +30,7 @@ use super::reading::ConfigReader;
 use super::secure::{NODE_LISTENER, SecureFiles};
 use super::settings::{ExplicitSettings, Setting, SettingSource, SettingValue, value_in};
 use super::sources::ConfigSources;
+use crate::limits::memory_plan;
 use crate::security::initial_users::InitialUser;
 use crate::security::{NodeDirectory, Principal};
 use crate::telemetry::otlp::settings::OtlpSettings;
@@ -228,6 +229,7 @@ impl Config {
         let set = |name: &str| self.settings.get(name);
         let value = declaration
             .first_set(|other| Some(Cow::Borrowed(set(other.name)?.value.display())))
+            .or_else(|| self.static_values.lowered_default(key).map(Cow::Borrowed))
             .or_else(|| declaration.default_value());
         let source = declaration.coarser.iter().find_map(|other| set(other.name));
         let source = source.map_or(SettingSource::Default, |setting| setting.source.clone());
@@ -309,6 +311,9 @@ impl Config {
 /// The settings for a `ConfigResolver`. It gets no passwords, which only [`Config::get`] reads.
 pub(super) fn static_values(settings: &ExplicitSettings) -> StaticValues {
     let mut values = StaticValues::new();
+    for (name, bytes) in memory_plan::lowered_defaults(memory_plan::node_bytes()) {
+        values.lower_default(name.to_owned(), bytes.to_string());
+    }
     for (key, Setting { value, .. }) in settings {
         let is_password = configs::broker(key).is_none_or(ConfigDeclaration::is_sensitive);
         match value {

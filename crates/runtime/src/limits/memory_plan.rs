@@ -6,6 +6,8 @@
 
 use std::sync::LazyLock;
 
+use milena_cluster::configs::broker_keys;
+
 use crate::system::memory;
 
 /// Shares are fractions with this denominator.
@@ -94,6 +96,23 @@ pub fn node_bytes() -> usize {
     if milena_client::simulation::is_active() { usize::MAX / 2 } else { *USABLE_BYTES }
 }
 
+/// Returns the settings whose defaults are lowered on a node with this memory, with their values.
+pub fn lowered_defaults(node_bytes: usize) -> impl Iterator<Item = (&'static str, usize)> {
+    let settings = [
+        (broker_keys::QUEUED_MAX_REQUEST_BYTES.name(), MemoryPart::Requests),
+        (broker_keys::MILENA_QUEUED_MAX_RESPONSE_BYTES.name(), MemoryPart::Responses),
+        (broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE.name(), MemoryPart::Compaction),
+        (broker_keys::REPLICA_FETCH_RESPONSE_MAX_BYTES.name(), MemoryPart::ReplicaFetch),
+        (broker_keys::MILENA_TIER_CACHE_BYTES.name(), MemoryPart::TierCache),
+        (broker_keys::MILENA_ZOOKEEPER_MAX_TREE_BYTES.name(), MemoryPart::ZooKeeperTree),
+        (broker_keys::MILENA_ZOOKEEPER_MAX_WATCH_BYTES.name(), MemoryPart::ZooKeeperWatches),
+    ];
+    settings.into_iter().filter_map(move |(name, part)| {
+        let bytes = part.bytes_of(node_bytes);
+        (bytes < part.bytes_of(usize::MAX)).then_some((name, bytes))
+    })
+}
+
 /// Returns how many arenas the allocator may have.
 pub fn max_arenas() -> usize {
     (node_bytes() / BYTES_PER_ARENA).max(1)
@@ -161,6 +180,12 @@ mod tests {
             let sum: usize = parts.iter().map(|(part, count)| part.bytes_of(bytes) * count).sum();
             assert!(sum + MemoryPart::Requests.bytes_of(bytes) / 4 <= bytes / 8 * 7, "{bytes}");
         }
+    }
+
+    #[test]
+    fn defaults_are_lowered_only_on_a_small_node() {
+        assert_eq!(lowered_defaults(8 << 30).count(), 0);
+        assert!(lowered_defaults(256 << 20).any(|it| it == ("queued.max.request.bytes", 32 << 20)));
     }
 
     #[test]
