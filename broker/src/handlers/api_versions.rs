@@ -56,12 +56,12 @@ pub fn handle(
         if request.node_id == NodeId::NONE || context.peer.named_software.get().is_none() {
             broker.diagnostics.clients.note(context, &request);
         }
-        if context.version >= 3 {
-            let (name, version) = (&request.client_software_name, &request.client_software_version);
-            let software = ClientSoftware { name: name.to_string(), version: version.to_string() };
-            // A repeated request names the same library.
-            let _ = context.peer.named_software.set(software);
-        }
+    }
+    if context.version >= 3 {
+        let (name, version) = (&request.client_software_name, &request.client_software_version);
+        let software = ClientSoftware { name: name.to_string(), version: version.to_string() };
+        // A repeated request names the same library.
+        let _ = context.peer.named_software.set(software);
     }
     let mut response = advertised(broker, context.peer.scope, context.version);
     // Tools would show it as a feature that can be upgraded.

@@ -1,5 +1,6 @@
 //! Recognizes the connections of the cluster's nodes, to which no connection limit applies.
 
+use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
 use milena_replication::peers::PeerPurpose;
 use milena_runtime::request::ConnectionPeer;
@@ -9,14 +10,27 @@ use super::admission::AdmittedConnection;
 use crate::broker::Broker;
 use crate::client_stream::is_temporary;
 
-/// The bytes of a frame before its client id: length, API key, version and correlation id.
-const CLIENT_ID_POSITION: usize = 12;
-/// The client id of a node ends within this many bytes of its first frame.
+/// The bytes of a frame before its client id: API key, version and correlation id.
+const CLIENT_ID_POSITION: usize = 8;
+/// A node identifies itself within this many bytes of its first frame.
 const MAX_HEADER_BYTES: usize = 256;
+/// The client software that nodes name in ApiVersions, with which they open every connection.
+const SOFTWARE: &str = "milena";
+/// The same as it follows the client id: no tagged fields, and a compact string.
+const ENCODED_SOFTWARE: &[u8] = b"\0\x07milena";
 
-/// Whether a connection is a node's. Anyone can send a node's client id, so it also takes the
-/// permission that replication and votes require.
-pub(super) fn is_node(broker: &Broker, peer: &ConnectionPeer, client_id: &str) -> bool {
+/// Whether a connection is a node's, by the start of its first frame after authentication. Any
+/// client can set a node's client id, so it also takes a node's software, and the permission that
+/// replication and votes require.
+pub(super) fn is_node(broker: &Broker, peer: &ConnectionPeer, frame: &[u8]) -> bool {
+    let Some((client_id, rest)) = split_client_id(frame) else { return false };
+    let is_own_software = match peer.named_software.get() {
+        Some(software) => software.name == SOFTWARE,
+        None => {
+            frame.starts_with(&ApiKey::ApiVersions.number().to_be_bytes())
+                && rest.starts_with(ENCODED_SOFTWARE)
+        }
+    };
     let is_claimed = PeerPurpose::is_node_client_id(client_id)
         || client_id == PeerPurpose::FORMATION_CLIENT_ID
         || client_id == PeerPurpose::Join.client_id(NodeId::NONE);
@@ -24,6 +38,7 @@ pub(super) fn is_node(broker: &Broker, peer: &ConnectionPeer, client_id: &str) -
     let is_for_client = client_id.ends_with("-http-workers");
     let authorizer = &broker.security.authorizer;
     is_claimed
+        && is_own_software
         && !is_for_client
         && authorizer.sees(&peer.requester, AclOperation::ClusterAction, AclResource::Cluster)
 }
@@ -34,10 +49,12 @@ pub(super) async fn is_from_node(broker: &Broker, connection: &mut AdmittedConne
     let AdmittedConnection { stream, peer, buffer, .. } = connection;
     let received = buffer.incoming();
     loop {
-        if let Some(id) = client_id(received) {
-            return str::from_utf8(id).is_ok_and(|id| is_node(broker, peer, id));
+        if let Some((length, frame)) = received.split_first_chunk::<4>()
+            && frame.len() >= MAX_HEADER_BYTES.min(u32::from_be_bytes(*length) as usize)
+        {
+            return is_node(broker, peer, frame);
         }
-        if received.len() >= MAX_HEADER_BYTES || stream.readable().await.is_err() {
+        if stream.readable().await.is_err() {
             return false;
         }
         received.reserve(MAX_HEADER_BYTES);
@@ -49,8 +66,9 @@ pub(super) async fn is_from_node(broker: &Broker, connection: &mut AdmittedConne
     }
 }
 
-/// The client id at the start of a frame, once it has arrived. A null id is empty.
-fn client_id(frame: &[u8]) -> Option<&[u8]> {
+/// The client id of a frame, unless it is null, and the bytes after it.
+pub(super) fn split_client_id(frame: &[u8]) -> Option<(&str, &[u8])> {
     let (length, rest) = frame.get(CLIENT_ID_POSITION..)?.split_first_chunk::<2>()?;
-    rest.get(..usize::try_from(i16::from_be_bytes(*length)).unwrap_or(0))
+    let (id, rest) = rest.split_at_checked(usize::try_from(i16::from_be_bytes(*length)).ok()?)?;
+    Some((str::from_utf8(id).ok()?, rest))
 }

@@ -7,9 +7,10 @@ use milena_harness::rest_client::http_get;
 use milena_harness::settings::{AUTHORIZER, HTTP};
 
 /// Whether a new connection gets a response to ApiVersions with the client id of a follower.
-fn serves_follower(broker: &Broker) -> bool {
+fn serves_follower(broker: &Broker, software: &[u8; 6]) -> bool {
     let mut connection = broker.process.connect();
-    connection.send_raw(b"\0\0\0\x1a\0\x12\0\0\0\0\0\x01\0\x10broker-2-fetcher");
+    let header = b"\0\0\0\x25\0\x12\0\x03\0\0\0\x01\0\x10broker-2-fetcher\0";
+    connection.send_raw(&[&header[..], b"\x07", software, b"\x021\0"].concat());
     connection.frame().is_some()
 }
 
@@ -22,7 +23,7 @@ fn a_node_passes_the_clients_that_wait_for_a_slot() {
     broker.connection.send(&long_poll, 12);
     let mut waiting: Vec<Connection> = (0..6).map(|_| broker.process.connect()).collect();
     waiting.iter_mut().take(3).for_each(|client| client.send(&long_poll, 12));
-    assert!(serves_follower(&broker));
+    assert!(serves_follower(&broker, b"milena"));
     assert!(broker.connection.is_silent());
 }
 
@@ -30,13 +31,19 @@ fn a_node_passes_the_clients_that_wait_for_a_slot() {
 fn a_node_passes_the_limit_of_its_address() {
     let broker = Broker::start(&["max.connections.per.ip=1"]);
     assert!(!broker.process.connect().is_served());
-    assert!(serves_follower(&broker));
+    assert!(serves_follower(&broker, b"milena"));
 }
 
 #[test]
 fn the_client_id_of_a_node_passes_no_limit_without_its_permission() {
     let broker = Broker::start(&["max.connections.per.ip=1", AUTHORIZER]);
-    assert!(!serves_follower(&broker));
+    assert!(!serves_follower(&broker, b"milena"));
+}
+
+#[test]
+fn a_client_that_sets_the_client_id_of_a_node_passes_no_limit() {
+    let broker = Broker::start(&["max.connections.per.ip=1"]);
+    assert!(!serves_follower(&broker, b"sarama"));
 }
 
 #[test]

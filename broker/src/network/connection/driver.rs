@@ -219,12 +219,12 @@ impl<'a> ClientConnection<'a> {
 
     #[inline(always)]
     fn read_header(&mut self, frame: Bytes) -> Result<IncomingRequest, DisconnectReason> {
+        if self.client_id.is_none() {
+            self.identify(&frame);
+        }
         let request =
             dispatch::read_header(&self.peer, frame).map_err(DisconnectReason::BadRequest)?;
         self.reader.note_request();
-        if self.client_id.is_none() {
-            self.identify(&request.context.client_id);
-        }
         if self.order.activity().is_disconnected()
             || dispatch::is_redirected(self.readiness, &request)
         {
@@ -239,13 +239,14 @@ impl<'a> ClientConnection<'a> {
     }
 
     #[cold]
-    fn identify(&mut self, client_id: &str) {
-        if node_identity::is_node(self.broker, &self.peer, client_id) {
+    fn identify(&mut self, frame: &[u8]) {
+        if node_identity::is_node(self.broker, &self.peer, frame) {
             self.permit.mark_as_node();
             self.reader.mark_as_node();
         } else {
             self.socket.stream.limit_buffers(socket_limits(self.broker));
         }
+        let (client_id, _) = node_identity::split_client_id(frame).unwrap_or_default();
         self.client_id = Some(client_id.chars().take(MAX_CLIENT_ID_CHARS).collect());
     }
 

@@ -6,8 +6,9 @@
 //! is rejected. A listener that is meant for nodes alone is protected: the count and the rate of
 //! all listeners do not apply to it.
 //!
-//! A connection that is known to be a node's is subject to none of these limits, and is never
-//! evicted. Busy clients are evicted only when nodes or logs need their file descriptors.
+//! A connection that is known to be a node's is subject to none of these limits. Busy clients are
+//! evicted only when nodes or logs need their file descriptors. Without an authorizer a program can
+//! pose as a node, so if nodes hold all descriptors, the address with the most has to yield.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -55,6 +56,8 @@ struct ConnectionQuotaState {
     idle: OrdMap<EvictionRank, EvictableConnection>,
     /// The connections that are not known to be from nodes, oldest first.
     clients: OrdMap<u64, EvictableConnection>,
+    /// The other connections, by address and oldest first.
+    nodes: OrdMap<(IpAddr, u64), EvictableConnection>,
     /// The limit that has last affected a client, and when.
     reached: Option<(&'static str, Instant)>,
     /// Numbers the entries of `idle` and `clients`, so that each has a key of its own.
@@ -176,6 +179,7 @@ impl ConnectionQuotas {
             by_address: HashMap::new(),
             idle: OrdMap::new(),
             clients: OrdMap::new(),
+            nodes: OrdMap::new(),
             reached: None,
             last_number: 0,
             shortage: LogSuppressor::default(),
@@ -231,17 +235,20 @@ impl ConnectionQuotas {
         is_free.then(|| self.new_client_permit(&mut state, listener, address, is_protected))
     }
 
-    /// Admits the connection of a node. Returns `None` only if nodes hold all descriptors.
+    /// Admits the connection of a node. Returns `None` only if nodes hold all descriptors, and no
+    /// address has more of them than its own.
     pub fn enter_as_node(
         self: &Arc<Self>,
         listener: &Arc<str>,
         address: IpAddr,
     ) -> Option<ConnectionPermit> {
         let mut state = self.state.lock();
-        if state.nodes() >= state.allowed.descriptors {
+        let address = address.to_canonical();
+        if state.nodes.len() >= state.allowed.descriptors && !state.close_node_for(address) {
             return None;
         }
-        let permit = self.new_permit(&mut state, listener, address.to_canonical(), true);
+        let permit = self.new_permit(&mut state, listener, address, true);
+        state.nodes.insert((address, permit.number), permit.as_evictable());
         state.make_room();
         Some(permit)
     }
@@ -354,14 +361,22 @@ impl ConnectionQuotaState {
         self.reached = Some((limit, Instant::now()));
     }
 
-    fn nodes(&self) -> usize {
-        self.all.open - self.clients.len()
+    /// Closes the newest connection of the address with the most, if it has more than `address`.
+    fn close_node_for(&mut self, address: IpAddr) -> bool {
+        let count = |address: &IpAddr| self.by_address.get(address).copied().unwrap_or_default();
+        let open =
+            self.nodes.iter().filter(|(_, it)| !it.closer.is_notified.load(Ordering::Acquire));
+        let largest = open.max_by_key(|((from, number), _)| (count(from), *number));
+        let larger = largest.filter(|((from, _), _)| count(from) > count(&address) + 1);
+        let Some(connection) = larger.map(|(_, it)| it.clone()) else { return false };
+        self.close(connection);
+        true
     }
 
     /// The descriptors for inbound connections. This node opens about as many connections to its
     /// peers as they open to it, so what is left for those grows with the cluster.
     fn inbound_descriptors(&self) -> usize {
-        self.allowed.descriptors.saturating_sub(self.nodes())
+        self.allowed.descriptors.saturating_sub(self.nodes.len())
     }
 
     fn most_on(&self, listener: &str) -> ConnectionCap {
@@ -462,10 +477,11 @@ impl ConnectionQuotaState {
 }
 
 impl ConnectionPermit {
-    /// Notes that the connection is a node's, so that it is never evicted.
+    /// Notes that the connection is a node's, so that no client evicts it.
     pub fn mark_as_node(&self) {
         let mut state = self.connections.state.lock();
         state.clients.remove(&self.number);
+        state.nodes.insert((self.address, self.number), self.as_evictable());
         state.make_room();
     }
 
@@ -525,6 +541,7 @@ impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         let mut state = self.connections.state.lock();
         state.clients.remove(&self.number);
+        state.nodes.remove(&(self.address, self.number));
         let was_notified = self.closer.is_notified.load(Ordering::Acquire);
         state.leave(&self.listener, self.address, was_notified);
         drop(state);

@@ -195,6 +195,16 @@ async fn a_node_passes_the_limits_and_is_never_evicted() {
     assert!(!is_evicted(&client));
 }
 
+#[tokio::test]
+async fn one_address_cannot_take_the_room_of_nodes() {
+    let connections = ConnectionQuotas::new(ConnectionLimits { descriptors: 3, ..allowed(1, 1) });
+    let enter = |address| connections.enter_as_node(&"CLIENTS".into(), address);
+    let held = [ONE; 3].map(|address| enter(address).unwrap());
+    assert!(enter(ONE).is_none());
+    assert!(enter(OTHER).is_some());
+    assert_eq!(held.each_ref().map(is_evicted), [false, false, true]);
+}
+
 fn is_evicted(permit: &ConnectionPermit) -> bool {
     permit.unless_evicted(std::future::pending::<()>()).now_or_never().is_some()
 }
