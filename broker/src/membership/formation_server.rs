@@ -41,6 +41,7 @@ use crate::handlers::api_versions;
 use crate::network::admission::{self, AdmissionError, LoginHost, UnauthenticatedConnection};
 use crate::network::dispatch;
 use crate::network::listener::BoundListener;
+use crate::network::rejected_clients::RejectedClients;
 
 const MAX_REQUEST_BYTES: usize = 1024;
 /// The number of connections that are served at a time; further ones wait.
@@ -65,6 +66,7 @@ pub(super) struct FormationDesk {
     audit: AuditLog,
     throttle: PasswordThrottle,
     rejections: Mutex<LogSuppressor>,
+    closed: RejectedClients,
 }
 
 impl FormationDesk {
@@ -81,6 +83,7 @@ impl FormationDesk {
             audit,
             throttle: PasswordThrottle::new(admission::pause_after_failure(config)),
             rejections: Mutex::default(),
+            closed: RejectedClients::default(),
         }
     }
 
@@ -157,12 +160,11 @@ async fn accept(listener: Arc<TcpListener>, name: Arc<str>, desk: Arc<FormationD
 
 /// Serves one connection for a limited time. Any other request closes it.
 async fn serve(stream: TcpStream, peer: ConnectionPeer, desk: Arc<FormationDesk>) {
-    let remote = peer.remote;
+    let (remote, listener) = (peer.remote, peer.listener.clone());
     match timeout(CONNECTION_TIMEOUT, converse(stream, peer, &desk)).await {
-        Ok(Ok(()) | Err(AdmissionError::Closed)) | Err(_) => {}
-        Ok(Err(error)) => {
-            debug!(%remote, %error, "ignoring a request from another new node")
-        }
+        Ok(Err(AdmissionError::Closed)) => {}
+        Ok(Err(error)) => desk.closed.log(remote, &listener, &error),
+        Ok(Ok(())) | Err(_) => desk.closed.log(remote, &listener, &"this node has no cluster yet"),
     }
 }
 

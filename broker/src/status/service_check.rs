@@ -29,7 +29,7 @@ pub(super) fn check_service(broker: &Broker) {
     let image = broker.metadata.image_owned();
     let blocked = state.write_watch.check(&broker.replicas, &image);
     state.writes.report(blocked);
-    let limit = broker.limits.connections().reached_limit();
+    let limit = broker.limits.reached_connection_limit();
     let failure = limit.map(|limit| Failure::new(&format!("{limit} is reached")).permanent());
     state.connections.report(Vec::from_iter(failure));
     state.metadata.report(metadata_failures(&image));

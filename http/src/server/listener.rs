@@ -105,6 +105,7 @@ async fn accept(
     let listener = TcpListener::from_std(listener)?;
     let name: Arc<str> = LISTENER.into();
     let quotas = ConnectionQuotas::new(limits(context.max_connections));
+    broker.limits.add_http_connections(quotas.clone());
     let mut failures = LogSuppressor::default();
     let context = Arc::new(context);
     loop {
@@ -135,7 +136,7 @@ async fn accept(
 fn limits(count: usize) -> ConnectionLimits {
     ConnectionLimits {
         all: ConnectionCap { count, ..ConnectionCap::UNLIMITED },
-        count_is_set_by: "the open file limit (ulimit -n)",
+        count_is_set_by: "an HTTP listener's share of the open file limit (ulimit -n)",
         descriptors: count,
         by_listener: HashMap::new(),
         per_address: usize::MAX,

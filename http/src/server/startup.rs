@@ -14,6 +14,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use milena_broker::admission::RejectedClients;
 use milena_broker::server::BoundHttpListener;
 use milena_runtime::config::{Config, ListenerSecurity};
 use milena_runtime::system::retries::ACCEPT_PAUSE;
@@ -23,9 +24,10 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::context::connection::LISTENER;
 use crate::context::error::Failure;
 use crate::monitoring::probes;
-use crate::server::tls::{self, HttpStream};
+use crate::server::tls::{self, HttpStream, OpenError};
 
 /// If startup finishes within this time, the first connections are left to the real server.
 const DELAY: Duration = Duration::from_millis(250);
@@ -66,26 +68,30 @@ async fn accept(
     sleep(DELAY).await;
     let listener = TcpListener::from_std(socket?)?;
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let rejected = Arc::new(RejectedClients::default());
     while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
-        let Ok((stream, _)) = listener.accept().await else {
+        let Ok((stream, remote)) = listener.accept().await else {
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
         let served = timeout(CONNECTION_TIMEOUT, serve(stream, security.clone()));
+        let rejected = rejected.clone();
         tasks::spawn(async move {
-            // A client that is too slow is disconnected.
-            let _ = served.await;
+            match served.await {
+                Ok(Ok(()) | Err(OpenError::Closed)) => {}
+                Ok(Err(error)) => rejected.log(remote, LISTENER, &error),
+                Err(_) => rejected.log(remote, LISTENER, &"no request arrived in time"),
+            }
             drop(permit);
         });
     }
     Ok(())
 }
 
-async fn serve(stream: TcpStream, security: Option<ListenerSecurity>) {
+async fn serve(stream: TcpStream, security: Option<ListenerSecurity>) -> Result<(), OpenError> {
     let stream: Box<dyn HttpStream> = match &security {
         Some(security @ ListenerSecurity { tls: Some(config), .. }) => {
-            let Ok(opened) = tls::open(stream, config, security).await else { return };
-            opened.stream
+            tls::open(stream, config, security).await?.stream
         }
         _ => Box::new(stream),
     };
@@ -104,4 +110,5 @@ async fn serve(stream: TcpStream, security: Option<ListenerSecurity>) {
     builder.keep_alive(false).max_buf_size(BUFFER_BYTES);
     // The client may have closed the connection.
     let _ = builder.serve_connection(TokioIo::new(stream), service).await;
+    Ok(())
 }

@@ -13,7 +13,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use milena_runtime::config::Config;
 use milena_runtime::limits::memory_budget::{MemoryBudget, MemoryReservation};
 use milena_runtime::security::SessionWatch;
-use milena_zookeeper::wire::{DecodeError, MAX_FRAME_BYTES, frame_length};
+use milena_zookeeper::wire::{DecodeError, MAX_FRAME_BYTES, Opcode, frame_length};
 use milena_zookeeper::{Client, FollowerReads, Output, SENT_REPORT_BYTES};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -34,6 +34,8 @@ const BLOCKED_READ_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a client may take to read the last bytes before its connection closes.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_SLICES: usize = 32;
+const CLOSED_BY_LEADER: &str = "the leader has changed, or has ended the connection: its session \
+    expired or moved, a request was invalid, or it read too slowly";
 
 /// A client that has passed the TLS handshake, if there is one.
 pub struct NewConnection {
@@ -79,6 +81,8 @@ struct ZooKeeperConnection<'a> {
     /// `None` unless the connection is relayed.
     follower: Option<FollowerReads>,
     opened_at: Instant,
+    /// Whether the client's last request was to close its session.
+    is_closing: bool,
 }
 
 /// Serves a connection until it ends. An error is a cause that the operator should see.
@@ -104,6 +108,7 @@ pub async fn serve(
         own_unsent_bytes: 0,
         follower: None,
         opened_at: Instant::now(),
+        is_closing: false,
     };
     let ended = tokio::select! {
         biased;
@@ -132,6 +137,10 @@ impl ZooKeeperConnection<'_> {
             let link = link.ok_or_else(|| rejected("this node cannot serve sessions now"))?;
             self.follower = link.is_relayed().then_some(follower);
             self.exchange(link).await?;
+            if !self.is_closing {
+                let _ = timeout(CLOSE_TIMEOUT, self.flush()).await;
+                return Err(rejected(CLOSED_BY_LEADER));
+            }
         }
         timeout(CLOSE_TIMEOUT, self.flush()).await.unwrap_or(Ok(()))
     }
@@ -232,6 +241,7 @@ impl ZooKeeperConnection<'_> {
         self.pending.push_back(PendingRequests { count, bytes, received_at: Instant::now() });
         self.pending_bytes += bytes;
         self.follower.iter_mut().for_each(|follower| follower.note_requests(&frames));
+        self.is_closing = frames.ends_with(&(Opcode::CloseSession as i32).to_be_bytes());
         link.send(ClientInput::Frames(frames));
         Ok(())
     }

@@ -8,6 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use milena_cluster::configs::{ConfigResolver, HostLimit, broker_keys};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::connection_quotas::{ConnectionCap, ConnectionLimits, ConnectionQuotas};
@@ -28,6 +29,7 @@ pub struct ClientLimits {
     idle_timeout: Duration,
     listeners: Vec<String>,
     connections: Arc<ConnectionQuotas>,
+    http_connections: Mutex<Vec<Arc<ConnectionQuotas>>>,
     quotas: Arc<QuotaMeters>,
     passwords: PasswordThrottle,
     requests: MemoryBudget,
@@ -61,6 +63,7 @@ impl ClientLimits {
             idle_timeout,
             listeners,
             connections,
+            http_connections: Mutex::default(),
             quotas: Arc::new(QuotaMeters::new(resolver)),
             passwords: PasswordThrottle::new(delay),
             requests: match request_budget_bytes {
@@ -115,6 +118,17 @@ impl ClientLimits {
     /// The connections that are open.
     pub fn connections(&self) -> &Arc<ConnectionQuotas> {
         &self.connections
+    }
+
+    /// Includes an HTTP listener's connections in [`Self::reached_connection_limit`].
+    pub fn add_http_connections(&self, connections: Arc<ConnectionQuotas>) {
+        self.http_connections.lock().push(connections);
+    }
+
+    /// A limit of any listener that has recently delayed, rejected or evicted a client.
+    pub fn reached_connection_limit(&self) -> Option<&'static str> {
+        let of_http = || self.http_connections.lock().iter().find_map(|it| it.reached_limit());
+        self.connections.reached_limit().or_else(of_http)
     }
 
     pub fn passwords(&self) -> &PasswordThrottle {
