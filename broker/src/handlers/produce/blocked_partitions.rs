@@ -19,8 +19,9 @@ use crate::request_steps::resolve::{self, TopicKey};
 /// Appends that would wait are rejected once their disk has stalled for this long. It is less than
 /// the clients' default request timeout, so that they learn the cause and keep their connection.
 const MAX_STALL: Duration = Duration::from_secs(25);
-/// The same while the memory for requests is scarce, since those for other disks need it too.
-const MAX_STALL_WITHOUT_MEMORY: Duration = Duration::from_millis(50);
+/// The same while the memory for requests is scarce, since those for other disks need it too. On a
+/// small node that is common, and so are shorter stalls in which the kernel throttles writes.
+const MAX_STALL_WITHOUT_MEMORY: Duration = Duration::from_secs(1);
 
 const NOT_RESPONDING: &str = "the partition's disk does not respond: retry, and run \
     `milena cluster health` to find the directory";

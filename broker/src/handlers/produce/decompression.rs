@@ -12,6 +12,8 @@ use crate::broker::Broker;
 
 /// How often a waiting request checks whether a disk has stalled.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Longer than an append takes that only decompresses.
+const MAX_STALL: Duration = Duration::from_secs(1);
 
 /// Waits for a permit if the request needs one. It goes ahead without one while a disk has stalled,
 /// because appends to that disk may hold them all.
@@ -32,5 +34,5 @@ pub(super) async fn wait<'a>(
 }
 
 fn has_stalled_disk(broker: &Broker) -> bool {
-    broker.replicas.shared().gates().iter().any(|gate| gate.is_stalled())
+    broker.replicas.shared().gates().iter().any(|gate| gate.stalled_for() >= MAX_STALL)
 }

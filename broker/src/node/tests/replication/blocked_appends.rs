@@ -7,6 +7,7 @@ use futures_util::FutureExt as _;
 use milena_protocol::api::write_txn_markers::{
     WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersTopic,
 };
+use milena_protocol::record::Compression;
 use milena_replication::replicas::partition::Partition;
 use milena_runtime::limits::memory_budget::MemoryReservation;
 use milena_runtime::system::thread_work::{self, Work};
@@ -56,6 +57,23 @@ async fn a_produce_waits_for_a_blocked_partition_without_a_thread() {
     release();
     assert_eq!(produce::first_error(&response.await), ErrorCode::NONE);
     assert_eq!(cluster.ends(1).0, Offset(1));
+}
+
+#[tokio::test]
+async fn a_large_decompression_waits_for_a_permit() {
+    let cluster = ReplicationCluster::new(&[]);
+    let (broker, context) = (cluster.broker(1), context(ApiKey::Produce, 10));
+    let mut batch =
+        BatchBuilder::new(BatchOptions { compression: Compression::Zstd, ..Default::default() });
+    batch.append(Timestamp(1), None, Some(vec![0; 3 << 20].as_slice()), &[]);
+    let mut request = idempotent_produce(0);
+    request.topic_data[0].partition_data[0].records = Some(Records(batch.build().unwrap()));
+    let permits = broker.limits.decompressions();
+    let all = permits.try_acquire_many(permits.available_permits() as u32).unwrap();
+    let mut response = Box::pin(produce::begin(&broker, &context, request).response());
+    assert!(response.as_mut().now_or_never().is_none());
+    drop(all);
+    assert_eq!(produce::first_error(&response.await), ErrorCode::NONE);
 }
 
 /// Blocked requests must leave memory for the others, and their rejection must not reorder batches.
