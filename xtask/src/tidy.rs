@@ -27,7 +27,7 @@ const UNSAFE_FILES: [&str; 6] = [
 const STABLE_SORTS: [&str; 3] = [".sort()", ".sort_by(", ".sort_by_key("];
 
 /// The only places in `broker/src` that name a service from outside its folder.
-const SERVICE_REGISTRATIONS: [&str; 10] = [
+const SERVICE_REGISTRATIONS: [&str; 11] = [
     // Its exports, its state, and its start.
     "lib.rs",
     "broker/state.rs",
@@ -35,6 +35,7 @@ const SERVICE_REGISTRATIONS: [&str; 10] = [
     // Its requests and connections.
     "handlers/",
     "network/admission.rs",
+    "network/entrance.rs",
     "network/listener.rs",
     "network/zookeeper.rs",
     // Its reports and problems.

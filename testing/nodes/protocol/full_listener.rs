@@ -1,8 +1,11 @@
 //! Nodes and clients on a shared listener that is at a connection limit.
 
-use milena_harness::process::Connection;
+use std::process::Command;
+
+use milena_harness::milena;
 use milena_harness::process::broker::{Broker, fetch_request, until};
 use milena_harness::process::cluster::describe;
+use milena_harness::process::{Connection, Process};
 use milena_harness::rest_client::http_get;
 use milena_harness::settings::{AUTHORIZER, HTTP};
 
@@ -54,4 +57,16 @@ fn health_names_the_limit_that_is_reached() {
         assert!(!broker.process.connect().is_served());
         http_get(&broker.process, &path).body.contains("max.connections.per.ip is reached")
     });
+}
+
+#[test]
+fn health_names_a_full_http_listener() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut limited = Command::new("sh");
+    // This leaves 16 connections for HTTP.
+    limited.args(["-c", "ulimit -n 256 && exec \"$0\" \"$@\"", milena()]);
+    let process = Process::launch(limited, directory.path(), &[HTTP]);
+    let _idle = [(); 20].map(|()| Connection::open(process.http.as_ref().unwrap()).unwrap());
+    let path = format!("/v3/clusters/{}/health", describe(&mut process.connect()).cluster_id);
+    until("the warning", || http_get(&process, &path).body.contains("an HTTP listener's share"));
 }
