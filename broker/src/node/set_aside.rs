@@ -140,12 +140,15 @@ impl SetAsideReview {
         former: Vec<FormerReplica>,
         image: &MetadataImage,
     ) -> Result<OrdSet<FormerReplica>, Failure> {
+        // The records that the metadata log has lost may have brought a replica back.
+        if self.last_known.is_none() {
+            return Ok(OrdSet::new());
+        }
         let topics = former.iter().map(|replica| replica.key.topic_id).collect();
-        let Some(last_known) = self.last_known else { return Ok(OrdSet::new()) };
         let search = self.search(topics, image)?;
         let is_reassigned = |replica: &FormerReplica| {
             let partition = image.partition(replica.key.topic_id, replica.key.partition);
-            partition.is_some_and(|it| search.is_reassigned(*replica, it.leader_epoch, last_known))
+            partition.is_some_and(|it| search.is_reassigned(*replica, it.leader_epoch))
         };
         Ok(former.into_iter().filter(is_reassigned).collect())
     }
@@ -210,7 +213,7 @@ impl SetAsideReview {
                     let offset = batch.base_offset().plus(index);
                     if !(matches!(record, MetadataRecord::RemoveTopic(_)) && may_be_undone(offset))
                     {
-                        search.replay(offset, &record);
+                        search.replay(&record);
                     }
                 }
                 next = batch.next_offset();

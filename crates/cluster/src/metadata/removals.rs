@@ -7,7 +7,7 @@
 //! says nothing about a log that is newer than the removal, or that an unclean election has passed.
 
 use milena_base::collections::{OrdMap, OrdSet};
-use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Uuid};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, PartitionChangeRecord};
 use milena_protocol::partition::TopicIdPartition;
 
@@ -24,9 +24,8 @@ pub struct FormerReplica {
 #[derive(Clone, Copy, Debug, Default)]
 struct ReplicaHistory {
     is_hosted: bool,
-    /// The offset of the record that has removed it, unless it has returned since.
-    removed_at: Option<Offset>,
-    /// How many leader epochs have begun after the one that its removal began, if that is known.
+    /// How many leader epochs have begun after the one that its removal began. `None` without such
+    /// a removal, or if it has returned since.
     later_epochs: Option<i32>,
     /// Whether an unclean election has happened since it was last in sync.
     is_passed_over: bool,
@@ -37,22 +36,18 @@ struct ReplicaHistory {
 }
 
 impl ReplicaHistory {
-    fn assign(&mut self, offset: Offset, is_hosted: bool) {
-        if is_hosted != self.is_hosted {
-            (self.is_hosted, self.removed_at) = (is_hosted, (!is_hosted).then_some(offset));
-        }
-    }
-
-    fn change(&mut self, offset: Offset, node: NodeId, record: &PartitionChangeRecord) {
+    fn change(&mut self, node: NodeId, record: &PartitionChangeRecord) {
         let names = |nodes: &Option<Vec<NodeId>>| nodes.as_ref().map(|it| it.contains(&node));
+        let was_hosted = self.is_hosted;
         // The record that added it may no longer be retained.
         let is_leaving = names(&record.removing_replicas) == Some(true);
-        self.assign(offset, names(&record.replicas).unwrap_or(self.is_hosted || is_leaving));
+        self.is_hosted = names(&record.replicas).unwrap_or(was_hosted || is_leaving);
         // Below −1, the leader is unchanged.
         let begins_epoch = record.leader >= NodeId::NONE;
-        self.later_epochs = match self.removed_at == Some(offset) {
-            true => begins_epoch.then_some(0),
-            false => self.later_epochs.map(|count| count + i32::from(begins_epoch)),
+        self.later_epochs = match (was_hosted, self.is_hosted) {
+            (_, true) => None,
+            (true, false) => begins_epoch.then_some(0),
+            (false, false) => self.later_epochs.map(|count| count + i32::from(begins_epoch)),
         };
         let is_in_sync = record.leader == node || names(&record.isr) == Some(true);
         let is_unclean = record.leader_recovery_state > 0;
@@ -69,17 +64,15 @@ pub struct RemovalSearch {
     wanted: OrdSet<Uuid>,
     deleted: OrdSet<Uuid>,
     replicas: OrdMap<TopicIdPartition, ReplicaHistory>,
-    first_offset: Option<Offset>,
 }
 
 impl RemovalSearch {
     pub fn new(node: NodeId, wanted: OrdSet<Uuid>) -> Self {
-        Self { node, wanted, deleted: OrdSet::new(), replicas: OrdMap::new(), first_offset: None }
+        Self { node, wanted, deleted: OrdSet::new(), replicas: OrdMap::new() }
     }
 
     /// Reads the next committed record.
-    pub fn replay(&mut self, offset: Offset, record: &MetadataRecord) {
-        self.first_offset.get_or_insert(offset);
+    pub fn replay(&mut self, record: &MetadataRecord) {
         match record {
             MetadataRecord::RemoveTopic(topic) if self.wanted.contains(&topic.topic_id) => {
                 self.deleted.insert(topic.topic_id);
@@ -91,14 +84,14 @@ impl RemovalSearch {
             MetadataRecord::Partition(it) if self.wanted.contains(&it.topic_id) => {
                 let key = TopicIdPartition::new(it.topic_id, it.partition_id);
                 let history = self.replicas.entry(key).or_default();
-                history.assign(offset, it.replicas.contains(&self.node));
+                history.is_hosted = it.replicas.contains(&self.node);
                 // It may set any epoch.
                 history.later_epochs = None;
                 history.has_known_origin = true;
             }
             MetadataRecord::PartitionChange(it) if self.wanted.contains(&it.topic_id) => {
                 let key = TopicIdPartition::new(it.topic_id, it.partition_id);
-                self.replicas.entry(key).or_default().change(offset, self.node, it);
+                self.replicas.entry(key).or_default().change(self.node, it);
             }
             _ => {}
         }
@@ -118,27 +111,18 @@ impl RemovalSearch {
     }
 
     /// Whether a record has removed the replica after its log was last used. Otherwise it may have
-    /// returned since, in records that the metadata has lost.
+    /// returned since, in records that the metadata has lost. Only the log's epoch can show that.
     ///
-    /// `leader_epoch` is the partition's after the last replayed record. Where the epochs cannot be
-    /// compared, the record must be after `last_known`, the last one that the broker had at its
-    /// start.
-    pub fn is_reassigned(
-        &self,
-        replica: FormerReplica,
-        leader_epoch: LeaderEpoch,
-        last_known: Offset,
-    ) -> bool {
+    /// `leader_epoch` is the partition's after the last replayed record.
+    pub fn is_reassigned(&self, replica: FormerReplica, leader_epoch: LeaderEpoch) -> bool {
         let history = self.replicas.get(&replica.key).copied().unwrap_or_default();
-        let Some(removed_at) = history.removed_at else { return false };
-        let is_log_older = match (replica.last_epoch, history.later_epochs) {
-            (Some(last_epoch), Some(later_epochs)) => last_epoch.0 < leader_epoch.0 - later_epochs,
-            _ => removed_at > last_known,
+        let Some((last_epoch, later_epochs)) = replica.last_epoch.zip(history.later_epochs) else {
+            return false;
         };
+        let is_log_older = last_epoch.0 < leader_epoch.0 - later_epochs;
         // A snapshot may have replaced an unclean election that the broker has missed.
-        let has_all_elections = history.has_known_origin
-            || replica.last_epoch.is_some_and(|it| it.0 >= leader_epoch.0 - history.epoch_count)
-            || removed_at > last_known && self.first_offset <= Some(last_known.plus(1));
+        let has_all_elections =
+            history.has_known_origin || last_epoch.0 >= leader_epoch.0 - history.epoch_count;
         is_log_older && has_all_elections && !history.is_passed_over
     }
 }
@@ -154,7 +138,7 @@ mod tests {
 
     fn search(records: impl IntoIterator<Item = MetadataRecord>) -> RemovalSearch {
         let mut search = RemovalSearch::new(NodeId(1), [TOPIC].into());
-        (0..).zip(records).for_each(|(offset, record)| search.replay(Offset(offset), &record));
+        records.into_iter().for_each(|record| search.replay(&record));
         search
     }
 
@@ -183,64 +167,56 @@ mod tests {
         PartitionChangeRecord { replicas: Some(vec![NodeId(broker)]), ..elect(broker) }
     }
 
-    /// The first record has offset 0, and begins epoch 1.
-    fn is_reassigned(records: &[PartitionChangeRecord], epoch: Option<i32>, known: i64) -> bool {
+    /// The first record begins epoch 1.
+    fn is_reassigned(records: &[PartitionChangeRecord], epoch: Option<i32>) -> bool {
         let key = TopicIdPartition::new(TOPIC, PartitionIndex(0));
         let replica = FormerReplica { key, last_epoch: epoch.map(LeaderEpoch) };
         let leader_epoch = LeaderEpoch(records.len().try_into().unwrap());
         let search = search(records.iter().cloned().map(MetadataRecord::from));
-        search.is_reassigned(replica, leader_epoch, Offset(known))
+        search.is_reassigned(replica, leader_epoch)
     }
 
     #[test]
-    fn a_log_without_an_epoch_is_reassigned_only_by_a_new_record_that_takes_it_away() {
-        assert!(is_reassigned(&[1, 2].map(move_to), None, 0));
-        assert!(!is_reassigned(&[1, 2, 3].map(move_to), None, 1), "its return may be lost");
-        assert!(!is_reassigned(&[2, 3].map(move_to), None, 0), "its arrival may be lost");
-        assert!(!is_reassigned(&[1, 2, 1].map(move_to), None, 0));
+    fn a_log_without_an_epoch_is_kept() {
+        assert!(!is_reassigned(&[1, 2].map(move_to), None));
+    }
+
+    #[test]
+    fn a_log_is_reassigned_only_by_a_record_that_takes_it_away() {
+        assert!(!is_reassigned(&[2, 3].map(move_to), Some(0)), "its arrival may be lost");
+        assert!(!is_reassigned(&[1, 2, 1].map(move_to), Some(1)));
     }
 
     #[test]
     fn a_log_is_reassigned_only_if_it_was_last_used_before_the_removal() {
         let records = [move_to(1), move_to(2), elect(2), move_to(3)];
-        for known in 0..4 {
-            assert!(is_reassigned(&records, Some(1), known));
-            assert!(!is_reassigned(&records, Some(2), known), "its return is lost");
-        }
+        assert!(is_reassigned(&records, Some(1)));
+        assert!(!is_reassigned(&records, Some(2)), "its return is lost");
     }
 
     #[test]
     fn the_start_of_a_removal_shows_that_the_replica_was_hosted() {
         let start = PartitionChangeRecord { removing_replicas: Some(vec![NodeId(1)]), ..elect(2) };
-        assert!(is_reassigned(&[start, move_to(2)], Some(1), 1));
+        assert!(is_reassigned(&[start, move_to(2)], Some(1)));
     }
 
     #[test]
     fn a_log_is_kept_after_an_unclean_election_unless_it_was_in_sync_again() {
         let unclean = || PartitionChangeRecord { leader_recovery_state: 1, ..elect(2) };
-        assert!(!is_reassigned(&[move_to(1), unclean(), move_to(2)], Some(1), 0));
-        assert!(!is_reassigned(&[move_to(1), move_to(2), unclean()], Some(1), 0));
-        assert!(is_reassigned(&[move_to(1), unclean(), elect(1), move_to(2)], Some(3), 0));
+        assert!(!is_reassigned(&[move_to(1), unclean(), move_to(2)], Some(1)));
+        assert!(!is_reassigned(&[move_to(1), move_to(2), unclean()], Some(1)));
+        assert!(is_reassigned(&[move_to(1), unclean(), elect(1), move_to(2)], Some(3)));
     }
 
     #[test]
     fn a_log_is_kept_if_a_snapshot_may_hide_an_unclean_election() {
         let start = PartitionChangeRecord { removing_replicas: Some(vec![NodeId(1)]), ..elect(2) };
         // These begin the epochs 6 and 7.
-        let mut search = search([]);
-        search.replay(Offset(10), &start.into());
-        search.replay(Offset(11), &move_to(2).into());
+        let search = search([start, move_to(2)].map(MetadataRecord::from));
         let key = TopicIdPartition::new(TOPIC, PartitionIndex(0));
-        for (epoch, known, is_deleted) in [
-            (None, 8, false),
-            (None, 9, true),
-            (Some(4), 8, false),
-            (Some(4), 11, false),
-            (Some(5), 8, true),
-        ] {
-            let replica = FormerReplica { key, last_epoch: epoch.map(LeaderEpoch) };
-            let verdict = search.is_reassigned(replica, LeaderEpoch(7), Offset(known));
-            assert_eq!(verdict, is_deleted, "epoch {epoch:?}, offset {known}");
+        for (epoch, is_deleted) in [(4, false), (5, true)] {
+            let replica = FormerReplica { key, last_epoch: Some(LeaderEpoch(epoch)) };
+            assert_eq!(search.is_reassigned(replica, LeaderEpoch(7)), is_deleted, "epoch {epoch}");
         }
     }
 }
