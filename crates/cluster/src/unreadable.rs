@@ -88,6 +88,7 @@ mod tests {
         assert!(ProducerIdRanges::of(&damaged(MIRROR, "producer.ids")).is_some());
         assert!(BalanceOrders::of(&damaged(BALANCER, "1")).drains.contains_key(&NodeId(1)));
         assert!(BucketOwner::of(&damaged(BUCKET, "owner")).is_some());
+        assert_eq!(BucketOwner::restore_count(&damaged(BUCKET, "owner")), None);
         assert!(settings_revision(&damaged(BUCKET, "revision")) >= Offset(7));
         assert!(PendingSwitchOff::of(&damaged(BUCKET, "off.ID"), TOPIC).is_some());
         assert_eq!(DeletedTopic::ids(&damaged(BUCKET, "deleted.ID")).count(), 1);

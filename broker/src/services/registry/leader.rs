@@ -89,15 +89,22 @@ impl SchemaRegistry {
         snapshot: Option<Arc<RegistrySnapshot>>,
         ChangeRequest { change, mut evidence }: ChangeRequest,
     ) -> Result<Decision, RegistryError> {
-        let owner = BucketOwner::of(&self.resources.metadata.image());
-        evidence.restores = owner.map_or(0, |owner| owner.incarnation);
+        let restores = BucketOwner::restore_count(&self.resources.metadata.image());
+        evidence.restores = restores.unwrap_or(0);
         evidence.failovers = failover_count(&self.resources.metadata.image());
         let own = self.status.lock().evidence.highest_ids.clone();
         evidence.add(own.iter().map(|(context, id)| (context.as_str(), *id)));
         self.work(move |service, work| {
             let empty = Registry::default();
             let registry = snapshot.as_ref().map_or(&empty, |snapshot| &snapshot.registry);
-            registry.decide(&change, &evidence, service.max_bytes, work)
+            let decision = registry.decide(&change, &evidence, service.max_bytes, work)?;
+            // Serializers keep registering their existing schemas, which writes nothing.
+            if restores.is_none() && !decision.records.is_empty() {
+                let message = "The leader cannot read how often the cluster was restored, and so \
+                               could assign an id twice. Run `milena cluster health`.";
+                return Err(RegistryError::new(code::STORE, message));
+            }
+            Ok(decision)
         })
         .await
     }

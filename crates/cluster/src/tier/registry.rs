@@ -48,6 +48,11 @@ impl BucketOwner {
         Some(Self::parse(BUCKET.text(image, OWNER)?).unwrap_or_default())
     }
 
+    /// How often this cluster has been restored from a bucket; `None` if that is unreadable.
+    pub fn restore_count(image: &MetadataImage) -> Option<u32> {
+        BUCKET.text(image, OWNER).map_or(Some(0), |text| Some(Self::parse(text)?.incarnation))
+    }
+
     /// Whether it stands for an unreadable entry, and so must not be stored.
     pub fn is_substitute(self) -> bool {
         self == Self::default()

@@ -78,7 +78,7 @@ async fn save_condition(
         return Ok(Condition::Absent);
     };
     let range = backup::OWNER_RANGE.start as usize..backup::OWNER_RANGE.end as usize;
-    let is_ours = bytes.get(range) == Some(&backup::encode_owner(cluster.owner)[..]);
+    let is_ours = bytes.get(range).is_some_and(|it| backup::names_owner(it, cluster.owner));
     match backup::decode_cluster(METADATA, &bytes) {
         Ok(stored) if stored.owner != cluster.owner => Err(foreign_bucket(&stored)),
         Ok(stored) if stored.metadata_offset > cluster.metadata_offset => {
@@ -123,7 +123,8 @@ async fn has_traces_of(store: &dyn Store, cluster: &SavedCluster) -> Result<bool
 /// cluster that a restore has replaced, must not put records where no restore would find them.
 ///
 /// # Errors
-/// [`TierError::Configuration`] if it has none or another's, and any other if a request fails.
+/// [`TierError::Configuration`] if it has none or another's, [`TierError::Damaged`] if damaged
+/// metadata does not name this owner, and any other if a request fails.
 pub async fn check_owner(store: &dyn Store, owner: BucketOwner) -> Result<(), TierError> {
     for pause in FIRST_SAVE_PAUSES {
         if !pause.is_zero() {
@@ -131,13 +132,11 @@ pub async fn check_owner(store: &dyn Store, owner: BucketOwner) -> Result<(), Ti
         }
         match unless_missing(store.get_range(METADATA, backup::OWNER_RANGE).await)? {
             None => {}
-            Some(bytes) if bytes == backup::encode_owner(owner) => return Ok(()),
-            Some(_) => match load_cluster(store).await {
-                Ok(Some(stored)) if stored.owner != owner => return Err(foreign_bucket(&stored)),
-                Ok(None) => {}
-                // The controller reports damage, which need not stop uploads.
-                Ok(Some(_)) | Err(TierError::Damaged { .. }) => return Ok(()),
-                Err(error) => return Err(error),
+            Some(bytes) if backup::names_owner(&bytes, owner) => return Ok(()),
+            Some(_) => match load_cluster(store).await? {
+                Some(stored) if stored.owner != owner => return Err(foreign_bucket(&stored)),
+                Some(_) => return Ok(()),
+                None => {}
             },
         }
     }

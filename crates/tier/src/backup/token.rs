@@ -5,7 +5,7 @@ use milena_cluster::tier::{BucketOwner, WriterToken};
 use milena_protocol::ids::NodeId;
 
 use crate::error::{StoreErrorKind, TierError};
-use crate::format::backup::{OWNER_RANGE, encode_owner};
+use crate::format::backup::{OWNER_RANGE, names_owner};
 use crate::format::envelope::{self, Magic};
 use crate::layout::{METADATA, token_key};
 use crate::store::{Condition, Store};
@@ -35,7 +35,7 @@ impl StoredToken {
             Err(error) if error.kind == StoreErrorKind::NotFound => {
                 let is_owned = match store.get_range(METADATA, OWNER_RANGE).await {
                     Err(error) if error.kind == StoreErrorKind::NotFound => false,
-                    read => read? == encode_owner(owner),
+                    read => names_owner(&read?, owner),
                 };
                 return Ok(is_owned.then_some(Self {
                     token: None,

@@ -40,8 +40,14 @@ pub struct SavedTree {
 pub(crate) const OWNER_RANGE: Range<u64> = HEAD_BYTES as u64..HEAD_BYTES as u64 + 20;
 
 /// The bytes in [`OWNER_RANGE`]. Damage cannot produce them, because the id is random.
-pub(crate) fn encode_owner(owner: BucketOwner) -> Vec<u8> {
+fn encode_owner(owner: BucketOwner) -> Vec<u8> {
     [&owner.incarnation.to_be_bytes()[..], &owner.id.0[..]].concat()
+}
+
+/// Whether the bytes in [`OWNER_RANGE`] are those of an owner. Zeros, which damage can produce,
+/// must not match the substitute of an unreadable one.
+pub(crate) fn names_owner(bytes: &[u8], owner: BucketOwner) -> bool {
+    !owner.is_substitute() && bytes == encode_owner(owner)
 }
 
 pub(crate) fn encode_cluster(cluster: &SavedCluster) -> Result<Bytes, TierError> {

@@ -6,8 +6,8 @@ use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 
 use super::fixture::{PARTITION, append, claimed, content};
 use crate::backup::{
-    EmptyBucket, RestoreMode, RestorePlan, SavedTree, load_tree, prepare_restore, save_cluster,
-    save_offsets, save_tree,
+    EmptyBucket, RestoreMode, RestorePlan, SavedTree, check_owner, load_tree, prepare_restore,
+    save_cluster, save_offsets, save_tree,
 };
 use crate::layout::GroupKind;
 use crate::layout::object_key;
@@ -139,4 +139,15 @@ async fn an_unreadable_owner_adopts_no_bucket() {
     let empty = MemoryStore::default();
     let error = save_cluster(&empty, &cluster, EmptyBucket::Adopt).await.unwrap_err();
     assert!(error.to_string().contains("cannot read the owner"), "{error}");
+}
+
+#[tokio::test]
+async fn damaged_metadata_is_accepted_only_from_the_owner_that_it_names() {
+    let ((store, _), key) = (saved().await, crate::layout::METADATA);
+    let (bytes, _) = store.get(key).await.unwrap();
+    store.overwrite(key, Some(bytes.slice(..bytes.len() - 1)));
+    check_owner(&*store, OWNER).await.unwrap();
+    check_owner(&*store, BucketOwner { incarnation: 1, ..OWNER }).await.unwrap_err();
+    store.overwrite(key, Some(vec![0_u8; bytes.len()].into()));
+    check_owner(&*store, BucketOwner::default()).await.unwrap_err();
 }
