@@ -52,6 +52,8 @@ use crate::status;
 
 /// How long a broker that stops may take to hand over the partitions that it leads.
 const BROKER_HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long followers have before that to fetch the records that were acknowledged with `acks=1`.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a handover may take before the node logs what it is waiting for.
 const SILENT_HAND_OVER: Duration = Duration::from_secs(1);
 /// How long a controller that stops waits until another one is active.
@@ -430,6 +432,7 @@ async fn hand_over(broker: &Broker, registration: Option<(Arc<BrokerLifecycle>, 
     if let Some((lifecycle, epoch)) = registration
         && broker.config.get(broker_keys::CONTROLLED_SHUTDOWN_ENABLE)
     {
+        let _ = timeout(DRAIN_TIMEOUT, maintenance::drain_leader_acks(&broker.replicas)).await;
         lifecycle.controlled_shutdown(epoch, BROKER_HAND_OVER_TIMEOUT).await;
     }
     if broker.controllers.local.quorum().members.len() > 1 {

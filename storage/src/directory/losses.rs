@@ -13,6 +13,7 @@ use super::replay::was_active;
 use super::topic_id::read_topic_id;
 use crate::error::{OpenLogError, StorageError};
 use crate::log::evidence::IncompleteLog;
+use crate::log::leader_acks::read_epoch;
 use crate::state_files::LOST_RECORDS;
 
 /// A loss of records that no operator has acknowledged yet.
@@ -114,6 +115,13 @@ impl LogDirectory {
         let stored = self.registry.environment.marks.marks(log);
         let marks = [stored.written, stored.durable].into_iter().flatten();
         marks.map(|mark| mark.followed_epoch).max().filter(|epoch| *epoch != LeaderEpoch::NONE)
+    }
+
+    /// Whether a closed log may have records that were acknowledged, but not committed. Blocks.
+    pub fn has_leader_acks(&self, topic: &str, log: TopicIdPartition) -> bool {
+        let mark = self.registry.environment.marks.marks(log).highest();
+        mark.is_none_or(|mark| mark.committed < mark.end)
+            && read_epoch(&**self.disk(), &self.log_path(topic, log.partition)).is_some()
     }
 
     /// Reads the topic id of a log; `None` if it is missing or unreadable. Blocks.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `<topic>-<partition>.<hex>-stray` | a log that the node does not host, or a second copy |
 //! | `<topic>-<partition>.<id>.<hex>.undelivered.quarantined` | the newest records of such a log |
+//! | `<topic>-<partition>.<id>.<time>.acknowledged.quarantined` | the uncommitted `acks=1` records of a removed replica |
 //! | any other `*.quarantined`, here or in a log | what a recovery, repair or truncation removed |
 
 use std::io;
@@ -16,7 +17,7 @@ use super::LogDirectory;
 use super::names::parse_log_name;
 use super::topic_id::read_topic_id;
 use crate::disk::Disk;
-use crate::log::quarantine::{COMMITTED_SUFFIX, is_permanent, remove_expired};
+use crate::log::quarantine::{ACKNOWLEDGED_SUFFIX, COMMITTED_SUFFIX, is_permanent, remove_expired};
 use crate::log::state::PARTITION_METADATA;
 use crate::recovery::holds_records;
 
@@ -94,7 +95,8 @@ fn file(path: PathBuf, partition: Option<TopicPartition>) -> SetAside {
 }
 
 fn file_in_root(path: PathBuf, name: &str) -> SetAside {
-    let parts = name.strip_suffix(UNDELIVERED_SUFFIX).and_then(|rest| {
+    let stem = name.strip_suffix(UNDELIVERED_SUFFIX).or(name.strip_suffix(ACKNOWLEDGED_SUFFIX));
+    let parts = stem.and_then(|rest| {
         let (rest, _checksum) = rest.rsplit_once('.')?;
         rest.rsplit_once('.')
     });

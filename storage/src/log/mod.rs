@@ -22,6 +22,7 @@
 //! | `suspicion` | reporting damage that a reader meets |
 //! | `evidence`, `completeness`, `damage` | whether it has lost records |
 //! | `reserved_offsets` | the offsets that its leader has lost |
+//! | `leader_acks` | the records that were acknowledged before they were committed |
 //! | `quarantine` | keeping the records that a truncation removes |
 //! | `invariants` | what holds between two calls of its writer |
 //! | `copy_source` | the leader from which a compacted log is being copied |
@@ -45,6 +46,7 @@ pub(crate) mod inherited;
 pub(crate) mod intact_batches;
 mod invariants;
 pub(crate) mod journaling;
+pub(crate) mod leader_acks;
 mod map_size;
 pub(crate) mod marks;
 pub(crate) mod preallocation;

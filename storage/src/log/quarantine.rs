@@ -3,6 +3,7 @@
 //! | name | content |
 //! |---|---|
 //! | `<offset>.log.<time>.quarantined` | batches that include committed or acknowledged ones; never deleted |
+//! | `<offset>.log.<time>.acknowledged.quarantined` | batches of `acks=1` that a planned change has left behind; never deleted |
 //! | `<offset>.log.<time>.unconfirmed.quarantined` | batches above a high watermark that a restart has made stale |
 //!
 //! `time` is that of the truncation, in milliseconds since 1970. A former leader has unconfirmed
@@ -26,9 +27,12 @@ use crate::segment::SegmentFileKind;
 use crate::space::Purpose;
 
 pub(crate) const COMMITTED_SUFFIX: &str = ".quarantined";
+pub(crate) const ACKNOWLEDGED_SUFFIX: &str = ".acknowledged.quarantined";
 const UNCONFIRMED_SUFFIX: &str = ".unconfirmed.quarantined";
 /// The minimum retention of unconfirmed batches.
 const UNCONFIRMED_RETENTION_MS: i64 = 24 * 60 * 60 * 1000;
+/// With this much of a topic's name, that of a file stays below 255 bytes.
+const MAX_TOPIC_BYTES: usize = 160;
 const COPY_BYTES: usize = 1 << 20;
 
 /// Records that were copied aside before a truncation.
@@ -45,18 +49,6 @@ pub struct QuarantinedRecords {
 }
 
 impl Log {
-    /// Records that the batch that ends at `end` is acknowledged without waiting for the high
-    /// watermark. This lasts until the log is closed.
-    #[inline]
-    pub fn mark_acknowledged(&mut self, end: Offset) {
-        self.acknowledged_end = self.acknowledged_end.max(end);
-    }
-
-    /// The end of the last batch that is committed, or [marked](Self::mark_acknowledged).
-    pub fn acknowledged_end(&self) -> Offset {
-        self.acknowledged_end.max(self.high_watermark())
-    }
-
     /// Keeps the records from `offset` on in files beside the log, durably, before the caller
     /// truncates them. Returns `None` if they are known to be unacknowledged, or are kept already.
     /// Blocks.
@@ -71,9 +63,57 @@ impl Log {
         self.quarantine(offset, self.acknowledged_end(), now)
     }
 
+    /// As [`Self::quarantine_from`], after a planned change of leader.
+    ///
+    /// # Errors
+    /// When the disk fails or is full.
+    pub fn quarantine_after_handover(
+        &mut self,
+        offset: Offset,
+        now: Timestamp,
+    ) -> Result<Option<QuarantinedRecords>, StorageError> {
+        self.quarantine_as(ACKNOWLEDGED_SUFFIX, offset, self.acknowledged_end(), now)
+    }
+
+    /// Keeps the acknowledged records above the high watermark in the data directory, where they
+    /// outlast the log. Returns `None` if there are none. Blocks.
+    ///
+    /// # Errors
+    /// When the disk fails or is full.
+    pub fn quarantine_before_removal(
+        &mut self,
+        now: Timestamp,
+    ) -> Result<Option<QuarantinedRecords>, StorageError> {
+        let from = self.high_watermark();
+        if self.acknowledged_end() <= from {
+            return Ok(None);
+        }
+        let Some(mut kept) = self.quarantine_after_handover(from, now)? else { return Ok(None) };
+        let LogState { environment, topic, topic_id, partition, .. } = &*self.state;
+        for (index, file) in kept.files.iter_mut().enumerate() {
+            let log = format!("{topic:.MAX_TOPIC_BYTES$}-{partition}.{topic_id}");
+            let path =
+                environment.root.join(format!("{log}.{}-{index}{ACKNOWLEDGED_SUFFIX}", now.0));
+            environment.check_io("quarantine records", environment.disk.rename(file, &path))?;
+            *file = path;
+        }
+        environment.sync_directory(&environment.root)?;
+        Ok(Some(kept))
+    }
+
     /// As [`Self::quarantine_from`], with the records below `committed_end` taken as committed.
     pub(crate) fn quarantine(
         &mut self,
+        offset: Offset,
+        committed_end: Offset,
+        now: Timestamp,
+    ) -> Result<Option<QuarantinedRecords>, StorageError> {
+        self.quarantine_as(COMMITTED_SUFFIX, offset, committed_end, now)
+    }
+
+    fn quarantine_as(
+        &mut self,
+        permanent_suffix: &str,
         offset: Offset,
         committed_end: Offset,
         now: Timestamp,
@@ -84,7 +124,7 @@ impl Log {
         if from >= end || is_kept || !(is_committed || from < self.recovered_end) {
             return Ok(None);
         }
-        let suffix = if is_committed { COMMITTED_SUFFIX } else { UNCONFIRMED_SUFFIX };
+        let suffix = if is_committed { permanent_suffix } else { UNCONFIRMED_SUFFIX };
         let (state, suffix) = (&self.state, format!("{}{suffix}", now.0));
         let kept = state.environment.space.write_for(self.purpose, 0, || {
             let mut files = Vec::new();

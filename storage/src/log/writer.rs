@@ -76,6 +76,7 @@ pub struct Log {
     pub(crate) purpose: Purpose,
     /// See [`Log::mark_acknowledged`].
     pub(crate) acknowledged_end: Offset,
+    pub(crate) acknowledged_epoch: LeaderEpoch,
     // Appends use only the fields above.
     /// The same state, for handles that follow the log when it moves to another directory.
     pub(crate) place: Arc<LogPlace>,
@@ -106,6 +107,7 @@ impl Log {
             incomplete: None,
             reserved_end: None,
             acknowledged_end: Offset::NONE,
+            acknowledged_epoch: LeaderEpoch::NONE,
             opened_start,
             recovered_end,
             quarantined_from: None,

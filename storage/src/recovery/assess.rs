@@ -21,6 +21,9 @@ pub(super) fn assess(
     if log.state.evidence.has_loss_report {
         log.register_loss_report();
     }
+    if log.state.evidence.has_leader_acks {
+        log.load_leader_acks();
+    }
     if log.state.evidence.has_reserved_offsets {
         log.load_reserved_offsets()?;
     }

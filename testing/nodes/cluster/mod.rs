@@ -13,6 +13,7 @@ mod hung_disks;
 mod internal_topics;
 mod isolation;
 mod join;
+mod leader_acks;
 mod mirror;
 mod roles;
 mod schema_registry;

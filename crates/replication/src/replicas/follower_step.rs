@@ -327,7 +327,13 @@ impl<'a> FollowerStep<'a> {
         let high_watermark = self.log.high_watermark();
         let has_missed_cut = self.mirror.is_linked && offset < high_watermark;
         let first = if has_missed_cut { self.log.first_affected_by_cut(offset) } else { offset };
-        let kept = self.log.quarantine_from(first, self.time.appended_at);
+        // A leader that has failed leaves the ISR.
+        let is_handover = offset >= high_watermark
+            && self.following.machine.as_ref().is_some_and(|it| it.was_in_sync());
+        let kept = match is_handover {
+            true => self.log.quarantine_after_handover(first, self.time.appended_at),
+            false => self.log.quarantine_from(first, self.time.appended_at),
+        };
         let Some(kept) = kept.map_err(|error| self.storage_failed(&error))? else { return Ok(()) };
         let (partition, directory) = (self.partition(), self.log.path().display());
         let (from, last) = (kept.from.max(offset), kept.end.plus(-1));
@@ -355,14 +361,15 @@ impl<'a> FollowerStep<'a> {
             );
             return Ok(());
         }
-        let kind = if acknowledged_end > high_watermark { "acknowledged" } else { "committed" };
+        let kind = if from < high_watermark { "committed" } else { "acks=1" };
         let loss = format!(
             "{kind} offsets {from} to {} were truncated because the leader does not have them, \
              and are quarantined",
             acknowledged_end.plus(-1)
         );
         warn!(%partition, %directory, "{loss}");
-        if let Err(error) = self.log.report_loss(&loss) {
+        // Health warns of the files of a handover, but must not stop a rolling restart.
+        if !is_handover && let Err(error) = self.log.report_loss(&loss) {
             error!(%partition, %error, "cannot write the report of lost records");
         }
         Ok(())

@@ -338,6 +338,15 @@ pub(super) const STRAY_LOGS: FindingKind = FindingKind {
     command: Some("milena log dump --help"),
 };
 
+pub(super) const UNREPLICATED_RECORDS: FindingKind = FindingKind {
+    id: "unreplicated acks=1 records",
+    one: "1 file has acks=1 records that a change of leader has left behind",
+    many: "files have acks=1 records that a change of leader has left behind",
+    advice: "Produce those again that the topic lacks, and then delete the files. Producers with \
+             acks=all lose nothing when the leader changes.",
+    command: Some("milena log dump --help"),
+};
+
 pub(super) const QUARANTINED_FILES: FindingKind = FindingKind {
     id: "quarantined files",
     one: "1 quarantined file takes disk space",

@@ -9,7 +9,7 @@ use super::catalog::{
     HELD_DEAD_LETTERS, HUNG_NODES, JOINING_VOTERS, LONG_TRANSACTIONS, LOW_DISKS,
     OFFLINE_DIRECTORIES, OFFLINE_LOGS, PENDING_BALANCE, QUARANTINED_FILES, REBALANCING_GROUPS,
     REGISTRY_FAILURES, REGISTRY_WARNINGS, REMOVED_WAITING_RECORDS, SLOW_FOLLOWERS, STALLED_NODES,
-    STRAY_LOGS, UNBALANCED_CLUSTER, ZOOKEEPER_OUTAGES,
+    STRAY_LOGS, UNBALANCED_CLUSTER, UNREPLICATED_RECORDS, ZOOKEEPER_OUTAGES,
 };
 use super::clocks::skewed_clocks;
 use super::damage::ClusterDamage;
@@ -56,6 +56,7 @@ pub(super) struct NodeCheck {
     degraded_disks: OrdMap<(i32, String), String>,
     exhausted: Vec<String>,
     stray_logs: AffectedItems,
+    unreplicated_records: AffectedItems,
     quarantined_files: AffectedItems,
     damage: ClusterDamage,
     offline_storage: OfflineStorageCheck,
@@ -176,8 +177,13 @@ impl NodeCheck {
             let is_visible =
                 !kept.path.is_empty() && kept.topic.as_deref().is_none_or(may_see_topic);
             let size = format_bytes(i64::try_from(kept.bytes).unwrap_or(i64::MAX));
-            let items =
-                if kept.is_stray { &mut self.stray_logs } else { &mut self.quarantined_files };
+            let items = if kept.is_stray {
+                &mut self.stray_logs
+            } else if kept.path.ends_with(".acknowledged.quarantined") {
+                &mut self.unreplicated_records
+            } else {
+                &mut self.quarantined_files
+            };
             items.add(is_visible.then(|| format!("{} of node {node} ({size})", kept.path)));
         }
         self.losses.add(node, &observed.replica_losses, may_see_topic);
@@ -271,6 +277,7 @@ impl NodeCheck {
                 self.rebalancing_groups.into_finding(&REBALANCING_GROUPS),
                 Finding::new(&BLOCKED_BALANCER, self.balance.blocked),
                 self.stray_logs.into_finding(&STRAY_LOGS),
+                self.unreplicated_records.into_finding(&UNREPLICATED_RECORDS),
             ],
             balance_hint: Finding::new(
                 if self.balance.is_automatic { &PENDING_BALANCE } else { &UNBALANCED_CLUSTER },

@@ -152,10 +152,25 @@ async fn a_truncated_tail_is_kept_and_reported_only_if_it_was_acknowledged() {
         cluster.heal(1);
         is_copied(&cluster, &[2, 1, 3]).await;
         let report = std::fs::read_to_string(cluster.log_path(1).join("lost-records")).ok();
-        let names_offsets = report.map(|it| it.starts_with("acknowledged offsets 2 to 2"));
+        let names_offsets = report.map(|it| it.starts_with("acks=1 offsets 2 to 2"));
         assert_eq!(names_offsets, (acks == 1).then_some(true), "acks={acks}");
         assert_eq!(cluster.partition(1).quarantined_files().len(), usize::from(acks == 1));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_planned_change_of_leader_keeps_acknowledged_records_without_failing_health() {
+    let cluster = with_record(&[]).await;
+    cluster.cut_off(1);
+    cluster.append(1, "truncated", 1);
+    cluster.elect(2, &[1, 2, 3]);
+    cluster.append(2, "second", 0);
+    cluster.append(2, "third", 0);
+    cluster.heal(1);
+    is_copied(&cluster, &[2, 1, 3]).await;
+    let files = format!("{:?}", cluster.partition(1).quarantined_files());
+    assert!(files.contains(".acknowledged.quarantined"), "{files}");
+    assert!(!cluster.log_path(1).join("lost-records").exists());
 }
 
 /// A leader that wrote nothing in its epoch must, as a follower, accept the older records that the

@@ -162,6 +162,11 @@ impl PartitionFollower {
         self.position.followed_epoch
     }
 
+    /// Whether it has been in the ISR in this leader epoch.
+    pub fn was_in_sync(&self) -> bool {
+        self.was_in_sync
+    }
+
     /// Whether the log ends in an epoch above the leader's. No leader wrote that: it is damage.
     pub fn has_invalid_epoch(&self) -> bool {
         self.position.last_epoch > self.leadership.epoch

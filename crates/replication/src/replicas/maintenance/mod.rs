@@ -3,6 +3,7 @@
 mod context;
 mod directory_moves;
 mod hung_directories;
+mod leader_acks;
 mod log_cleaner;
 pub mod log_directories;
 mod log_repair;
@@ -11,4 +12,5 @@ pub mod scrubber;
 mod tasks;
 
 pub use context::{MaintenanceContext, UploadedCopies};
+pub use leader_acks::drain_leader_acks;
 pub use tasks::spawn_tasks;

@@ -72,6 +72,8 @@ fn apply_retention(context: &MaintenanceContext, directory: &LogDirectory) -> Ve
             continue;
         }
         pacer.pause();
+        // Otherwise one old record with `acks=1` would make each crash look like a loss.
+        partition.settle_leader_acks();
         match partition.retain(now) {
             Ok(0) | Err(StorageError::Deleted) => {}
             Ok(removed) => {

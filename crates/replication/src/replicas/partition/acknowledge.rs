@@ -1,4 +1,5 @@
-//! Decides when an append can be acknowledged with acks=all.
+//! Decides when an append can be acknowledged with acks=all, and keeps track of the records that
+//! were acknowledged with acks=1 until they are committed.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,9 +10,10 @@ use milena_cluster::replica::sync_duty::SyncReason;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::Batch;
+use milena_runtime::system::clock::WallClock;
 use milena_runtime::system::tasks::rarely;
 use milena_runtime::system::thread_work::Work;
-use milena_storage::SyncListener;
+use milena_storage::{StorageError, SyncListener};
 
 use super::super::planted::DurabilityBug;
 use super::{AckRequirement, NotAcknowledged, Partition};
@@ -108,6 +110,46 @@ impl Partition {
     pub fn begin_sync(self: &Arc<Self>, end: Offset) {
         // If this sync fails, a waiting request starts another and reports the failure.
         self.syncs.request(end, Some(Arc::<Self>::clone(self)));
+    }
+
+    /// Has a job call [`Self::store_leader_acks`], so that the request makes no disk call for it.
+    #[cold]
+    pub(super) fn queue_leader_acks(&self) {
+        let unstored = self.context.unstored_leader_acks(self.directory_id());
+        unstored.partitions.lock().push(self.key());
+        unstored.added.notify_one();
+    }
+
+    /// Records for the next process that this leader epoch has records of acks=1. Blocks.
+    pub(crate) fn store_leader_acks(&self) -> Result<(), StorageError> {
+        self.state.lock(Work::Acknowledge).log.store_leader_acks()
+    }
+
+    /// Forgets them if they are committed. Returns false while a follower that could take over may
+    /// lack some. Blocks.
+    pub(crate) fn settle_leader_acks(&self) -> bool {
+        let Some(mut state) = self.lock_unless_stuck(Work::Acknowledge) else { return true };
+        let has_successor = state.leader().is_ok_and(|it| it.standing().isr.len() > 1);
+        state.log.settle_leader_acks() || !has_successor
+    }
+
+    /// Keeps those of a retired replica, which cannot compare its log with the next leader's.
+    /// Blocks.
+    pub(crate) fn quarantine_leader_acks(&self) {
+        let kept = self.state.lock(Work::Delete).log.quarantine_before_removal(WallClock.now());
+        match kept {
+            Ok(None) => {}
+            Ok(Some(kept)) => warn!(
+                partition = %self, files = ?kept.files,
+                "the new leader may lack acks=1 offsets {} to {}, which are quarantined",
+                kept.from, kept.end.plus(-1)
+            ),
+            Err(error) => error!(
+                partition = %self, %error,
+                "cannot quarantine acks=1 records that the new leader may lack; compare the \
+                 partition with what its producers sent"
+            ),
+        }
     }
 }
 

@@ -1,5 +1,7 @@
 //! Appending to a partition that this broker leads.
 
+use std::sync::atomic::Ordering;
+
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_cluster::mirror::role::WriteAccess;
 use milena_cluster::time::MonotonicTime;
@@ -197,6 +199,14 @@ impl Partition {
         };
         leader.check_append(acks)?;
         let has_followers = leader.followers().next().is_some();
+        let is_at_risk = has_followers && acks == LEADER_ONLY;
+        if is_at_risk
+            && self.context.is_handing_over.load(Ordering::Relaxed)
+            && leader.standing().isr.len() > 1
+        {
+            // The next leader might not fetch the batch any more.
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into());
+        }
         let admitted = match appender {
             // A producer must not take a stored batch for a rejected one, and send it elsewhere.
             _ if is_read_only => admitted?.only_as_retry(READ_ONLY),
@@ -247,10 +257,13 @@ impl Partition {
         let time = if has_followers { self.append_time() } else { MonotonicTime::default() };
         let has_moved = !appended.duplicate && !must_flush && state.appended(end, time);
         let is_admitted = self.fence().admits(leader_epoch);
-        if acks == LEADER_ONLY && is_admitted {
-            state.log.mark_acknowledged(acknowledgement.end);
-        }
+        let is_first = is_at_risk
+            && is_admitted
+            && state.log.mark_acknowledged(acknowledgement.end, leader_epoch);
         drop(state);
+        if is_first {
+            self.queue_leader_acks();
+        }
         if has_moved {
             PartitionWaiters::wake_all([&self.log_end_waiters, &self.progress]);
         } else {

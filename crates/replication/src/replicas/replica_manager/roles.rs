@@ -142,7 +142,9 @@ impl ReplicaManager {
                     }
                     None => {
                         self.failed.write().remove(&key);
-                        if was_unopened {
+                        // The review of former replicas sets such a log aside.
+                        let storage = &self.directories()[directory];
+                        if was_unopened && !storage.has_leader_acks(topic.name(), key) {
                             self.queues[directory].removed.add_unopened(topic.name(), key);
                         }
                     }
@@ -308,7 +310,13 @@ impl ReplicaManager {
         // Only now, so that they can be fenced if the disk holds up their retirement.
         self.registry.remove(partitions.iter().map(|hosted| hosted.key()));
         self.fetch_sessions.release_retired();
-        partitions.into_iter().for_each(|hosted| self.queues[directory].removed.add(hosted));
+        let image = self.image();
+        for hosted in partitions {
+            if image.topic_by_id(hosted.topic_id()).is_some() {
+                hosted.quarantine_leader_acks();
+            }
+            self.queues[directory].removed.add(hosted);
+        }
     }
 
     /// Whether a log is offline on its own, and another replica leads without it. Otherwise it
