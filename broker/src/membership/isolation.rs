@@ -1,10 +1,10 @@
 //! Surveys the other nodes while this broker has no active controller, and sends clients elsewhere
-//! as [`PeerSurvey`] decides. No timer is set while it has one.
+//! as [`PeerSurvey`] decides.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::{join_all, join3};
 use milena_cluster::configs::broker_keys;
 use milena_cluster::liveness::{PeerContact, PeerSurvey, ServedTopics, is_demotion_enabled};
 use milena_protocol::api::api_versions::ApiVersionsRequest;
@@ -16,8 +16,8 @@ use milena_replication::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpo
 use milena_runtime::config::HostPort;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::firewall_witness::{FirewallWitness, voter_addresses};
 use crate::broker::Broker;
-use crate::controller::active_controller::listener_address;
 
 /// The pause before each survey. Most elections end within the first.
 const SURVEY_INTERVAL: Duration = Duration::from_millis(500);
@@ -30,14 +30,24 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// exits.
 pub async fn watch_isolation(broker: Arc<Broker>) {
     let mut view = broker.controllers.local.watch();
-    while view.wait_for(|view| !view.has_leader_contact).await.is_ok() {
+    let mut witness = FirewallWitness::default();
+    loop {
+        let loss = async { view.wait_for(|view| !view.has_leader_contact).await.is_ok() };
+        let is_running = tokio::select! {
+            biased;
+            is_running = loss => is_running,
+            () = witness.maintain(&broker) => false,
+        };
+        if !is_running {
+            return;
+        }
         let contact = async {
             view.wait_for(|view| view.has_leader_contact).await.ok().map(|it| it.high_watermark)
         };
         let committed_end = tokio::select! {
             biased;
             end = contact => end,
-            () = survey_repeatedly(&broker) => None,
+            () = survey_repeatedly(&broker, &witness) => None,
         };
         let Some(end) = committed_end else { return };
         if broker.readiness.served_topics().is_some() {
@@ -48,7 +58,7 @@ pub async fn watch_isolation(broker: Arc<Broker>) {
     }
 }
 
-async fn survey_repeatedly(broker: &Broker) {
+async fn survey_repeatedly(broker: &Broker, witness: &FirewallWitness) {
     let config = &broker.config;
     let mut failover_at = Instant::now();
     if !is_demotion_enabled(config.static_values()) {
@@ -58,11 +68,19 @@ async fn survey_repeatedly(broker: &Broker) {
     let (connections, mut survey) = (BrokerConnectionPool::new(network), PeerSurvey::default());
     loop {
         sleep(SURVEY_INTERVAL).await;
-        let probes = join(probe_brokers(broker, &connections), probe_voters(broker));
-        let (brokers, voters) = probes.await;
-        survey.brokers = brokers.into_iter().collect();
+        let brokers = probe_brokers(broker, &connections);
+        let (brokers, voters, has_firewall) =
+            join3(brokers, probe_voters(broker), has_firewall(witness)).await;
+        let corrected = brokers.into_iter().map(|(id, contact)| match contact {
+            PeerContact::Exited if has_firewall => (id, PeerContact::Silent),
+            _ => (id, contact),
+        });
+        survey.brokers = corrected.collect();
         survey.voter_count = voters.len();
-        survey.possible_voter_count = voters.iter().filter(|is_possible| **is_possible).count();
+        let is_possible = |(id, has_exited): &(NodeId, bool)| {
+            *id != broker.node_id && (has_firewall || !has_exited)
+        };
+        survey.possible_voter_count = voters.into_iter().filter(is_possible).count();
         survey.time_to_failover = failover_at.saturating_duration_since(Instant::now());
         let image = broker.metadata.image_owned();
         if let Some((offset, peer)) = survey.newer_source(&image) {
@@ -120,17 +138,24 @@ async fn probe_broker(
     }
 }
 
-/// Returns for each voter whether it may be part of a quorum that this node does not know of.
-async fn probe_voters(broker: &Broker) -> Vec<bool> {
-    let (controllers, mut probes) = (&broker.controllers, Vec::new());
-    let view = controllers.local.quorum();
-    for voter in &view.members {
-        let endpoints = view.moved.get(&voter.key.id).unwrap_or(&voter.endpoints);
-        let address = listener_address(endpoints, &controllers.link.listener);
-        let is_other = voter.key.id != broker.node_id;
-        probes.push(async move { is_other && !has_exited(address.as_deref()).await });
+/// Returns for each voter whether it seems to have exited.
+async fn probe_voters(broker: &Broker) -> Vec<(NodeId, bool)> {
+    let mut probes = Vec::new();
+    for (id, address) in voter_addresses(broker) {
+        let address = address.filter(|_| id != broker.node_id);
+        probes.push(async move { (id, has_exited(address.as_deref()).await) });
     }
     join_all(probes).await
+}
+
+/// Whether a voter seems to have exited although its connection stays open.
+async fn has_firewall(witness: &FirewallWitness) -> bool {
+    if !has_exited(witness.address()).await {
+        return false;
+    }
+    // A node that stops closes its listener first.
+    sleep(RESPONSE_TIMEOUT).await;
+    witness.address().is_some()
 }
 
 async fn has_exited(address: Option<&str>) -> bool {

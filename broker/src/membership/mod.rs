@@ -7,6 +7,7 @@ mod controller_registration;
 pub mod degraded_disks;
 mod discovery;
 mod duplicate_node_id;
+mod firewall_witness;
 mod formation;
 mod formation_ballot;
 mod formation_server;

@@ -19,7 +19,7 @@ use crate::metadata::image::{MetadataImage, PartitionImage, TopicImage};
 pub enum PeerContact {
     /// It responds, and has applied the metadata up to this offset.
     Responsive(Offset),
-    /// Its machine refuses the connection, so its process has exited.
+    /// Its machine refuses the connection, and no firewall is known to do that.
     Exited,
     /// It may be down, or running behind a network fault.
     Silent,
@@ -57,7 +57,7 @@ impl PeerSurvey {
         let newer = self.newer_than(image).map(|(_, metadata)| metadata);
         let is_fenced = newer.is_some_and(|it| it.brokers.iter().all(|it| it.node_id != node));
         let moved = newer.map(|newer| moved_topics(node, image, newer)).unwrap_or_default();
-        let may_be_left_out = self.may_be_left_out();
+        let (may_be_left_out, is_minority) = (self.may_be_left_out(), self.is_minority());
         let is_silent = |id: &NodeId| self.brokers.get(id) == Some(&PeerContact::Silent);
         let is_in_doubt = |partition: &PartitionImage| {
             let mut candidates = partition.isr.iter().chain(&partition.elr);
@@ -65,7 +65,13 @@ impl PeerSurvey {
                 && (is_fenced || may_be_left_out && candidates.any(is_silent))
         };
         let is_outdated = |topic: &TopicImage| {
-            moved.contains(&topic.id()) || topic.partitions().any(|(_, it)| is_in_doubt(it))
+            let mut doubts = topic.partitions().map(|(_, it)| is_in_doubt(it));
+            // A majority has more likely outlived the quorum, so it keeps what can still commit.
+            let is_given_up = match is_fenced || is_minority {
+                true => doubts.any(|it| it),
+                false => may_be_left_out && doubts.all(|it| it),
+            };
+            is_given_up || moved.contains(&topic.id())
         };
         let mut served = ServedTopics { has_coordinators: true, ..ServedTopics::default() };
         for topic in image.topics() {
@@ -84,14 +90,17 @@ impl PeerSurvey {
     }
 
     /// Whether the cluster may have continued without this broker. Silence cannot tell that from a
-    /// quorum that is down, so a majority of the running brokers never acts on it.
+    /// quorum that is down.
     fn may_be_left_out(&self) -> bool {
+        self.time_to_failover.is_zero() && self.possible_voter_count > self.voter_count / 2
+    }
+
+    /// Whether this broker and those that it reaches are at most half of the running ones.
+    fn is_minority(&self) -> bool {
         let contacts = || self.brokers.values();
         let silent = contacts().filter(|it| matches!(it, PeerContact::Silent)).count();
         let responsive = contacts().filter(|it| matches!(it, PeerContact::Responsive(_))).count();
-        self.time_to_failover.is_zero()
-            && self.possible_voter_count > self.voter_count / 2
-            && silent > responsive
+        silent > responsive
     }
 }
 

@@ -100,11 +100,10 @@ fn check_worlds(is_served: bool, is_selected: impl Fn(&World<'_>) -> bool) {
 }
 
 #[test]
-fn a_minority_gives_up_what_the_other_side_can_take_over() {
+fn a_leader_gives_up_what_the_other_side_can_take_over() {
     check_worlds(false, |world| {
         count(world.voters, BehindFault) * 2 > world.voter_count
             && world.followers.contains(&BehindFault)
-            && count(world.brokers, BehindFault) > count(world.brokers, Reachable)
     });
 }
 
@@ -119,8 +118,15 @@ fn a_leader_keeps_serving_if_the_quorum_has_exited() {
 }
 
 #[test]
-fn a_majority_of_the_brokers_keeps_serving() {
-    check_worlds(true, |world| count(world.brokers, Reachable) * 2 >= world.brokers.len());
+fn only_a_majority_keeps_a_topic_of_which_a_part_can_commit() {
+    let (mut image, mut intact) = (image(3), healthy_partition(topic_id(), &replicas(2)));
+    intact.partition_id = PartitionIndex(1);
+    image.replay(Offset(2), LeaderEpoch(1), &intact.into()).unwrap();
+    for (fourth, is_served) in [(Reachable, true), (PoweredOff, false)] {
+        let brokers = &[Reachable, PoweredOff, fourth];
+        let world = World { brokers, followers: &[], voters: &[PoweredOff], voter_count: 1 };
+        assert_eq!(world.survey().served_topics(OWN, &image).is_none(), is_served);
+    }
 }
 
 #[test]
