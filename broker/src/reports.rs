@@ -12,7 +12,7 @@ use milena_reports::queue::QueueQuery;
 use milena_reports::status::{StatusKind, StatusQuery, query_over};
 use milena_reports::tier::{FlushQuery, TierQuery, UploadQuery};
 use milena_reports::zookeeper_status::ZooKeeperQuery;
-use milena_runtime::security::{AclResource, Requester, Visibility};
+use milena_runtime::security::{AclOperation, AclResource, Requester, Visibility};
 use milena_runtime::telemetry::client_metrics::{ClientQuery, ClientsQuery};
 use milena_runtime::telemetry::topic_rates::{
     RecentTopicRatesQuery, TopicRatesQuery, TopicSizesQuery,
@@ -28,6 +28,28 @@ use crate::services::mirror;
 use crate::services::tiering;
 use crate::services::zookeeper;
 use crate::status::{controller_problems, health_report, observations, visibility};
+
+/// Returns the operation on the cluster that a requester needs for a report.
+pub fn required_operation(
+    broker: &Broker,
+    requester: &Requester,
+    kind: StatusKind,
+) -> AclOperation {
+    let (authorizer, of_nodes) = (&broker.security.authorizer, AclOperation::ClusterAction);
+    match kind {
+        // Only brokers send these, and they may have no other permission.
+        StatusKind::DiskCheck
+        | StatusKind::PathProbe
+        | StatusKind::Queue
+        | StatusKind::TierUpload => of_nodes,
+        // Nodes compare their clocks by this one.
+        StatusKind::Observations if authorizer.sees(requester, of_nodes, AclResource::Cluster) => {
+            of_nodes
+        }
+        _ if kind.needs_alter() => AclOperation::Alter,
+        _ => AclOperation::Describe,
+    }
+}
 
 /// A query with a row in the table. `name` is the topic, group or client that it is about.
 pub trait ServedQuery: StatusQuery {

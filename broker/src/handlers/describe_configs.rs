@@ -25,7 +25,7 @@ use milena_runtime::telemetry::broker_loggers::{self, BROKER_LOGGER};
 
 use super::incremental_alter_configs::check_config_permission;
 use crate::broker::Broker;
-use crate::reports::visible_report;
+use crate::reports::{required_operation, visible_report};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -176,7 +176,8 @@ fn observed(
     let (kind, name) = StatusKind::from_setting(key)?;
     // No report that has a setting needs to wait.
     let value = visible_report(broker, &context.peer.requester, kind, name).now_or_never()??;
-    if !broker.allows(context, AclOperation::Describe, AclResource::Cluster) {
+    let operation = required_operation(broker, &context.peer.requester, kind);
+    if !broker.allows(context, operation, AclResource::Cluster) {
         let denied = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return Some(Err((denied, denied.text().unwrap_or_default().into())));
     }

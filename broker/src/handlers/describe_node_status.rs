@@ -11,7 +11,7 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
-use crate::reports::visible_report;
+use crate::reports::{required_operation, visible_report};
 
 /// Returns a report, without the names that the client may not describe.
 pub async fn handle(
@@ -20,17 +20,9 @@ pub async fn handle(
     request: DescribeNodeStatusRequest,
 ) -> DescribeNodeStatusResponse {
     let rejected = |error_code| DescribeNodeStatusResponse { error_code, ..Default::default() };
-    let operation = match StatusKind::from_number(request.kind) {
-        // Only brokers send these, and they may have no other permission.
-        Some(
-            StatusKind::DiskCheck
-            | StatusKind::PathProbe
-            | StatusKind::Queue
-            | StatusKind::TierUpload,
-        ) => AclOperation::ClusterAction,
-        Some(kind) if kind.needs_alter() => AclOperation::Alter,
-        _ => AclOperation::Describe,
-    };
+    let operation = StatusKind::from_number(request.kind).map_or(AclOperation::Describe, |kind| {
+        required_operation(&broker, &context.peer.requester, kind)
+    });
     if !broker.allows(&context, operation, AclResource::Cluster) {
         return rejected(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }

@@ -65,8 +65,8 @@ impl Job for ClockCheck {
                 clock.compare(&others);
             }
             let doubt = clock.check().doubt;
-            self.problems.report(doubt.map(failure).into_iter().collect());
-            self.pause = if doubt.is_some() {
+            self.problems.report(doubt.and_then(failure).into_iter().collect());
+            self.pause = if doubt.is_some_and(|it| it != ClockDoubt::Resumed) {
                 self.backoff.next_delay()
             } else {
                 self.backoff.reset();
@@ -125,22 +125,24 @@ async fn request_observations(broker: &Broker, peer: Peer) -> Option<NodeObserva
     response.inspect_err(|error| debug!(%error, "cannot read the clock of another node")).ok()
 }
 
-fn failure(doubt: ClockDoubt) -> Failure {
+fn failure(doubt: ClockDoubt) -> Option<Failure> {
     let period = format_seconds(SETTLING_PERIOD.as_secs());
     let (by, direction) = match doubt {
         ClockDoubt::Ahead(by) => (by, "ahead of"),
         ClockDoubt::Behind(by) => (by, "behind"),
+        // A long downtime is far more likely than a wrong clock.
+        ClockDoubt::Resumed => return None,
         ClockDoubt::Unconfirmed => {
-            return Failure::new(&format!(
+            return Some(Failure::new(&format!(
                 "no other node has reported its time, so nothing expires here for {period} after \
-                 the start; check that they run, and that this node may describe the cluster"
-            ));
+                 the start; check that they run, and that this node reaches them"
+            )));
         }
     };
     let by = format_seconds(by.as_secs());
-    Failure::new(&format!(
+    Some(Failure::new(&format!(
         "this node's clock is {by} {direction} the other nodes or its own time before a jump, so \
          data expires by the earlier time and compaction waits; check the time synchronization \
          (a new time is accepted {period} after a jump, if the other nodes agree)"
-    ))
+    )))
 }

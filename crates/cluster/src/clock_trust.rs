@@ -13,6 +13,8 @@ use crate::time::{ClockReading, MonotonicTime};
 
 /// Clocks that differ by no more than this agree, and a smaller correction is no jump.
 const TOLERANCE_MS: u64 = 30_000;
+/// A start this long after the last write may as well be one with a wrong clock.
+const MAX_DOWNTIME_MS: i64 = 3_600_000;
 /// How long a clock must run without a jump before its new time can be accepted.
 pub const SETTLING_PERIOD: Duration = Duration::from_secs(300);
 
@@ -24,6 +26,8 @@ pub struct ClockTrust {
     steady_since: MonotonicTime,
     has_jumped: bool,
     comparison: Option<Comparison>,
+    /// The time of the last write before a long downtime, with the instant of the start.
+    resumed: Option<ClockReading>,
 }
 
 /// The origins that the comparisons have found.
@@ -50,6 +54,8 @@ pub struct TrustedTime {
 pub enum ClockDoubt {
     /// No other node has reported its time since the start.
     Unconfirmed,
+    /// The node has just started, long after its last write.
+    Resumed,
     /// It is this far ahead of the other nodes, or of its own time before a jump.
     Ahead(Duration),
     /// It is this far behind them.
@@ -70,13 +76,32 @@ impl ClockTrust {
     /// Starts without any trust, until [`Self::compare`] is called.
     pub fn new(now: ClockReading) -> Self {
         let own_origin = origin(now);
-        Self { own_origin, steady_since: now.instant, has_jumped: false, comparison: None }
+        Self {
+            own_origin,
+            steady_since: now.instant,
+            has_jumped: false,
+            comparison: None,
+            resumed: None,
+        }
+    }
+
+    /// Takes the time of the previous process's last write. Returns whether that is so long ago
+    /// that data expires by that time for the [`SETTLING_PERIOD`].
+    pub fn resume(&mut self, now: ClockReading, written_at: Timestamp) -> bool {
+        let is_long = now.wall.0.saturating_sub(written_at.0) > MAX_DOWNTIME_MS;
+        self.resumed = is_long.then_some(ClockReading { wall: written_at, ..now });
+        is_long
     }
 
     /// Notes a reading of this node's clocks, and returns whether the wall clock has jumped.
     pub fn observe(&mut self, now: ClockReading) -> bool {
         let is_jump = origin(now).abs_diff(self.own_origin) > TOLERANCE_MS;
         if is_jump {
+            // A time that was never trusted must not outlast its correction in the stamps.
+            if self.is_resuming(now) {
+                self.comparison = None;
+                self.resumed = self.resumed.map(|it| ClockReading { instant: now.instant, ..it });
+            }
             (self.own_origin, self.steady_since, self.has_jumped) =
                 (origin(now), now.instant, true);
         }
@@ -109,6 +134,21 @@ impl ClockTrust {
 
     /// Returns the times that this node may act on.
     pub fn judge(&self, now: ClockReading) -> TrustedTime {
+        let mut time = self.judge_by_comparison(now);
+        if let Some(resumed) = self.resumed
+            && self.is_resuming(now)
+        {
+            time.expiry = time.expiry.min(resumed.wall);
+            time.doubt = time.doubt.or(Some(ClockDoubt::Resumed));
+        }
+        time
+    }
+
+    fn is_resuming(&self, now: ClockReading) -> bool {
+        self.resumed.is_some_and(|it| now.instant.since(it.instant) < SETTLING_PERIOD)
+    }
+
+    fn judge_by_comparison(&self, now: ClockReading) -> TrustedTime {
         let Some(Comparison { medians: [low, high], accepted }) = self.comparison else {
             let doubt = Some(ClockDoubt::Unconfirmed);
             return TrustedTime { expiry: Timestamp(0), stamp: now.wall, doubt };
@@ -216,6 +256,17 @@ mod tests {
                 assert_eq!(errors(&trust, second, WEEK).0, expiry, "{peers} peers at {second}");
             }
         }
+    }
+
+    #[test]
+    fn a_start_long_after_the_last_write_expires_by_that_write_for_the_period() {
+        let mut trust = started(WEEK, &[]);
+        assert!(!trust.resume(at(0, WEEK), at(0, WEEK - 60).wall));
+        assert!(trust.resume(at(0, WEEK), at(0, 0).wall));
+        assert_eq!(errors(&trust, 299, WEEK), (-299, WEEK, false));
+        assert_eq!(errors(&trust, 300, WEEK), (WEEK, WEEK, true));
+        compare(&mut trust, 10, 0, &[]);
+        assert_eq!(errors(&trust, 10, 0).1, 0, "a correction applies to stamps at once");
     }
 
     #[test]

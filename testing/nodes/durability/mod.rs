@@ -2,6 +2,7 @@
 
 mod address_space;
 mod bucket_restore;
+mod clocks;
 mod crash;
 mod disk_full;
 mod failed_disks;

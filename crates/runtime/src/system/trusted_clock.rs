@@ -73,6 +73,11 @@ impl TrustedClock {
         self.trust.lock().compare(read_both(self.began), others);
     }
 
+    /// Takes the time of the previous process's last write, as [`ClockTrust::resume`] does.
+    pub fn resume(&self, written_at: Timestamp) -> bool {
+        self.trust.lock().resume(read_both(self.began), written_at)
+    }
+
     /// Completes once a reading has shown a jump. Only one task may wait.
     pub async fn jumped(&self) {
         self.jumped.notified().await;
