@@ -48,7 +48,7 @@ fn nodes_with_only_cluster_action_compare_their_clocks() {
     cluster.until_live(&[2]);
     cluster.until_created("t", 1, 1, &[]);
     // The first ACL on the cluster denies all other operations.
-    cluster.run("acl add ANONYMOUS cluster-action --cluster");
+    cluster.run("acl add ANONYMOUS CLUSTER_ACTION --cluster");
     cluster.node(2).restart();
     cluster.write("t", batch(&[now_ms() - 8 * DAY_MS]));
     until_expired(&cluster, "t");
