@@ -357,7 +357,6 @@ fn start_background_tasks(
 ) {
     let (tasks, jobs) = (&broker.diagnostics.tasks, &broker.diagnostics.jobs);
     tasks.spawn("reachability", reachability::check_other_brokers(broker.clone()));
-    tasks.spawn("network monitor", membership::network_paths::watch_paths(broker.clone()));
     tasks.spawn("disk monitor", degraded_disks::watch_disks(broker.clone()));
     tasks::spawn(degraded_disks::redirect_clients(broker.clone()));
     tasks::spawn(degraded_disks::exclude_held_followers(broker.clone()));
@@ -374,8 +373,8 @@ fn start_background_tasks(
     broker.share.spawn_jobs(&broker.config, &broker.replicas, jobs);
 }
 
-/// Starts the tasks that detect brokers and controllers that have exited or hang.
-fn start_failure_detection(broker: &Broker) {
+/// Starts the tasks that detect brokers and controllers that have exited, hang or are cut off.
+fn start_failure_detection(broker: &Arc<Broker>) {
     let (controller, metadata) = (&broker.controllers.local, &broker.metadata);
     let tasks = &broker.diagnostics.tasks;
     let liveness = broker_liveness::check_all_brokers(controller.clone(), metadata.clone());
@@ -383,6 +382,7 @@ fn start_failure_detection(broker: &Broker) {
     let listener = broker.controllers.link.listener.clone();
     let watch = PeerWatch::new(&broker.config, controller.clone(), metadata.clone(), listener);
     tasks.spawn("failure detection", watch_peers(watch));
+    tasks.spawn("network monitor", membership::network_paths::watch_paths(broker.clone()));
 }
 
 /// Starts the tasks with which a node checks itself: the scrubber and the stall watch.
