@@ -29,6 +29,7 @@ pub struct DropRule {
     from: Ipv4Addr,
     to: Host,
     condition: String,
+    action: &'static str,
 }
 
 /// Rules that are in effect.
@@ -77,7 +78,12 @@ impl DropRule {
     pub fn one_way(senders: &[Host], receivers: &[Host]) -> Vec<Self> {
         let pairs = senders.iter().flat_map(|from| receivers.iter().map(move |to| (from, to)));
         pairs
-            .map(|(from, to)| Self { from: from.address, to: to.clone(), condition: String::new() })
+            .map(|(from, to)| Self {
+                from: from.address,
+                to: to.clone(),
+                condition: String::new(),
+                action: "drop",
+            })
             .collect()
     }
 
@@ -93,6 +99,12 @@ impl DropRule {
         [requests, responses].concat()
     }
 
+    /// Makes rules respond with a reset, as a closed port does.
+    pub fn rejecting(rules: Vec<Self>) -> Vec<Self> {
+        let rules = Self::only(rules, "tcp flags & rst == 0").into_iter();
+        rules.map(|rule| Self { action: "reject with tcp reset", ..rule }).collect()
+    }
+
     /// Restricts rules to the packets that match an nftables expression.
     pub fn only(rules: Vec<Self>, condition: &str) -> Vec<Self> {
         rules.into_iter().map(|rule| Self { condition: condition.to_owned(), ..rule }).collect()
@@ -103,10 +115,10 @@ impl PacketFilter {
     pub fn install(rules: &[DropRule]) -> io::Result<Self> {
         let table = format!("ip fault{}", NEXT_TABLE.fetch_add(1, Ordering::Relaxed));
         let mut chains: BTreeMap<&Host, (BTreeSet<String>, String)> = BTreeMap::new();
-        for DropRule { from, to, condition } in rules {
+        for DropRule { from, to, condition, action } in rules {
             let (senders, drops) = chains.entry(to).or_default();
             senders.insert(format!("ip saddr {from} counter; "));
-            drops.push_str(&format!("ip saddr {from} {condition} counter drop; "));
+            drops.push_str(&format!("ip saddr {from} {condition} counter {action}; "));
         }
         for (host, (senders, drops)) in &chains {
             let rules: String = senders.iter().chain([drops]).map(String::as_str).collect();
@@ -122,8 +134,9 @@ impl PacketFilter {
             listing += &host.run("nft", &["list table", &self.table])?;
             host.run("nft", &["delete table", &self.table])?;
         }
+        let has_action = |rule: &str| rule.ends_with(" drop") || rule.ends_with(" reset");
         let count = |is_drop: bool| {
-            let rules = listing.lines().filter(|rule| rule.ends_with(" drop") == is_drop);
+            let rules = listing.lines().filter(|rule| has_action(rule) == is_drop);
             let counters = rules.filter_map(|rule| rule.split_once("counter packets "));
             counters.filter_map(|(_, rest)| rest.split(' ').next()?.parse::<u64>().ok()).sum()
         };

@@ -7,7 +7,7 @@ use crate::fault::contract::Effect::{
 use crate::fault::contract::{Fault, Inject, Victims};
 
 pub const FAULTS: &[Fault] = &[
-    fault("partition", "A node reaches only its clients.", cuts::partition),
+    fault("partition", "A node reaches only its clients. Option: `reject`.", cuts::partition),
     // No node can observe it, so none takes over.
     fault("only-peers", "A broker reaches only the other nodes.", cuts::only_peers)
         .on(Victims::Brokers)

@@ -9,7 +9,9 @@ use crate::network::filter::DropRule;
 
 pub(super) fn partition(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
     let hosts = Hosts::around(deployment, hit)?;
-    drop_packets(&DropRule::between(&hosts.victim, &hosts.peers))
+    let rules = DropRule::between(&hosts.victim, &hosts.peers);
+    let is_rejecting = hit.options.take("reject", false)?;
+    drop_packets(&if is_rejecting { DropRule::rejecting(rules) } else { rules })
 }
 
 pub(super) fn only_peers(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
