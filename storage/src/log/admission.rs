@@ -24,6 +24,10 @@ use crate::config::{LogCompression, LogConfig, LogTimestamps, RecordValidation};
 use crate::error::AppendError;
 use crate::index::producers::{ProducerChange, ProducerWrite, TransactionMarker};
 
+/// The factor by which a batch may exceed `max.message.bytes` after it is compressed again with the
+/// same codec. Its producer has kept to the limit, and may have compressed it better.
+const SAME_CODEC_GROWTH: usize = 2;
+
 thread_local! {
     /// Memory for decompressed records, one per thread instead of one per log.
     static SCRATCH: RefCell<Scratch> = RefCell::default();
@@ -204,7 +208,7 @@ pub(crate) fn admit<'a>(
         None => reshape(&batch, config, &validated, now)?,
     };
     if let StoredForm::Rebuilt { batch, .. } = &form {
-        check_size(batch.len(), config, origin)?;
+        check_fits_segment(batch.len(), config)?;
     }
     Ok(AdmittedBatch { batch, form, expected_offset, rejection })
 }
@@ -218,6 +222,10 @@ fn check_size(
     if origin == AppendOrigin::Client && batch_bytes > limit_bytes {
         return Err(AppendError::TooLarge { batch_bytes, limit_bytes });
     }
+    check_fits_segment(batch_bytes, config)
+}
+
+fn check_fits_segment(batch_bytes: usize, config: &LogConfig) -> Result<(), AppendError> {
     let segment_bytes = config.segment_bytes as usize;
     if batch_bytes > segment_bytes {
         return Err(AppendError::LargerThanSegment { batch_bytes, segment_bytes });
@@ -274,7 +282,9 @@ fn recompress(
     source: Compression,
     target: (Compression, Option<i32>),
 ) -> Result<Vec<u8>, AppendError> {
-    let limit_bytes = (config.max_message_bytes as usize).saturating_sub(HEADER_BYTES);
+    let growth = if target.0 == source { SAME_CODEC_GROWTH } else { 1 };
+    let batch_bytes = (config.max_message_bytes as usize).saturating_mul(growth);
+    let limit_bytes = batch_bytes.saturating_sub(HEADER_BYTES);
     let (plain, records) = (MAX_PLAIN_BYTES, batch.records_bytes());
     let changed = recompress_records(source, records, plain, target, limit_bytes);
     let records = changed.map_err(|error| match error {
@@ -289,7 +299,7 @@ fn recompress(
     bytes.extend_from_slice(batch.bytes().get(..HEADER_BYTES).unwrap_or_default());
     bytes.extend_from_slice(&records);
     let length = i32::try_from(bytes.len() - LOG_OVERHEAD_BYTES)
-        .expect("max.message.bytes, which bounds it, has 32 bits");
+        .expect("max.message.bytes or MAX_PLAIN_BYTES keeps it within 31 bits");
     if let Some(field) = bytes.get_mut(LENGTH_POSITION..LENGTH_POSITION + 4) {
         field.copy_from_slice(&length.to_be_bytes());
     }

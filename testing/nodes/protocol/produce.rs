@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use milena_harness::process::broker::{
     Broker, batch, batch_with, corrupted, fetch_request, large, now_ms, produce, produce_request,
+    unkeyed,
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, ProducerId, Sequence, Timestamp};
@@ -105,8 +106,13 @@ fn with_records(batch: &Bytes, codec: Compression, change: impl Fn(&mut Vec<u8>)
     let (parsed, _) = Batch::parse(batch).unwrap();
     let mut records = parsed.records_bytes().to_vec();
     change(&mut records);
-    let mut bytes = batch[..HEADER_BYTES].to_vec();
-    bytes.extend(compress(codec, None, &records).unwrap());
+    with_encoded(batch, codec, &compress(codec, None, &records).unwrap())
+}
+
+/// Returns the batch with other records, which are compressed already.
+fn with_encoded(batch: &Bytes, codec: Compression, records: &[u8]) -> Bytes {
+    let (parsed, _) = Batch::parse(batch).unwrap();
+    let mut bytes = [&batch[..HEADER_BYTES], records].concat();
     let length = (bytes.len() - 12) as i32;
     bytes[8..12].copy_from_slice(&length.to_be_bytes());
     patch::stamp(&mut bytes, parsed.attributes().with_codec(codec), parsed.max_timestamp());
@@ -259,6 +265,24 @@ fn batch_validation_checks_the_checksum_but_no_record() {
     assert_eq!(broker.produce("t", invalid).error_code, ErrorCode::NONE);
 }
 
+/// Returns an LZ4 frame with a header that declares linked blocks.
+fn linked(frame: &[u8]) -> Vec<u8> {
+    [&frame[..4], &[0x40, 0x40, 0xc0], &frame[7..]].concat()
+}
+
+#[test]
+fn a_batch_at_the_size_limit_may_grow_when_it_is_compressed_again() {
+    let squares: Vec<String> = (0..2000).map(|it| format!("square {}", it * it)).collect();
+    let original = unkeyed(1, squares.join(", ").as_bytes());
+    let dense = compress(Compression::Lz4, Some(12), &original[HEADER_BYTES..]).unwrap();
+    let sent = with_encoded(&original, Compression::Lz4, &linked(&dense));
+    let limit_bytes = sent.len();
+    let limit = limit_bytes.to_string();
+    let mut broker = Broker::with_topic(&[("max.message.bytes", limit.as_str())]);
+    assert_eq!(broker.produce("t", sent).error_code, ErrorCode::NONE);
+    assert!(broker.fetch("t", 0).records.unwrap().0.len() > limit_bytes);
+}
+
 /// Each encoding is valid, but stops either the Java client or librdkafka.
 #[test]
 fn records_that_a_client_could_not_read_are_compressed_again() {
@@ -266,23 +290,18 @@ fn records_that_a_client_could_not_read_are_compressed_again() {
 
     let mut broker = Broker::with_topic(&[]);
     let original = batch(&[1, 2]);
-    let (header, plain) = original.split_at(HEADER_BYTES);
+    let plain = &original[HEADER_BYTES..];
     let encode = |codec, plain: &[u8]| compress(codec, None, plain).unwrap();
     let in_two = |codec| [encode(codec, &plain[..5]), encode(codec, &plain[5..])].concat();
     let (lz4, snappy) = (encode(Lz4, plain), encode(Snappy, plain));
     for (what, codec, records) in [
-        ("linked blocks", Lz4, [&lz4[..4], &[0x40, 0x40, 0xc0], &lz4[7..]].concat()),
+        ("linked blocks", Lz4, linked(&lz4)),
         ("an empty block", Lz4, [&lz4[..7], &[0, 0, 0, 0x80], &lz4[7..]].concat()),
         ("version 0", Snappy, [&snappy[..8], &[0; 4], &snappy[12..]].concat()),
         ("two streams", Snappy, in_two(Snappy)),
         ("two members", Gzip, in_two(Gzip)),
     ] {
-        let mut sent = [header, &records].concat();
-        let length = i32::try_from(sent.len() - 12).unwrap();
-        sent[8..12].copy_from_slice(&length.to_be_bytes());
-        let parsed = Batch::parse(&original).unwrap().0;
-        patch::stamp(&mut sent, parsed.attributes().with_codec(codec), parsed.max_timestamp());
-        let produced = broker.produce("t", sent.into());
+        let produced = broker.produce("t", with_encoded(&original, codec, &records));
         assert_eq!(produced.error_code, ErrorCode::NONE, "{what}");
         let stored = broker.fetch("t", produced.base_offset.0).records.unwrap().0;
         let stored = Batch::parse(&stored).unwrap().0;
