@@ -748,9 +748,8 @@ fn is_compressed(batch: &Batch<'_>) -> bool {
 /// Whether a compressed batch may take long for a reason that [`ProducedBatches::is_costly`] does
 /// not cover: it expands far, or it is compressed again.
 fn is_costly(partition: &Partition, batch: &Batch<'_>) -> bool {
-    let codec = batch.attributes().codec().unwrap_or_default();
     ExpansionBudget::must_measure(batch)
-        || (batch.total_bytes() >= SMALL_BATCH_BYTES && partition.reader().recompresses(codec))
+        || (batch.total_bytes() >= SMALL_BATCH_BYTES && partition.reader().recompresses(batch))
 }
 
 /// Rejects a batch that decompresses to more than its request has left.

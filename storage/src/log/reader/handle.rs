@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use milena_protocol::ids::{Offset, Timestamp};
-use milena_protocol::record::Compression;
 use milena_protocol::record::batch::Batch;
+use milena_protocol::record::compression::has_portable_header;
 use milena_protocol::record::schema_validation::SchemaValidation;
 
 use crate::config::LogCompression;
@@ -48,10 +48,12 @@ impl LogReader {
         Arc::clone(&self.place.load())
     }
 
-    /// Whether [`Self::admit`] converts batches of this codec to another one.
-    pub fn recompresses(&self, codec: Compression) -> bool {
+    /// Whether [`Self::admit`] compresses a batch again, as far as its first bytes show.
+    pub fn recompresses(&self, batch: &Batch<'_>) -> bool {
+        let codec = batch.attributes().codec().unwrap_or_default();
         let compression = self.published.current().config.load().compression;
         matches!(compression, LogCompression::Fixed(target, _) if target != codec)
+            || !has_portable_header(codec, batch.records_bytes())
     }
 
     /// Returns what the topic requires of the schemas of its records.
