@@ -25,7 +25,7 @@ const INTERNAL_CODES: [ErrorCode; 8] = [
     ErrorCode::UNKNOWN_SERVER_ERROR,
 ];
 
-/// The names of the codes, by the name of the API.
+/// The names of the codes, by the name of the API or field.
 static TABLE: LazyLock<BTreeMap<&str, BTreeSet<&str>>> = LazyLock::new(|| {
     let mut table: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for paragraph in include_str!("handled.txt").split("\n\n") {
@@ -53,8 +53,9 @@ pub fn is_handled(api: &str, code: ErrorCode) -> bool {
 /// If it has a code that clients do not handle.
 pub fn assert_handled(response: EncodedResponse<'_>) {
     let Some(api) = client_api(response.api_number) else { return };
-    for code in error_codes(response) {
-        assert!(is_handled(api, code), "clients do not handle {code} in a response to {api}");
+    for (field, code) in error_codes(response) {
+        let row = if TABLE.contains_key(field.as_str()) { field.as_str() } else { api };
+        assert!(is_handled(row, code), "clients do not handle {code} in a response to {api}");
     }
 }
 
@@ -68,7 +69,7 @@ pub fn validate_table() -> Result<(), Vec<&'static str>> {
     let codes: Vec<&str> = codes.chain([ANY_REJECTION]).collect();
     let mut wrong: Vec<&str> =
         apis.iter().copied().filter(|api| !TABLE.contains_key(api)).collect();
-    wrong.extend(TABLE.keys().copied().filter(|api| !apis.contains(api)));
+    wrong.extend(TABLE.keys().copied().filter(|api| !apis.contains(api) && !api.contains('.')));
     wrong.extend(TABLE.values().flatten().copied().filter(|name| !codes.contains(name)));
     if wrong.is_empty() { Ok(()) } else { Err(wrong) }
 }

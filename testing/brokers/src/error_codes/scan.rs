@@ -6,7 +6,8 @@ use milena_protocol::message::{Kind, Schema};
 use milena_runtime::request::simulated_responses::EncodedResponse;
 
 /// Returns the codes other than NONE, except those in tagged fields, which clients may ignore.
-pub(super) fn error_codes(response: EncodedResponse<'_>) -> Vec<ErrorCode> {
+/// Each comes with its place, as `Struct.field`.
+pub(super) fn error_codes(response: EncodedResponse<'_>) -> Vec<(String, ErrorCode)> {
     let EncodedResponse { version, is_flexible, schema, body, .. } = response;
     let mut scan = Scan { rest: body, version, is_flexible, codes: Vec::new() };
     scan.read_struct(schema);
@@ -18,7 +19,7 @@ struct Scan<'a> {
     rest: &'a [u8],
     version: i16,
     is_flexible: bool,
-    codes: Vec<ErrorCode>,
+    codes: Vec<(String, ErrorCode)>,
 }
 
 impl Scan<'_> {
@@ -30,7 +31,9 @@ impl Scan<'_> {
                 matches!(field.kind, Kind::Struct(_)) && field.nullable.contains(version);
             if field.name.ends_with("error_code") {
                 let code = ErrorCode(self.rest.get_i16());
-                self.codes.extend((!code.is_none()).then_some(code));
+                if !code.is_none() {
+                    self.codes.push((format!("{}.{}", schema.name, field.name), code));
+                }
             } else if !has_presence_byte || self.rest.get_i8() >= 0 {
                 self.read_value(field.kind);
             }
