@@ -6,6 +6,7 @@ mod client_metrics_export;
 mod controller_settings;
 pub mod debug;
 mod directory_check;
+mod downtime;
 mod error;
 mod export_spec;
 mod initial_levels;

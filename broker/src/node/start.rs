@@ -26,6 +26,7 @@ use milena_runtime::system::tasks;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::broker_state::{new_broker, publish_targets};
+use super::downtime::{last_write, resume_clock};
 use super::error::StartError;
 use super::initial_levels::initial_levels;
 use super::join::{check_not_removed, check_roles, join_cluster};
@@ -127,6 +128,7 @@ impl Node {
             registry: registry_listeners,
             zookeeper: zookeeper_listeners,
         } = ports;
+        let written_at = last_write(&config.metadata_log_dir);
         let resources = NodeResources::open(&mut config, bound, environment)?;
         let mut driver = restore(&config, &resources, environment)?;
         resources.note_metadata()?;
@@ -160,6 +162,7 @@ impl Node {
             .map_err(StartError::Unsupported)?;
         let targets = publish_targets(&config, &resources);
         let clock = targets.metadata.clock().clone();
+        resume_clock(&clock, written_at);
         driver.expire_tokens_by(clock.clone());
         let tiering = Tiering::new(resources.node_id, &config, targets.replicas.clone(), clock)
             .map_err(|error| StartError::Unsupported(format!("milena.tier.url: {error}")))?;
