@@ -170,13 +170,19 @@ pub(super) fn reload_stores<C>(
         let (key, value) = setting(change);
         value.is_some_and(|value| broker.config.is_current_store_setting(key, value))
     };
-    let is_own = kind == ConfigResource::BROKER && name.parse() == Ok(broker.node_id.0);
+    let is_own = is_this_broker(broker, kind, name);
     // An unauthorized client must get only the controller's authorization error.
     if !is_own || !changes.iter().any(is_reload) || may_alter(broker, context, kind, name).is_err()
     {
         return Ok(false);
     }
     changes.retain(|change| !is_reload(change));
+    if !validate_only {
+        // Other files may take effect even if one is rejected.
+        let change = "requested a reload of the keystores and truststores";
+        let change = AuditedChange::new(format!("BROKER:{}", broker.node_id), change);
+        broker.security.audit.changed(context.origin(), change);
+    }
     run_blocking_in_place(|| reload_on_request(&broker.config, validate_only))
         .map_err(|error| format!("The previous content of a file stays in use: {error}"))?;
     Ok(true)

@@ -5,8 +5,8 @@ use std::net::TcpStream;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::process::Command;
 
-use milena_harness::command::{assert_contains, milena_at, outcome, stdout_of};
-use milena_harness::process::broker::{BROKER, alter, alter_request, until};
+use milena_harness::command::{CommandLine as _, assert_contains, stdout_of};
+use milena_harness::process::broker::{BROKER, alter, alter_request};
 use milena_harness::process::{Process, failed_start};
 use milena_protocol::api::alter_configs::{
     AlterConfigsConfig, AlterConfigsRequest, AlterConfigsResource,
@@ -115,6 +115,41 @@ fn a_renewal_must_be_valid_for_each_use() {
         assert_contains(&volume.reload(&node).unwrap_err(), &[missing]);
         assert_eq!(served(&node), first);
     }
+    node.until_prints("cluster health", "the old one stays in use");
+}
+
+#[test]
+fn health_warns_of_a_missing_usage_from_the_start_until_it_is_renewed() {
+    let volume = SecretVolume::new();
+    volume.issue("old", "serverAuth");
+    volume.publish("old");
+    let node = volume.start(&[MUTUAL]);
+    node.until_prints("cluster health", "but not for clientAuth");
+    volume.issue("old", BOTH);
+    volume.publish("old");
+    volume.reload(&node).unwrap();
+    assert!(!node.run("cluster health").contains("clientAuth"));
+}
+
+#[test]
+fn a_reload_request_needs_permission() {
+    let volume = SecretVolume::new();
+    let node = volume.start(&[
+        MUTUAL,
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users=User:CN=localhost",
+    ]);
+    let code = alter(&mut node.connect(), BROKER, "1", &[(KEYSTORE, &volume.path("keystore"))]);
+    assert_eq!(code, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+}
+
+#[test]
+fn a_reload_request_is_audited() {
+    let volume = SecretVolume::new();
+    let node = volume.start(&["milena.audit.topic=audit"]);
+    node.run("topic create audit");
+    volume.reload(&node).unwrap();
+    node.until_prints("topic consume audit --exit", "requested a reload");
 }
 
 /// Public CAs issue certificates for servers only.
@@ -133,10 +168,7 @@ fn a_truststore_that_rejects_the_node_waits_for_its_keystore() {
     let volume = SecretVolume::new();
     let node = volume.start(&[MUTUAL]);
     volume.publish("new");
-    until("the finding", || {
-        let (_, text) = outcome(milena_at(&node.address, "cluster health").output().unwrap());
-        text.contains("truststores")
-    });
+    node.until_prints("cluster health", "truststores");
     let renewed = volume.issue("new", BOTH);
     volume.publish("new");
     volume.reload(&node).unwrap();

@@ -71,19 +71,39 @@ struct UnfitCertificate {
     /// The file or the configuration key that holds the certificate.
     place: String,
     validity: Validity,
-    problem: ValidityProblem,
+    problem: CertificateProblem,
     advice: &'static str,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum CertificateProblem {
+    Dates(ValidityProblem),
+    /// The node uses it for this extended key usage, for which it is not valid.
+    Purpose(&'static str),
+}
+
 impl UnfitCertificate {
+    /// Says when it is valid, and for what it is not.
+    fn describe_validity(&self) -> String {
+        match self.problem {
+            CertificateProblem::Dates(_) => self.validity.to_string(),
+            CertificateProblem::Purpose(usage) => format!("{}, but not for {usage}", self.validity),
+        }
+    }
+
     fn log(&self) {
-        let Self { place, validity, problem, advice } = self;
+        let Self { place, problem, advice, .. } = self;
         let what = match problem {
-            ValidityProblem::Early => "a certificate is not valid yet, so peers reject it",
-            ValidityProblem::Ended => "a certificate has expired, so peers reject it",
-            ValidityProblem::EndsSoon => "a certificate expires soon",
+            CertificateProblem::Dates(ValidityProblem::Early) => {
+                "a certificate is not valid yet, so peers reject it"
+            }
+            CertificateProblem::Dates(ValidityProblem::Ended) => {
+                "a certificate has expired, so peers reject it"
+            }
+            CertificateProblem::Dates(ValidityProblem::EndsSoon) => "a certificate expires soon",
+            CertificateProblem::Purpose(_) => "a certificate lacks a key usage, so peers reject it",
         };
-        warn!(file = place, valid = %validity, advice, "{what}");
+        warn!(file = place, valid = %self.describe_validity(), advice, "{what}");
     }
 }
 
@@ -93,9 +113,11 @@ fn unfit_certificates(config: &Config, now: SystemTime) -> Vec<UnfitCertificate>
     let mut found = Vec::new();
     for identity in config.identities() {
         let Some(validity) = identity.validity() else { continue };
-        let Some(problem) = validity.problem(now) else { continue };
+        let purpose = identity.missing_purpose().map(CertificateProblem::Purpose);
+        let dates = validity.problem(now).map(CertificateProblem::Dates);
+        let Some(problem) = purpose.or(dates) else { continue };
         let (place, advice) = match identity.file() {
-            _ if problem == ValidityProblem::Early => {
+            _ if problem == CertificateProblem::Dates(ValidityProblem::Early) => {
                 (identity.file(), "check the clock of this machine, and the certificate")
             }
             Some(_) if is_renewed_here(config, identity.file()) => (
@@ -125,7 +147,7 @@ fn unfit_certificates(config: &Config, now: SystemTime) -> Vec<UnfitCertificate>
 /// reject.
 pub fn expiring_certificates(config: &Config, now: SystemTime) -> OrdMap<String, String> {
     let unfit = unfit_certificates(config, now).into_iter();
-    unfit.map(|one| (one.place, one.validity.to_string())).collect()
+    unfit.map(|one| (one.place.clone(), one.describe_validity())).collect()
 }
 
 /// Whether a keystore is the one that a secure node renews itself, not one of the operator.
@@ -209,10 +231,6 @@ pub fn begin_with_valid_certificates(config: &Config) {
         warn!(error, "this node keeps using its old certificate");
     }
     unfit_certificates(config, SystemTime::now()).iter().for_each(UnfitCertificate::log);
-    if let Some(purpose) = config.identities().find_map(|it| it.missing_purpose()) {
-        let advice = "replace it with one that has this extended key usage, and digitalSignature";
-        warn!(purpose, advice, "a certificate is not valid for its use, so peers reject it");
-    }
 }
 
 #[cfg(test)]
@@ -249,7 +267,7 @@ mod tests {
             (now + 190 * DAY, ValidityProblem::EndsSoon),
             (now + 201 * DAY, ValidityProblem::Ended),
         ] {
-            assert_eq!(problems(now), [(path.clone(), problem)]);
+            assert_eq!(problems(now), [(path.clone(), CertificateProblem::Dates(problem))]);
         }
     }
 }
