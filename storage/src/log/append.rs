@@ -362,8 +362,9 @@ impl LogState {
         let result = if tail.buffering.is_involved(environment, position, incoming.total_bytes())
             && writer.has_unified_cache
         {
-            if !tail.buffering.has_chunk() {
-                self.extend_map_if_busy(tail, segment);
+            let is_durable = tail.config.flush_messages == 1 || self.topic_id.is_reserved();
+            if !tail.buffering.has_chunk() && !is_durable {
+                self.extend_map_if_busy(tail, segment, incoming.total_bytes());
             }
             let writer = tail.writer.as_mut().expect("a larger map has a writer too");
             let target = AppendTarget {
@@ -373,7 +374,7 @@ impl LogState {
                 partition: self.partition,
                 topic_id: self.topic_id,
                 reads: &self.reads,
-                is_durable: tail.config.flush_messages == 1 || self.topic_id.is_reserved(),
+                is_durable,
             };
             match tail.buffering.append(&target, writer, parts) {
                 Err(MapError::Io(error)) if health::is_exhaustion(&error) => {

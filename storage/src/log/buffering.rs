@@ -54,10 +54,10 @@ impl Buffering {
         self.span.is_some()
     }
 
-    /// Whether the log counts as busy if it fills its window now.
-    pub(crate) fn is_window_recent(&self, environment: &DirectoryEnvironment) -> bool {
-        let chunk_time = environment.write_buffer.options.chunk_time;
-        self.window_started_at.is_some_and(|at| at.elapsed() < chunk_time)
+    /// Whether a batch of `bytes` that fills the current window may make the log count as busy.
+    pub(crate) fn may_be_busy(&self, environment: &DirectoryEnvironment, bytes: usize) -> bool {
+        let WriteOptions { chunk_bytes, chunk_time, .. } = environment.write_buffer.options;
+        bytes > chunk_bytes || self.window_started_at.is_some_and(|at| at.elapsed() < chunk_time)
     }
 
     /// Whether `bytes` at `position` must go through [`Self::append`].

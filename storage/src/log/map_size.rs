@@ -38,12 +38,17 @@ impl LogState {
         tail.writer = Some(PublishedWriter::new(&self.published, segment, writer));
     }
 
-    /// Maps the whole segment if the next window may go to the write buffer.
+    /// Maps the whole segment if a batch of `bytes` may go to the write buffer.
     #[cold]
-    pub(super) fn extend_map_if_busy(&self, tail: &mut LogTail, segment: &Arc<Segment>) {
+    pub(super) fn extend_map_if_busy(
+        &self,
+        tail: &mut LogTail,
+        segment: &Arc<Segment>,
+        bytes: usize,
+    ) {
         let whole = tail.config.segment_bytes as usize;
         let is_partial = tail.writer.as_ref().is_some_and(|it| it.capacity() < whole);
-        if !is_partial || !tail.buffering.is_window_recent(&self.environment) {
+        if !is_partial || !tail.buffering.may_be_busy(&self.environment, bytes) {
             return;
         }
         self.extend_map(tail, segment, whole);

@@ -149,7 +149,8 @@ impl LogState {
         let (environment, config) = (&self.environment, self.config.load());
         let end = position + bytes;
         let capacity = (self.segment_limit(&config) as usize).max(end);
-        // A faulted mapping, or one that is too small, is left to its readers.
+        self.extend_map(tail, segment, end);
+        // A faulted mapping, or one that cannot grow, is left to its readers.
         if tail.writer.as_ref().is_some_and(|it| it.capacity() < end || !it.is_intact()) {
             tail.writer = None;
         }

@@ -295,3 +295,14 @@ fn a_buffered_log_has_mapped_its_whole_segment() {
     let (_directory, log) = open_buffered(root.path(), &FaultDisk::new(), 1 << 30);
     assert_eq!(mapped_bytes(&log), 1 << 30);
 }
+
+#[test]
+fn a_batch_that_fills_a_window_by_itself_maps_the_whole_segment() {
+    let root = tempfile::tempdir().unwrap();
+    let (directory, _buffered) = open_buffered(root.path(), &FaultDisk::new(), 1 << 30);
+    let config = LogConfig { max_message_bytes: 4 << 20, ..LogConfig::default() };
+    let id = Uuid::from_u128(10 << 64);
+    let mut log = directory.open_log("large", id, PartitionIndex(0), config).unwrap();
+    append_bytes(&mut log, 3 << 20).unwrap();
+    assert_eq!(mapped_bytes(&log), 1 << 30);
+}
