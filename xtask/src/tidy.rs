@@ -15,11 +15,12 @@ use crate::{arrows, features};
 /// The maximum line width.
 const MAX_COLUMNS: usize = 100;
 /// The only files with unsafe code.
-const UNSAFE_FILES: [&str; 6] = [
+const UNSAFE_FILES: [&str; 7] = [
     "storage/src/disk/map/mod.rs",
     "storage/src/disk/map/arenas.rs",
     "storage/src/disk/map/page_cache.rs",
     "storage/src/disk/map/buffer.rs",
+    "storage/src/disk/map/coherence.rs",
     "storage/src/disk/map/lines.rs",
     "storage/src/disk/map/sigbus.rs",
 ];

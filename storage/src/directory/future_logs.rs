@@ -9,7 +9,6 @@ use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 
 use super::LogDirectory;
 use super::identity::random;
-use super::letter_case::CaseConflict;
 use super::names::{FUTURE_SUFFIX, is_valid_name};
 use super::topic_id::read_topic_id;
 use crate::config::LogConfig;
@@ -88,9 +87,9 @@ impl LogDirectory {
         &self,
         topic: &str,
         partition: PartitionIndex,
-    ) -> Result<(), StorageError> {
+    ) -> Result<(), OpenLogError> {
         if self.conflicting_topic(topic, partition).is_some() {
-            return Err(StorageError::Offline { reason: CaseConflict.to_string() });
+            return Err(self.case_conflict(topic, partition));
         }
         let key = TopicPartition::new(topic, partition);
         let Some(path) = self.futures.lock().remove(&key) else { return Ok(()) };

@@ -182,6 +182,11 @@ pub(super) fn lock(root: &Path) -> Result<File, OpenDirectoryError> {
     }
 }
 
+/// Whether a locked directory ignores case. Opening `.lock` again would release one of its locks.
+pub(super) fn ignores_case(root: &Path) -> bool {
+    root.join(".LOCK").exists()
+}
+
 /// Returns a number for a unique name or id; not for secrets. The entropy comes from the keys of
 /// the standard hasher, which a simulation seeds.
 pub(super) fn random() -> u128 {

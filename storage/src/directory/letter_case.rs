@@ -3,7 +3,6 @@
 //! It belongs to the log with the spelling that the directory lists. The other log cannot be here.
 
 use std::io;
-use std::path::Path;
 
 use milena_protocol::codec::Text;
 use milena_protocol::ids::PartitionIndex;
@@ -12,18 +11,9 @@ use milena_protocol::partition::TopicPartition;
 use super::LogDirectory;
 use crate::error::OpenLogError;
 
-/// Probes a locked directory. Opening `.lock` again would release one of its locks.
-pub(super) fn ignores_case(root: &Path) -> bool {
-    root.join(".LOCK").exists()
-}
-
-/// Why a log cannot have its name.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "the data directory ignores case, and has the log of a topic whose name differs only in case; \
-     delete or reassign one of the two topics (docs/reference/file-systems.md)"
-)]
-pub(super) struct CaseConflict;
+const CONFLICT: &str = "the data directory ignores case, and has the log of a topic whose name \
+    differs only in case; delete or reassign one of the two topics \
+    (docs/reference/file-systems.md)";
 
 impl LogDirectory {
     /// Whether names that differ only in case refer to the same file here.
@@ -47,7 +37,7 @@ impl LogDirectory {
     /// Returns the error of a log whose name another topic has taken.
     pub fn case_conflict(&self, topic: &str, partition: PartitionIndex) -> OpenLogError {
         let path = self.log_path(topic, partition);
-        OpenLogError::Io { path, error: io::Error::other(CaseConflict) }
+        OpenLogError::Io { path, error: io::Error::other(CONFLICT) }
     }
 
     /// Creates the directory of a log that is not known. Returns false if the log has one already.

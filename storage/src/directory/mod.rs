@@ -175,7 +175,7 @@ impl LogDirectory {
         };
         create_data_directory(path).map_err(at(path))?;
         let lock = lock(path)?;
-        if !disk.has_unified_cache(&lock) {
+        if !coherence::has_unified_cache(&*disk, &lock) {
             coherence::probe(&lock).map_err(at(path))?;
         }
         let meta =
@@ -248,7 +248,7 @@ impl LogDirectory {
             witness: Mutex::new(witness.clone()),
             has_damaged_witness,
             is_kernel_known,
-            ignores_case: letter_case::ignores_case(path),
+            ignores_case: identity::ignores_case(path),
             had_fast_writes: replayed.had_fast_writes,
             has_lost_buffer: replayed.has_lost_buffer,
             has_damaged_journal: replayed.has_damaged_journal,

@@ -7,7 +7,6 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::file_systems;
 use super::mount_identity::MountIdentity;
 
 /// A state file that exists but cannot be used.
@@ -156,10 +155,9 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
     fn mount_identity(&self, path: &Path) -> Option<MountIdentity> {
         MountIdentity::of(path)
     }
-    /// Whether a file may be written both through a map and with system calls, because they are
-    /// known to use the same pages.
-    fn has_unified_cache(&self, file: &File) -> bool {
-        file_systems::has_unified_cache(file)
+    /// In a simulation: whether the maps of a file and its system calls use the same pages.
+    fn simulated_unified_cache(&self) -> Option<bool> {
+        None
     }
     /// In a simulation, whose calls take no time: how long a sync in `directory` takes, or how long
     /// the directory has hung.

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
+use super::file_systems::{EXT4, XFS};
 use super::kernel_version;
 use super::operations::{DirectoryEntry, Disk, DiskInodes, DiskSpace, OpenMode};
 use super::test_host::hide_usage_if_requested;
@@ -22,7 +23,7 @@ const FILE_MODE: u32 = 0o660;
 const DIRECTORY_MODE: u32 = 0o770;
 
 /// The file systems on which direct writes are tested: ext4 and XFS.
-const DIRECT_FILE_SYSTEMS: [u32; 2] = [0xef53, 0x5846_5342];
+const DIRECT_FILE_SYSTEMS: [u32; 2] = [EXT4, XFS];
 
 /// A [`Disk`] backed by system calls, with fallbacks for those that the system lacks.
 #[derive(Clone, Copy, Debug, Default)]

@@ -16,7 +16,7 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::disk::Disk;
 use crate::disk::descriptors::DescriptorCache;
-use crate::disk::map::{MapWriter, SegmentMap};
+use crate::disk::map::{MapWriter, SegmentMap, coherence};
 use crate::environment::background::AppendActivity;
 use crate::environment::checkpoint_store::CheckpointStore;
 use crate::environment::read_ahead::ReadAheadQueue;
@@ -123,7 +123,8 @@ impl DirectoryEnvironment {
     ) -> std::io::Result<MapWriter> {
         let mut writer = MapWriter::open(file, capacity, published)?;
         if let Some(device) = writer.map().device()
-            && (self.unified_device.get() == Some(&device) || self.disk.has_unified_cache(file))
+            && (self.unified_device.get() == Some(&device)
+                || coherence::has_unified_cache(&*self.disk, file))
         {
             self.unified_device.get_or_init(|| device);
             writer.has_unified_cache = true;

@@ -52,7 +52,7 @@ impl MarkTable {
 
     /// Adds free slots until the file has `count`. They are written, not only allocated, so that a
     /// later sync changes no metadata of the file system. It adds whole pages, so that no system
-    /// call writes to a page that has been stored to: see [`Disk::has_unified_cache`].
+    /// call writes to a page that has been stored to: see `disk/map/coherence.rs`.
     pub(super) fn grow_to(&self, disk: &dyn Disk, count: usize) -> io::Result<()> {
         let (mut slots, page_slots) = (self.slot_count()?, system_page_bytes() / SLOT_BYTES);
         while slots < count {

@@ -6,7 +6,7 @@ use milena_protocol::ids::{PartitionIndex, Uuid};
 
 use crate::directory::LogDirectory;
 use crate::directory::move_progress::MoveMark;
-use crate::error::StorageError;
+use crate::error::{OpenLogError, StorageError};
 
 #[derive(Clone, Debug)]
 pub struct LogLocation {
@@ -26,7 +26,7 @@ pub fn locate_log(
     directories: &[Arc<LogDirectory>],
     (topic, topic_id, partition): (&str, Uuid, PartitionIndex),
     named: Option<Uuid>,
-) -> Result<Option<LogLocation>, StorageError> {
+) -> Result<Option<LogLocation>, OpenLogError> {
     let has_log = |directory: &&Arc<LogDirectory>| {
         !directory.is_offline() && directory.has_log(topic, partition)
     };
@@ -76,7 +76,7 @@ pub fn locate_log(
             && error.kind() != std::io::ErrorKind::NotFound
         {
             let reason = format!("cannot read {}: {error}", path.display());
-            return Err(StorageError::Offline { reason });
+            return Err(StorageError::Offline { reason }.into());
         }
     }
     let mut kept = holders.iter().find(|it| Some(it.id()) == named).unwrap_or(first);

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_protocol::ids::Offset;
+use milena_protocol::ids::{Offset, Uuid};
 use milena_seeds::quick_or_long;
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::state_files::{self, FileScope, OnMove};
@@ -158,6 +158,46 @@ fn a_move_keeps_the_synced_records_of_any_topic_in_a_power_cut() {
     drop(node);
     disk.cut_power(root.path()).unwrap();
     assert_eq!(values(&Node::start(root.path(), Arc::new(FaultDisk::new())).log), sent.values);
+}
+
+/// Starts a node whose second directory appears to ignore case.
+fn start_ignoring_case(root: &Path) -> Node {
+    drop(Node::start(root, Arc::new(RealDisk)));
+    std::fs::write(root.join("b/.LOCK"), "").unwrap();
+    Node::start(root, Arc::new(RealDisk))
+}
+
+fn open_other_spelling(directory: &LogDirectory) -> Result<Log, String> {
+    let opened = directory.open_log("Orders", Uuid::from_u128(77 << 64), PARTITION, config());
+    opened.map_err(|error| error.to_string())
+}
+
+#[test]
+fn a_log_does_not_move_to_a_name_that_differs_only_in_case_until_that_is_free() {
+    let root = tempfile::tempdir().unwrap();
+    let node = start_ignoring_case(root.path());
+    let [from, to] = &node.directories[..] else { panic!("two directories") };
+    let begin = || LogRelocation::begin(&node.log.reader(), Arc::clone(from), Arc::clone(to));
+    drop(open_other_spelling(to).unwrap());
+    assert!(begin().is_err_and(|error| error.to_string().contains("ignores case")));
+    to.delete_log("Orders", PARTITION).unwrap();
+    let _moving = begin().unwrap();
+    assert!(open_other_spelling(to).is_err_and(|error| error.contains("ignores case")));
+}
+
+#[test]
+fn the_last_copy_of_a_log_does_not_take_a_name_that_differs_only_in_case() {
+    let root = tempfile::tempdir().unwrap();
+    let node = start_ignoring_case(root.path());
+    let [from, to] = [0, 1].map(|index| Arc::clone(&node.directories[index]));
+    drop(LogRelocation::begin(&node.log.reader(), from, to).unwrap());
+    drop(node);
+    std::fs::create_dir(root.path().join("b/Orders-0")).unwrap();
+    let open = |name| Arc::new(open_directory(&root.path().join(name), Arc::new(RealDisk)));
+    let directories = [open("b"), open("c")];
+    let located = locate_log(&directories, (TOPIC, TOPIC_ID, PARTITION), None);
+    assert!(located.is_err_and(|error| error.to_string().contains("ignores case")));
+    assert!(directories[0].has_future_log(TOPIC, TOPIC_ID, PARTITION));
 }
 
 /// A log of a few segments on a disk, and what it has.

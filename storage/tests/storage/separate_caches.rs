@@ -31,8 +31,8 @@ impl Disk for SharedFolder {
         space(path: &Path) -> io::Result<Option<DiskSpace>>;
     }
 
-    fn has_unified_cache(&self, _: &File) -> bool {
-        false
+    fn simulated_unified_cache(&self) -> Option<bool> {
+        Some(false)
     }
 
     fn admit_mapped_write(&self, _: usize, bytes: usize) -> usize {

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use milena_harness::binary::milena;
+use milena_harness::milena;
 use milena_harness::process::Process;
 use milena_harness::process::broker::{batch, create, produce_request, until};
 use milena_protocol::ids::PartitionIndex;

@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use milena_harness::binary::milena;
 use milena_harness::command::CommandLine as _;
 use milena_harness::files::files_ending;
+use milena_harness::milena;
 use milena_harness::process::Process;
 use milena_harness::process::broker::{
     Broker, create, create_replicated, create_request, delete_topic, new_topic,
@@ -64,13 +64,13 @@ fn the_second_name_is_rejected_until_the_first_is_deleted() {
     assert_has_record(&node, "Orders");
 }
 
+/// The file `.LOCK` passes the probe, so this test runs without FUSE.
 #[test]
 fn one_broker_that_ignores_case_restricts_the_names_of_its_cluster() {
-    let Some(disk) = caseless_disk(None) else { return };
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join(".LOCK"), "").unwrap();
     let mut first = Broker::start(&[]);
-    let mut command = disk.command(milena());
-    command.env("MILENA_JOIN", &first.process.address);
-    let _second = Process::launch(command, disk.path(), &[]);
+    let _second = Process::join(&first.process.address, directory.path(), &[]);
     assert!(create_replicated(&mut first.connection, "orders", 1, 2, &[]).is_none());
     first.assert_fails("topic create Orders", &[REASON]);
 }
@@ -86,6 +86,16 @@ fn of_two_existing_topics_the_one_with_the_log_keeps_it() {
     node.until_success("cluster health");
     assert!(node.stop().success());
     assert_has_record(&start(&disk), "orders");
+}
+
+#[test]
+fn the_offline_replica_starts_once_the_other_topic_is_deleted() {
+    let content = both_topics_without("Orders");
+    let Some(disk) = caseless_disk(Some(content.path())) else { return };
+    let node = start(&disk);
+    node.until_unhealthy(REASON);
+    assert!(delete_topic(&mut node.connect(), "orders").is_none());
+    node.until_success("topic consume Orders -e");
 }
 
 /// A copy into such a directory keeps the first name, and the second log's files.

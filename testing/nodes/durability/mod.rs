@@ -12,6 +12,7 @@ mod letter_case;
 mod lost_markers;
 mod lost_replicas;
 mod metadata_directory;
+mod overlay;
 mod queue_restore;
 mod released_formats;
 mod repair;

@@ -278,8 +278,8 @@ fn read_cache(file: &File) -> io::Result<(u64, Vec<u8>)> {
 
 impl Disk for FaultDisk {
     /// A seed must take the same steps on every host.
-    fn has_unified_cache(&self, _file: &File) -> bool {
-        true
+    fn simulated_unified_cache(&self) -> Option<bool> {
+        Some(true)
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File> {

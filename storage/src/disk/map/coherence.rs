@@ -8,13 +8,43 @@
 use std::fs::File;
 use std::io;
 use std::num::NonZero;
+use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::FileExt as _;
 
 use memmap2::{MmapOptions, UncheckedAdvice};
-use rustix::fs::{Advice, fadvise};
+use rustix::fs::{Advice, fadvise, fstatfs};
 
 use super::page_cache::LOAD_BLOCK_BYTES;
 use super::{MapError, MapWriter, READ_ATTEMPTS, SegmentMap};
+use crate::disk::Disk;
+use crate::disk::file_systems::{BTRFS, EXT4, OVERLAY, TMPFS, XFS};
+
+/// `struct fiemap`: a start, a length, and four 32-bit fields for flags and counts.
+type ExtentQuery = [u64; 4];
+
+/// Whether the maps of a writable file and its system calls are known to use the same pages. A
+/// probe could only disprove it, because a loss depends on when pages are written back.
+pub(crate) fn has_unified_cache(disk: &dyn Disk, file: &File) -> bool {
+    if let Some(simulated) = disk.simulated_unified_cache() {
+        return simulated;
+    }
+    // The type of the field differs between targets, and the values have 32 bits.
+    match fstatfs(file).map(|it| it.f_type as u32) {
+        Ok(EXT4 | XFS | BTRFS | TMPFS) => true,
+        // The file uses the pages of the upper layer, whose type a container cannot see. Of the
+        // possible layers, only those on a block device report extents.
+        Ok(OVERLAY) => reports_extents(file),
+        _ => false,
+    }
+}
+
+fn reports_extents(file: &File) -> bool {
+    // `FS_IOC_FIEMAP`.
+    let request = libc::_IOWR::<ExtentQuery>(u32::from(b'f'), 11);
+    let mut query: ExtentQuery = [0, 1, 0, 0];
+    // SAFETY: the query requests no extents, so the kernel writes only to the query itself.
+    unsafe { libc::ioctl(file.as_raw_fd(), request, &raw mut query) == 0 }
+}
 
 /// Fails if the file system cannot map files for writing, or if its maps miss later writes.
 /// Overwrites the first byte of `file`. A failed write proves nothing: the disk may be full.
@@ -78,6 +108,17 @@ impl MapWriter {
 mod tests {
     use super::*;
     use crate::disk::RealDisk;
+
+    #[test]
+    fn the_probe_rejects_maps_that_fail_or_miss_a_write() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        probe(file.as_file()).unwrap();
+        let error = |file: io::Result<File>| probe(&file.unwrap()).unwrap_err().to_string();
+        assert!(error(File::open(&file)).contains("cannot map files"));
+        // Linux appends every write to such a file, so the mapped byte stays as it is.
+        let appending = File::options().read(true).append(true).open(&file);
+        assert!(error(appending).contains("does not show written bytes"));
+    }
 
     #[test]
     fn a_batch_that_the_map_does_not_show_is_not_published() {

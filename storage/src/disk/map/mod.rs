@@ -432,7 +432,7 @@ pub(crate) struct MapWriter {
     populated: usize,
     /// Whether small batches are written with system calls too.
     pub(crate) avoids_mapped_writes: bool,
-    /// See [`Disk::has_unified_cache`].
+    /// See [`coherence::has_unified_cache`].
     pub(crate) has_unified_cache: bool,
 }
 
