@@ -42,7 +42,7 @@ pub mod history;
 pub mod host;
 pub mod layout;
 pub mod mirror;
-mod panics;
+pub mod panics;
 pub mod plan;
 pub mod planted;
 pub mod processes;

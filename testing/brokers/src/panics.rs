@@ -10,7 +10,7 @@ thread_local! {
 }
 
 /// Starts recording, and forgets earlier panics.
-pub(crate) fn watch() {
+pub fn watch() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let before = std::panic::take_hook();
@@ -25,6 +25,7 @@ pub(crate) fn watch() {
     FIRST.take();
 }
 
-pub(crate) fn first() -> Option<String> {
+/// Describes the first panic of a simulated task on this thread since the last [`watch`].
+pub fn first() -> Option<String> {
     FIRST.with_borrow(Clone::clone)
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use milena_brokers::faults::FaultInjector;
 use milena_brokers::history::RunHistory;
 use milena_brokers::host::{ClusterSetup, PORT, SimulatedHost, name};
+use milena_brokers::panics;
 use milena_brokers::plan::{Fault, Mount, PowerCut};
 use milena_client::admin::Admin;
 use milena_client::client::{Client, ClientOptions};
@@ -75,7 +76,13 @@ impl Machines {
             Ok(())
         });
         let mut injector = FaultInjector::new(hosts, vec!["client".to_owned()]);
-        while !sim.step().unwrap() {
+        panics::watch();
+        loop {
+            let stepped = sim.step();
+            assert_eq!(panics::first(), None);
+            if stepped.unwrap() {
+                return;
+            }
             self.0.take().into_iter().for_each(|action| action(&mut sim, &mut injector));
             injector.deliver_new_connections(&sim);
         }
