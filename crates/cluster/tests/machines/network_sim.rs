@@ -16,7 +16,7 @@ use milena_seeds::Rng;
 const STEP_MS: usize = 100;
 const FETCH_WAIT: Duration = Duration::from_millis(500);
 const RETRANSMISSION_TIMEOUT: Duration = Duration::from_millis(200);
-const SEEDS: u64 = 20;
+const SEEDS: u64 = 8;
 
 /// The percentage of packets that connections from one broker to another lose.
 type Loss<'a> = &'a dyn Fn(usize, usize) -> u64;

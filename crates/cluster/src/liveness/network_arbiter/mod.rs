@@ -105,12 +105,18 @@ impl NetworkArbiter {
     fn find_culprits(&mut self, now: MonotonicTime, reports: &NetworkReports) -> Vec<NodeId> {
         let unhealthy = reports.select(|it| it != PathCondition::Recovering);
         let broken = reports.select(|it| it == PathCondition::Broken);
-        let suspects = self.choose_cover(reports, &unhealthy, None);
+        let faulty = reports.select(PathCondition::is_faulty);
+        // Only a fault moves a hold. A passing doubt would move it to the other end of its path.
+        let current = self.holds.iter().filter(|hold| hold.condition.is_faulty());
+        let current: Vec<NodeId> = current.map(|hold| hold.broker).collect();
+        let mut suspects = self.choose_cover(reports, &faulty, Some(&current));
+        if suspects.is_empty() {
+            suspects = self.choose_cover(reports, &unhealthy, None);
+        }
         let unreachable = self.choose_cover(reports, &broken, None);
         self.suspects.update(now, suspects);
         self.unreachable.update(now, unreachable);
         let settle_time = if broken.is_empty() { LOSSY_SETTLE_TIME } else { BROKEN_SETTLE_TIME };
-        let faulty = reports.select(PathCondition::is_faulty);
         if self.suspects.is_settled(now, settle_time, &faulty) {
             self.choose_cover(reports, &faulty, Some(&self.suspects.brokers))
         } else if self.unreachable.is_settled(now, OVERRULE_TIME, &broken) {

@@ -57,3 +57,14 @@ fn a_faulty_controller_has_time_to_resign() {
     });
     assert_eq!(counts, [(0, 0), (1, 0), (1, 1)]);
 }
+
+#[test]
+fn only_a_fault_moves_a_hold_to_the_other_end_of_a_path() {
+    let (mut arbiter, mut at) = (NetworkArbiter::default(), 0);
+    let held = [Recovering, Recovering, Doubtful, Doubtful, Broken, Broken].map(|condition| {
+        at += 1000;
+        update(&mut arbiter, at, &[(1, 2, Broken), (3, 1, condition)])
+    });
+    assert_eq!(held[1..4].concat(), [2, 2, 2]);
+    assert_eq!(held[5], [1]);
+}

@@ -93,24 +93,22 @@ pub enum PathOutput {
 pub struct PathMonitor {
     paths: OrdMap<NodeId, PathState>,
     blocked_until: MonotonicTime,
-    /// When this node last ran again after a pause. Rounds that began earlier prove no fault.
-    resumed_at: MonotonicTime,
     resigned_at: Option<MonotonicTime>,
     deadline: Option<MonotonicTime>,
 }
 
 impl PathMonitor {
     pub fn step(&mut self, now: MonotonicTime, sample: &PathSample, outputs: &mut Vec<PathOutput>) {
-        if self.deadline.is_some_and(|at| DefaultDetectorRules::was_paused(now.since(at))) {
-            self.resumed_at = now;
+        let lateness = self.deadline.map_or(Duration::ZERO, |at| now.since(at));
+        if DefaultDetectorRules::was_paused(lateness) {
+            self.paths.values_mut().for_each(|path| path.paused += lateness);
         }
         self.paths.retain(|_, path| path.is_watched(now) || now.since(path.probed_at) < MEMORY);
         self.raise_suspicions(now, sample);
         self.paths.retain(|id, _| sample.peers.contains(id));
         for (id, round) in &sample.rounds {
             let Some(path) = self.paths.get_mut(id) else { continue };
-            let is_void = *round != ProbeRound::Even && path.probed_at < self.resumed_at;
-            if !std::mem::take(&mut path.is_probing) || is_void {
+            if !std::mem::take(&mut path.is_probing) || path.is_void(*round) {
                 continue;
             }
             path.record_round(now, *round, now < self.blocked_until);
@@ -122,7 +120,7 @@ impl PathMonitor {
         for (id, path) in &mut self.paths {
             let is_due = !path.is_probing && now.since(path.probed_at) >= ROUND_INTERVAL;
             if is_due && path.is_watched(now) {
-                (path.is_probing, path.probed_at) = (true, now);
+                (path.is_probing, path.probed_at, path.paused) = (true, now, Duration::ZERO);
                 outputs.push(PathOutput::Probe(*id));
             }
         }
@@ -182,6 +180,8 @@ struct PathState {
     is_probing: bool,
     /// When the last round began.
     probed_at: MonotonicTime,
+    /// For how long this node itself has not run since then.
+    paused: Duration,
     /// One bit for each of the last rounds with a response, set if it was uneven.
     uneven_rounds: u32,
     /// One bit for each of the last rounds, set if it was silent.
@@ -196,6 +196,15 @@ struct PathState {
 impl PathState {
     fn is_watched(&self, now: MonotonicTime) -> bool {
         self.is_probing || self.condition.is_some() || now < self.watched_until
+    }
+
+    /// Whether this node's own pauses can explain the result of the last round.
+    fn is_void(&self, round: ProbeRound) -> bool {
+        match round {
+            ProbeRound::Even => false,
+            ProbeRound::Uneven => !self.paused.is_zero(),
+            ProbeRound::Silent => self.paused > PATH_PROBE_TIMEOUT / 3,
+        }
     }
 
     fn finding(&self, now: MonotonicTime) -> Option<PathCondition> {

@@ -60,7 +60,7 @@ fn each_relapse_doubles_the_recovery() {
 fn a_node_that_lacks_cpu_time_accuses_no_other() {
     let mut fixture = MonitorFixture::default();
     for _ in 0..20 {
-        fixture.now += 300;
+        fixture.now += 600;
         assert_eq!(fixture.run(1, 2000, Silent), None);
     }
 }
