@@ -1,0 +1,1 @@
+"""Runs the integration tests of Apache Kafka against a binary."""

@@ -1,0 +1,91 @@
+"""A JVM that runs one batch of tests after another, in namespaces of its own."""
+
+import json
+import os
+import subprocess
+import threading
+from pathlib import Path
+from typing import Any
+
+from .build import Build
+from .results import Case, Test
+
+CASE_TIMEOUT_SECONDS = 420
+# Only loopback is reachable. The nodes and their files vanish with the JVM, and the JVM with us.
+ISOLATION = [
+    *("setpriv", "--pdeathsig", "KILL"),
+    *("unshare", "--net", "--pid", "--mount-proc", "--kill-child"),
+    *("sh", "-ec", 'ip link set lo up; mount -t tmpfs tmpfs "$0"; cd "$0"; exec "$@"'),
+]
+OPTIONS = [
+    "-Xms96m",
+    "-Xmx1500m",
+    "-XX:+ExitOnOutOfMemoryError",
+    "-XX:+DisplayVMOutputToStderr",
+    "-Dfile.encoding=UTF-8",
+    "-Djava.net.preferIPv4Stack=true",
+    # Names are never looked up in DNS.
+    "-Djdk.net.hosts.file=/etc/hosts",
+]
+
+
+class Worker:
+    """Tests `binary`, or Kafka itself if that is None. The JVM's errors go to `log`."""
+
+    def __init__(self, build: Build, binary: Path | None, log: Path) -> None:
+        self.build = build
+        scratch = build.directory / "scratch"
+        scratch.mkdir(exist_ok=True)
+        java = build.java("common")
+        if binary:
+            java = [*build.java("milena", "common"), f"-Dshim.binary={binary}"]
+        with log.open("a") as errors:
+            self.process = subprocess.Popen(
+                [
+                    *ISOLATION,
+                    scratch,
+                    *java,
+                    *OPTIONS,
+                    f"-Djava.io.tmpdir={scratch}",
+                    "shim.Worker",
+                ],
+                env={"PATH": os.environ["PATH"]},
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=errors,
+                encoding="utf-8",
+            )
+
+    def run(self, batch: list[Test]) -> dict[Test, list[Case]]:
+        """Runs methods of one class. If the JVM ends, omits those that it has not started."""
+        methods = [test.method for test in batch]
+        print(batch[0].class_name, *methods, file=self.process.stdin, flush=True)
+        # The empty name stands for the class, whose result applies to all its methods.
+        cases: dict[str, list[Case]] = {method: [] for method in ["", *methods]}
+        running = ""
+        while (event := self.read_event()) and (kind := event.pop("event")) != "end":
+            running = event.pop("method")
+            if kind == "case":
+                cases[running].append(Case(**event))
+        if not event:
+            cases[running].append(Case(running, "failed", "The JVM exited, or the case hung."))
+        if not event or event["leaks"]:
+            self.close()
+        missing = [Case("discovery", "failed", "JUnit ran no case.")] if event else []
+        found = {test: cases[test.method] + cases[""] or missing for test in batch}
+        return {test: each for test, each in found.items() if each}
+
+    def read_event(self) -> dict[str, Any]:
+        """Returns the next event, which is empty if the JVM has ended."""
+        assert self.process.stdout
+        watchdog = threading.Timer(CASE_TIMEOUT_SECONDS, self.process.kill)
+        watchdog.start()
+        lines = (line for line in self.process.stdout if line[0] == "{" and line.endswith("}\n"))
+        event: dict[str, Any] = json.loads(next(lines, "{}"))
+        watchdog.cancel()
+        return event
+
+    def close(self) -> None:
+        """Ends the JVM and its nodes."""
+        self.process.kill()
+        self.process.wait()
