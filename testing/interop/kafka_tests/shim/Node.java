@@ -8,7 +8,6 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Map;
-import java.util.Optional;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BooleanSupplier;
@@ -67,13 +66,16 @@ final class Node {
     static void killAll() throws InterruptedException {
         for (Node node : ALL.values()) {
             node.terminate(true);
-            Optional.ofNullable(node.settings).ifPresent(Settings::closeRelays);
         }
         ALL.clear();
     }
 
     int id() {
         return shared.nodeId();
+    }
+
+    String clusterId() {
+        return shared.clusterId();
     }
 
     KafkaConfig config() {

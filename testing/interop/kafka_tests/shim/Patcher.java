@@ -59,6 +59,9 @@ public final class Patcher {
             .setBody("return shim.KeyPairs.next($1);");
         edit(KAFKA + "server.ServerSocketFactory$KafkaServerSocketFactory", "openServerSocket")
             .insertBefore("$2 = shim.Ports.assign($2);");
+        // The libraries of the tests' Kerberos server are not installed.
+        edit("kafka.api.SaslSetup", "initializeKerberos")
+            .setBody("throw new UnsupportedOperationException(\"The test needs Kerberos\");");
     }
 
     private void replaceServers() throws Exception {

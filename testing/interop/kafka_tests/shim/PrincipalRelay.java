@@ -10,7 +10,10 @@ import java.nio.ByteBuffer;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Properties;
+import java.util.Queue;
+import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.stream.Collectors;
 import org.apache.kafka.common.message.SaslAuthenticateRequestData;
 import org.apache.kafka.common.message.SaslHandshakeRequestData;
@@ -30,6 +33,7 @@ final class PrincipalRelay {
     private static final String JAAS =
         "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"broker\""
             + " password=\"test\" user_broker=\"test\" user_client=\"test\";";
+    private static final Queue<PrincipalRelay> OPEN = new ConcurrentLinkedQueue<>();
 
     private final ServerSocket server;
     private final String user;
@@ -42,10 +46,9 @@ final class PrincipalRelay {
     }
 
     /** If the settings name the plug-in, rewrites them and starts relays on their ports. */
-    static List<PrincipalRelay> install(Properties settings, Map<String, Integer> ports)
-        throws IOException {
+    static void install(Properties settings, Map<String, Integer> ports) throws IOException {
         if (!settings.remove("principal.builder.class", BUILDER)) {
-            return List.of();
+            return;
         }
         List<String> names = List.of("client", "broker", "controller", "nodes");
         names.forEach(
@@ -57,7 +60,7 @@ final class PrincipalRelay {
         settings.put("sasl.mechanism.inter.broker.protocol", "PLAIN");
         settings.put("sasl.mechanism.controller.protocol", "PLAIN");
         if (!ports.containsKey("CLIENT")) {
-            return List.of();
+            return;
         }
         var client = new PrincipalRelay(ports.get("CLIENT"), "client");
         var broker = new PrincipalRelay(ports.get("BROKER"), "broker");
@@ -66,11 +69,17 @@ final class PrincipalRelay {
         settings.put("advertised.listeners", settings.get("advertised.listeners") + "," + nodes);
         settings.put("listeners", "CLIENT://localhost:%d,BROKER://localhost:%d,%s"
             .formatted(client.target, broker.target, nodes));
-        return List.of(client, broker);
+        OPEN.addAll(List.of(client, broker));
     }
 
-    void close() {
-        Utils.closeQuietly(server, "relay");
+    static Optional<String> superuserAddress() {
+        return OPEN.stream().filter(relay -> relay.user.equals("broker"))
+            .map(relay -> "localhost:" + relay.server.getLocalPort()).findFirst();
+    }
+
+    static void closeAll() {
+        OPEN.forEach(relay -> Utils.closeQuietly(relay.server, "relay"));
+        OPEN.clear();
     }
 
     private void accept() throws IOException {

@@ -6,7 +6,6 @@ import java.util.function.Function;
 import java.util.stream.Collectors;
 import javassist.util.proxy.Proxy;
 import kafka.cluster.Partition;
-import org.apache.kafka.common.acl.AclBindingFilter;
 import org.apache.kafka.common.internals.Plugin;
 import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.common.security.scram.internals.ScramMechanism;
@@ -31,6 +30,7 @@ record ServerView(Node node) implements Call.Responder {
                 "replicaManager", "logManager", "registrationsPublisher", "tokenCache" ->
                 Call.proxy(call.result(), this);
             case "config" -> node.config();
+            case "clusterId" -> node.clusterId();
             case "brokerId", "localBrokerId" -> node.id();
             case "isShutdown" -> node.brokerState() != BrokerState.RUNNING;
             case "brokerState" -> node.brokerState();
@@ -58,8 +58,6 @@ record ServerView(Node node) implements Call.Responder {
             case "localLog", "getLog", "localLogOrException" ->
                 ReplicaView.of(node, argument, UnifiedLog.class);
             case "authorizerPlugin" -> authorizer();
-            case "acls" -> node.image().acls().acls().values().stream().map(acl -> acl.toBinding())
-                .filter(((AclBindingFilter) argument)::matches).toList();
             case "tokens" -> node.image().delegationTokens().tokens().values().stream()
                 .map(token -> token.tokenInformation()).toList();
             case "credentialProvider" -> credentials();
@@ -85,8 +83,9 @@ record ServerView(Node node) implements Call.Responder {
 
     private Object authorizer() {
         String key = "authorizer.class.name";
+        Object authorizer = Call.proxy(Authorizer.class, new AuthorizerView(node));
         return node.config().originals().getOrDefault(key, "").equals("")
-            ? null : Plugin.wrapInstance(Call.proxy(Authorizer.class, this), null, key);
+            ? null : Plugin.wrapInstance(authorizer, null, key);
     }
 
     private CredentialProvider credentials() {

@@ -24,7 +24,6 @@ final class Settings {
     private final SharedServer shared;
     private final Properties properties = new Properties();
     private final Map<String, Integer> ports = new LinkedHashMap<>();
-    private final List<PrincipalRelay> relays;
 
     /** Takes over the ports that the harness has reserved. */
     Settings(SharedServer shared) throws IOException {
@@ -48,11 +47,7 @@ final class Settings {
             properties.putIfAbsent("log.retention.check.interval.ms", "500");
             properties.put("log.initial.task.delay.ms", "100");
         }
-        relays = PrincipalRelay.install(properties, ports);
-    }
-
-    void closeRelays() {
-        relays.forEach(PrincipalRelay::close);
+        PrincipalRelay.install(properties, ports);
     }
 
     /** Returns the port of each listener, in the configured order. */

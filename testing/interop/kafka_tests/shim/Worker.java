@@ -91,6 +91,7 @@ public final class Worker implements TestExecutionListener {
             report(methodName(test.getSource()), test.getDisplayName(), status, error);
             KeyPairs.release();
             ErrorTexts.clear();
+            PrincipalRelay.closeAll();
         }
     }
 
