@@ -1,0 +1,1 @@
+"""Real applications and Prometheus against a cluster whose nodes are killed."""
