@@ -23,8 +23,12 @@ from applications.traffic import AGE_SECONDS, COMMITTED, PARTITIONS, RECORDS
 from launcher import scratch_directory
 
 ALERTS = re.findall(r"^\| `(.+?)`", section("operate/monitoring.md", "Alerts"), re.MULTILINE)
-# Only a share group with delivery times has these series.
-ABSENT_METRICS = {"milena_share_removed_records", "milena_share_failing_copies"}
+# These have series only with a share group, or during a fault.
+ABSENT_METRICS = {
+    "milena_share_removed_records",
+    "milena_share_failing_copies",
+    "milena_network_path_fault",
+}
 
 
 def firing(*parts: str) -> Expectations:
@@ -42,14 +46,12 @@ def check_traffic(prometheus: Prometheus, admin: AdminClient) -> None:
     reader = traffic.read_without_committing("reader")
     topics = admin.list_topics().topics.values()
     partitions = sum(len(topic.partitions) for topic in topics)
-    metrics = set(re.findall(r"\b(?:kafka|milena|process)_\w+", " ".join(ALERTS)))
     expected: Expectations = {
         **panels.strimzi_kafka(partitions),
         **panels.strimzi_kraft(),
         **panels.kafka_exporter(len(topics), partitions),
         **panels.redpanda(len(topics), partitions),
         **only_firing(),
-        **{f"absent({metric})": None for metric in metrics - ABSENT_METRICS},
         "sum(kafka_consumergroup_lag)": None,
         "sum(redpanda_kafka_consumer_group_committed_offset)": None,
         "sum(milena_consumergroup_lag_upper_bound)": TOTAL,
@@ -62,6 +64,9 @@ def check_lag(prometheus: Prometheus) -> None:
     traffic.commit("billing", COMMITTED)
     expected = panels.group_at("billing", COMMITTED) | only_firing("max_lag_seconds")
     expected["kafka_consumergroup_max_lag_seconds"] = Between(AGE_SECONDS, AGE_SECONDS + 600)
+    # An alert on a metric that does not exist would be silent too.
+    metrics = set(re.findall(r"\b(?:kafka|milena|process)_\w+", " ".join(ALERTS)))
+    expected |= {f"absent({metric})": None for metric in metrics - ABSENT_METRICS}
     prometheus.expect("a group lags", expected)
     traffic.commit("billing", RECORDS)
     prometheus.expect("it has caught up", panels.group_at("billing", RECORDS) | only_firing())

@@ -102,7 +102,7 @@ def redpanda(topics: int, partitions: int) -> Expectations:
         "count(redpanda_kafka_under_replicated_replicas == 0)": partitions,
         f"max(redpanda_kafka_replicas{REDPANDA_ORDERS})": 3,
         f"sum(redpanda_kafka_max_offset{REDPANDA_ORDERS})": TOTAL,
-        f"sum(rate(redpanda_raft_leadership_changes{REDPANDA_ORDERS}[10s]))": 0,
+        f"sum(rate(redpanda_raft_leadership_changes{REDPANDA_ORDERS}[15s]))": 0,
         traffic % "produce": BYTES,
         traffic % "consume": BYTES,
         latency % ("handler", 'handler="produce"'): Between(0, 5),

@@ -12,7 +12,7 @@ from applications.cluster import NODES
 from applications.recipe import code, section
 from launcher import Process, free_port, until
 
-SETTLE_SECONDS = 60
+SETTLE_SECONDS = 90
 
 
 @dataclass
@@ -48,7 +48,7 @@ class Prometheus(Process):
     def __init__(self, directory: Path) -> None:
         self.address, self.has_mismatches = f"127.0.0.1:{free_port()}", False
         (directory / "prometheus.yml").write_text(
-            "global: {scrape_interval: 3s}\nscrape_configs:\n"
+            "global: {scrape_interval: 5s}\nscrape_configs:\n"
             + scrape_job("redpanda", "/public_metrics")
             + scrape_job("milena", "/metrics")
             + code(section("reference/dashboards.md", "kafka_exporter"), "yaml")
@@ -57,7 +57,8 @@ class Prometheus(Process):
         )
         command = [os.environ["PROMETHEUS"], f"--config.file={directory}/prometheus.yml"]
         command += [f"--storage.tsdb.path={directory}/tsdb", f"--web.listen-address={self.address}"]
-        super().__init__(command, directory / "prometheus.log")
+        # Only this level has the reason of a failed scrape.
+        super().__init__([*command, "--log.level=debug"], directory / "prometheus.log")
         until("all nodes are scraped", lambda: self.query("sum(up)") == [2 * len(NODES)], pause=1)
 
     def query(self, text: str) -> list[float]:
