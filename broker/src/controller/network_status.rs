@@ -17,6 +17,8 @@ const PROBE_BYTES: usize = 9 << 10;
 const MAX_HINTS: usize = 16;
 /// The controller decides on heartbeats, so they are frequent for this long after a new fault.
 const URGENT_TIME: Duration = Duration::from_secs(8);
+/// The same after any other change of the findings.
+const SHORT_URGENT_TIME: Duration = Duration::from_secs(1);
 const URGENT_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A probe. Its name lists both ends of overdue fetches as `BROKER:MILLISECONDS`, and is padded
@@ -53,7 +55,7 @@ pub struct NetworkStatus {
     pub hinted: Notify,
     hints: Mutex<OrdMap<NodeId, Duration>>,
     findings: Mutex<Vec<(NodeId, PathCondition)>>,
-    changed_at: Mutex<Option<Instant>>,
+    urgent_until: Mutex<Option<Instant>>,
 }
 
 impl NetworkStatus {
@@ -66,8 +68,10 @@ impl NetworkStatus {
     pub fn set_findings(&self, findings: &[(NodeId, PathCondition)]) -> bool {
         let before = std::mem::replace(&mut *self.findings.lock(), findings.to_vec());
         let has_changed = before != findings;
-        if has_changed && findings.iter().any(|(_, it)| it.is_faulty()) {
-            *self.changed_at.lock() = Some(Instant::now());
+        if has_changed {
+            let has_fault = findings.iter().any(|(_, it)| it.is_faulty());
+            let time = if has_fault { URGENT_TIME } else { SHORT_URGENT_TIME };
+            *self.urgent_until.lock() = Some(Instant::now() + time);
         }
         has_changed
     }
@@ -86,7 +90,7 @@ impl NetworkStatus {
 
     /// The time until the next heartbeat, which is at most the configured one.
     pub fn heartbeat_interval(&self, configured: Duration) -> Duration {
-        let is_urgent = self.changed_at.lock().is_some_and(|at| at.elapsed() < URGENT_TIME);
+        let is_urgent = self.urgent_until.lock().is_some_and(|at| Instant::now() < at);
         if is_urgent { configured.min(URGENT_HEARTBEAT_INTERVAL) } else { configured }
     }
 

@@ -63,7 +63,7 @@ pub async fn watch_paths(broker: Arc<Broker>) {
         let holds = local.network().holds.borrow().clone();
         let cause = describe(broker.node_id, &findings, &holds);
         problems.report(cause.iter().map(|cause| Failure::new(cause).permanent()).collect());
-        if cause.is_some() {
+        if findings.len() > 1 {
             watch.resign_if_faulty(now, &holds).await;
         }
         match watch.monitor.deadline() {

@@ -116,7 +116,15 @@ impl NetworkArbiter {
         let unreachable = self.choose_cover(reports, &broken, None);
         self.suspects.update(now, suspects);
         self.unreachable.update(now, unreachable);
-        let settle_time = if broken.is_empty() { LOSSY_SETTLE_TIME } else { BROKEN_SETTLE_TIME };
+        let is_confirmed = |id: &NodeId| broken.iter().filter(|fault| fault.to == *id).count() > 1;
+        let settle_time = if broken.is_empty() {
+            LOSSY_SETTLE_TIME
+        } else if matches!(self.suspects.brokers.as_slice(), [only] if is_confirmed(only)) {
+            // Two brokers cannot reach it, and have no doubts about each other.
+            Duration::ZERO
+        } else {
+            BROKEN_SETTLE_TIME
+        };
         if self.suspects.is_settled(now, settle_time, &faulty) {
             self.choose_cover(reports, &faulty, Some(&self.suspects.brokers))
         } else if self.unreachable.is_settled(now, OVERRULE_TIME, &broken) {

@@ -55,7 +55,7 @@ fn a_faulty_controller_has_time_to_resign() {
         let held = update(&mut arbiter, at, &[(1, 3, Broken), (2, 3, Broken)]);
         (held.len(), arbiter.due_demotions().count())
     });
-    assert_eq!(counts, [(0, 0), (1, 0), (1, 1)]);
+    assert_eq!(counts, [(1, 0), (1, 0), (1, 1)]);
 }
 
 #[test]

@@ -41,8 +41,8 @@ const DOUBT_AFTER: Duration = Duration::from_millis(600);
 const RESIGNATION_INTERVAL: Duration = Duration::from_secs(600);
 /// How long a path must work to recover. Each relapse doubles that.
 const RECOVERY_TIME: Duration = Duration::from_secs(2);
-const MAX_RELAPSES: u32 = 4;
-/// How long a path's relapses and reconnections are remembered after its last probe.
+const MAX_RELAPSES: u32 = 3;
+/// How long a path's relapses are remembered after a fault, and its reconnections after a probe.
 const MEMORY: Duration = Duration::from_secs(30);
 
 /// The result of simultaneous probes on several connections to one broker.
@@ -216,6 +216,9 @@ impl PathState {
     }
 
     fn record_round(&mut self, now: MonotonicTime, round: ProbeRound, is_blocked: bool) {
+        if now.since(self.faulty_at) >= MEMORY {
+            self.recoveries = 0;
+        }
         self.silent_rounds = (self.silent_rounds << 1) | u32::from(round == ProbeRound::Silent);
         if round == ProbeRound::Silent {
             // Heavy loss silences a whole round now and then.

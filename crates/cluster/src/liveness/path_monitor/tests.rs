@@ -49,7 +49,7 @@ fn a_path_is_broken_only_if_fetches_are_blocked_and_stays_so_without_them() {
 #[test]
 fn each_relapse_doubles_the_recovery() {
     let mut fixture = MonitorFixture::default();
-    for steps in [20, 40, 80, 160, 320, 320] {
+    for steps in [20, 40, 80, 160, 160] {
         fixture.run(5, 1000, Silent);
         assert_eq!(fixture.run(steps - 5, 0, Even), Some(PathCondition::Recovering));
         assert_eq!(fixture.run(10, 0, Even), None);
