@@ -24,6 +24,8 @@ use crate::time::MonotonicTime;
 
 /// Slightly more than the default interval of heartbeats.
 const MISSED_HEARTBEAT: Duration = Duration::from_millis(2200);
+/// How long other brokers take to report that a frozen one responds again.
+const THAW_TIME: Duration = Duration::from_millis(500);
 
 /// The time of each broker's last heartbeat, its report, and the metadata offset that it had read.
 #[derive(Clone, Debug)]
@@ -55,6 +57,8 @@ struct BrokerSession {
     is_inherited: bool,
     /// Whether it has failed to respond to probes since its last heartbeat.
     is_unresponsive: bool,
+    /// When it last sent a heartbeat after being frozen.
+    thawed_at: Option<MonotonicTime>,
 }
 
 impl BrokerSession {
@@ -71,7 +75,13 @@ impl BrokerSession {
             stops_after: None,
             is_inherited: false,
             is_unresponsive: false,
+            thawed_at: None,
         }
+    }
+
+    fn is_frozen(&self, now: MonotonicTime) -> bool {
+        self.is_unresponsive
+            && self.last_contact_at.is_none_or(|at| now.since(at) > MISSED_HEARTBEAT)
     }
 
     /// The broker's report, unless it has no findings. Its logs are in doubt until a heartbeat.
@@ -136,6 +146,9 @@ impl BrokerSessions {
         read: Offset,
     ) {
         if let Some(known) = self.brokers.get_mut(&id).filter(|known| known.epoch == epoch) {
+            if known.is_frozen(now) {
+                known.thawed_at = Some(now);
+            }
             known.last_contact_at = Some(now);
             known.excused = Duration::ZERO;
             known.metadata_offset = read;
@@ -174,8 +187,7 @@ impl BrokerSessions {
     /// a hold would only delay its return, so the findings about it start none.
     pub(super) fn judge_network(&mut self, now: MonotonicTime, controller: NodeId) {
         let is_frozen = |known: &BrokerSession| {
-            known.is_unresponsive
-                && known.last_contact_at.is_none_or(|at| now.since(at) > MISSED_HEARTBEAT)
+            known.is_frozen(now) || known.thawed_at.is_some_and(|at| now.since(at) < THAW_TIME)
         };
         let mut faults = Vec::new();
         for (from, known) in self.unfenced().filter(|(_, known)| !is_frozen(known)) {

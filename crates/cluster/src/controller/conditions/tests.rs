@@ -238,9 +238,9 @@ fn a_frozen_broker_gets_no_network_hold() {
     let controller = controller([Member::InSync; 3], LEADER);
     let mut sessions = sessions(&controller, [Disk::Fine; 3]);
     sessions.mark_unresponsive(LEADER);
-    let mut beat = heartbeat(IDS[1], Disk::Fine);
-    beat.report.paths.push((LEADER, PathCondition::Broken));
-    for now in [6000, 7000] {
+    for (now, id) in [(6000, IDS[1]), (7000, IDS[2]), (8000, LEADER)] {
+        let mut beat = heartbeat(id, Disk::Fine);
+        beat.report.paths.extend((id != LEADER).then_some((LEADER, PathCondition::Broken)));
         controller.record_heartbeat(MonotonicTime(now), &beat, &mut sessions);
     }
     assert!(sessions.network.holds().is_empty());
