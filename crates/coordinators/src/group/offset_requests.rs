@@ -184,7 +184,7 @@ impl GroupCoordinator {
         committer: ClassicOffsetCommitter<'_>,
         version: i16,
     ) -> Result<(), ErrorCode> {
-        if group.is_empty() && committer.generation >= 0 {
+        if group.is_empty() && committer.in_transaction && committer.generation >= 0 {
             return Err(ErrorCode::INVALID_GROUP_ID);
         }
         match self.groups.get(group) {

@@ -362,3 +362,11 @@ fn offsets_of_a_topic_deleted_before_the_start_are_deleted() {
     world.crash();
     assert_eq!(fetch(&mut world, false, 0).0, -1);
 }
+
+#[test]
+fn a_member_that_commits_without_a_group_id_finds_no_group() {
+    let mut world = CoordinatorFixture::new();
+    let request = || OffsetCommitRequest { group_id: "".into(), ..commit_of(5, "member", 1) };
+    assert_eq!(commit(&mut world, request(), 8), ErrorCode::ILLEGAL_GENERATION);
+    assert_eq!(commit(&mut world, request(), 9), ErrorCode::GROUP_ID_NOT_FOUND);
+}
