@@ -79,12 +79,13 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         settings: &ConsumerGroupSettings,
     ) -> Result<Vec<CoordinatorRecord>, GroupError> {
         let reject = |why: &str| {
-            let message = format!("Group {id} is not a consumer group: {why}.");
+            let message =
+                format!("Cannot upgrade classic group {id} to consumer group because {why}.");
             GroupError::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
         };
         if !settings.migration.upgrades() {
             return Err(reject(
-                "group.consumer.migration.policy does not allow upgrading classic groups",
+                "online upgrade is disabled. Change group.consumer.migration.policy",
             ));
         }
         if classic.members.len() > settings.membership.max_size {
@@ -95,10 +96,15 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         let mut taken = OrdSet::new();
         let mut members = Vec::with_capacity(classic.members.len());
         for member in &classic.members {
+            if has_custom_assignor(member) {
+                return Err(reject(
+                    "an unsupported custom assignor is in use. Please refer to the documentation \
+                     or switch to a default assignor before re-attempting the upgrade",
+                ));
+            }
             let member = upgraded(member, classic.protocol.as_ref(), epoch, topics, &mut taken);
-            members.push(member.ok_or_else(|| {
-                reject("its members are not consumers, or use a custom assignor")
-            })?);
+            members
+                .push(member.ok_or_else(|| reject("the embedded consumer protocol is malformed"))?);
         }
         if members.iter().map(ConsumerGroupMember::metadata_bytes).sum::<usize>()
             > settings.membership.max_bytes
@@ -173,7 +179,13 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     }
 }
 
-/// Converts a member of a classic group; none if it cannot be in a consumer group.
+/// A custom assignor sends its members data that the broker cannot provide.
+fn has_custom_assignor(member: &NeutralMember) -> bool {
+    let data = parse_assignment(&member.assignment).and_then(|part| part.user_data);
+    data.is_some_and(|data| !data.is_empty())
+}
+
+/// Converts a member of a classic group; none if its subscription or assignment is malformed.
 fn upgraded(
     member: &NeutralMember,
     protocol: Option<&Text>,
@@ -185,10 +197,6 @@ fn upgraded(
     let said = said.or_else(|| member.protocols.first())?;
     let subscription = subscription(&said.metadata)?;
     let part = parse_assignment(&member.assignment)?;
-    // A custom assignor sends its members data that the broker cannot provide.
-    if part.user_data.is_some_and(|data| !data.is_empty()) {
-        return None;
-    }
     let mut assigned = OwnedPartitions::new();
     for owned in part.assigned_partitions {
         let Some(topic) = topics.topic(&owned.topic) else { continue };

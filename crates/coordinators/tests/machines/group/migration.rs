@@ -259,7 +259,9 @@ fn not_every_classic_group_is_converted() {
     // A custom assignor sends its members additional data, as in Kafka Streams.
     let mut world = self::world(GroupMigrationPolicy::Bidirectional);
     let (streams, at) = world.stable_with(1, |_, _| part_with(&[0, 1, 2, 3], Some("tasks".into())));
-    assert_eq!(world.beat(join("new")).error_code, ErrorCode::GROUP_ID_NOT_FOUND);
+    let rejected = world.beat(join("new"));
+    assert_eq!(rejected.error_code, ErrorCode::GROUP_ID_NOT_FOUND);
+    assert!(rejected.error_message.unwrap().contains("because an unsupported custom assignor"));
     assert_eq!(world.heartbeat(&streams[0].id, at), NONE);
     // Groups whose members are not consumers are not converted.
     let mut world = self::world(GroupMigrationPolicy::Bidirectional);
