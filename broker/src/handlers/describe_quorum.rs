@@ -9,6 +9,7 @@ use milena_protocol::api::describe_quorum::{
     DescribeQuorumReplicaState, DescribeQuorumRequest, DescribeQuorumResponse,
     DescribeQuorumTopicResponse,
 };
+use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_runtime::request::RequestContext;
@@ -47,7 +48,9 @@ pub async fn handle(
         }
     });
     let nodes = view.members.iter().map(node).collect();
-    DescribeQuorumResponse { topics: topics.collect(), nodes, ..Default::default() }
+    // On success, Kafka sends empty messages instead of null.
+    let error_message = Some(Text::default());
+    DescribeQuorumResponse { error_message, topics: topics.collect(), nodes, ..Default::default() }
 }
 
 fn described(
@@ -69,12 +72,12 @@ fn described(
     DescribeQuorumPartitionResponse {
         partition_index,
         error_code: response.error,
+        error_message: response.error.is_none().then(Text::default),
         leader_id: response.leader,
         leader_epoch: response.epoch,
         high_watermark: description.high_watermark,
         current_voters: description.voters.iter().map(replica).collect(),
         observers: description.observers.iter().map(replica).collect(),
-        ..Default::default()
     }
 }
 

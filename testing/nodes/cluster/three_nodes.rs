@@ -59,6 +59,7 @@ fn another_controller_takes_over() {
     cluster.until_known("before");
     cluster.until_known("after");
     let described = quorum(&mut cluster.node(first).connect());
+    assert_eq!(described.error_message.as_deref(), Some(""));
     assert_eq!((described.current_voters.len(), described.observers.len()), (3, 0));
 }
 
