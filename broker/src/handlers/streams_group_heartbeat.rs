@@ -62,7 +62,11 @@ pub async fn handle(
             }
             response
         }
-        Err(error_code) => StreamsGroupHeartbeatResponse { error_code, ..Default::default() },
+        Err(error_code) => StreamsGroupHeartbeatResponse {
+            error_code,
+            status: Some(Vec::new()),
+            ..Default::default()
+        },
     }
 }
 
@@ -95,6 +99,15 @@ async fn create(
     };
     let topics = missing.into_iter().map(topic).collect();
     let response = create_topics::create_implicitly(broker, context, topics, TIMEOUT_MS).await;
+    describe_failures(&response.topics)
+}
+
+fn describe_failures(topics: &[CreateTopicsTopicResult]) -> Option<String> {
+    let denied = topics.iter().filter(|it| it.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+    let denied: Vec<&str> = denied.take(NAMED_FAILURES).map(|it| it.name.as_str()).collect();
+    if !denied.is_empty() {
+        return Some(format!("Unauthorized to CREATE on topics {}.", denied.join(", ")));
+    }
     // Another member may have been quicker.
     let has_failed = |topic: &&CreateTopicsTopicResult| {
         !topic.error_code.is_none() && topic.error_code != ErrorCode::TOPIC_ALREADY_EXISTS
@@ -104,6 +117,22 @@ async fn create(
         format!("{} ({})", topic.name, text.unwrap_or("unknown error"))
     };
     let failures: Vec<String> =
-        response.topics.iter().filter(has_failed).take(NAMED_FAILURES).map(why).collect();
+        topics.iter().filter(has_failed).take(NAMED_FAILURES).map(why).collect();
     (!failures.is_empty()).then(|| format!("they cannot be created: {}", failures.join(", ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_denied_creation_names_the_permission() {
+        let denied = CreateTopicsTopicResult {
+            name: "changelog".into(),
+            error_code: ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+            ..Default::default()
+        };
+        let detail = describe_failures(&[denied]);
+        assert_eq!(detail.as_deref(), Some("Unauthorized to CREATE on topics changelog."));
+    }
 }

@@ -122,3 +122,18 @@ fn an_application_is_displayed_with_its_tasks_and_its_lag() {
     assert_contains(&rest.call("GET", "/console/groups", "").body, &["counter", ">streams</td>"]);
     assert_contains(&rest.call("GET", "/console/groups/counter", "").body, &["streams group"]);
 }
+
+#[test]
+fn statuses_are_listed_as_in_kafka() {
+    let rest = Rest::start_with(&["group.streams.initial.rebalance.delay.ms=30000"]);
+    let mut connection = rest.process.connect();
+    find(&mut connection, APPLICATION, 0);
+    let statuses = heartbeat(&mut connection, 0).status.unwrap();
+    assert_contains(&statuses[0].status_detail, &["Assignment delayed"]);
+    assert_contains(&statuses[1].status_detail, &["Source topics"]);
+    let invalid =
+        StreamsGroupHeartbeatRequest { group_id: APPLICATION.into(), ..Default::default() };
+    let rejected = connection.ask(&invalid, 1);
+    assert_eq!(rejected.error_code, ErrorCode::INVALID_REQUEST);
+    assert_eq!(rejected.status, Some(Vec::new()));
+}

@@ -41,6 +41,7 @@ impl GroupError {
         StreamsGroupHeartbeatResponse {
             error_code: self.code,
             error_message: Some(self.message.as_str().into()),
+            status: Some(Vec::new()),
             ..Default::default()
         }
     }
@@ -352,6 +353,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
         let response = StreamsGroupHeartbeatResponse {
             member_id: request.member_id.clone(),
             member_epoch: request.member_epoch,
+            status: Some(Vec::new()),
             ..Default::default()
         };
         Ok(StreamsHeartbeatResult { response, missing_topics: Vec::new() })

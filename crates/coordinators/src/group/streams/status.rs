@@ -49,6 +49,10 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
             );
             report(StatusCode::StaleTopology, detail);
         }
+        if state.gathers_until.is_some() {
+            let detail = "Assignment delayed due to the configured initial rebalance delay.";
+            report(StatusCode::AssignmentDelayed, detail.to_owned());
+        }
         match state.resolved.as_ref().and_then(|resolved| resolved.problem.as_ref()) {
             None => {}
             Some(TopologyProblem::MissingSourceTopics(detail)) => {
@@ -69,11 +73,6 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
                  for the entire application."
             );
             report(StatusCode::ShutdownApplication, detail);
-        }
-        if state.gathers_until.is_some() {
-            let detail =
-                "The group is waiting for more members before it assigns tasks.".to_owned();
-            report(StatusCode::AssignmentDelayed, detail);
         }
         status.lacks_sources =
             status.list.iter().any(|(code, _)| *code == StatusCode::MissingSourceTopics);
