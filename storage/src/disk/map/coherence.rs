@@ -12,7 +12,7 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::FileExt as _;
 
 use memmap2::{MmapOptions, UncheckedAdvice};
-use rustix::fs::{Advice, fadvise, fstatfs};
+use rustix::fs::{Advice, fadvise, fcntl_get_seals, fstatfs};
 
 use super::page_cache::LOAD_BLOCK_BYTES;
 use super::{MapError, MapWriter, READ_ATTEMPTS, SegmentMap};
@@ -29,11 +29,15 @@ pub(crate) fn has_unified_cache(disk: &dyn Disk, file: &File) -> bool {
         return simulated;
     }
     // The type of the field differs between targets, and the values have 32 bits.
-    match fstatfs(file).map(|it| it.f_type as u32) {
-        Ok(EXT4 | XFS | BTRFS | TMPFS) => true,
-        // The file uses the pages of the upper layer, whose type a container cannot see. Of the
-        // possible layers, only those on a block device report extents.
-        Ok(OVERLAY) => reports_extents(file),
+    fstatfs(file).is_ok_and(|it| is_local(it.f_type as u32, file))
+}
+
+/// The reported type is not enough: 9p reports that of its server, and an overlay hides that of its
+/// upper layer, whose pages it uses. So the file must support a call that 9p and FUSE lack.
+fn is_local(reported_type: u32, file: &File) -> bool {
+    match reported_type {
+        EXT4 | XFS | BTRFS | OVERLAY => reports_extents(file),
+        TMPFS => fcntl_get_seals(file).is_ok(),
         _ => false,
     }
 }
@@ -108,6 +112,14 @@ impl MapWriter {
 mod tests {
     use super::*;
     use crate::disk::RealDisk;
+
+    #[test]
+    fn a_file_system_that_only_reports_a_local_type_is_not_trusted() {
+        let file = File::open("/proc/self/stat").unwrap();
+        for reported_type in [EXT4, XFS, BTRFS, OVERLAY, TMPFS] {
+            assert!(!is_local(reported_type, &file), "{reported_type:x}");
+        }
+    }
 
     #[test]
     fn the_probe_rejects_maps_that_fail_or_miss_a_write() {
