@@ -1,8 +1,11 @@
 //! The metrics of a real broker while requests fail.
 
+use std::fs::{self, File};
+use std::process::Command;
+
+use milena_harness::milena;
 use milena_harness::process::Process;
 use milena_harness::process::broker::{Broker, batch, corrupted, fetch_request, until};
-use milena_harness::process::shell::Shell;
 use milena_harness::rest_client::http_get;
 use milena_harness::settings::HTTP;
 use milena_protocol::api::fetch::FetchRequest;
@@ -56,17 +59,21 @@ fn rejected_connections_are_counted() {
 
 #[test]
 fn closed_connections_are_all_counted_and_logged_once() {
-    let shell = Shell::start_with(&[HTTP]);
-    shell.node.run("cluster loggers set root=info");
+    let directory = tempfile::tempdir().unwrap();
+    let (path, mut command) = (directory.path().join("log"), Command::new(milena()));
+    command.stderr(File::create(&path).unwrap());
+    let node = Process::launch(command, &directory.path().join("data"), &[HTTP]);
+    let log = || fs::read_to_string(&path).unwrap();
+    node.run("cluster loggers set root=info");
     for _ in 0..3 {
-        let mut connection = shell.node.connect();
+        let mut connection = node.connect();
         assert!(connection.is_served());
         // The header of Fetch 3.
         connection.send_raw(b"\0\0\0\x0e\0\x01\0\x03\0\0\0\x02\0\x04test");
         assert_eq!(connection.frame(), None);
     }
-    until("the count", || metric(&shell.node, &["milena_connections_dropped"]) == Some(3.0));
+    until("the count", || metric(&node, &["milena_connections_dropped"]) == Some(3.0));
     let reason = "Fetch version 3 is not supported";
-    until("the log line", || shell.log().contains(reason));
-    assert_eq!(shell.log().matches(reason).count(), 1);
+    until("the log line", || log().contains(reason));
+    assert_eq!(log().matches(reason).count(), 1);
 }
