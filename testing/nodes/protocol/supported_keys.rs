@@ -87,9 +87,22 @@ fn every_key_of_a_node_is_accepted() {
         Config::from_settings(&Vec::from_iter(lines)).map(drop).map_err(|error| error.to_string())
     };
     alternatives.split("\n\n").for_each(|more| load(more).unwrap());
+    let check = |key: &ConfigDeclaration| {
+        assert_accepted(key, |value| load(&format!("{}={value}", key.name)));
+    };
+    let mut numbers = Vec::new();
     for key in configs::of_brokers() {
         if is_supported(key) && !text.contains(&format!("\n{}=", key.name)) {
-            assert_accepted(key, |value| load(&format!("{}={value}", key.name)));
+            match key.default_value().and_then(|text| text.parse::<u64>().ok()) {
+                Some(default) => numbers.push((key, format!("{}={}\n", key.name, default + 1))),
+                None => check(key),
+            }
+        }
+    }
+    // Each load opens all keystores, so numbers are first tried together.
+    for group in numbers.chunks(5) {
+        if load(&group.iter().map(|it| it.1.as_str()).collect::<String>()).is_err() {
+            group.iter().for_each(|it| check(it.0));
         }
     }
 }

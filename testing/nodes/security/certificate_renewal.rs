@@ -6,7 +6,7 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::process::Command;
 
 use milena_harness::command::{CommandLine as _, assert_contains, stdout_of};
-use milena_harness::process::broker::{BROKER, alter, alter_request};
+use milena_harness::process::broker::{BROKER, alter, alter_request, until};
 use milena_harness::process::{Process, failed_start};
 use milena_protocol::api::alter_configs::{
     AlterConfigsConfig, AlterConfigsRequest, AlterConfigsResource,
@@ -128,7 +128,7 @@ fn health_warns_of_a_missing_usage_from_the_start_until_it_is_renewed() {
     volume.issue("old", BOTH);
     volume.publish("old");
     volume.reload(&node).unwrap();
-    assert!(!node.run("cluster health").contains("clientAuth"));
+    until("the finding is gone", || !node.run("cluster health").contains("clientAuth"));
 }
 
 #[test]
