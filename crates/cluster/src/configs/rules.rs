@@ -177,7 +177,7 @@ pub fn broken_group_rules(
             && let Some((heartbeat, interval)) = value(heartbeat)
             && set <= interval
         {
-            let why = format!("{name} must be more than {heartbeat}, which is {interval}");
+            let why = format!("{name} must be greater than {heartbeat}, which is {interval}");
             broken.push(BrokenRule { keys: vec![name, heartbeat], why });
         }
     }
@@ -221,6 +221,16 @@ mod tests {
         let rules =
             broken_rules(&ConfigResolver { node, static_values: &static_values, image: &image });
         rules.into_iter().map(|rule| rule.keys[0].to_owned()).collect()
+    }
+
+    #[test]
+    fn a_short_session_is_rejected_with_kafkas_text() {
+        let (static_values, image) = (StaticValues::default(), MetadataImage::default());
+        let node = milena_protocol::ids::NodeId(1);
+        let resolver = ConfigResolver { node, static_values: &static_values, image: &image };
+        let rules = broken_group_rules(&resolver, |key| Some((key.name, 50_000)));
+        let text = "streams.session.timeout.ms must be greater than streams.heartbeat.interval.ms";
+        assert!(rules.iter().any(|rule| rule.why.starts_with(text)), "{rules:?}");
     }
 
     /// These combinations would delete all records, reject all clients, or make the ISR flap.

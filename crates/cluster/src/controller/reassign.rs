@@ -350,9 +350,6 @@ fn check_factor(partition: &PartitionImage, target: &[NodeId]) -> Result<(), Con
     if factor == target.len() {
         return Ok(());
     }
-    let message = format!(
-        "The replication factor is changed from {factor} to {}, which the request does not allow.",
-        target.len()
-    );
+    let message = format!("The replication factor is changed from {factor} to {}", target.len());
     Err(ControllerError::new(ErrorCode::INVALID_REPLICATION_FACTOR, message))
 }

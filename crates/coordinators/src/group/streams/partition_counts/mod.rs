@@ -304,11 +304,21 @@ fn join_counts<'a>(
                 Some((first, rest)) => {
                     let wanted = count(first);
                     if let Some(other) = rest.iter().find(|name| count(name) != wanted) {
-                        return Err(format!(
-                            "Topics {first} and {other} are joined, but have {wanted} and {} \
-                             partitions.",
-                            count(other)
-                        ));
+                        let found = count(other);
+                        let is_internal = repartitioned.iter().any(|topic| topic.name == **other);
+                        return Err(if is_internal && !group.source_topics.is_empty() {
+                            format!(
+                                "Number of partitions [{found}] of repartition topic [{other}] \
+                                 doesn't match number of partitions [{wanted}] of the source \
+                                 topic. Give it as many partitions as {first}."
+                            )
+                        } else {
+                            format!(
+                                "Following topics do not have the same number of partitions: \
+                                 [{{{first}={wanted}, {other}={found}}}]. Repartition one of them \
+                                 before the join."
+                            )
+                        });
                     }
                     wanted
                 }

@@ -86,9 +86,15 @@ fn joined_topics_have_the_same_count() {
     assert_eq!(missing(&join(&["a", "b"], vec![internal("r", 0)])), [("r", 3)]);
     assert_eq!(missing(&join(&[], vec![internal("r", 0), internal("s", 6)])), [("r", 6), ("s", 6)]);
     assert_eq!(missing(&join(&[], vec![internal("r", 0), internal("s", 0)])), [("r", 8), ("s", 8)]);
-    for (external, repartitioned) in [(&["a", "c"][..], vec![]), (&["a"], vec![internal("r", 4)])] {
+    for (external, repartitioned, words) in [
+        (&["a", "c"][..], vec![], "the same number of partitions: [{a=3, c=5}]"),
+        (&["a"], vec![internal("r", 4)], "[4] of repartition topic [r] doesn't match"),
+    ] {
         let problem = join(external, repartitioned).problem;
-        assert!(matches!(problem, Some(TopologyProblem::IncorrectlyPartitioned(_))), "{problem:?}");
+        let Some(TopologyProblem::IncorrectlyPartitioned(why)) = &problem else {
+            panic!("{problem:?}");
+        };
+        assert!(why.contains(words), "{why}");
     }
 }
 
