@@ -10,7 +10,7 @@ use milena_protocol::ids::NodeId;
 use tokio::time::sleep;
 
 use crate::machines::{Machines, connect, until};
-use crate::sync_order::{create, produce, record_count};
+use crate::sync_order::{create, produce, record_count, upgrade};
 
 const TOPIC: &str = "orders";
 /// The third node has no replica, and forms a quorum with the leader.
@@ -23,19 +23,22 @@ const FOLLOWER_DOWNTIME: Duration = Duration::from_secs(45);
 
 #[test]
 fn a_lossy_restart_waits_for_the_replica_that_has_the_record() {
-    require_records(|_| {}, 1);
+    restart_leader(|_| {}, true);
 }
 
 #[test]
 fn a_lossy_restart_that_keeps_its_place_loses_the_record() {
-    require_records(|setup| setup.bug = Some(PlantedBug::LossyRestartStaysInIsr), 0);
+    restart_leader(|setup| setup.bug = Some(PlantedBug::LossyRestartStaysInIsr), false);
 }
 
-fn require_records(adjust: fn(&mut ClusterSetup), expected: usize) {
+fn restart_leader(adjust: fn(&mut ClusterSetup), keeps_all: bool) {
     Machines::simulate_with(&[NODES], adjust, async move |machines| {
         let (admin, mut topic) = (connect(NODES).await, NewTopic::new(TOPIC));
         topic.assignment = vec![vec![NodeId(1), NodeId(2)]];
+        upgrade(&admin, "eligible.leader.replicas.version", 1).await;
         create(&admin, topic).await;
+        // A log whose directory is lost would be noticed anyway.
+        produce(&admin, TOPIC).await;
         machines.await_periodic_sync(LEADER.start).await;
         produce(&admin, TOPIC).await;
         machines.with_each(FOLLOWER, SimulatedHost::kill).await;
@@ -49,6 +52,7 @@ fn require_records(adjust: fn(&mut ClusterSetup), expected: usize) {
             sizes[0].filter(|size| *size == 2)
         })
         .await;
-        assert_eq!(record_count(&connect(NODES).await, TOPIC).await, expected);
+        let count = record_count(&connect(NODES).await, TOPIC).await;
+        assert_eq!(count == 2, keeps_all, "{count} of 2 records are left");
     });
 }

@@ -40,7 +40,7 @@ pub async fn create(admin: &Admin, topic: NewTopic) {
     end_of(admin, &name).await;
 }
 
-async fn upgrade(admin: &Admin, feature: &str, level: i16) {
+pub async fn upgrade(admin: &Admin, feature: &str, level: i16) {
     let level = [(feature.to_owned(), level)];
     let update = async || admin.update_features(&level, LevelChange::Upgrade, false).await.ok();
     until(feature, update).await;
