@@ -34,8 +34,7 @@ fn nothing_acknowledged_is_lost_whatever_happens() {
 fn the_production_shape_survives_faults_of_links_directories_and_clocks() {
     let transcript = transcript(simulation(114).env(SHAPE, "production"));
     let directories = [".second/", "moves to directory", "Fill(1, 1)"];
-    // A broker whose clock is behind rejects records as too far in the future.
-    let others = ["broker-6 serves", "Sever", "Silence", "INVALID_TIMESTAMP"];
+    let others = ["broker-6 serves", "Sever", "Silence", "Jump"];
     for event in directories.into_iter().chain(others) {
         assert!(transcript.contains(event), "the run has no {event}");
     }
