@@ -9,12 +9,18 @@ const TOPIC: &str = "t";
 
 /// Returns a cluster in which broker 2 leads, and has four records. Broker 3 is in the ISR, but is
 /// frozen and lacks some.
-fn with_unreplicated_record() -> Cluster {
+fn with_unreplicated_record(brokers: &[i32]) -> Cluster {
     // With an explicit timeout, a frozen broker is not demoted.
-    let mut cluster = Cluster::split(1, 2, FindBy::Voters, &["broker.session.timeout.ms=60000"]);
-    cluster.until_live(&[2, 3]);
-    cluster.until_created(TOPIC, 1, 2, &[("min.insync.replicas", "1")]);
-    cluster.until_in_sync(TOPIC, 2);
+    let mut cluster =
+        Cluster::split(1, brokers.len(), FindBy::Voters, &["broker.session.timeout.ms=60000"]);
+    cluster.until_live(brokers);
+    cluster.until_created(
+        TOPIC,
+        1,
+        brokers.len().try_into().unwrap(),
+        &[("min.insync.replicas", "1")],
+    );
+    cluster.until_in_sync(TOPIC, brokers.len());
     // The leader must be the broker that the test's requests go to.
     cluster.until_success("cluster leaders move t --partition 0 --to 2");
     until("the leader", || cluster.leader(TOPIC).id == 2);
@@ -38,7 +44,7 @@ fn replace_killed_leader(cluster: &mut Cluster) {
 
 #[test]
 fn a_leader_that_restarts_reports_them() {
-    let mut cluster = with_unreplicated_record();
+    let mut cluster = with_unreplicated_record(&[2, 3]);
     replace_killed_leader(&mut cluster);
     cluster.node(2).start();
     cluster.until_reported("acks=1 offsets");
@@ -46,7 +52,7 @@ fn a_leader_that_restarts_reports_them() {
 
 #[test]
 fn a_leader_that_is_reassigned_while_it_is_down_keeps_its_log() {
-    let mut cluster = with_unreplicated_record();
+    let mut cluster = with_unreplicated_record(&[2, 3]);
     replace_killed_leader(&mut cluster);
     cluster.reassign(TOPIC, &[3]);
     until("the reassignment", || cluster.replicas(TOPIC) == [[3]]);
@@ -56,8 +62,8 @@ fn a_leader_that_is_reassigned_while_it_is_down_keeps_its_log() {
 
 #[test]
 fn a_leader_that_is_reassigned_keeps_them() {
-    let mut cluster = with_unreplicated_record();
-    cluster.reassign(TOPIC, &[3]);
+    let mut cluster = with_unreplicated_record(&[2, 3, 4]);
+    cluster.reassign(TOPIC, &[4]);
     let log = cluster.node(2).directory().join("t-0");
     until("the log is deleted", || !log.exists());
     cluster.node(3).process().resume();
@@ -69,7 +75,7 @@ fn a_leader_that_is_reassigned_keeps_them() {
 
 #[test]
 fn a_leader_that_stops_has_them_replicated_first() {
-    let mut cluster = with_unreplicated_record();
+    let mut cluster = with_unreplicated_record(&[2, 3]);
     let (mut connection, leader) = (cluster.node(2).connect(), cluster.node(2).pause());
     leader.resume();
     let (stopping, mut end) = (std::thread::spawn(move || leader.stop()), 4);
