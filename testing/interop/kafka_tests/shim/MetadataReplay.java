@@ -1,13 +1,11 @@
 package shim;
 
 import java.io.File;
-import java.time.Duration;
 import java.util.List;
 import org.apache.kafka.common.protocol.ByteBufferAccessor;
 import org.apache.kafka.common.record.internal.ControlRecordType;
 import org.apache.kafka.common.record.internal.ControlRecordUtils;
 import org.apache.kafka.common.record.internal.RecordBatch;
-import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.image.MetadataDelta;
 import org.apache.kafka.image.MetadataImage;
 import org.apache.kafka.image.MetadataProvenance;
@@ -15,22 +13,22 @@ import org.apache.kafka.metadata.MetadataRecordSerde;
 
 /** A node's own replica of the metadata log, replayed by Kafka's classes. */
 final class MetadataReplay {
-    /** A node applies a record soon after it has written it, and its files do not show when. */
-    private static final Duration APPLY_DELAY = Duration.ofMillis(80);
-
+    private final Node node;
     private final LogReader reader;
     private MetadataImage image = MetadataImage.EMPTY;
     private int leader = -1;
 
-    MetadataReplay(String directory) {
-        reader = new LogReader(new File(directory, "__cluster_metadata-0"));
+    MetadataReplay(Node node) {
+        this.node = node;
+        reader = new LogReader(new File(node.config().metadataLogDir(), "__cluster_metadata-0"));
     }
 
     synchronized MetadataImage image() {
         List<RecordBatch> batches = reader.readNewBatches();
         batches.forEach(this::replay);
-        if (!batches.isEmpty()) {
-            Utils.sleep(APPLY_DELAY.toMillis());
+        if (!batches.isEmpty() && node.isAlive()) {
+            // A node writes a record before it applies it.
+            AppliedOffset.await(node, image.offset());
         }
         return image;
     }

@@ -44,7 +44,7 @@ final class Node {
         String name = "node-" + id() + "-" + System.nanoTime();
         log = Path.of(name + ".log");
         file = Path.of(name + ".properties");
-        metadata = new MetadataReplay(config().metadataLogDir());
+        metadata = new MetadataReplay(this);
     }
 
     static Node of(SharedServer shared) {
@@ -174,7 +174,7 @@ final class Node {
         var previous = image().cluster().broker(id());
         previousEpoch = previous == null ? -1 : previous.epoch();
         // The test may have deleted the node's files.
-        metadata = new MetadataReplay(config().metadataLogDir());
+        metadata = new MetadataReplay(this);
         settings.write(file, withoutBroker);
         var command = new ProcessBuilder(BINARY, "serve", "--config", file.toString())
             .redirectErrorStream(true)
@@ -189,7 +189,7 @@ final class Node {
         isReported = false;
     }
 
-    private boolean isAlive() {
+    boolean isAlive() {
         return process != null && process.isAlive();
     }
 

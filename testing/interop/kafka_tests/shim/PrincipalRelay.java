@@ -1,12 +1,10 @@
 package shim;
 
 import java.io.Closeable;
-import java.io.DataInputStream;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
-import java.nio.ByteBuffer;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
@@ -17,10 +15,6 @@ import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.stream.Collectors;
 import org.apache.kafka.common.message.SaslAuthenticateRequestData;
 import org.apache.kafka.common.message.SaslHandshakeRequestData;
-import org.apache.kafka.common.protocol.ApiKeys;
-import org.apache.kafka.common.protocol.ApiMessage;
-import org.apache.kafka.common.requests.RequestHeader;
-import org.apache.kafka.common.requests.RequestUtils;
 import org.apache.kafka.common.utils.Utils;
 
 /**
@@ -33,6 +27,7 @@ final class PrincipalRelay {
     private static final String JAAS =
         "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"broker\""
             + " password=\"test\" user_broker=\"test\" user_client=\"test\";";
+    private static final short VERSION = 1;
     private static final Queue<PrincipalRelay> OPEN = new ConcurrentLinkedQueue<>();
 
     private final ServerSocket server;
@@ -94,21 +89,11 @@ final class PrincipalRelay {
             node.setTcpNoDelay(true);
             client.setTcpNoDelay(true);
             byte[] token = Utils.utf8("\0" + user + "\0test");
-            exchange(node, new SaslHandshakeRequestData().setMechanism("PLAIN"));
-            exchange(node, new SaslAuthenticateRequestData().setAuthBytes(token));
+            Wire.exchange(node, new SaslHandshakeRequestData().setMechanism("PLAIN"), VERSION);
+            Wire.exchange(node, new SaslAuthenticateRequestData().setAuthBytes(token), VERSION);
             runInBackground(node, () -> client.getInputStream().transferTo(node.getOutputStream()));
             node.getInputStream().transferTo(client.getOutputStream());
         }
-    }
-
-    private static void exchange(Socket node, ApiMessage request) throws IOException {
-        short version = 1;
-        var header = new RequestHeader(ApiKeys.forId(request.apiKey()), version, "relay", 0);
-        var frame = RequestUtils.serialize(header.data(), header.headerVersion(), request, version);
-        node.getOutputStream().write(ByteBuffer.allocate(Integer.BYTES + frame.remaining())
-            .putInt(frame.remaining()).put(frame).array());
-        DataInputStream input = new DataInputStream(node.getInputStream());
-        input.skipNBytes(input.readInt());
     }
 
     private static void runInBackground(Closeable socket, Task task) {
