@@ -190,7 +190,11 @@ async fn consume(
         let turn = counts.turn.lock().await;
         let opened = timeout(CONNECT_TIMEOUT, access.open(&address)).await;
         drop(turn);
-        if let Ok(Ok(connection)) = opened {
+        // A full broker authenticates a client too, to find out whether it is a node.
+        let metadata = metadata_request(TOPIC);
+        if let Ok(Ok(connection)) = opened
+            && matches!(timeout(CONNECT_TIMEOUT, connection.ask(&metadata)).await, Ok(Ok(_)))
+        {
             let connection = Arc::new(connection);
             counts.connections.lock().await.push(Arc::downgrade(&connection));
             counts.connected.fetch_add(1, Ordering::Relaxed);
