@@ -104,7 +104,7 @@ impl ListenerEntrance {
     ) -> Option<(NewConnection, ConnectionPermit)> {
         let (remote, connections) = (peer.remote, self.broker.limits.connections());
         let mut accepted = Box::new((stream, peer));
-        let new = if has_sent(&mut accepted.0).await {
+        let new = if has_sent(&mut accepted.0).await? {
             slot.renew(HANDSHAKE_LEASE);
             let (stream, peer) = *accepted;
             let mut admitted = Box::new(self.admit(stream, peer, None).await?);
@@ -180,9 +180,14 @@ impl ListenerEntrance {
     }
 }
 
-/// Whether the first byte arrives within [`SILENCE_TIMEOUT`].
-async fn has_sent(stream: &mut TcpStream) -> bool {
+/// Whether the first byte arrives within [`SILENCE_TIMEOUT`]. `None` if the peer has closed the
+/// connection, as a probe of the port does.
+async fn has_sent(stream: &mut TcpStream) -> Option<bool> {
     let mut first = [0];
     let peeked = timeout(SILENCE_TIMEOUT, stream.peek(&mut first)).await;
-    matches!(peeked, Ok(Ok(1)))
+    match peeked {
+        Ok(Ok(0) | Err(_)) => None,
+        Ok(Ok(_)) => Some(true),
+        Err(_) => Some(false),
+    }
 }
