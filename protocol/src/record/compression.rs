@@ -360,8 +360,7 @@ impl Read for Decoder<'_> {
 #[inline]
 pub fn has_portable_header(codec: Compression, compressed: &[u8]) -> bool {
     match codec {
-        Compression::None | Compression::Gzip => true,
-        Compression::Snappy => !snappy::has_early_version(compressed),
+        Compression::None | Compression::Gzip | Compression::Snappy => true,
         Compression::Lz4 => !lz4::is_linked(compressed),
         Compression::Zstd => zstd_frame::has_portable_header(compressed),
     }

@@ -29,12 +29,6 @@ pub(crate) struct Blocks<'a> {
     pub(super) is_concatenated: bool,
 }
 
-/// Whether the bytes start a stream with a version below 1, which the Java client rejects.
-pub(super) fn has_early_version(bytes: &[u8]) -> bool {
-    let version = bytes.get(MAGIC_BYTES..).and_then(<[u8]>::first_chunk::<4>);
-    after_header(bytes).is_some() && version.is_some_and(|it| i32::from_be_bytes(*it) < 1)
-}
-
 /// The blocks of a stream. Only the magic is compared, because other writers use other versions.
 fn after_header(bytes: &[u8]) -> Option<&[u8]> {
     let has_magic = bytes.first_chunk::<MAGIC_BYTES>() == HEADER.first_chunk();

@@ -293,11 +293,10 @@ fn records_that_a_client_could_not_read_are_compressed_again() {
     let plain = &original[HEADER_BYTES..];
     let encode = |codec, plain: &[u8]| compress(codec, None, plain).unwrap();
     let in_two = |codec| [encode(codec, &plain[..5]), encode(codec, &plain[5..])].concat();
-    let (lz4, snappy) = (encode(Lz4, plain), encode(Snappy, plain));
+    let lz4 = encode(Lz4, plain);
     for (what, codec, records) in [
         ("linked blocks", Lz4, linked(&lz4)),
         ("an empty block", Lz4, [&lz4[..7], &[0, 0, 0, 0x80], &lz4[7..]].concat()),
-        ("version 0", Snappy, [&snappy[..8], &[0; 4], &snappy[12..]].concat()),
         ("two streams", Snappy, in_two(Snappy)),
         ("two members", Gzip, in_two(Gzip)),
     ] {
