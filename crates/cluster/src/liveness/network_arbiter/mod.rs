@@ -116,11 +116,13 @@ impl NetworkArbiter {
         let unreachable = self.choose_cover(reports, &broken, None);
         self.suspects.update(now, suspects);
         self.unreachable.update(now, unreachable);
-        let is_confirmed = |id: &NodeId| broken.iter().filter(|fault| fault.to == *id).count() > 1;
+        let is_confirmed = |id: &NodeId| {
+            broken.len() > 1 && unhealthy.iter().filter(|fault| fault.to == *id).count() > 1
+        };
         let settle_time = if broken.is_empty() {
             LOSSY_SETTLE_TIME
         } else if matches!(self.suspects.brokers.as_slice(), [only] if is_confirmed(only)) {
-            // Two brokers cannot reach it, and have no doubts about each other.
+            // Two brokers report it, and have no doubts about each other.
             Duration::ZERO
         } else {
             BROKEN_SETTLE_TIME

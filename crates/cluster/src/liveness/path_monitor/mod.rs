@@ -14,15 +14,17 @@ use super::rules::{DefaultDetectorRules, DetectorRules};
 use crate::time::MonotonicTime;
 
 /// How long a probe may take, including its connection.
-pub const PATH_PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
+pub const PATH_PROBE_TIMEOUT: Duration = Duration::from_millis(1200);
 /// The time between steps while anything is suspected, so that this node notices its own pauses.
 const TICK_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest time between the starts of two rounds to one broker.
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
 /// A fetch that is overdue by this much raises a suspicion.
 const SUSPECT_AFTER: Duration = Duration::from_millis(200);
-/// A path is found broken only within this time of a fetch that was overdue by as much.
+/// One silent round breaks a path within this time of a fetch that was overdue by as much.
 const BLOCKED_AFTER: Duration = Duration::from_secs(1);
+/// Otherwise this many in a row do. A demotion ends the overdue fetches, but not the fault.
+const BROKEN_ROUNDS: u32 = 3;
 /// A fetch that is overdue by this much gets a new connection if probes pass.
 const RECONNECT_AFTER: Duration = Duration::from_millis(1500);
 /// How long probes continue after a suspicion.
@@ -167,6 +169,7 @@ impl PathMonitor {
                 if !path.is_watched(now) {
                     (path.uneven_rounds, path.silent_rounds) = (0, 0);
                 }
+                path.is_optional = !sample.late.is_empty();
                 path.watched_until = now.plus(WATCH_TIME);
             }
         }
@@ -178,6 +181,8 @@ struct PathState {
     condition: Option<PathCondition>,
     watched_until: MonotonicTime,
     is_probing: bool,
+    /// Whether silence may be normal: a dedicated controller need not be able to reach brokers.
+    is_optional: bool,
     /// When the last round began.
     probed_at: MonotonicTime,
     /// For how long this node itself has not run since then.
@@ -224,7 +229,9 @@ impl PathState {
             // Heavy loss silences a whole round now and then.
             let may_be_loss =
                 count_last(self.uneven_rounds, 8) > 1 && count_last(self.silent_rounds, 2) < 2;
-            if !may_be_loss && (is_blocked || self.condition.is_some()) {
+            let is_lasting =
+                !self.is_optional && self.silent_rounds.trailing_ones() >= BROKEN_ROUNDS;
+            if !may_be_loss && (is_blocked || is_lasting || self.condition.is_some()) {
                 (self.condition, self.faulty_at) = (Some(PathCondition::Broken), now);
                 self.reconnections = 0;
             }

@@ -39,11 +39,12 @@ fn a_monitor_without_a_suspicion_neither_probes_nor_wakes() {
 }
 
 #[test]
-fn a_path_is_broken_only_if_fetches_are_blocked_and_stays_so_without_them() {
-    let mut fixture = MonitorFixture::default();
-    assert_eq!(fixture.run(20, 300, Silent), Some(PathCondition::Doubtful));
-    assert_eq!(fixture.run(5, 1000, Silent), Some(PathCondition::Broken));
-    assert_eq!(fixture.run(1000, 0, Silent), Some(PathCondition::Broken));
+fn a_silent_path_is_broken_at_once_if_fetches_are_blocked_and_later_without_them() {
+    for (overdue_ms, first) in [(300, PathCondition::Doubtful), (1000, PathCondition::Broken)] {
+        let mut fixture = MonitorFixture::default();
+        assert_eq!(fixture.run(4, overdue_ms, Silent), Some(first));
+        assert_eq!(fixture.run(1000, 0, Silent), Some(PathCondition::Broken));
+    }
 }
 
 #[test]
