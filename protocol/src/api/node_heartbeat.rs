@@ -28,7 +28,7 @@ heartbeat_request! {
 heartbeat_response! {
     /// The brokers that are kept out of ISRs because of their disks: at most one.
     disk_holds: Vec<HeartbeatDiskHold> [1.., tag 10000],
-    /// The brokers that are kept out of ISRs because of the network: at most one.
+    /// The brokers that are kept out of ISRs because of the network.
     network_holds: Vec<HeartbeatNetworkHold> [1.., tag 10001],
 }
 
@@ -46,7 +46,7 @@ message! {
     /// The network path from the sender to another broker.
     pub struct HeartbeatFaultyPath {
         broker_id: NodeId [1..],
-        /// 0 if it is recovering, 1 if it loses packets, and 2 if it is broken.
+        /// -1 if it is doubtful, 0 if it is recovering, 1 if it loses packets, and 2 if it is broken.
         condition: i8 [1..],
     }
 
