@@ -40,6 +40,8 @@ pub struct ProducedBatches {
     pub timeout: Duration,
     /// The topics, in the order of the request.
     pub topics: Vec<TopicBatches>,
+    /// Whether its batches may decompress to megabytes.
+    pub(super) has_large_decompression: bool,
 }
 
 pub struct TopicBatches {
@@ -73,11 +75,13 @@ pub struct PartitionSlot {
 impl ProducedBatches {
     pub fn parse(request: ProduceRequest, version: i16) -> Self {
         let ProduceRequest { transactional_id, acks, timeout_ms, topic_data, .. } = request;
+        let topics: Vec<_> = topic_data.into_iter().map(|it| parse_topic(it, version)).collect();
         Self {
             transactional_id,
             acks,
             timeout: Duration::from_millis(timeout_ms.max(0).unsigned_abs().into()),
-            topics: topic_data.into_iter().map(|topic| parse_topic(topic, version)).collect(),
+            has_large_decompression: Self::decompress_to_megabytes(&topics),
+            topics,
         }
     }
 
@@ -85,11 +89,10 @@ impl ProducedBatches {
         self.topics.iter().flat_map(|topic| &topic.partitions)
     }
 
-    /// Whether its batches may decompress to megabytes.
     #[inline]
-    pub(super) fn has_large_decompression(&self) -> bool {
+    fn decompress_to_megabytes(topics: &[TopicBatches]) -> bool {
         let mut bytes = 0usize;
-        for topic in &self.topics {
+        for topic in topics {
             for batch in topic.partitions.iter().filter_map(|it| it.batch.as_ref().ok()) {
                 let batch = batch.view();
                 if batch.attributes().codec() != Some(Compression::None) {
@@ -106,7 +109,7 @@ impl ProducedBatches {
     /// Whether appending its batches may delay the other connections of this thread.
     pub fn is_costly(&self) -> bool {
         self.topics.iter().map(|it| it.partitions.len()).sum::<usize>() >= COSTLY_PARTITIONS
-            || self.has_large_decompression()
+            || self.has_large_decompression
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) async fn wait<'a>(
     broker: &'a Broker,
     request: &ProducedBatches,
 ) -> Option<SemaphorePermit<'a>> {
-    if !request.has_large_decompression() {
+    if !request.has_large_decompression {
         return None;
     }
     let mut acquired = pin!(broker.limits.decompressions().acquire());

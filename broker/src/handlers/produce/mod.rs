@@ -192,7 +192,7 @@ pub fn begin(
 ) -> ProduceOutcome {
     let request = ProducedBatches::parse(request, context.version);
     let permit =
-        request.has_large_decompression().then(|| broker.limits.decompressions().try_acquire());
+        request.has_large_decompression.then(|| broker.limits.decompressions().try_acquire());
     if matches!(permit, Some(Err(_))) || blocked_partitions::any(broker, context, &request) {
         let (broker, context) = (broker.clone(), context.clone());
         return ProduceOutcome::Blocked(Box::new(BlockedProduce { broker, context, request }));
@@ -205,7 +205,7 @@ impl BlockedProduce {
         let Self { broker, context, mut request } = *self;
         let _permit = loop {
             blocked_partitions::wait(&broker, &context, &mut request).await;
-            if !request.has_large_decompression() {
+            if !request.has_large_decompression {
                 break None;
             }
             let permit = decompression::wait(&broker, &request).await;
