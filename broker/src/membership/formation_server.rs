@@ -115,6 +115,10 @@ impl LoginHost for Arc<FormationDesk> {
         Arc::default()
     }
 
+    fn has_started(&self) -> bool {
+        false
+    }
+
     fn guard_for<'a>(&'a self, peer: &'a ConnectionPeer) -> AuthenticationGuard<'a> {
         let (listener, address) = (&*peer.listener, peer.remote.ip());
         AuthenticationGuard { audit: &self.audit, throttle: &self.throttle, listener, address }

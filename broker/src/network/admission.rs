@@ -144,6 +144,9 @@ pub trait LoginHost: Sync {
     /// The metadata, which holds the users.
     fn image(&self) -> Arc<MetadataImage>;
 
+    /// Whether it has finished its start. A listener of the quorum accepts clients earlier.
+    fn has_started(&self) -> bool;
+
     /// Throttles and audits the authentication of a client.
     fn guard_for<'a>(&'a self, peer: &'a ConnectionPeer) -> AuthenticationGuard<'a>;
 
@@ -160,6 +163,10 @@ impl LoginHost for Arc<Broker> {
 
     fn image(&self) -> Arc<MetadataImage> {
         self.metadata.image_owned()
+    }
+
+    fn has_started(&self) -> bool {
+        self.readiness.is_ready()
     }
 
     fn guard_for<'a>(&'a self, peer: &'a ConnectionPeer) -> AuthenticationGuard<'a> {
@@ -270,7 +277,8 @@ impl<H: LoginHost> Admission<'_, H> {
         let peer = Arc::new(peer);
         let mut client =
             UnauthenticatedConnection::new(stream, FrameBuffer::default(), self.budget);
-        let user = self.log_in(&mut client, &peer, SaslLogin::new(sasl.clone())).await?;
+        let login = SaslLogin::new(sasl.clone(), self.host.has_started());
+        let user = self.log_in(&mut client, &peer, login).await?;
         let mut peer = Arc::unwrap_or_clone(peer);
         peer.requester.principal = user.principal.clone();
         credentials.extend(user.credential.clone());

@@ -52,6 +52,9 @@ pub enum LoginError {
     /// The password was not checked, because the client's address has tried too many.
     #[error("{THROTTLED}")]
     Throttled,
+    /// SCRAM has failed before the node was ready, so the credentials may be valid.
+    #[error("this node is starting and may not know the user yet; retry")]
+    Starting,
 }
 
 /// One authentication attempt of a client.
@@ -64,12 +67,21 @@ pub struct SaslLogin {
     claimed_user: Option<String>,
     /// What tells this client from others at its address, once it has sent a request.
     client: Option<Text>,
+    /// Whether the node was ready when the attempt began. Before, its metadata may lack users.
+    is_node_ready: bool,
 }
 
 impl SaslLogin {
     /// Creates an attempt that has not started.
-    pub fn new(settings: Arc<SaslSettings>) -> Self {
-        Self { settings, exchange: None, is_bare: false, claimed_user: None, client: None }
+    pub fn new(settings: Arc<SaslSettings>, is_node_ready: bool) -> Self {
+        Self {
+            settings,
+            exchange: None,
+            is_bare: false,
+            claimed_user: None,
+            client: None,
+            is_node_ready,
+        }
     }
 
     /// Whether the next frame is a message without a header.
@@ -188,13 +200,18 @@ impl SaslLogin {
         // A rejected token is recorded at once, because the client need not acknowledge it.
         let is_recorded = exchange.rejected_token().is_some();
         let reply = exchange.reply(image, message).await;
+        let is_scram = matches!(exchange.mechanism(), SaslMechanism::Scram(_));
+        let reply = match reply {
+            Err(_) if is_scram && !self.is_node_ready => Err(LoginError::Starting),
+            other => other.map_err(LoginError::Exchange),
+        };
         match (&reply, exchange.rejected_token(), permit) {
             (Err(error), ..) if !is_recorded => guard.failed(mechanism, user, error),
             (Ok(_), Some(error), _) => guard.failed(mechanism, user, error),
             (Ok(_), None, Some(permit)) => permit.succeeded(),
             _ => {}
         }
-        reply.map_err(LoginError::Exchange)
+        reply
     }
 }
 
@@ -246,7 +263,7 @@ impl SaslSession {
         let renewal = self.renewal.get_or_insert_with(|| SaslLogin {
             // Its client id may be that of clients whose password is wrong.
             client: Some(context.peer.remote.to_string().into()),
-            ..SaslLogin::new(self.settings.clone())
+            ..SaslLogin::new(self.settings.clone(), true)
         });
         let step = renewal.handle_request(guard, image, request).await?;
         let LoginStep::Done(reply, user) = step else { return Ok(step) };
@@ -295,4 +312,32 @@ pub(super) fn bare_frame(message: &[u8]) -> ResponseAction {
     frame.put_i32(i32::try_from(message.len()).unwrap_or(i32::MAX));
     frame.put_slice(message);
     ResponseAction::Send(vec![Bytes::from(frame)])
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_auth::sasl::scram::ScramMechanism;
+    use milena_runtime::security::audit::AuditLog;
+    use milena_runtime::security::password_throttle::PasswordThrottle;
+    use milena_runtime::security::sasl::ServedMechanism;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_ready_node_rejects_a_scram_user_for_good() {
+        let mechanism = SaslMechanism::Scram(ScramMechanism::Sha256);
+        let mechanisms = vec![ServedMechanism { mechanism, max_session: None }];
+        let settings = Arc::new(SaslSettings { mechanisms, ..SaslSettings::default() });
+        let (audit, throttle) = (AuditLog::default(), PasswordThrottle::new(Duration::ZERO));
+        let (image, address) = (MetadataImage::default(), std::net::Ipv4Addr::LOCALHOST.into());
+        let guard =
+            AuthenticationGuard { audit: &audit, throttle: &throttle, listener: "", address };
+        for is_ready in [false, true] {
+            let mut login = SaslLogin::new(settings.clone(), is_ready);
+            login.choose(&SaslHandshakeRequest { mechanism: mechanism.name().into() });
+            login.reply(guard, &image, b"n,,n=alice,r=nonce").await.unwrap();
+            let error = login.reply(guard, &image, b"c=biws,r=nonce,p=AAAA").await.unwrap_err();
+            assert_eq!(matches!(error, LoginError::Exchange(_)), is_ready, "{error}");
+        }
+    }
 }
