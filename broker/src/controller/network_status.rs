@@ -59,7 +59,7 @@ pub struct NetworkStatus {
 }
 
 impl NetworkStatus {
-    /// The brokers to which this one's path is not healthy.
+    /// The brokers to which this one's path is not healthy. An overloaded node names itself.
     pub fn findings(&self) -> Vec<(NodeId, PathCondition)> {
         self.findings.lock().clone()
     }

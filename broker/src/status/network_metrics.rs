@@ -18,7 +18,9 @@ impl NetworkMetrics {
     pub(super) fn of(broker: &Broker) -> Self {
         let network = broker.controllers.local.network();
         let is_held = network.hold_of(broker.node_id).is_some();
-        Self { findings: network.findings(), is_held }
+        let mut findings = network.findings();
+        findings.retain(|(peer, _)| *peer != broker.node_id);
+        Self { findings, is_held }
     }
 }
 

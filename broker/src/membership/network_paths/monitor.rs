@@ -56,8 +56,12 @@ pub async fn watch_paths(broker: Arc<Broker>) {
         let now = clock.now();
         watch.step(now).await;
         let findings = watch.monitor.findings(now);
-        if local.network().set_findings(&findings) {
-            debug!(?findings, "the findings about network paths have changed");
+        let mut reported = findings.clone();
+        if watch.monitor.is_overloaded(now) {
+            reported.push((broker.node_id, PathCondition::Doubtful));
+        }
+        if local.network().set_findings(&reported) {
+            debug!(findings = ?reported, "the findings about network paths have changed");
             local.disks().heartbeat_due.notify_one();
         }
         let holds = local.network().holds.borrow().clone();

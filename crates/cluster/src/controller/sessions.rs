@@ -185,15 +185,27 @@ impl BrokerSessions {
 
     /// Decides on the network holds from the last reports. A frozen broker is demoted already, and
     /// a hold would only delay its return, so the findings about it start none.
+    ///
+    /// An overloaded broker reports a path to itself. Its faults count only as doubts, because its
+    /// demotion would pass the load on to the next one.
     pub(super) fn judge_network(&mut self, now: MonotonicTime, controller: NodeId) {
         let is_frozen = |known: &BrokerSession| {
             known.is_frozen(now) || known.thawed_at.is_some_and(|at| now.since(at) < THAW_TIME)
         };
+        let is_overloaded =
+            |id: NodeId, known: &BrokerSession| known.report.paths.iter().any(|path| path.0 == id);
         let mut faults = Vec::new();
         for (from, known) in self.unfenced().filter(|(_, known)| !is_frozen(known)) {
-            for &(to, found) in &known.report.paths {
+            for &(to, found) in known.report.paths.iter().filter(|path| path.0 != *from) {
                 if let Some(peer) = self.brokers.get(&to).filter(|peer| !peer.is_fenced) {
-                    let condition = if is_frozen(peer) { PathCondition::Recovering } else { found };
+                    let has_overload = is_overloaded(*from, known) || is_overloaded(to, peer);
+                    let condition = if is_frozen(peer) {
+                        PathCondition::Recovering
+                    } else if has_overload && found.is_faulty() {
+                        PathCondition::Doubtful
+                    } else {
+                        found
+                    };
                     let heartbeat_at = peer.last_contact_at.unwrap_or_default();
                     faults.push(PathFault { from: *from, to, condition, heartbeat_at });
                 }

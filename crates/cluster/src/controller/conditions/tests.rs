@@ -245,3 +245,16 @@ fn a_frozen_broker_gets_no_network_hold() {
     }
     assert!(sessions.network.holds().is_empty());
 }
+
+#[test]
+fn an_overloaded_broker_gets_no_network_hold() {
+    let controller = controller([Member::InSync; 3], LEADER);
+    let mut sessions = sessions(&controller, [Disk::Fine; 3]);
+    for (now, id) in [(3000, LEADER), (3000, IDS[1]), (3000, IDS[2]), (4000, IDS[1])] {
+        let mut beat = heartbeat(id, Disk::Fine);
+        let condition = if id == LEADER { PathCondition::Doubtful } else { PathCondition::Broken };
+        beat.report.paths.push((LEADER, condition));
+        controller.record_heartbeat(MonotonicTime(now), &beat, &mut sessions);
+    }
+    assert!(sessions.network.holds().is_empty());
+}

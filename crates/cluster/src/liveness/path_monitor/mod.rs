@@ -39,6 +39,8 @@ const LOSSY_ROUNDS: u32 = 5;
 const DOUBTFUL_ROUNDS: u32 = 3;
 /// A path is also doubtful while a round has taken this long.
 const DOUBT_AFTER: Duration = Duration::from_millis(600);
+/// This node is overloaded if this many of its last eight steps were late. A freeze delays one.
+const OVERLOADED_STEPS: u32 = 3;
 /// The shortest time between two resignations, since the other voters may be no better off.
 const RESIGNATION_INTERVAL: Duration = Duration::from_secs(600);
 /// How long a path must work to recover. Each relapse doubles that.
@@ -97,12 +99,20 @@ pub struct PathMonitor {
     blocked_until: MonotonicTime,
     resigned_at: Option<MonotonicTime>,
     deadline: Option<MonotonicTime>,
+    /// One bit for each of the last steps, set if it was late.
+    late_steps: u32,
+    overloaded_until: MonotonicTime,
 }
 
 impl PathMonitor {
     pub fn step(&mut self, now: MonotonicTime, sample: &PathSample, outputs: &mut Vec<PathOutput>) {
         let lateness = self.deadline.map_or(Duration::ZERO, |at| now.since(at));
+        self.late_steps <<= 1;
         if DefaultDetectorRules::was_paused(lateness) {
+            self.late_steps |= 1;
+            if count_last(self.late_steps, 8) >= OVERLOADED_STEPS {
+                self.overloaded_until = now.plus(WATCH_TIME);
+            }
             self.paths.values_mut().for_each(|path| path.paused += lateness);
         }
         self.paths.retain(|_, path| path.is_watched(now) || now.since(path.probed_at) < MEMORY);
@@ -139,6 +149,11 @@ impl PathMonitor {
     /// The brokers to which the path is not healthy, in the order of their ids.
     pub fn findings(&self, now: MonotonicTime) -> Vec<(NodeId, PathCondition)> {
         self.paths.iter().filter_map(|(id, path)| Some((*id, path.finding(now)?))).collect()
+    }
+
+    /// Whether this node has lately run too slowly to respond to the probes of others in time.
+    pub fn is_overloaded(&self, now: MonotonicTime) -> bool {
+        now < self.overloaded_until
     }
 
     /// Whether a dedicated controller that is active should resign now: several of its paths are

@@ -98,3 +98,14 @@ fn a_dedicated_controller_resigns_once_and_only_if_all_its_paths_are_lossy() {
         assert_eq!(resignations, expected);
     }
 }
+
+#[test]
+fn only_repeated_pauses_count_as_overload() {
+    let mut fixture = MonitorFixture::default();
+    let found = [(0, 1), (9000, 1), (600, 1), (600, 1), (0, 50)].map(|(pause_ms, steps)| {
+        fixture.now += pause_ms;
+        fixture.run(steps, 300, Even);
+        fixture.monitor.is_overloaded(MonotonicTime(fixture.now))
+    });
+    assert_eq!(found, [false, false, false, true, false]);
+}
