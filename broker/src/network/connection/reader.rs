@@ -7,6 +7,7 @@ use bytes::Bytes;
 use milena_runtime::limits::ClientLimits;
 use milena_runtime::limits::connection_quotas::{ConnectionPermit, ConnectionPriority};
 use milena_runtime::limits::memory_budget::MemoryReservation;
+use milena_runtime::limits::memory_plan::max_socket_backlog;
 use milena_runtime::request::ConnectionPeer;
 use milena_runtime::system::{task_timer, tasks};
 use tokio::time::{Instant, timeout};
@@ -170,7 +171,9 @@ impl<'a> RequestReader<'a> {
         let stream = &mut socket.stream;
         let exceeded = async move {
             match backlog {
-                Some(budget) => budget.exceeded_by(move || stream.unread_bytes()).await,
+                Some(budget) => {
+                    budget.exceeded_by(move || stream.unread_bytes(), max_socket_backlog).await
+                }
                 None => std::future::pending().await,
             }
         };

@@ -87,9 +87,14 @@ impl MemoryBudget {
     }
 
     /// Counts memory that grows by itself, and returns once the bytes from `measure` do not fit.
-    pub async fn exceeded_by(&self, mut measure: impl FnMut() -> usize) {
+    /// Beyond the budget, they may grow up to the total that `ceiling` returns at that time.
+    pub async fn exceeded_by(&self, mut measure: impl FnMut() -> usize, ceiling: fn() -> usize) {
         let (mut reservation, mut pause) = (MemoryReservation::new(self), MIN_MEASURE_PAUSE);
-        while reservation.try_resize(measure()) {
+        loop {
+            let bytes = measure();
+            if !reservation.try_resize(bytes) && !reservation.try_resize_within(bytes, ceiling()) {
+                return;
+            }
             sleep(pause).await;
             pause = (pause * 2).min(MAX_MEASURE_PAUSE);
         }
@@ -276,7 +281,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn measured_memory_ends_only_where_it_grows_beyond_the_budget() {
+    async fn measured_memory_ends_only_where_it_grows_beyond_the_budget_and_the_ceiling() {
         let (budget, mut bytes) = (MemoryBudget::new(100), 0);
         let grow = || {
             bytes += 10;
@@ -284,10 +289,10 @@ mod tests {
         };
         tokio::select! {
             biased;
-            () = budget.exceeded_by(|| 60) => {}
-            () = budget.exceeded_by(grow) => {}
+            () = budget.exceeded_by(|| 60, || 0) => {}
+            () = budget.exceeded_by(grow, || 130) => {}
         }
-        assert_eq!((bytes, budget.held_bytes()), (50, 0));
+        assert_eq!((bytes, budget.held_bytes()), (80, 0));
     }
 
     /// Buffers never exceed the budget, and a connection does not wait for ever.

@@ -84,7 +84,7 @@ impl MemoryPart {
             Self::SchemaCache => (2, 64),
             Self::ZooKeeperResponses => (8, 256),
             Self::ZooKeeperTree => (192, 1024),
-            Self::ZooKeeperWatches => (192, 256),
+            Self::ZooKeeperWatches => (32, 256),
         };
         (node_bytes.max(MIN_PLANNED_BYTES) / WHOLE * share).min(max_mib.saturating_mul(1 << 20))
     }
@@ -121,6 +121,15 @@ pub fn max_arenas() -> usize {
 /// Returns how many large decompressions may run at once.
 pub fn max_decompressions() -> usize {
     MemoryPart::Decompression.bytes() / BYTES_PER_DECOMPRESSION
+}
+
+/// Returns the bytes up to which [`MemoryPart::SocketBacklog`] may borrow unused memory now.
+pub fn max_socket_backlog() -> usize {
+    // The rest is for the program, dirty pages, and bytes that arrive before they are measured.
+    let usable = node_bytes() / 4 * 3;
+    let unused = usable.saturating_sub(memory::anonymous_bytes().unwrap_or(usable));
+    // The kernel charges more than the payload.
+    unused / 3 * 2
 }
 
 /// The limits on the buffers of a client's socket. `None` leaves a size to the kernel.
@@ -180,6 +189,12 @@ mod tests {
             let sum: usize = parts.iter().map(|(part, count)| part.bytes_of(bytes) * count).sum();
             assert!(sum + MemoryPart::Requests.bytes_of(bytes) / 4 <= bytes / 8 * 7, "{bytes}");
         }
+    }
+
+    #[test]
+    fn the_zookeeper_tree_and_its_watches_fit_together() {
+        let parts = [MemoryPart::ZooKeeperTree, MemoryPart::ZooKeeperWatches];
+        assert!(parts.iter().map(|part| part.bytes_of(256 << 20)).sum::<usize>() < 256 << 20);
     }
 
     #[test]

@@ -19,6 +19,14 @@ pub fn includes_sockets() -> bool {
     own_limit(&LIMITS[..2]).is_some()
 }
 
+/// Returns the resident bytes of this process that no file backs, if the kernel reports them.
+pub fn anonymous_bytes() -> Option<usize> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let value = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
+    let kib: usize = value.split_whitespace().next()?.parse().ok()?;
+    Some(kib.saturating_mul(1024))
+}
+
 fn own_limit(limits: &[(&str, &str)]) -> Option<usize> {
     let own = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     cgroup_limit(Path::new("/sys/fs/cgroup"), &own, limits)
