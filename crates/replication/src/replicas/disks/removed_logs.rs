@@ -30,6 +30,8 @@ struct RemovedLog {
     topic_id: Uuid,
     /// `None` if the log is not open. Holding it also keeps other threads from closing its files.
     partition: Option<Arc<Partition>>,
+    /// Whether it becomes a stray log instead, because it may have the only copy of records.
+    is_kept: bool,
 }
 
 impl RemovedLog {
@@ -74,16 +76,16 @@ impl RemovedLogs {
         self.waiting.lock().by_name.contains_key(name)
     }
 
-    /// Queues the log of a retired partition.
-    pub(crate) fn add(&self, partition: Arc<Partition>) {
+    /// Queues the log of a retired partition. With `is_kept`, it is quarantined, not deleted.
+    pub(crate) fn add(&self, partition: Arc<Partition>, is_kept: bool) {
         let (name, topic_id) =
             ((partition.topic().clone(), partition.index()), partition.topic_id());
-        self.insert(name, RemovedLog { topic_id, partition: Some(partition) });
+        self.insert(name, RemovedLog { topic_id, partition: Some(partition), is_kept });
     }
 
     /// Queues the log of a partition that is not open, in whichever directories have it.
     pub(crate) fn add_unopened(&self, topic: &Text, key: TopicIdPartition) {
-        let log = RemovedLog { topic_id: key.topic_id, partition: None };
+        let log = RemovedLog { topic_id: key.topic_id, partition: None, is_kept: false };
         self.insert((topic.clone(), key.partition), log);
     }
 
@@ -107,8 +109,12 @@ impl RemovedLogs {
         for _ in 0..count {
             self.write_file();
             let Some(name) = self.next_name() else { return false };
-            self.delete_with(directories, &name, &|directory| {
-                match directory.delete_log(&name.0, name.1) {
+            self.delete_with(directories, &name, &|directory, is_kept| {
+                let removed = match is_kept {
+                    true => directory.quarantine_log(&name.0, name.1),
+                    false => directory.delete_log(&name.0, name.1),
+                };
+                match removed {
                     Err(error) if error.is_transient() => Err(error),
                     // An offline directory has its own finding.
                     _ => Ok(()),
@@ -133,8 +139,12 @@ impl RemovedLogs {
     /// Deletes the waiting log of this name, if there is one. Blocks only then. A failure is not
     /// retried, because that would delete the log that takes the name.
     pub(crate) fn delete(&self, directories: &DataDirectories, name: &LogName) {
-        self.delete_with(directories, name, &|directory| {
-            directories.delete_log(directory.id(), &name.0, name.1);
+        self.delete_with(directories, name, &|directory, is_kept| {
+            if is_kept {
+                directories.quarantine_log(directory, &name.0, name.1);
+            } else {
+                directories.delete_log(directory.id(), &name.0, name.1);
+            }
             Ok(())
         });
     }
@@ -144,7 +154,7 @@ impl RemovedLogs {
         &self,
         directories: &DataDirectories,
         name: &LogName,
-        delete: &dyn Fn(&LogDirectory) -> Result<(), StorageError>,
+        delete: &dyn Fn(&LogDirectory, bool) -> Result<(), StorageError>,
     ) {
         let find = || self.waiting.lock().by_name.get(name).cloned();
         if find().is_none() {
@@ -154,7 +164,7 @@ impl RemovedLogs {
         // Another thread may have deleted it, and a new log may have the name by now.
         let Some(log) = find() else { return };
         for directory in directories.all().iter().filter(|it| log.is_in(it, name)) {
-            if let Err(error) = delete(directory) {
+            if let Err(error) = delete(directory, log.is_kept) {
                 self.waiting.lock().failed.insert(name.clone(), error);
                 return;
             }
@@ -177,7 +187,8 @@ impl RemovedLogs {
             return;
         }
         let line = |(name, log): (&LogName, &RemovedLog)| format!("{} {}\n", log.topic_id, name.1);
-        let text: String = waiting.by_name.iter().map(line).collect();
+        let text: String =
+            waiting.by_name.iter().filter(|(_, log)| !log.is_kept).map(line).collect();
         drop(waiting);
         let (disk, path) = (&**self.directory.disk(), REMOVED_LOGS.path(self.directory.path()));
         let written = match text.is_empty() {

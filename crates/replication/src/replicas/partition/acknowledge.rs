@@ -134,10 +134,10 @@ impl Partition {
     }
 
     /// Keeps those of a retired replica, which cannot compare its log with the next leader's.
-    /// Blocks.
-    pub(crate) fn quarantine_leader_acks(&self) {
+    /// Returns false if that fails, so that the log must not be deleted. Blocks.
+    pub(crate) fn quarantine_leader_acks(&self) -> bool {
         let kept = self.state.lock(Work::Delete).log.quarantine_before_removal(WallClock.now());
-        match kept {
+        match &kept {
             Ok(None) => {}
             Ok(Some(kept)) => warn!(
                 partition = %self, files = ?kept.files,
@@ -146,10 +146,11 @@ impl Partition {
             ),
             Err(error) => error!(
                 partition = %self, %error,
-                "cannot quarantine acks=1 records that the new leader may lack; compare the \
-                 partition with what its producers sent"
+                "cannot quarantine acks=1 records that the new leader may lack, so the whole log \
+                 is kept as a stray log"
             ),
         }
+        kept.is_ok()
     }
 }
 

@@ -312,10 +312,9 @@ impl ReplicaManager {
         self.fetch_sessions.release_retired();
         let image = self.image();
         for hosted in partitions {
-            if image.topic_by_id(hosted.topic_id()).is_some() {
-                hosted.quarantine_leader_acks();
-            }
-            self.queues[directory].removed.add(hosted);
+            let is_kept =
+                image.topic_by_id(hosted.topic_id()).is_some() && !hosted.quarantine_leader_acks();
+            self.queues[directory].removed.add(hosted, is_kept);
         }
     }
 

@@ -134,8 +134,8 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
-    async fn a_former_replica_keeps_its_name_until_a_search_succeeds() {
+    /// Broker 1 with the log of a partition that is assigned to `replica`.
+    fn with_log(replica: NodeId) -> (tempfile::TempDir, Arc<ReplicaManager>) {
         let (root, node) = (tempfile::tempdir().unwrap(), NodeId(1));
         let (topic_id, partition_id) = (Uuid::from_u128(9 << 64), PartitionIndex(0));
         let open = || {
@@ -143,8 +143,14 @@ mod tests {
             Arc::new(LogDirectory::open(root.path(), options, Arc::new(RealDisk)).unwrap())
         };
         drop(open().open_log("t", topic_id, partition_id, LogConfig::default()).unwrap());
-        let replicas = vec![NodeId(2)];
-        let partition = PartitionRecord { topic_id, partition_id, replicas, ..Default::default() };
+        let replicas = vec![replica];
+        let partition = PartitionRecord {
+            topic_id,
+            partition_id,
+            replicas,
+            leader: NodeId::NONE,
+            ..Default::default()
+        };
         let topic = MetadataRecord::from(TopicRecord { name: "t".into(), topic_id });
         let mut image = MetadataImage::default();
         for (offset, record) in (0..).zip([topic, partition.into()]) {
@@ -154,7 +160,22 @@ mod tests {
         let manager = Arc::new(ReplicaManager::new(node, values, validation, vec![open()]));
         let changes = MetadataChanges::between(&MetadataImage::default(), &image);
         manager.apply(&Arc::new(image), &changes);
+        (root, manager)
+    }
 
+    #[tokio::test]
+    async fn a_removed_log_that_must_be_kept_becomes_a_stray_log() {
+        let (root, manager) = with_log(NodeId(1));
+        let removed = &manager.queues[0].removed;
+        removed.add(manager.all().pop().unwrap(), true);
+        removed.delete_next(&manager.directories, 1);
+        let mut entries = root.path().read_dir().unwrap().flatten();
+        assert!(entries.any(|it| it.file_name().to_string_lossy().ends_with("-stray")));
+    }
+
+    #[tokio::test]
+    async fn a_former_replica_keeps_its_name_until_a_search_succeeds() {
+        let (root, manager) = with_log(NodeId(2));
         for (found, stays) in [(Err("unreadable"), true), (Ok(OrdSet::new()), false)] {
             assert_eq!(manager.discard_former_replicas(|_, _| found).is_err(), stays);
             assert_eq!(root.path().join("t-0").exists(), stays);
