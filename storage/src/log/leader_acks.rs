@@ -19,11 +19,10 @@ const ANY_EPOCH: LeaderEpoch = LeaderEpoch(i32::MAX);
 
 impl Log {
     /// Records that the batch that ends at `end` is acknowledged without waiting for the high
-    /// watermark. Returns whether [`Self::store_leader_acks`] is due.
+    /// watermark. Call [`Self::store_leader_acks`] before its append.
     #[inline]
-    pub fn mark_acknowledged(&mut self, end: Offset, epoch: LeaderEpoch) -> bool {
+    pub fn mark_acknowledged(&mut self, end: Offset) {
         self.acknowledged_end = self.acknowledged_end.max(end);
-        std::mem::replace(&mut self.acknowledged_epoch, epoch) != epoch
     }
 
     /// The end of the last batch that is committed, or [marked](Self::mark_acknowledged).
@@ -31,16 +30,24 @@ impl Log {
         self.acknowledged_end.max(self.high_watermark())
     }
 
-    /// Makes the marks of this leader epoch outlast the process. Blocks, but does not sync.
+    /// Makes the marks of a leader epoch outlast the process. Blocks unless that is done already,
+    /// but does not sync.
     ///
     /// # Errors
     /// When the disk fails or is full.
-    pub fn store_leader_acks(&self) -> Result<(), StorageError> {
-        if self.acknowledged_epoch == LeaderEpoch::NONE {
-            return Ok(());
+    #[inline]
+    pub fn store_leader_acks(&mut self, epoch: LeaderEpoch) -> Result<(), StorageError> {
+        if self.acknowledged_epoch != epoch {
+            self.write_leader_acks(epoch)?;
+            self.acknowledged_epoch = epoch;
         }
+        Ok(())
+    }
+
+    #[cold]
+    fn write_leader_acks(&self, epoch: LeaderEpoch) -> Result<(), StorageError> {
         self.state.ensure_available()?;
-        let (environment, text) = (&self.state.environment, self.acknowledged_epoch.0.to_string());
+        let (environment, text) = (&self.state.environment, epoch.0.to_string());
         let stored = LEADER_ACKS.replace(&*environment.disk, self.path(), &text);
         self.state.durability.mark_names_dirty();
         environment.check_io("record the use of acks=1", stored)
@@ -57,6 +64,16 @@ impl Log {
             self.acknowledged_epoch = LeaderEpoch::NONE;
         }
         is_committed
+    }
+
+    /// Forgets committed marks, but keeps the file until a call finds no new ones, so that a steady
+    /// producer does not wait for it again. Blocks.
+    pub fn expire_leader_acks(&mut self) {
+        if self.acknowledged_end == Offset::NONE {
+            self.settle_leader_acks();
+        } else if self.acknowledged_end <= self.high_watermark() {
+            self.acknowledged_end = Offset::NONE;
+        }
     }
 
     pub(crate) fn load_leader_acks(&mut self) {

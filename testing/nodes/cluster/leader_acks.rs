@@ -30,13 +30,12 @@ fn with_unreplicated_record(brokers: &[i32]) -> Cluster {
     for records in [large(900_000), large(900_000), batch(&[1])] {
         let response = produce(&mut cluster.node(2).connect(), TOPIC, records, 1);
         assert_eq!(response.error_code, ErrorCode::NONE);
+        assert!(cluster.node(2).directory().join("t-0/milena-leader-acks").exists());
     }
     cluster
 }
 
 fn replace_killed_leader(cluster: &mut Cluster) {
-    let file = cluster.node(2).directory().join("t-0/milena-leader-acks");
-    until("the leader has stored its use of acks=1", || file.exists());
     cluster.node(2).kill();
     cluster.node(3).process().resume();
     cluster.write(TOPIC, batch(&[1]));

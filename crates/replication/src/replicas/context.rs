@@ -58,15 +58,6 @@ pub struct ReplicaContext {
     pub(super) has_synced_topic: AtomicBool,
     /// Whether the broker is about to stop, and so takes no records that only it would have.
     pub(super) is_handing_over: AtomicBool,
-    /// One for each gate.
-    leader_acks: Vec<UnstoredLeaderAcks>,
-}
-
-/// The partitions of a directory whose logs have yet to store that they serve `acks=1`.
-#[derive(Debug, Default)]
-pub(super) struct UnstoredLeaderAcks {
-    pub(super) partitions: Mutex<Vec<TopicIdPartition>>,
-    pub(super) added: Notify,
 }
 
 /// How often the ISRs of this broker's partitions have changed.
@@ -101,7 +92,6 @@ impl ReplicaContext {
             tier_changes: TierChanges::default(),
             gates: DiskGate::for_directories(directories.len() + 1),
             is_handing_over: AtomicBool::new(false),
-            leader_acks: (0..=directories.len()).map(|_| UnstoredLeaderAcks::default()).collect(),
             directories,
             group_commit: GroupCommit::new(simulated_waits::spawn_sync),
             has_synced_topic: AtomicBool::new(false),
@@ -120,10 +110,6 @@ impl ReplicaContext {
     /// The gates of all data directories.
     pub fn gates(&self) -> &[DiskGate] {
         &self.gates
-    }
-
-    pub(super) fn unstored_leader_acks(&self, directory: Uuid) -> &UnstoredLeaderAcks {
-        &self.leader_acks[self.gate_index(directory)]
     }
 
     pub(super) fn gate_index(&self, directory: Uuid) -> usize {

@@ -1,15 +1,11 @@
-//! Stores which logs serve `acks=1`, and has their records replicated before the broker stops.
+//! Has the records of `acks=1` replicated before the broker stops.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use milena_protocol::ids::Uuid;
-use milena_runtime::jobs::{Failure, Job, JobBoard, JobError, JobSpec, Step, Wake};
 use milena_runtime::system::blocking;
 use tokio::time::sleep;
 
-use super::context::MaintenanceContext;
 use crate::replicas::replica_manager::ReplicaManager;
 
 const DRAIN_PAUSE: Duration = Duration::from_millis(5);
@@ -30,44 +26,4 @@ pub async fn drain_leader_acks(replicas: &ReplicaManager) {
         }
         sleep(DRAIN_PAUSE).await;
     }
-}
-
-pub(super) fn spawn_jobs(context: &MaintenanceContext, jobs: &JobBoard) {
-    for directory in context.replicas.directories() {
-        let job = LeaderAcks { replicas: context.replicas.clone(), directory: directory.id() };
-        jobs.spawn(JobSpec::auxiliary("leader acks").delayed(), Box::new(job));
-    }
-}
-
-struct LeaderAcks {
-    replicas: Arc<ReplicaManager>,
-    directory: Uuid,
-}
-
-impl Job for LeaderAcks {
-    fn step(&mut self) -> Step<'_> {
-        Box::pin(async move {
-            let (replicas, directory) = (self.replicas.clone(), self.directory);
-            JobError::check(blocking::spawn(move || store_queued(&replicas, directory)).await?)
-        })
-    }
-
-    fn woken(&mut self) -> Wake<'_> {
-        Box::pin(self.replicas.shared().unstored_leader_acks(self.directory).added.notified())
-    }
-}
-
-fn store_queued(replicas: &ReplicaManager, directory: Uuid) -> Vec<Failure> {
-    let queue = &replicas.shared().unstored_leader_acks(directory).partitions;
-    let (queued, mut failures) = (std::mem::take(&mut *queue.lock()), Vec::new());
-    for partition in queued.into_iter().filter_map(|key| replicas.find(key)) {
-        // A log that is offline has its own finding.
-        if let Err(error) = partition.store_leader_acks()
-            && error.is_transient()
-        {
-            queue.lock().push(partition.key());
-            failures.push(Failure::of_partition(partition.topic(), partition.index(), &error));
-        }
-    }
-    failures
 }

@@ -73,7 +73,7 @@ fn apply_retention(context: &MaintenanceContext, directory: &LogDirectory) -> Ve
         }
         pacer.pause();
         // Otherwise one old record with `acks=1` would make each crash look like a loss.
-        partition.settle_leader_acks();
+        partition.expire_leader_acks();
         match partition.retain(now) {
             Ok(0) | Err(StorageError::Deleted) => {}
             Ok(removed) => {

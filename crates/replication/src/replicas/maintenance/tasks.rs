@@ -6,15 +6,12 @@ use milena_runtime::jobs::JobBoard;
 use milena_runtime::system::named_task::TaskBoard;
 
 use super::context::MaintenanceContext;
-use super::{
-    directory_moves, leader_acks, log_cleaner, log_directories, log_repair, retention, scrubber,
-};
+use super::{directory_moves, log_cleaner, log_directories, log_repair, retention, scrubber};
 
 /// Starts all maintenance tasks except the scrubber, which also runs on a node without the broker
 /// role.
 pub fn spawn_tasks(context: &Arc<MaintenanceContext>, tasks: &TaskBoard, jobs: &JobBoard) {
     retention::spawn_jobs(context, jobs);
-    leader_acks::spawn_jobs(context, jobs);
     log_repair::spawn_job(context, jobs);
     scrubber::spawn_reassignment_scans(context, jobs);
     log_cleaner::spawn_job(context, jobs);

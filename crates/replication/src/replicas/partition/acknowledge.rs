@@ -13,7 +13,7 @@ use milena_protocol::record::Batch;
 use milena_runtime::system::clock::WallClock;
 use milena_runtime::system::tasks::rarely;
 use milena_runtime::system::thread_work::Work;
-use milena_storage::{StorageError, SyncListener};
+use milena_storage::SyncListener;
 
 use super::super::planted::DurabilityBug;
 use super::{AckRequirement, NotAcknowledged, Partition};
@@ -112,17 +112,11 @@ impl Partition {
         self.syncs.request(end, Some(Arc::<Self>::clone(self)));
     }
 
-    /// Has a job call [`Self::store_leader_acks`], so that the request makes no disk call for it.
-    #[cold]
-    pub(super) fn queue_leader_acks(&self) {
-        let unstored = self.context.unstored_leader_acks(self.directory_id());
-        unstored.partitions.lock().push(self.key());
-        unstored.added.notify_one();
-    }
-
-    /// Records for the next process that this leader epoch has records of acks=1. Blocks.
-    pub(crate) fn store_leader_acks(&self) -> Result<(), StorageError> {
-        self.state.lock(Work::Acknowledge).log.store_leader_acks()
+    /// Forgets the records of acks=1 once they are committed and no more arrive. Blocks.
+    pub(crate) fn expire_leader_acks(&self) {
+        if let Some(mut state) = self.lock_unless_stuck(Work::Acknowledge) {
+            state.log.expire_leader_acks();
+        }
     }
 
     /// Forgets them if they are committed. Returns false while a follower that could take over may

@@ -227,6 +227,10 @@ impl Partition {
             }
             _ => {}
         }
+        if is_at_risk {
+            // First, or a crash could hide that the batch was acknowledged.
+            state.log.store_leader_acks(leader_epoch).map_err(AppendError::Storage)?;
+        }
         let context = AppendContext { leader_epoch, now, origin };
         let appended = match state.log.append_admitted(admitted, context) {
             Err(_) if is_read_only => return Err(READ_ONLY.into()),
@@ -257,13 +261,10 @@ impl Partition {
         let time = if has_followers { self.append_time() } else { MonotonicTime::default() };
         let has_moved = !appended.duplicate && !must_flush && state.appended(end, time);
         let is_admitted = self.fence().admits(leader_epoch);
-        let is_first = is_at_risk
-            && is_admitted
-            && state.log.mark_acknowledged(acknowledgement.end, leader_epoch);
-        drop(state);
-        if is_first {
-            self.queue_leader_acks();
+        if is_at_risk && is_admitted {
+            state.log.mark_acknowledged(acknowledgement.end);
         }
+        drop(state);
         if has_moved {
             PartitionWaiters::wake_all([&self.log_end_waiters, &self.progress]);
         } else {
