@@ -36,6 +36,7 @@ struct Comparison {
     /// The lower and the upper median, which differ much only if the clocks have no majority.
     medians: [i64; 2],
     accepted: i64,
+    made_at: MonotonicTime,
 }
 
 /// The times that a node may act on. Both are those of its wall clock unless there is a doubt.
@@ -117,6 +118,12 @@ impl ClockTrust {
         let is_cut_off = origins.is_empty() && !others.is_empty();
         // A node that never gets a response must not keep its data forever.
         if is_cut_off && (self.comparison.is_some() || !is_settled) {
+            // Nodes that have stopped no longer dispute the accepted time.
+            if let Some(last) = &mut self.comparison
+                && now.instant.since(last.made_at) >= SETTLING_PERIOD
+            {
+                last.medians = [last.accepted; 2];
+            }
             return;
         }
         origins.push(origin(now));
@@ -129,7 +136,7 @@ impl ClockTrust {
             Some(last) if self.has_jumped && !is_settled => last.accepted,
             Some(last) => last.accepted.clamp(low, high),
         };
-        self.comparison = Some(Comparison { medians: [low, high], accepted });
+        self.comparison = Some(Comparison { medians: [low, high], accepted, made_at: now.instant });
     }
 
     /// Returns the times that this node may act on.
@@ -149,7 +156,7 @@ impl ClockTrust {
     }
 
     fn judge_by_comparison(&self, now: ClockReading) -> TrustedTime {
-        let Some(Comparison { medians: [low, high], accepted }) = self.comparison else {
+        let Some(Comparison { medians: [low, high], accepted, .. }) = self.comparison else {
             let doubt = Some(ClockDoubt::Unconfirmed);
             return TrustedTime { expiry: Timestamp(0), stamp: now.wall, doubt };
         };
@@ -285,5 +292,17 @@ mod tests {
         assert_eq!(trust.judge(at(299, 0)).expiry, Timestamp(0));
         trust.compare(at(300, 0), &[None]);
         assert_eq!(errors(&trust, 300, 0), (0, 0, true));
+    }
+
+    #[test]
+    fn the_survivor_of_two_nodes_trusts_its_clock_unless_that_has_jumped() {
+        for (own, other) in [(0, WEEK), (0, -WEEK), (WEEK, 0), (-WEEK, 0)] {
+            let mut trust = started(0, &[0]);
+            compare(&mut trust, 1000, own, &[other]);
+            for (second, is_trusted) in [(1299, false), (1300, own == 0)] {
+                trust.compare(at(second, own), &[None]);
+                assert_eq!(errors(&trust, second, own).2, is_trusted, "{own} and {other}");
+            }
+        }
     }
 }
