@@ -32,6 +32,8 @@ fn a_start_long_after_the_last_write_deletes_only_what_had_expired_by_then() {
     }
     node.set(FREQUENT_CHECKS.into());
     node.start();
+    // The writes of a short run do not confirm its clock.
+    node.restart();
     // A whole check lies between the two deletions.
     for topic in ["first", "second"] {
         cluster.create(topic, 1, 1, &[]);
