@@ -17,7 +17,7 @@ use std::path::Path;
 
 use rustix::fs::{AtFlags, CWD, StatxFlags};
 
-use super::file_systems::{BTRFS, EXT4, TMPFS, XFS};
+use super::file_systems::{BTRFS, EXT4, TMPFS, XFS, identify};
 use super::kernel_version;
 
 /// The kernel, the mount and the mounted file system that hold a directory. Within one boot, an id
@@ -62,8 +62,7 @@ fn unique_mount_id(path: &Path) -> Option<u64> {
 fn file_system_id(path: &Path) -> Option<String> {
     let device = std::fs::metadata(path).ok()?.dev();
     let device = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
-    // The type of the field differs between targets, and the values have 32 bits.
-    let (name, superblock) = match rustix::fs::statfs(path).ok()?.f_type as u32 {
+    let (name, superblock) = match identify(path, &[TMPFS, EXT4, XFS, BTRFS]).ok()?? {
         TMPFS => ("tmpfs", 0),
         // Until then, a new entry of sysfs got the lowest free number.
         _ if !kernel_version::is_at_least((4, 14)) => return None,

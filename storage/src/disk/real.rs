@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
-use super::file_systems::{EXT4, XFS};
+use super::file_systems::{EXT4, XFS, identify};
 use super::kernel_version;
 use super::operations::{DirectoryEntry, Disk, DiskInodes, DiskSpace, OpenMode};
 use super::test_host::hide_usage_if_requested;
@@ -50,8 +50,7 @@ impl Disk for RealDisk {
     }
 
     fn open_direct(&self, path: &Path) -> io::Result<File> {
-        // The type of the field differs between targets, and the values have 32 bits.
-        if !DIRECT_FILE_SYSTEMS.contains(&(rustix::fs::statfs(path)?.f_type as u32)) {
+        if identify(path, &DIRECT_FILE_SYSTEMS)?.is_none() {
             return Err(Errno::OPNOTSUPP.into());
         }
         OpenOptions::new().read(true).write(true).custom_flags(libc::O_DIRECT).open(path)
