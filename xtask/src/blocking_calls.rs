@@ -5,7 +5,7 @@ const NODE_CRATES: [&str; 4] =
     ["broker/src/", "http/src/", "crates/replication/src/", "crates/runtime/src/"];
 
 /// Paths within these crates that need no guard.
-const EXEMPT: [&str; 20] = [
+const EXEMPT: [&str; 21] = [
     // They run before or beside the runtime's tasks.
     "config/",
     "controller/",
@@ -13,6 +13,7 @@ const EXEMPT: [&str; 20] = [
     "embedded.rs",
     "node/debug/",
     "node/directory_check.rs",
+    "node/downtime.rs",
     "node/initial_levels.rs",
     "node/metadata_location.rs",
     "node/resources.rs",
