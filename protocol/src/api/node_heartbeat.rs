@@ -46,7 +46,7 @@ message! {
     /// The network path from the sender to another broker.
     pub struct HeartbeatFaultyPath {
         broker_id: NodeId [1..],
-        /// -1 if it is doubtful, 0 if it is recovering, 1 if it loses packets, and 2 if it is broken.
+        /// The path is doubtful (-1), recovering (0), lossy (1) or broken (2).
         condition: i8 [1..],
     }
 
