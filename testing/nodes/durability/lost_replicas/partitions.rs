@@ -160,6 +160,8 @@ fn an_uncommitted_record_of_a_former_leader_does_not_replace_committed_ones() {
     cluster.node(last).start();
     cluster.node(intact).start();
     until_all_have(&cluster, "orders", RECORDS + 10);
+    let report = log_of(&mut cluster, former, "orders").join("lost-records");
+    fs::remove_file(report).expect("the truncated acks=1 record is reported");
 
     let only_one = [("min.insync.replicas", "1")];
     assert_eq!(alter(&mut cluster.connect(), TOPIC, "orders", &only_one), ErrorCode::NONE);
