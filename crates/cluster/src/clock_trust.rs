@@ -118,7 +118,7 @@ impl ClockTrust {
         let is_cut_off = origins.is_empty() && !others.is_empty();
         // A node that never gets a response must not keep its data forever.
         if is_cut_off && (self.comparison.is_some() || !is_settled) {
-            // Nodes that have stopped no longer dispute the accepted time.
+            // Stopped nodes do not dispute the accepted time.
             if let Some(last) = &mut self.comparison
                 && now.instant.since(last.made_at) >= SETTLING_PERIOD
             {

@@ -15,7 +15,7 @@ use super::clock::WallClock;
 /// expires before the first call of [`Self::compare`].
 #[derive(Debug)]
 pub struct TrustedClock {
-    /// Not tokio's, whose paused time would look like a wall clock that stands still.
+    /// Not tokio's, whose paused time would look like a stalled wall clock.
     began: Instant,
     trust: Mutex<ClockTrust>,
     /// From the latest reading, so that requests need neither the lock nor a second clock.
