@@ -3,8 +3,12 @@
 use std::path::Path;
 
 /// The controllers and files of memory limits. Version 2 names no controller.
-const LIMITS: [(&str, &str); 3] =
-    [("", "memory.max"), ("", "memory.high"), ("memory", "memory.limit_in_bytes")];
+const LIMITS: [(&str, &str); 4] = [
+    ("", "memory.max"),
+    ("", "memory.high"),
+    ("memory", "memory.limit_in_bytes"),
+    ("memory", "memory.stat"),
+];
 
 /// Returns the machine's memory or the lowest limit of the process's cgroups, in bytes.
 pub fn usable_bytes() -> usize {
@@ -46,7 +50,13 @@ fn cgroup_limit(root: &Path, own: &str, limits: &[(&str, &str)]) -> Option<usize
         let cgroups = cgroup_of(controller).ancestors();
         cgroups.map(move |cgroup| root.join(controller).join(cgroup).join(file))
     });
-    files.filter_map(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok()).min()
+    files.filter_map(|file| parse_limit(&std::fs::read_to_string(file).ok()?)).min()
+}
+
+/// Parses a number, or `memory.stat`, whose limit includes the parents that a container cannot see.
+fn parse_limit(text: &str) -> Option<usize> {
+    let inherited = text.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
+    inherited.unwrap_or(text).trim().parse().ok()
 }
 
 #[cfg(test)]
@@ -74,6 +84,13 @@ mod tests {
         let version_1 = "5:cpu,cpuacct:/x\n4:memory:/a.slice/milena.service\n0::/\n";
         let files = [("memory/a.slice/memory.limit_in_bytes", "300")];
         assert_eq!(limit_with(version_1, &files), Some(300));
+    }
+
+    #[test]
+    fn a_container_inherits_the_limit_of_a_hidden_parent() {
+        let stat = "rss 1\nhierarchical_memory_limit 200\nhierarchical_memsw_limit 400";
+        let files = [("memory/memory.limit_in_bytes", "300"), ("memory/memory.stat", stat)];
+        assert_eq!(limit_with("4:memory:/task/1234\n", &files), Some(200));
     }
 
     #[test]
