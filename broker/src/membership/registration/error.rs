@@ -70,7 +70,8 @@ impl std::fmt::Display for JoinError {
             Self::NoController(code) => write!(
                 f,
                 "no active controller responds ({code}); check that a majority of \
-                 controller.quorum.voters is running and reachable from this node"
+                 controller.quorum.voters is running and reachable from this node. With ACLs, \
+                 their super.users must include this node's principal"
             ),
             Self::Storage(path, error) => write!(
                 f,
@@ -83,3 +84,15 @@ impl std::fmt::Display for JoinError {
 }
 
 impl std::error::Error for JoinError {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A node that may not fetch the metadata never learns which controller is active.
+    #[test]
+    fn a_missing_controller_may_be_a_missing_permission() {
+        let error = JoinError::NoController(ErrorCode::BROKER_NOT_AVAILABLE);
+        assert!(error.to_string().contains("super.users"));
+    }
+}
