@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
-use tokio_rustls::rustls::{self, CertificateError, ClientConfig};
+use tokio_rustls::rustls::{self, AlertDescription, CertificateError, ClientConfig};
 
 use crate::login::Login;
 use crate::security_keys;
@@ -206,6 +206,9 @@ fn describe_handshake_failure(error: &io::Error) -> String {
             }
             _ => "",
         },
+        Some(rustls::Error::AlertReceived(
+            AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion,
+        )) => "; compare ssl.enabled.protocols and ssl.cipher.suites with those of the broker",
         _ => "",
     };
     format!("{HANDSHAKE_FAILED}: {error}{remedy}")
@@ -355,5 +358,13 @@ mod tests {
         let missing = [("security.protocol", "SSL"), ("ssl.truststore.location", "/missing.pem")];
         assert!(read(&missing).unwrap_err().to_string().contains("/missing.pem"));
         assert!(read(&[]).unwrap().tls.is_none());
+    }
+
+    #[test]
+    fn a_handshake_without_a_common_suite_names_the_settings() {
+        for alert in [AlertDescription::HandshakeFailure, AlertDescription::ProtocolVersion] {
+            let error = io::Error::other(rustls::Error::AlertReceived(alert));
+            assert!(describe_handshake_failure(&error).contains("ssl.cipher.suites"));
+        }
     }
 }
