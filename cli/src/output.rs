@@ -136,6 +136,11 @@ impl fmt::Display for CliError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoBroker(error) if error.is_tls_failure() => fmt::Display::fmt(error, f),
+            Self::NoBroker(error) if error.to_string().contains(" was lost: ") => write!(
+                f,
+                "{error}\n        if so, its log has the reason, such as max.connections.per.ip; \
+                 specify another with --bootstrap HOST:PORT"
+            ),
             Self::NoBroker(error) => write!(
                 f,
                 "{error}\n        run `milena` to start one here, or specify another with \

@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use milena_harness::command::CommandLine as _;
 use milena_harness::milena;
 use milena_harness::process::broker::{Broker, fetch_request, until};
 use milena_harness::process::cluster::describe;
@@ -47,6 +48,12 @@ fn the_client_id_of_a_node_passes_no_limit_without_its_permission() {
 fn a_client_that_sets_the_client_id_of_a_node_passes_no_limit() {
     let broker = Broker::start(&["max.connections.per.ip=1"]);
     assert!(!serves_follower(&broker, b"sarama"));
+}
+
+#[test]
+fn a_rejected_command_mentions_the_limit() {
+    let broker = Broker::start(&["max.connections.per.ip=1"]);
+    broker.assert_fails("topic list", &["max.connections.per.ip"]);
 }
 
 #[test]
