@@ -623,6 +623,9 @@ fn unless_full(error: StorageError) -> Result<bool, StorageError> {
     if error == StorageError::Full { Ok(false) } else { Err(error) }
 }
 
+pub(super) const HAS_SUBDIRECTORY: &str =
+    "the log has a subdirectory that Milena did not create; move or delete that subdirectory";
+
 /// Removes a log's directory and its files. Logs have no subdirectories, so if there is one,
 /// neither Milena nor Kafka created it and nothing is removed.
 pub(super) fn remove_log(disk: &dyn Disk, path: &Path) -> io::Result<()> {
@@ -637,7 +640,7 @@ fn remove_log_while(
 ) -> io::Result<bool> {
     let entries = disk.list(path)?;
     if entries.iter().any(|entry| entry.is_directory) {
-        return Err(io::Error::other("a log holds no directories"));
+        return Err(io::Error::other(HAS_SUBDIRECTORY));
     }
     for entry in entries {
         let file = path.join(&entry.name);
@@ -663,5 +666,19 @@ fn evict_in_steps(path: &Path, pacer: &mut BackgroundPacer) {
             let _ = fadvise(&file, start, NonZero::new(EVICT_STEP_BYTES), Advice::DontNeed);
             pacer.pause();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::remove_log;
+    use crate::disk::RealDisk;
+
+    #[test]
+    fn a_log_with_a_subdirectory_says_what_to_do() {
+        let log = tempfile::tempdir().unwrap();
+        std::fs::create_dir(log.path().join("backup")).unwrap();
+        let error = remove_log(&RealDisk, log.path()).unwrap_err();
+        assert!(error.to_string().contains("delete that subdirectory"), "{error}");
     }
 }

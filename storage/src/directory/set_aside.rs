@@ -14,6 +14,7 @@ use milena_protocol::ids::{Timestamp, Uuid};
 use milena_protocol::partition::TopicPartition;
 
 use super::LogDirectory;
+use super::maintenance::HAS_SUBDIRECTORY;
 use super::names::parse_log_name;
 use super::topic_id::read_topic_id;
 use crate::disk::Disk;
@@ -122,7 +123,7 @@ fn review_stray(disk: &dyn Disk, path: PathBuf, partition: TopicPartition) -> Op
 fn remove_stray(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let mut files = disk.list(path)?;
     if files.iter().any(|entry| entry.is_directory) {
-        return Err(io::Error::other("a log holds no directories"));
+        return Err(io::Error::other(HAS_SUBDIRECTORY));
     }
     // The topic id goes last, so that the deletion can continue after a power cut.
     files.retain(|entry| entry.name != PARTITION_METADATA);
