@@ -1,5 +1,6 @@
 //! Collects a replica's conditions from the metadata and the reports, for [`judge`].
 
+use milena_base::sort::StableSort;
 use milena_protocol::ids::{NodeId, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 
@@ -28,7 +29,26 @@ impl Controller {
         isr: &[NodeId],
         duty: Duty,
     ) -> Option<NodeId> {
-        choose_leader(replicas, duty, &|id| self.conditions_under(partition, id, isr))
+        let replicas = self.election_order(partition, replicas, duty);
+        choose_leader(&replicas, duty, &|id| self.conditions_under(partition, id, isr))
+    }
+
+    /// The order in which equally fit replicas are chosen. Those with a faulty path to a held
+    /// leader come last, because they lack its latest `acks=1` records.
+    pub(super) fn election_order(
+        &self,
+        partition: &PartitionImage,
+        replicas: &[NodeId],
+        duty: Duty,
+    ) -> Vec<NodeId> {
+        let mut order = replicas.to_vec();
+        let hold = self.reports.network_holds.iter().find(|it| it.broker == partition.leader);
+        if let Some(hold) = hold
+            && duty != Duty::LeadUncleanly
+        {
+            order.stable_sort_by_key(|id| hold.peers.contains(id));
+        }
+        order
     }
 
     /// The conditions of a replica in a reassignment, including those of its log.

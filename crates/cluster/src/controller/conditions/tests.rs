@@ -12,7 +12,7 @@ use crate::configs::StaticValues;
 use crate::controller::fixture::healthy_partition;
 use crate::controller::heartbeats::BrokerHeartbeat;
 use crate::controller::sessions::BrokerSessions;
-use crate::liveness::{DegradedDirectory, DiskCondition, PathCondition};
+use crate::liveness::{DegradedDirectory, DiskCondition, NetworkHold, PathCondition};
 use crate::metadata::image::MetadataImage;
 use crate::time::MonotonicTime;
 
@@ -218,6 +218,18 @@ fn a_leader_with_faulty_paths_is_replaced_and_stays_in_sync_only_if_needed() {
     for condition in [PathCondition::Lossy, PathCondition::Broken] {
         assert_eq!(report_leader(Member::InSync, condition), (IDS[1], IDS[1..].to_vec()));
         assert_eq!(report_leader(Member::Lagging, condition), (IDS[1], IDS[..2].to_vec()));
+    }
+}
+
+#[test]
+fn a_leader_with_one_broken_path_is_replaced_by_the_follower_that_reaches_it() {
+    for (cut_off, other) in [(IDS[1], IDS[2]), (IDS[2], IDS[1])] {
+        let mut controller = controller([Member::InSync; 3], LEADER);
+        let hold =
+            NetworkHold { broker: LEADER, peers: vec![cut_off], condition: PathCondition::Broken };
+        controller.reports.network_holds.push(hold.clone());
+        let records = controller.avoid_faulty_paths(&hold);
+        assert_eq!(after(&controller, &records).leader, other);
     }
 }
 

@@ -425,7 +425,8 @@ impl PartitionElection<'_> {
         if replicas.contains(&leader) && judge(conditions(leader), duty).is_eligible() {
             return Some(leader);
         }
-        choose_leader(replicas, duty, &conditions)
+        let replicas = self.controller.election_order(self.partition, replicas, duty);
+        choose_leader(&replicas, duty, &conditions)
     }
 
     fn eligible(&self, isr: &[NodeId], elr: &[NodeId]) -> Vec<NodeId> {
