@@ -10,6 +10,7 @@ use std::os::fd::{AsFd as _, AsRawFd as _, RawFd};
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
 use milena_auth::rustls::pki_types::CertificateDer;
@@ -102,6 +103,15 @@ impl ClientStream {
         }
         if let Some(bytes) = limits.receive_bytes {
             let _ = rustix::net::sockopt::set_socket_recv_buffer_size(system, bytes);
+        }
+    }
+
+    /// Makes the drop of this stream reset the connection, and discard what is unsent. An orderly
+    /// close reaches the client only once the kernel gets acknowledgements for the data before it.
+    pub fn reset_on_drop(&self) {
+        if let Some(system) = tcp::of_system(self.socket()) {
+            // If this fails, the close is orderly.
+            let _ = rustix::net::sockopt::set_socket_linger(system, Some(Duration::ZERO));
         }
     }
 

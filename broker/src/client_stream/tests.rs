@@ -157,3 +157,13 @@ async fn a_close_is_noticed_after_spurious_readiness() {
     let closed = tokio::time::timeout(Duration::from_secs(30), closed).await;
     assert!(closed.expect("the task is not woken").unwrap().unwrap());
 }
+
+#[tokio::test]
+async fn a_stream_can_end_with_a_reset() {
+    let listener = listen();
+    let client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    let stream = ClientStream::Plain(listener.accept().await.unwrap().0);
+    stream.reset_on_drop();
+    drop(stream);
+    assert_eq!(client.peek(&mut [0]).unwrap_err().kind(), io::ErrorKind::ConnectionReset);
+}

@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use milena_cluster::configs::broker_keys;
+use milena_cluster::liveness::PathCondition;
 use milena_protocol::api::ApiKey;
 use milena_reports::dev::node_channel::Verdict;
 use milena_runtime::limits::ClientLimits;
@@ -236,6 +237,15 @@ impl<'a> ClientConnection<'a> {
     /// Whether the node has disconnected its clients, to make them use another one.
     pub(super) fn is_redirected(&self) -> bool {
         self.order.activity().is_disconnected()
+    }
+
+    /// Lets a redirect reach a client whose acknowledgements may not arrive. On a network that only
+    /// loses packets the close stays orderly, because a lost reset is not sent again.
+    pub(super) fn reset_if_unreachable(&self) {
+        let hold = self.broker.controllers.local.network().hold_of(self.broker.node_id);
+        if hold.is_some_and(|it| it.condition == PathCondition::Broken) {
+            self.socket.stream.reset_on_drop();
+        }
     }
 
     #[cold]

@@ -66,6 +66,9 @@ pub async fn serve(
     let _ = permit.unless_evicted(rarely(|| connection.send())).await;
     // A redirect shuts the socket down, which looks as if the client had closed it.
     let closed = if connection.is_redirected() { DisconnectReason::Redirected } else { closed };
+    if connection.is_redirected() {
+        connection.reset_if_unreachable();
+    }
     let client_id = connection.client_id.take();
     drop(connection);
     drop(permit);
