@@ -64,6 +64,13 @@ impl OffsetComparison {
         state.may_be_compacted() && state.directory.join(UNCONFIRMED_OFFSETS).exists()
     }
 
+    /// Whether a comparison may be due for a log in the data directory `root`, even for one that is
+    /// not open yet. It may be if the directory cannot be listed.
+    pub fn may_be_due_in(root: &Path) -> bool {
+        let Ok(entries) = std::fs::read_dir(root) else { return true };
+        entries.flatten().any(|entry| entry.path().join(UNCONFIRMED_OFFSETS).exists())
+    }
+
     /// Records that all segments of a log are compared. After a failure they are compared again.
     pub fn mark_done(log: &LogReader) {
         let state = log.state();
@@ -194,4 +201,19 @@ fn movable_batches(
     segment.ensure_intact(&state.environment, &map)?;
     state.suspect_after(visited).map_err(|_| RepairError::Disturbed)?;
     Ok(batches)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_directory_with_a_marked_log_has_comparisons_due() {
+        let root = tempfile::tempdir().unwrap();
+        let log = root.path().join("orders-0");
+        std::fs::create_dir(&log).unwrap();
+        assert!(!OffsetComparison::may_be_due_in(root.path()));
+        std::fs::write(log.join(UNCONFIRMED_OFFSETS), b"").unwrap();
+        assert!(OffsetComparison::may_be_due_in(root.path()));
+    }
 }

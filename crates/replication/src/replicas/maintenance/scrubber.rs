@@ -1,6 +1,7 @@
 //! Reads all logs of a node at a limited rate, so that damage is found while other replicas still
 //! have a copy. `log_repair` repairs what it finds in partitions.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -43,8 +44,8 @@ pub fn spawn_jobs(context: &Arc<MaintenanceContext>, metadata_pass: MetadataPass
     }
     let (mut targets, passed) = (vec![ScrubTarget::Metadata(metadata_pass)], Arc::default());
     for directory in context.replicas.directories() {
-        let (context, id) = (context.clone(), directory.id());
-        tasks::spawn(async move { adopt_logs(&context, id).await });
+        let (context, id, root) = (context.clone(), directory.id(), directory.path().to_owned());
+        tasks::spawn(async move { adopt_logs(&context, id, &root).await });
         targets.push(ScrubTarget::Directory(id));
     }
     for (index, target) in targets.into_iter().enumerate() {
@@ -168,11 +169,15 @@ impl Job for ReassignmentScans {
 
 /// Gives the compacted logs of Apache Kafka or an earlier release their gap witnesses without
 /// waiting for a pass, and compares their offsets. Later passes compare what is left.
-async fn adopt_logs(context: &MaintenanceContext, directory: Uuid) {
+async fn adopt_logs(context: &MaintenanceContext, directory: Uuid, root: &Path) {
     let mut scanned = OrdSet::new();
     let mut pauses = Backoff::new(Duration::from_secs(1), Duration::MAX);
     for _ in 0..ADOPTION_ROUNDS {
         sleep(pauses.next_delay()).await;
+        let path = root.to_owned();
+        if !blocking::spawn(move || OffsetComparison::may_be_due_in(&path)).await.unwrap_or(false) {
+            return;
+        }
         for (topic_id, index) in unconfirmed_logs(context, directory).await {
             if let Ok(partition) = context.replicas.hosting(&topic_id, index)
                 && scanned.insert((topic_id, index))
