@@ -1,12 +1,15 @@
 //! Surveys the other nodes while this broker has no active controller, and sends clients elsewhere
 //! as [`PeerSurvey`] decides.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join_all, join3};
 use milena_cluster::configs::broker_keys;
-use milena_cluster::liveness::{PeerContact, PeerSurvey, ServedTopics, is_demotion_enabled};
+use milena_cluster::liveness::{
+    DefaultDetectorRules, DetectorRules, PeerContact, PeerSurvey, ServedTopics, is_demotion_enabled,
+};
 use milena_protocol::api::api_versions::ApiVersionsRequest;
 use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::ids::{NodeId, Offset};
@@ -23,6 +26,8 @@ use crate::broker::Broker;
 const SURVEY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a node has to respond. It allows for one retransmitted SYN.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often the broker checks that it runs, while it waits for responses.
+const TICK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long clients stay away while the broker applies the metadata that it has missed.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -68,14 +73,14 @@ async fn survey_repeatedly(broker: &Broker, witness: &FirewallWitness) {
     let (connections, mut survey) = (BrokerConnectionPool::new(network), PeerSurvey::default());
     loop {
         sleep(SURVEY_INTERVAL).await;
-        let brokers = probe_brokers(broker, &connections);
-        let (brokers, voters, has_firewall) =
+        let brokers = measure_pauses(probe_brokers(broker, &connections));
+        let ((brokers, paused), voters, has_firewall) =
             join3(brokers, probe_voters(broker), has_firewall(witness)).await;
         let corrected = brokers.into_iter().map(|(id, contact)| match contact {
             PeerContact::Exited if has_firewall => (id, PeerContact::Silent),
             _ => (id, contact),
         });
-        survey.brokers = corrected.collect();
+        survey.record_contacts(corrected, paused);
         survey.voter_count = voters.len();
         let is_possible = |(id, has_exited): &(NodeId, bool)| {
             *id != broker.node_id && (has_firewall || !has_exited)
@@ -91,6 +96,23 @@ async fn survey_repeatedly(broker: &Broker, witness: &FirewallWitness) {
             }
         }
         limit_clients(broker, survey.served_topics(broker.node_id, &image));
+    }
+}
+
+/// Returns the result of `work`, and for how long this node did not run in the meantime.
+async fn measure_pauses<T>(work: impl Future<Output = T>) -> (T, Duration) {
+    let mut work = pin!(work);
+    let mut paused = Duration::ZERO;
+    loop {
+        let began_at = Instant::now();
+        let result = timeout(TICK_INTERVAL, work.as_mut()).await;
+        let lateness = began_at.elapsed().saturating_sub(TICK_INTERVAL);
+        if DefaultDetectorRules::was_paused(lateness) {
+            paused += lateness;
+        }
+        if let Ok(output) = result {
+            return (output, paused);
+        }
     }
 }
 

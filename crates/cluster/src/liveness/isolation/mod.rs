@@ -14,6 +14,9 @@ use milena_protocol::ids::{NodeId, Offset, Uuid};
 
 use crate::metadata::image::{MetadataImage, PartitionImage, TopicImage};
 
+/// If this broker itself did not run for longer during a survey, that can explain a peer's silence.
+const MAX_OWN_PAUSE: Duration = Duration::from_millis(600);
+
 /// The result of connecting to another broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerContact {
@@ -41,6 +44,21 @@ pub struct PeerSurvey {
 }
 
 impl PeerSurvey {
+    /// Replaces [`Self::brokers`] with the result of a survey during which this broker did not run
+    /// for `paused`. After a long pause, a silent peer keeps its earlier state, if it has one.
+    pub fn record_contacts(
+        &mut self,
+        contacts: impl Iterator<Item = (NodeId, PeerContact)>,
+        paused: Duration,
+    ) {
+        let earlier = std::mem::take(&mut self.brokers);
+        let credible = contacts.filter_map(|(id, contact)| match contact {
+            PeerContact::Silent if paused > MAX_OWN_PAUSE => earlier.get(&id).map(|it| (id, *it)),
+            _ => Some((id, contact)),
+        });
+        self.brokers = credible.collect();
+    }
+
     /// Returns the broker with the newest metadata and its offset, if that is ahead of both `image`
     /// and [`Self::newest`].
     pub fn newer_source(&self, image: &MetadataImage) -> Option<(Offset, NodeId)> {

@@ -138,6 +138,16 @@ fn silence_counts_only_after_a_configured_timeout() {
 }
 
 #[test]
+fn silence_changes_no_verdict_while_the_broker_itself_is_starved() {
+    let mut survey = PeerSurvey { voter_count: 3, possible_voter_count: 2, ..Default::default() };
+    for (paused_seconds, is_served) in [(1, true), (0, false), (1, false)] {
+        let contacts = (2..4).map(|id| (NodeId(id), PeerContact::Silent));
+        survey.record_contacts(contacts, Duration::from_secs(paused_seconds));
+        assert_eq!(survey.served_topics(OWN, &image(3)).is_none(), is_served);
+    }
+}
+
+#[test]
 fn only_newer_metadata_proves_a_replacement() {
     // The peer's offset, its unfenced broker, and the partition's leader, epoch and replica count.
     for (what, (offset, live, leader, epoch, replica_count), is_served) in [
