@@ -149,8 +149,9 @@ async fn probe_broker(
     };
     // One failure proves nothing: the peer may just be starting or exiting.
     loop {
-        let response = connections.send(peer, &request, ApiVersionsRequest::VERSIONS.max).await;
-        if let Some(response) = response {
+        let version = ApiVersionsRequest::VERSIONS.max;
+        let is_connected = connections.connection_detached(peer).await.is_some();
+        if is_connected && let Some(response) = connections.send(peer, &request, version).await {
             return PeerContact::Responsive(Offset(response.finalized_features_epoch));
         }
         if has_exited(address.as_deref()).await {

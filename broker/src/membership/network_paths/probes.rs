@@ -66,12 +66,10 @@ async fn probe(
     deadline: Instant,
 ) -> Option<Duration> {
     // A handshake that outlasts this round serves a later one.
-    let shared = pool.clone();
-    let connecting = tasks::spawn(async move { shared.connection(peer).await });
-    let Ok(connected) = timeout_at(deadline, connecting).await else {
+    let Ok(connected) = timeout_at(deadline, pool.connection_detached(peer)).await else {
         return Some(PATH_PROBE_TIMEOUT);
     };
-    let (connection, sent_at) = (connected.ok()??, Instant::now());
+    let (connection, sent_at) = (connected?, Instant::now());
     if timeout_at(deadline, query_over(&connection, peer, &query)).await.is_err() {
         pool.forget(peer);
         return Some(PATH_PROBE_TIMEOUT);

@@ -8,21 +8,26 @@ use milena_client::connection::Connection;
 use milena_client::error::ClientError;
 use milena_protocol::api::Request;
 use milena_protocol::ids::NodeId;
+use milena_runtime::system::tasks;
 use parking_lot::Mutex;
 
 use super::broker_connector::BrokerConnector;
+
+/// Held while a task connects to one broker.
+type HandshakeLock = Arc<tokio::sync::Mutex<()>>;
 
 /// One connection to each broker. Clones share the connections.
 #[derive(Clone, Debug)]
 pub struct BrokerConnectionPool {
     network: BrokerConnector,
     by_broker: Arc<Mutex<OrdMap<NodeId, Arc<Connection>>>>,
+    handshakes: Arc<Mutex<OrdMap<NodeId, HandshakeLock>>>,
 }
 
 impl BrokerConnectionPool {
     /// Creates a pool that connects to each broker on first use.
     pub fn new(network: BrokerConnector) -> Self {
-        Self { network, by_broker: Arc::default() }
+        Self { network, by_broker: Arc::default(), handshakes: Arc::default() }
     }
 
     /// Creates a pool with separate connections, so that requests which the other broker delays do
@@ -62,6 +67,14 @@ impl BrokerConnectionPool {
         }
     }
 
+    /// As [`Self::connection`], for callers with a short timeout. The handshake continues if the
+    /// caller gives up, and the next call waits for it instead of starting another.
+    pub async fn connection_detached(&self, broker: NodeId) -> Option<Arc<Connection>> {
+        let lock = Arc::clone(self.handshakes.lock().entry(broker).or_default());
+        let pool = self.clone();
+        run_detached(lock, Box::pin(async move { pool.connection(broker).await })).await?
+    }
+
     /// Makes the next request to a broker use a new connection.
     pub fn forget(&self, broker: NodeId) {
         self.by_broker.lock().remove(&broker);
@@ -81,5 +94,36 @@ impl BrokerConnectionPool {
             self.by_broker.lock().insert(broker, Arc::clone(&connection));
             Some(connection)
         })
+    }
+}
+
+/// Waits for `lock`, and runs `work` in a task that holds it. Returns `None` if the task fails.
+async fn run_detached<T: Send + 'static>(
+    lock: HandshakeLock,
+    work: BoxFuture<'static, T>,
+) -> Option<T> {
+    let guard = lock.lock_owned().await;
+    let task = tasks::spawn(async move {
+        let output = work.await;
+        drop(guard);
+        output
+    });
+    task.await.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_handshake_outlives_its_caller_and_delays_the_next() {
+        let lock = HandshakeLock::default();
+        let (finish, handshake) = tokio::sync::oneshot::channel::<()>();
+        assert!(run_detached(Arc::clone(&lock), handshake.boxed()).now_or_never().is_none());
+        assert!(lock.try_lock().is_err());
+        finish.send(()).unwrap();
+        assert_eq!(run_detached(lock, async { 1 }.boxed()).await, Some(1));
     }
 }
