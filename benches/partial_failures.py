@@ -20,6 +20,9 @@ from typing import Any
 ROOT = Path(__file__).resolve().parent.parent
 AIM = "leader-of=outage-probes:spare-controller"
 FILL = "exhausted-connections:restart-controller"
+# What a cluster may take besides its faults: to start and end, and to recover from each.
+SETUP_SECONDS = 420
+RECOVERY_SECONDS = 60
 COLUMNS = [
     "Situation",
     "Broker",
@@ -74,7 +77,11 @@ def run_cluster(broker: str, situations: list[Situation], seconds: int, files: P
         f"--directory={files}",
         "--json",
     ]
-    output = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=False).stdout
+    # A build may take any time.
+    limit = SETUP_SECONDS + len(situations) * (seconds + RECOVERY_SECONDS) if built else None
+    run = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=False, timeout=limit)
+    output = run.stdout
+    (files / "outcome.json").write_bytes(output)
     if b"{" not in output:
         return {"rounds": [], "failures": ["the cluster did not start"]}
     outcome: Json = json.loads(output[output.index(b"{") :])
@@ -113,18 +120,28 @@ def format_round(outcome: Json, fault: Json) -> list[str]:
     return [*format_pauses(outcome["outages"], fault), lost, "; ".join(notes)]
 
 
+def format_line(cells: list[str]) -> str:
+    return f"| {' | '.join(cells)} |".replace("\n", " ")
+
+
 def measure(broker: str, situations: list[Situation], seconds: int) -> list[list[str]]:
-    """Returns the cells of each situation. After a failure, the rest get a new cluster."""
+    """Returns the row of each situation. After a failure, the rest get a new cluster."""
     rows: list[list[str]] = []
-    while len(rows) < len(situations):
+    while remaining := situations[len(rows) :]:
         files = Path(tempfile.mkdtemp(prefix=f"partial-failures-{broker}-"))
-        outcome = run_cluster(broker, situations[len(rows) :], seconds, files)
-        faults = [fault for fault in outcome["rounds"] if not fault["had_no_effect"]]
-        rows += [format_round(outcome, fault) for fault in faults]
-        if not faults:
-            rows.append(["not measured"] * 4 + ["; ".join(outcome["failures"])])
-        if not outcome["failures"]:
-            shutil.rmtree(files)
+        try:
+            outcome = run_cluster(broker, remaining, seconds, files)
+            faults = [fault for fault in outcome["rounds"] if not fault["had_no_effect"]]
+            results = [format_round(outcome, fault) for fault in faults]
+            failures = outcome["failures"]
+        except (OSError, ValueError, LookupError, subprocess.TimeoutExpired) as error:
+            results, failures = [], [f"{type(error).__name__}: {error}"]
+        results = results or [["not measured"] * 4 + ["; ".join(failures)]]
+        for situation, cells in zip(remaining, results, strict=False):
+            rows.append([situation.title, broker.title(), *cells])
+            print(format_line(rows[-1]), file=sys.stderr)
+        if not failures and "not measured" not in rows[-1]:
+            shutil.rmtree(files, ignore_errors=True)
     return rows
 
 
@@ -141,10 +158,11 @@ def main() -> int:
     brokers = [arguments.broker] if arguments.broker else ["milena", "kafka"]
     # At this load, the optimizing compiler would only compete with the nodes for CPU time.
     os.environ.setdefault("JDK_JAVA_OPTIONS", "-XX:TieredStopAtLevel=1")
+    # A full cluster may not recover, and the records of earlier faults could then not be counted.
     clusters = [
-        ("kafka", [it for it in situations if not it.open_files]),
+        ("kafka", [it for it in situations if FILL not in it.fault]),
         *(("milena", [it]) for it in situations),
-        ("kafka", [it for it in situations if it.open_files]),
+        *(("kafka", [it]) for it in situations if FILL in it.fault),
     ]
     with ThreadPoolExecutor(arguments.jobs) as pool:
         runs = [
@@ -157,9 +175,9 @@ def main() -> int:
         for broker, group, run in runs
         for situation, row in zip(group, run.result(), strict=True)
     }
-    rows = [[it.title, name.title(), *cells[it, name]] for it in situations for name in brokers]
+    rows = [cells[it, name] for it in situations for name in brokers]
     for row in [COLUMNS, ["---"] * len(COLUMNS), *rows]:
-        print("|", " | ".join(row).replace("\n", " "), "|")
+        print(format_line(row))
     return int(any("not measured" in row for row in rows))
 
 
