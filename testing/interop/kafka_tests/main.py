@@ -4,20 +4,15 @@ import argparse
 import hashlib
 import signal
 import sys
-from collections import deque
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from itertools import groupby
 from pathlib import Path
 
 from . import verdict
 from .build import Build, prepare
 from .jars import MODULES
 from .results import Results, Test
+from .schedule import Schedule
 from .worker import Worker
-
-# Long classes are spread over the workers, but each batch repeats the setup of its class.
-BATCH_METHODS = 6
 
 
 def parse_options() -> argparse.Namespace:
@@ -86,33 +81,23 @@ def select_failed(tests: list[Test], results: Results) -> list[Test]:
     return [test for test in tests if verdict.find_unexplained(test, results.load(test))]
 
 
-def split_into_batches(tests: list[Test]) -> Iterator[list[Test]]:
-    for _, group in groupby(tests, lambda test: (test.module, test.class_name)):
-        methods = list(group)
-        for start in range(0, len(methods), BATCH_METHODS):
-            yield methods[start : start + BATCH_METHODS]
-
-
 def run(
     tests: list[Test], builds: dict[str, Build], results: Results, options: argparse.Namespace
 ) -> None:
     results.directory.mkdir(parents=True, exist_ok=True)
-    queue = deque(split_into_batches(tests))
+    schedule = Schedule(tests)
     binary = None if options.control else options.binary
     with ThreadPoolExecutor(options.jobs) as pool:
-        list(pool.map(lambda _: drain(queue, builds, binary, results), range(options.jobs)))
+        list(pool.map(lambda _: drain(schedule, builds, binary, results), range(options.jobs)))
 
 
 def drain(
-    queue: deque[list[Test]], builds: dict[str, Build], binary: Path | None, results: Results
+    schedule: Schedule, builds: dict[str, Build], binary: Path | None, results: Results
 ) -> None:
-    """Runs batches until the queue is empty, in as few JVMs as possible."""
+    """Runs batches until none is due, in as few JVMs as possible."""
     worker: Worker | None = None
-    while True:
-        try:
-            batch = queue.popleft()
-        except IndexError:
-            break
+    batch = schedule.take(None)
+    while batch:
         build = builds[batch[0].module]
         if worker and worker.build != build:
             worker.close()
@@ -124,8 +109,7 @@ def drain(
             kinds = " ".join(verdict.classify(test, case) for case in cases)
             seconds = sum(case.seconds for case in cases)
             sys.stdout.write(f"{test.module} {test} ({seconds:.0f} s): {kinds}\n")
-        if remaining := [test for test in batch if test not in finished]:
-            queue.appendleft(remaining)
+        batch = [test for test in batch if test not in finished] or schedule.take(batch[0].module)
     if worker:
         worker.close()
 

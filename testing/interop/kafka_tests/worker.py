@@ -18,7 +18,10 @@ ISOLATION = [
     *("sh", "-ec", 'ip link set lo up; mount -t tmpfs tmpfs "$0"; cd "$0"; exec "$@"'),
 ]
 OPTIONS = [
-    "-Xms96m",
+    "-Xms256m",
+    # The default causes several full collections while classes load.
+    "-XX:MetaspaceSize=256m",
+    "-XX:+UseTransparentHugePages",
     "-Xmx1500m",
     "-XX:+ExitOnOutOfMemoryError",
     "-XX:+DisplayVMOutputToStderr",
