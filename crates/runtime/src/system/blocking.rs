@@ -1,21 +1,44 @@
 //! Runs work that blocks, such as IO on a disk, without holding up the connections of a thread.
 
 use std::cell::Cell;
+use std::sync::LazyLock;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::{JoinError, JoinHandle};
 
 use super::erased::Erased;
+use super::memory;
 
-/// The most jobs that run at once. The pool has further threads, for workers that are handed off.
-pub(super) const MAX_JOBS: usize = 512;
+/// The pool has a thread for this much of the node's memory. Its stacks take a small part of that.
+const BYTES_PER_THREAD: usize = 1 << 20;
+/// Enough for the jobs and sections of three hung directories.
+const MIN_THREADS: usize = 256;
+const MAX_THREADS: usize = 2048;
+const MAX_JOBS: usize = 512;
 
-static JOBS: Semaphore = Semaphore::const_new(MAX_JOBS);
+pub(super) static POOL_LIMITS: LazyLock<PoolLimits> =
+    LazyLock::new(|| PoolLimits::for_memory(memory::usable_bytes()));
+static JOBS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(POOL_LIMITS.jobs));
 
 thread_local! {
     /// Whether this thread is in a [`BlockingScope`].
     static MAY_BLOCK: Cell<bool> = const { Cell::new(false) };
+}
+
+/// The size of the blocking thread pool.
+pub(super) struct PoolLimits {
+    /// Short work can reach this too: without CPU time, each handoff starts another thread.
+    pub(super) threads: usize,
+    /// The most jobs that run at once. The other threads are for workers that are handed off.
+    jobs: usize,
+}
+
+impl PoolLimits {
+    fn for_memory(bytes: usize) -> Self {
+        let threads = (bytes / BYTES_PER_THREAD).clamp(MIN_THREADS, MAX_THREADS);
+        Self { threads, jobs: (threads / 2).min(MAX_JOBS) }
+    }
 }
 
 /// Whether this thread may wait for a disk. A worker of a runtime with several threads may not,
@@ -105,4 +128,15 @@ pub fn spawn_boxed<T: Send + 'static>(run: Box<dyn FnOnce() -> T + Send>) -> Joi
 #[inline]
 pub fn run_in_place_if<T>(is_costly: bool, run: impl FnOnce() -> T) -> T {
     if is_costly { run_blocking_in_place(run) } else { run() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_node_has_fewer_threads_and_jobs_cannot_take_them_all() {
+        let limits = [64 << 20, 512 << 20, usize::MAX].map(PoolLimits::for_memory);
+        assert_eq!(limits.map(|it| (it.threads, it.jobs)), [(256, 128), (512, 256), (2048, 512)]);
+    }
 }

@@ -6,10 +6,8 @@ use std::time::Duration;
 
 use tokio::runtime::Builder;
 
-use super::blocking::MAX_JOBS;
+use super::blocking::POOL_LIMITS;
 
-/// A worker that is handed off needs a thread of this pool, so jobs get only a part of it.
-const MAX_BLOCKING_THREADS: usize = 4 * MAX_JOBS;
 /// Idle threads take jobs in turn, so after a burst the pool shrinks only to the number of jobs in
 /// this time.
 const KEEP_ALIVE: Duration = Duration::from_millis(250);
@@ -21,7 +19,7 @@ pub fn runtime_builder() -> Builder {
     let threads = configured.or_else(|| available_parallelism().ok()).map_or(1, NonZero::get);
     let mut builder = Builder::new_multi_thread();
     builder.worker_threads(threads + threads.div_ceil(2));
-    builder.max_blocking_threads(MAX_BLOCKING_THREADS).thread_keep_alive(KEEP_ALIVE).enable_all();
+    builder.max_blocking_threads(POOL_LIMITS.threads).thread_keep_alive(KEEP_ALIVE).enable_all();
     builder
 }
 
