@@ -26,6 +26,10 @@ pub fn reject_write_back(disk: &mut VictimDisk, load: &mut DiskLoad) -> RunResul
     until("a sync fails", || Ok(!load.attempt(40, VALUE_BYTES)))?;
     disk.end()?;
     pool.free()?;
+    // A growing file can need a new block of metadata too. Only a remount makes ext4 writable then.
+    if File::create(disk.space.root()?.join("writable")).is_err() {
+        disk.volume().remount()?;
+    }
     disk.start()?;
     disk.await_health()?;
     load.await_accepted(100)?;
