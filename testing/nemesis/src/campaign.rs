@@ -36,6 +36,9 @@ pub struct Campaign {
     /// Inject each fault once, in the listed order.
     #[arg(long, conflicts_with = "overlap")]
     pub in_order: bool,
+    /// With `--in-order`, inject two faults at a time, even if they never overlap at random.
+    #[arg(long, requires = "in_order")]
+    pub in_pairs: bool,
     /// The percentage of rounds with two simultaneous faults.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=100))]
     pub overlap: u64,

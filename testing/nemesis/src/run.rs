@@ -221,7 +221,10 @@ impl<'a> Run<'a> {
                     runner.spared = soak.spared(&runner.deployment);
                 }
             }
-            let faults = self.schedule.next_round(campaign.overlap);
+            let mut faults = self.schedule.next_round(campaign.overlap);
+            if campaign.in_pairs {
+                faults.extend(self.schedule.next_round(0));
+            }
             runner.run_round(&faults, campaign.fault_seconds.choose(&mut self.random))?;
             outages.into_iter().for_each(OutageMonitor::await_recovery);
             faults.iter().try_for_each(|it| self.workloads.start(Some(it.fault.name), context))?;
