@@ -46,7 +46,7 @@ const LEVEL_GUARD_START: &str = "\n# milena.version is 5";
 /// Those releases compare the text with `1`. Kafka accepts this version.
 const LEVEL_GUARD: &str = "\n# milena.version is 5. Releases up to 0.4.0 would deliver records \
                            early or out of order.\nversion=01\n";
-/// What earlier releases wrote instead of `00`.
+/// What earlier releases wrote instead of `00`, in the order of [`spell`].
 const NAMED_VERSIONS: [&str; 3] =
     ["milena-fast-writes", "milena-undelivered-records", "milena-mirroring"];
 
@@ -125,6 +125,16 @@ fn before_fast_writes_guard(meta: &str) -> &str {
     meta.split_once(GUARD_START).map_or(meta, |(before, _)| before)
 }
 
+/// Returns the text to write for a guard. Releases 0.4.0 and 0.5.0 rewrite guards that differ from
+/// their own, and with undelivered records they fail if the disk is too full for that.
+fn spell(guard: &str, has_undelivered: bool) -> String {
+    let mut names = [GUARD, UNDELIVERED_GUARD, MIRROR_GUARD].into_iter().zip(NAMED_VERSIONS);
+    match names.find(|(known, _)| *known == guard) {
+        Some((_, name)) if has_undelivered => guard.replace("00", name),
+        _ => guard.to_owned(),
+    }
+}
+
 /// Adds or removes the guard of undelivered records, and removes the other one if it is left over.
 pub(crate) fn update_guards(disk: &dyn Disk, root: &Path, has_undelivered: bool) -> io::Result<()> {
     let (path, _lock) = (root.join(META), lock(root)?);
@@ -138,7 +148,8 @@ pub(crate) fn update_guards(disk: &dyn Disk, root: &Path, has_undelivered: bool)
         (has_witness, GUARD),
     ];
     let mut new = without_guard(&old).to_owned();
-    new.extend(guards.into_iter().filter_map(|(is_needed, guard)| is_needed.then_some(guard)));
+    let needed = guards.into_iter().filter(|(is_needed, _)| *is_needed);
+    new.extend(needed.map(|(_, guard)| spell(guard, has_undelivered)));
     if new == old {
         return Ok(());
     }
@@ -165,7 +176,8 @@ fn add_guard(disk: &dyn Disk, root: &Path, start: &str, guard: &str) -> io::Resu
         return Ok(());
     }
     let (properties, guards) = old.split_at(up_to_level_guard(&old).len());
-    let new = [properties, guard, guards].concat();
+    let guard = spell(guard, old.contains(UNDELIVERED_GUARD_START));
+    let new = [properties, guard.as_str(), guards].concat();
     checkpoint::replace_atomically(disk, &path, new.as_bytes(), DurabilityLevel::PowerLoss)
 }
 
@@ -177,17 +189,19 @@ fn set_guard(disk: &dyn Disk, root: &Path, is_guarded: bool) -> io::Result<()> {
     if is_guarded == (end < text.len()) {
         return Ok(());
     }
+    let guard = spell(GUARD, text.contains(UNDELIVERED_GUARD_START));
     let file = match disk.open(&path, OpenMode::Write) {
         // Another user has formatted the directory. The new file belongs to this one.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            let text = [text.split_at(end).0, if is_guarded { GUARD } else { "" }].concat();
+            let text =
+                [text.split_at(end).0, if is_guarded { guard.as_str() } else { "" }].concat();
             let durability = DurabilityLevel::PowerLoss;
             return checkpoint::replace_atomically(disk, &path, text.as_bytes(), durability);
         }
         opened => opened?,
     };
     if is_guarded {
-        disk.write_at(&file, GUARD.as_bytes(), end as u64).and_then(|()| disk.sync_data(&file))
+        disk.write_at(&file, guard.as_bytes(), end as u64).and_then(|()| disk.sync_data(&file))
     } else {
         disk.set_len(&file, end as u64)
     }
@@ -207,6 +221,24 @@ fn format_id(id: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::disk::RealDisk;
+
+    #[test]
+    fn with_undelivered_records_the_guards_are_those_of_earlier_releases() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        let versions = || {
+            let text = std::fs::read_to_string(root.join(META)).unwrap();
+            text.lines().filter_map(|it| it.strip_prefix("version=")).collect::<Vec<_>>().join(" ")
+        };
+        std::fs::write(root.join(META), "version=1\n").unwrap();
+        update_guards(&RealDisk, root, true).unwrap();
+        add_mirror_guard(&RealDisk, root).unwrap();
+        FileWitness::BUFFER.write(&RealDisk, root, 7).unwrap();
+        assert_eq!(versions(), "1 milena-mirroring milena-undelivered-records milena-fast-writes");
+        update_guards(&RealDisk, root, false).unwrap();
+        assert_eq!(versions(), "1 00 00");
+    }
 
     #[test]
     fn kafkas_tools_can_parse_the_version_of_every_guard() {
