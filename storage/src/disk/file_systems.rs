@@ -1,8 +1,12 @@
-//! The file systems whose behaviour is known, by the type that `statfs` reports.
+//! Identifies the file systems whose behaviour is known.
 
+use std::fs::File;
 use std::io;
+use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+
+use rustix::fs::{Mode, OFlags};
 
 pub(super) const EXT4: u32 = 0xef53;
 pub(super) const XFS: u32 = 0x5846_5342;
@@ -10,26 +14,40 @@ pub(super) const BTRFS: u32 = 0x9123_683e;
 pub(super) const TMPFS: u32 = 0x0102_1994;
 pub(super) const OVERLAY: u32 = 0x794c_7630;
 
-/// Returns which of the `wanted` file systems holds a path. A 9p share is none of them, although it
-/// reports the type of its server's.
+/// As [`identify_file`], for a path.
 pub(super) fn identify(path: &Path, wanted: &[u32]) -> io::Result<Option<u32>> {
-    // The type of the field differs between targets, and the values have 32 bits.
-    let reported = rustix::fs::statfs(path)?.f_type as u32;
-    if !wanted.contains(&reported) {
-        return Ok(None);
-    }
-    let device = std::fs::metadata(path)?.dev();
-    // No share has a block device.
-    if rustix::fs::major(device) != 0 {
-        return Ok(Some(reported));
-    }
-    let mounts = std::fs::read("/proc/self/mountinfo")?;
-    let device = format!("0:{}", rustix::fs::minor(device));
-    Ok((!is_share(&String::from_utf8_lossy(&mounts), &device)).then_some(reported))
+    let handle = rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
+    identify_file(&File::from(handle), wanted)
 }
 
-fn is_share(mounts: &str, device: &str) -> bool {
-    mounts.lines().any(|line| line.split(' ').nth(2) == Some(device) && line.contains(" - 9p "))
+/// Returns which of the `wanted` file systems holds a file.
+pub(super) fn identify_file(file: &File, wanted: &[u32]) -> io::Result<Option<u32>> {
+    // The type of the field differs between targets, and the values have 32 bits.
+    let reported = rustix::fs::fstatfs(file)?.f_type as u32;
+    Ok((wanted.contains(&reported) && is_confirmed(reported, file)?).then_some(reported))
+}
+
+/// A 9p share reports the type of its server's file system. So the file must also be on a block
+/// device, which no share has, or on a mount of that type.
+fn is_confirmed(reported: u32, file: &File) -> io::Result<bool> {
+    if rustix::fs::major(file.metadata()?.dev()) != 0 {
+        return Ok(true);
+    }
+    let name = match reported {
+        BTRFS => "btrfs",
+        TMPFS => "tmpfs",
+        OVERLAY => "overlay",
+        _ => return Ok(false),
+    };
+    let descriptor = std::fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd()))?;
+    let mounts = std::fs::read("/proc/self/mountinfo")?;
+    Ok(mount_type(&descriptor, &String::from_utf8_lossy(&mounts)) == Some(name))
+}
+
+fn mount_type<'a>(descriptor: &str, mounts: &'a str) -> Option<&'a str> {
+    let id = descriptor.lines().find_map(|line| line.strip_prefix("mnt_id:"))?.trim();
+    let mount = mounts.lines().find(|line| line.split(' ').next() == Some(id))?;
+    mount.split_once(" - ")?.1.split(' ').next()
 }
 
 #[cfg(test)]
@@ -37,9 +55,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_share_is_recognized_by_its_device() {
-        let mounts = "30 1 0:25 / /data rw shared:1 - 9p host rw\n31 1 0:2 / /9p rw - tmpfs 9p rw";
-        assert!(is_share(mounts, "0:25"));
-        assert!(!is_share(mounts, "0:2"));
+    fn a_descriptor_has_the_type_of_its_mount() {
+        let mounts = "30 1 0:25 / /data rw shared:1 - 9p host rw\n3 1 0:2 / /9p rw - tmpfs 9p rw";
+        for (id, name) in [(30, Some("9p")), (3, Some("tmpfs")), (1, None)] {
+            assert_eq!(mount_type(&format!("pos:\t0\nmnt_id:\t{id}\n"), mounts), name);
+        }
+    }
+
+    #[test]
+    fn a_file_system_that_only_reports_a_local_type_is_not_trusted() {
+        let file = File::open("/proc/self/stat").unwrap();
+        for reported in [EXT4, XFS, BTRFS, OVERLAY, TMPFS] {
+            assert!(!is_confirmed(reported, &file).unwrap(), "{reported:x}");
+        }
     }
 }

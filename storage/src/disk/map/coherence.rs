@@ -12,12 +12,12 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::FileExt as _;
 
 use memmap2::{MmapOptions, UncheckedAdvice};
-use rustix::fs::{Advice, fadvise, fcntl_get_seals, fstatfs};
+use rustix::fs::{Advice, fadvise};
 
 use super::page_cache::LOAD_BLOCK_BYTES;
 use super::{MapError, MapWriter, READ_ATTEMPTS, SegmentMap};
 use crate::disk::Disk;
-use crate::disk::file_systems::{BTRFS, EXT4, OVERLAY, TMPFS, XFS};
+use crate::disk::file_systems::{BTRFS, EXT4, OVERLAY, TMPFS, XFS, identify_file};
 
 /// `struct fiemap`: a start, a length, and four 32-bit fields for flags and counts.
 type ExtentQuery = [u64; 4];
@@ -28,17 +28,11 @@ pub(crate) fn has_unified_cache(disk: &dyn Disk, file: &File) -> bool {
     if let Some(simulated) = disk.simulated_unified_cache() {
         return simulated;
     }
-    // The type of the field differs between targets, and the values have 32 bits.
-    fstatfs(file).is_ok_and(|it| is_local(it.f_type as u32, file))
-}
-
-/// The reported type is not enough: 9p reports that of its server, and an overlay hides that of its
-/// upper layer, whose pages it uses. So the file must support a call that 9p and FUSE lack.
-fn is_local(reported_type: u32, file: &File) -> bool {
-    match reported_type {
-        EXT4 | XFS | BTRFS | OVERLAY => reports_extents(file),
-        TMPFS => fcntl_get_seals(file).is_ok(),
-        _ => false,
+    match identify_file(file, &[EXT4, XFS, BTRFS, TMPFS, OVERLAY]) {
+        // An overlay uses the pages of its upper layer, whose type it hides. No share has extents.
+        Ok(Some(OVERLAY)) => reports_extents(file),
+        Ok(Some(_)) => true,
+        Ok(None) | Err(_) => false,
     }
 }
 
@@ -112,14 +106,6 @@ impl MapWriter {
 mod tests {
     use super::*;
     use crate::disk::RealDisk;
-
-    #[test]
-    fn a_file_system_that_only_reports_a_local_type_is_not_trusted() {
-        let file = File::open("/proc/self/stat").unwrap();
-        for reported_type in [EXT4, XFS, BTRFS, OVERLAY, TMPFS] {
-            assert!(!is_local(reported_type, &file), "{reported_type:x}");
-        }
-    }
 
     #[test]
     fn the_probe_rejects_maps_that_fail_or_miss_a_write() {
