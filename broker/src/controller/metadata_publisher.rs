@@ -8,6 +8,7 @@ use std::sync::Arc;
 use milena_cluster::configs::{ConfigResolver, StaticValues};
 use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
+use milena_cluster::metadata::reporter::cluster_reporter;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
 use milena_replication::replicas::ReplicaManager;
@@ -39,7 +40,7 @@ pub struct MetadataPublisher {
     descriptors: Option<DescriptorAllocation>,
     /// Whether an image has taken effect.
     has_begun: bool,
-    is_active_controller: bool,
+    active_controller: NodeId,
 }
 
 impl MetadataPublisher {
@@ -60,13 +61,13 @@ impl MetadataPublisher {
             deleted_topics,
             descriptors: None,
             has_begun: false,
-            is_active_controller: false,
+            active_controller: NodeId::NONE,
         }
     }
 
-    /// Notes the quorum's leader, which counts the unclean elections in the next images.
+    /// Notes the quorum's leader, on which it depends who counts the next unclean elections.
     pub fn set_active_controller(&mut self, leader: NodeId) {
-        self.is_active_controller = leader == self.node;
+        self.active_controller = leader;
     }
 
     /// Publishes the next image, which differs from the one before it by these changes.
@@ -135,7 +136,7 @@ impl MetadataPublisher {
         users.follow(image, changes);
         let unclean = metadata.publish(image.clone(), changes);
         UncleanElection::log(&unclean, self.node);
-        if self.is_active_controller {
+        if cluster_reporter(image, self.active_controller) == self.node {
             metadata.count_unclean_elections(&unclean);
         }
         if !changes.removed_topics.is_empty() {

@@ -9,6 +9,7 @@ use milena_auth::tls::LiveIdentity;
 use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
+use milena_cluster::metadata::reporter::cluster_reporter;
 use milena_cluster::quorum::{QuorumRequest, QuorumResponse, ReplicaDescription, ResponseBody};
 use milena_protocol::ids::NodeId;
 use milena_reports::health::PartitionHealth;
@@ -101,6 +102,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
         address: address.unwrap_or_default(),
         is_broker: broker.config.process_roles.broker,
         is_active_controller: quorum.leader == broker.node_id,
+        is_cluster_reporter: cluster_reporter(&image, quorum.leader) == broker.node_id,
         active_brokers: image.brokers().filter(|node| !node.fenced).count(),
         fenced_brokers: image.brokers().filter(|node| node.fenced).count(),
         topics: image

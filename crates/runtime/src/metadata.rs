@@ -163,7 +163,7 @@ impl MetadataCache {
         self.unclean_elections.load(Ordering::Relaxed)
     }
 
-    /// Adds to [`Self::unclean_elections`]. Only the active controller does, so that a sum over
+    /// Adds to [`Self::unclean_elections`]. Only the cluster's reporter does, so that a sum over
     /// all nodes counts each election once.
     pub fn count_unclean_elections(&self, elections: &[UncleanElection]) {
         self.unclean_elections.fetch_add(elections.len() as u64, Ordering::Relaxed);

@@ -30,6 +30,9 @@ ABSENT_METRICS = {
     "milena_network_path_fault",
 }
 
+# Selects what someone sees who does not scrape dedicated controllers.
+ON_BROKERS = "and on (pod) kafka_server_replicamanager_leadercount"
+
 
 def firing(*parts: str) -> Expectations:
     """The alerts with these parts in their queries fire."""
@@ -116,6 +119,7 @@ def check_lost_broker(prometheus: Prometheus, admin: AdminClient) -> None:
         **panels.group_at("billing", RECORDS),
         "count(kafka_server_replicamanager_leadercount)": len(BROKERS) - 1,
         "sum(kafka_controller_kafkacontroller_offlinepartitionscount)": 1,
+        f"sum(kafka_controller_kafkacontroller_offlinepartitionscount {ON_BROKERS})": 1,
         "sum(redpanda_cluster_unavailable_partitions)": 1,
         "sum(kafka_server_replicamanager_underminisrpartitioncount)": 1,
         'kafka_topic_partition_under_replicated_partition{topic="single"}': 1,
@@ -137,7 +141,8 @@ def check_unclean_election(prometheus: Prometheus) -> None:
     BROKERS[1].kill()
     BROKERS[0].start()
     expected = firing("uncleanleaderelections")
-    expected["sum(kafka_controller_controllerstats_uncleanleaderelections_total)"] = 1
+    elections = "kafka_controller_controllerstats_uncleanleaderelections_total"
+    expected |= {f"sum({elections})": 1, f"sum({elections} {ON_BROKERS})": 1}
     prometheus.expect("an election was unclean", expected)
     BROKERS[1].start()
 

@@ -3,7 +3,7 @@
 use milena_harness::command::CommandLine;
 use milena_harness::process::broker::{large, until, until_ok, until_produced, write_abort_marker};
 use milena_harness::process::cluster::{Cluster, FindBy, Node};
-use milena_harness::rest_client::{call, cluster_path};
+use milena_harness::rest_client::{call, cluster_path, metric};
 use milena_harness::settings::HTTP;
 use milena_protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
@@ -137,4 +137,24 @@ fn a_dedicated_controller_serves_the_console_metrics_probes_and_history() {
             until(path, || call(node, "GET", path, "").status == 200);
         }
     }
+}
+
+#[test]
+fn one_broker_exports_the_counts_of_a_cluster_with_a_dedicated_controller() {
+    let mut cluster = Cluster::split(1, 2, FindBy::Voters, &[HTTP]);
+    cluster.until_live(&[2, 3]);
+    cluster.until_created("t", 1, 1, &[]);
+    let count = |node: &Node, name: &str| {
+        metric(node.process(), &format!("kafka_controller_kafkacontroller_{name}"))
+    };
+    until("each broker is counted once", || {
+        cluster.nodes.iter().map(|it| count(it, "activebrokercount")).sum::<f64>() == 2.0
+    });
+    let leader = cluster.leader("t").id;
+    cluster.node(leader).kill();
+    let survivor = cluster.nodes[1..].iter().find(|it| it.id != leader).unwrap();
+    until("only the other broker reports the offline partition", || {
+        count(survivor, "offlinepartitionscount") > 0.0
+            && count(&cluster.nodes[0], "offlinepartitionscount") == 0.0
+    });
 }

@@ -5,5 +5,6 @@ pub mod delta;
 pub mod image;
 pub mod private;
 pub mod removals;
+pub mod reporter;
 pub mod snapshot;
 pub mod topic_names;

@@ -16,7 +16,7 @@ impl MetricsCollector {
         )?;
         page.counter(
             "kafka_controller_controllerstats_uncleanleaderelections",
-            "Unclean leader elections while this node was the active controller",
+            "Unclean leader elections while this node reported for the cluster",
             self.state.unclean_leader_elections,
         )?;
         let Some(state) = self.state.of_cluster() else { return Ok(()) };

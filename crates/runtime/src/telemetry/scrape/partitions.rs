@@ -60,7 +60,7 @@ impl MetricsCollector {
     }
 
     /// The metrics of `kafka_exporter`, whose dashboards expect each series once in a cluster. A
-    /// partition is reported by its leader, or without one by the active controller.
+    /// partition is reported by its leader, or without one by the cluster's reporter.
     fn exporter_metrics(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         let cluster = self.state.of_cluster();
         let topics = cluster.iter().flat_map(|it| &it.topics).take(MAX_PARTITIONS);

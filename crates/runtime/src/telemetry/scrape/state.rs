@@ -33,6 +33,8 @@ pub struct NodeState {
     /// False on a dedicated controller.
     pub is_broker: bool,
     pub is_active_controller: bool,
+    /// Whether this is the one node that exports the metrics of the whole cluster.
+    pub is_cluster_reporter: bool,
     /// Brokers that are registered and not fenced.
     pub active_brokers: usize,
     /// Brokers that are registered and fenced.
@@ -43,7 +45,7 @@ pub struct NodeState {
     pub offline_partitions: Vec<OfflinePartition>,
     /// Partitions of the cluster that are not led by their preferred replica.
     pub preferred_replica_imbalance: usize,
-    /// Elections of a replica that was not in sync, while this node was the active controller.
+    /// Elections of a replica that was not in sync, while this node reported for the cluster.
     pub unclean_leader_elections: u64,
     /// The metadata quorum as this node sees it.
     pub quorum: QuorumState,
@@ -89,10 +91,10 @@ pub struct NodeState {
 }
 
 impl NodeState {
-    /// The state of the whole cluster, if this node reports it. Only the active controller does,
-    /// so that a sum over all nodes counts it once.
+    /// The state of the whole cluster, if this node reports it. Only one does, so that a sum
+    /// over all nodes counts it once.
     pub(super) fn of_cluster(&self) -> Option<&Self> {
-        self.is_active_controller.then_some(self)
+        self.is_cluster_reporter.then_some(self)
     }
 }
 

@@ -22,6 +22,7 @@ fn node() -> NodeState {
         address: "127.0.0.1:9092".to_owned(),
         is_broker: true,
         is_active_controller: true,
+        is_cluster_reporter: true,
         active_brokers: 1,
         topics: vec![("orders".to_owned(), 1)],
         quorum: QuorumState {
@@ -312,7 +313,7 @@ fn series(state: &NodeState, prefixes: &[&str]) -> Vec<String> {
 
 #[test]
 fn a_follower_repeats_nothing_that_dashboards_sum() {
-    let mut state = NodeState { is_active_controller: false, ..node() };
+    let mut state = NodeState { is_active_controller: false, is_cluster_reporter: false, ..node() };
     state.partitions[0].is_leader = false;
     let summed = ["kafka_topic_", "kafka_controller_kafkacontroller_", "redpanda_cluster_topics"];
     let expected = ["kafka_controller_kafkacontroller_activecontrollercount 0"];
@@ -327,7 +328,7 @@ fn a_follower_reports_the_elections_that_it_has_won() {
 }
 
 #[test]
-fn the_active_controller_reports_offline_partitions_without_offsets() {
+fn offline_partitions_are_reported_without_offsets() {
     let offline = OfflinePartition { topic: "t".into(), partition: PartitionIndex(0), replicas: 3 };
     let state = NodeState { partitions: Vec::new(), offline_partitions: vec![offline], ..node() };
     let expected = [
