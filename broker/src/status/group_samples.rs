@@ -1,13 +1,14 @@
 //! Samples the total lag of the groups that this broker coordinates.
 //!
-//! Unlike a scrape, a sample covers every partition of a group. It reads a log only where a lag may
-//! be nothing but transaction markers, and holds a bounded number of committed offsets at a time.
+//! Unlike a scrape, a sample covers every committed offset of a group. It reads a log only where a
+//! lag may be nothing but transaction markers, and holds a bounded number of offsets at a time.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::TopicPartition;
+use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::group::{
     GroupProgress, GroupProgressPage, GroupRequest, Reply, SharePartitions,
 };
@@ -72,7 +73,7 @@ impl Sampling {
                     return None;
                 };
                 last_row = rows.last().cloned();
-                self.add_rows(broker, rows);
+                self.add_rows(&broker.metadata.image_owned(), rows);
                 if self.batch.len() >= BATCH_ROWS {
                     self.add_lags(broker).await;
                 }
@@ -86,17 +87,18 @@ impl Sampling {
         Some(())
     }
 
-    fn add_rows(&mut self, broker: &Broker, rows: Vec<GroupProgress>) {
-        let image = broker.metadata.image();
+    fn add_rows(&mut self, image: &MetadataImage, rows: Vec<GroupProgress>) {
         for row in rows {
             if self.groups.len() >= MAX_GROUPS && !self.groups.contains_key(&row.group) {
                 continue;
             }
-            let lag = row.committed.is_some().then_some(0);
+            // Without a commit, only an upper bound of the lag is known.
+            let has_committed = row.committed.as_ref().is_some_and(|it| it.offset.0 >= 0);
+            let lag = has_committed.then_some(0);
             let sample = GroupSample { generation: row.generation, lag, topics: OrdSet::new() };
             self.groups.entry(row.group.clone()).or_insert(sample);
             match row.committed.as_ref().map(committed) {
-                Some(it) if it.is_there(&image) => {
+                Some(it) if has_committed && it.is_there(image) => {
                     self.batch.push((row.group, (it.topic.to_string(), it.partition), it.offset));
                 }
                 Some(_) => {}
@@ -121,8 +123,10 @@ impl Sampling {
         clear_marker_lags(broker, &mut lags, RESPONSE_TIMEOUT).await;
         for ((group, partition, _), lag) in self.batch.drain(..).zip(lags) {
             let Some(sample) = self.groups.get_mut(&group) else { continue };
+            // The lag is unknown at first if the group's first partition has no commit.
+            let so_far = if sample.topics.is_empty() { Some(0) } else { sample.lag };
             sample.topics.insert(partition.0);
-            sample.lag = sample.lag.zip(lag.offsets()).map(|(sum, lag)| sum.saturating_add(lag));
+            sample.lag = so_far.zip(lag.offsets()).map(|(sum, lag)| sum.saturating_add(lag));
         }
     }
 
@@ -159,4 +163,41 @@ async fn share_group_lag(
         }
     }
     total
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_cluster::metadata::delta::MetadataDelta;
+    use milena_coordinators::group::CommittedPosition;
+    use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
+    use milena_protocol::metadata_record::{PartitionRecord, TopicRecord};
+
+    use super::*;
+
+    #[test]
+    fn a_partition_without_a_commit_is_not_sampled() {
+        let (topic_id, partition) = (Uuid::from_u128(7), PartitionIndex(0));
+        let mut delta = MetadataDelta::new(&MetadataImage::default());
+        let topic = TopicRecord { name: "t".into(), topic_id };
+        delta.replay(Offset(0), LeaderEpoch(1), &topic.into()).unwrap();
+        let record = PartitionRecord {
+            partition_id: partition,
+            topic_id,
+            replicas: vec![NodeId(1)],
+            directories: vec![Uuid::ZERO],
+            isr: vec![NodeId(1)],
+            leader: NodeId(1),
+            ..Default::default()
+        };
+        delta.replay(Offset(1), LeaderEpoch(1), &record.into()).unwrap();
+        for (offset, lookups, lag) in [(Offset(-1), 0, None), (Offset(0), 1, Some(0))] {
+            let committed =
+                Some(CommittedPosition { topic: "t".into(), topic_id, partition, offset });
+            let row = GroupProgress { group: "g".into(), members: 1, generation: 1, committed };
+            let mut sampling = Sampling::default();
+            sampling.add_rows(delta.image(), vec![row]);
+            assert_eq!(sampling.batch.len(), lookups);
+            assert_eq!(sampling.groups.values().next().unwrap().lag, lag);
+        }
+    }
 }

@@ -30,7 +30,7 @@ const MANY_REBALANCES: i32 = 6;
 #[derive(Clone, Debug)]
 pub struct GroupSample {
     pub generation: i32,
-    /// The lag in records over all partitions; `None` if it is unknown.
+    /// The lag in records over all partitions with a commit; `None` if it is unknown.
     pub lag: Option<i64>,
     /// The topics of those partitions.
     pub topics: OrdSet<String>,
