@@ -160,15 +160,16 @@ fn an_uncommitted_record_of_a_former_leader_does_not_replace_committed_ones() {
     cluster.node(last).start();
     cluster.node(intact).start();
     until_all_have(&cluster, "orders", RECORDS + 10);
-    let report = log_of(&mut cluster, former, "orders").join("lost-records");
-    fs::remove_file(report).expect("the truncated acks=1 record is reported");
 
     let only_one = [("min.insync.replicas", "1")];
     assert_eq!(alter(&mut cluster.connect(), TOPIC, "orders", &only_one), ErrorCode::NONE);
     stop_brokers(&mut cluster, last);
     fs::remove_dir_all(log_of(&mut cluster, last, "orders")).unwrap();
     cluster.start_all();
-    until_recovered(&cluster, RECORDS + 10);
+    until_all_have(&cluster, "orders", RECORDS + 10);
+    cluster.until_reported("orders-0 on node 2: acks=1 offsets");
+    fs::remove_file(log_of(&mut cluster, former, "orders").join("lost-records")).unwrap();
+    cluster.until_healthy();
 }
 
 /// Kills all brokers, and flips a bit at this position of one batch on each of these.
