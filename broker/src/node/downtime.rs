@@ -46,7 +46,7 @@ pub(super) fn resume_clock(clock: &TrustedClock, directory: &Path, written_at: O
     let downtime = format_seconds(clock.stamp().0.abs_diff(written_at.0) / 1000);
     let period = format_seconds(SETTLING_PERIOD.as_secs());
     info!(
-        "the clock is {downtime} ahead of this node's last write, so retention and compaction wait \
-         for {period}; if the time is wrong, correct it now"
+        "the clock is {downtime} ahead of this node's last write, so data expires only by the \
+         time of that write for {period}; if the time is wrong, correct it now"
     );
 }

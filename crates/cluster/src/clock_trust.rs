@@ -64,6 +64,12 @@ pub enum ClockDoubt {
 }
 
 impl TrustedTime {
+    /// Whether logs may be compacted, with deadlines tested by `expiry` and set by `stamp`.
+    /// A node that only ever runs briefly is always resuming, and must still compact.
+    pub fn allows_compaction(self) -> bool {
+        matches!(self.doubt, None | Some(ClockDoubt::Resumed))
+    }
+
     /// A lower bound for later stamps, below which only a jump takes a trusted clock.
     pub fn stamp_floor(self) -> Timestamp {
         match self.doubt {
@@ -274,6 +280,15 @@ mod tests {
         assert_eq!(errors(&trust, 300, WEEK), (WEEK, WEEK, true));
         compare(&mut trust, 10, 0, &[]);
         assert_eq!(errors(&trust, 10, 0).1, 0, "a correction applies to stamps at once");
+    }
+
+    #[test]
+    fn a_downtime_alone_does_not_hold_back_compaction() {
+        for (others, is_allowed) in [([WEEK, WEEK], true), ([0, 0], false)] {
+            let mut trust = started(WEEK, &others);
+            assert!(trust.resume(at(0, WEEK), at(0, 0).wall));
+            assert_eq!(trust.judge(at(1, WEEK)).allows_compaction(), is_allowed);
+        }
     }
 
     #[test]

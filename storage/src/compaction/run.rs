@@ -26,6 +26,7 @@ pub struct CompactionHandle {
     state: Arc<LogState>,
     replicated_end: Offset,
     synced_end: Offset,
+    horizons_from: Option<Timestamp>,
 }
 
 impl Log {
@@ -37,7 +38,12 @@ impl Log {
 
 impl CompactionHandle {
     pub(crate) fn new(state: Arc<LogState>) -> Self {
-        Self { state, replicated_end: Offset(i64::MAX), synced_end: Offset(i64::MAX) }
+        Self {
+            state,
+            replicated_end: Offset(i64::MAX),
+            synced_end: Offset(i64::MAX),
+            horizons_from: None,
+        }
     }
 
     /// Returns a handle whose passes keep all tombstones and transaction markers from an offset on,
@@ -53,6 +59,13 @@ impl CompactionHandle {
     #[must_use]
     pub fn with_synced_end(self, synced_end: Offset) -> Self {
         Self { synced_end, ..self }
+    }
+
+    /// Returns a handle whose passes count `delete.retention.ms` of new tombstones and markers from
+    /// `stamp`, if that is later than the time of the pass.
+    #[must_use]
+    pub fn with_horizons_from(self, stamp: Timestamp) -> Self {
+        Self { horizons_from: Some(stamp), ..self }
     }
 
     pub fn topic(&self) -> &str {
@@ -205,7 +218,7 @@ impl CompactionHandle {
         pace: &mut dyn FnMut(u64) -> bool,
     ) -> Result<Option<CompactionStats>, CompactError> {
         let Some(_alone) = self.state.segments.try_lock_compaction() else { return Ok(None) };
-        let Some((assessment, config)) = self.assess_now(now)? else { return Ok(None) };
+        let Some((assessment, mut config)) = self.assess_now(now)? else { return Ok(None) };
         if assessment.cleanable_bytes == 0 {
             return Ok(None);
         }
@@ -214,6 +227,10 @@ impl CompactionHandle {
         self.state.check_ends(assessment.first_uncleanable_offset)?;
         let (reins, truncation_count) =
             (IoPacer::new(budget, pace), self.state.segments.truncation_count());
+        if let Some(stamp) = self.horizons_from.filter(|stamp| *stamp > now) {
+            let retention_ms = &mut Arc::make_mut(&mut config).delete_retention_ms;
+            *retention_ms = retention_ms.saturating_add_unsigned(stamp.0.abs_diff(now.0));
+        }
         let pass = CompactionPass::new(&self.state, config, assessment, now, reins);
         let result = pass.run(budget, self.replicated_end);
         // Errors of a log that was deleted during the pass are of no interest.

@@ -280,11 +280,13 @@ impl LogCleaner {
         let compaction = compaction.with_replicated_end(replicated.offset);
         self.pace.lock().set_limit(settings.bytes_per_second);
         let began = Instant::now();
-        let Some(now) = context.metadata.clock().undoubted_time() else {
+        let time = context.metadata.clock().check();
+        if !time.allows_compaction() {
             self.logs.lock().taken.remove(&key);
             return false;
-        };
-        let result = compaction.compact(&settings.budget, now, &mut |bytes| {
+        }
+        let compaction = compaction.with_horizons_from(time.stamp);
+        let result = compaction.compact(&settings.budget, time.expiry, &mut |bytes| {
             let rest = self.pace.lock().throttle_delay(Instant::now(), bytes);
             progress.end_step(|| pacer.pause_at_least(rest));
             true
@@ -322,7 +324,8 @@ impl LogCleaner {
         if std::mem::replace(&mut self.logs.lock().repairs, repairs) != repairs {
             self.logs.lock().uncleanable.clear();
         }
-        let Some(now) = context.metadata.clock().undoubted_time() else { return Ok(None) };
+        let time = context.metadata.clock().check();
+        let Some(now) = time.allows_compaction().then_some(time.expiry) else { return Ok(None) };
         let mut assessed = Vec::new();
         for directory in context.replicas.directories() {
             let (cleaner, replicas) = (Arc::clone(self), Arc::clone(&context.replicas));
