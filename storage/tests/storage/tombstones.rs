@@ -58,6 +58,21 @@ fn a_batch_above_the_decompression_limit_is_compacted() {
 }
 
 #[test]
+fn a_pass_by_an_earlier_time_does_not_shorten_the_life_of_a_tombstone() {
+    let mut world = new_replica();
+    write(&mut world.log, NO_PRODUCER, &[pair("k", None)]);
+    write(&mut world.log, NO_PRODUCER, &[pair("filler", Some("x"))]);
+    world.seal();
+    let compaction = world.log.compaction().with_horizons_from(Timestamp(NOW.0 + 100));
+    let earlier = Timestamp(NOW.0 + 1);
+    compaction.compact(&CompactionBudget::default(), earlier, &mut |_| true).unwrap().unwrap();
+    world.compact(99);
+    assert_eq!(history(&world, "k"), [None]);
+    world.compact(100);
+    assert_eq!(history(&world, "k"), []);
+}
+
+#[test]
 fn a_batch_that_is_kept_whole_holds_back_later_tombstones() {
     let mut world = new_replica();
     write(&mut world.log, NO_PRODUCER, &[pair("earlier", None)]);
