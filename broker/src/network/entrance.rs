@@ -110,7 +110,10 @@ impl ListenerEntrance {
             let mut admitted = Box::new(self.admit(stream, peer, None).await?);
             let identified = node_identity::is_from_node(&self.broker, &mut admitted);
             let is_node = timeout(SILENCE_TIMEOUT, identified).await.unwrap_or(false);
-            if is_node && let Some(permit) = connections.enter_as_node(&self.name, remote.ip()) {
+            let reserve = node_identity::reserve_per_address(&self.broker);
+            if is_node
+                && let Some(permit) = connections.enter_as_node(&self.name, remote.ip(), reserve)
+            {
                 return Some((NewConnection::Admitted(admitted), permit));
             }
             slot.renew(SHORT_LEASE);

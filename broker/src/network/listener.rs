@@ -16,6 +16,7 @@ use milena_runtime::system::{descriptors, retries, tasks};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
 use super::entrance::ListenerEntrance;
+use super::node_identity::is_used_by_nodes;
 use super::rejected_clients::RejectedClients;
 use crate::broker::Broker;
 use crate::services::ca::node_gate::NodeGate;
@@ -99,8 +100,7 @@ pub async fn accept(broker: Arc<Broker>, mut bound: BoundListener) -> io::Result
     let context = Arc::new(ListenerEntrance {
         broker: broker.clone(),
         gate: gate.transpose().map_err(io::Error::other)?,
-        is_used_by_nodes: bound.scope != ListenerScope::Brokers
-            || broker.config.inter_broker_listener_name == *bound.name,
+        is_used_by_nodes: is_used_by_nodes(&broker, &bound.name, bound.scope),
         is_protected: is_for_nodes(&broker.config, &bound.name),
         security,
         login_budget: MemoryBudget::new(MemoryPart::Logins.bytes()),

@@ -1,9 +1,9 @@
-//! Recognizes the connections of the cluster's nodes, to which no connection limit applies.
+//! Recognizes the connections of the cluster's nodes, which have a reserve beyond the limits.
 
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
 use milena_replication::peers::PeerPurpose;
-use milena_runtime::request::ConnectionPeer;
+use milena_runtime::request::{ConnectionPeer, ListenerScope};
 use milena_runtime::security::{AclOperation, AclResource};
 
 use super::admission::AdmittedConnection;
@@ -18,10 +18,24 @@ const MAX_HEADER_BYTES: usize = 256;
 const SOFTWARE: &str = "milena";
 /// The same as it follows the client id: no tagged fields, and a compact string.
 const ENCODED_SOFTWARE: &[u8] = b"\0\x07milena";
+/// About two for each [`PeerPurpose`], because a connection may outlast the start of its successor.
+const CONNECTIONS_PER_NODE: usize = 64;
+
+/// Whether nodes of the cluster connect to a listener.
+pub(super) fn is_used_by_nodes(broker: &Broker, listener: &str, scope: ListenerScope) -> bool {
+    scope != ListenerScope::Brokers || broker.config.inter_broker_listener_name == listener
+}
+
+/// How many connections from one address may count as those of nodes. All nodes may share an
+/// address, and one more share is for controllers and for nodes that are not registered yet.
+pub(super) fn reserve_per_address(broker: &Broker) -> usize {
+    let brokers = broker.metadata.image().brokers().len();
+    (brokers.max(1) + 1) * CONNECTIONS_PER_NODE
+}
 
 /// Whether a connection is a node's, by the start of its first frame after authentication. Any
-/// client can set a node's client id, so it also takes a node's software, and the permission that
-/// replication and votes require.
+/// client can set a node's client id, so it also takes a node's listener and software, and the
+/// permission that replication and votes require.
 pub(super) fn is_node(broker: &Broker, peer: &ConnectionPeer, frame: &[u8]) -> bool {
     let Some((client_id, rest)) = split_client_id(frame) else { return false };
     let is_own_software = match peer.named_software.get() {
@@ -38,6 +52,7 @@ pub(super) fn is_node(broker: &Broker, peer: &ConnectionPeer, frame: &[u8]) -> b
     let is_for_client = client_id.ends_with("-http-workers");
     let authorizer = &broker.security.authorizer;
     is_claimed
+        && is_used_by_nodes(broker, &peer.listener, peer.scope)
         && is_own_software
         && !is_for_client
         && authorizer.sees(&peer.requester, AclOperation::ClusterAction, AclResource::Cluster)

@@ -12,10 +12,15 @@ use milena_harness::settings::{AUTHORIZER, HTTP};
 
 /// Whether a new connection gets a response to ApiVersions with the client id of a follower.
 fn serves_follower(broker: &Broker, software: &[u8; 6]) -> bool {
-    let mut connection = broker.process.connect();
+    connect_as_follower(&broker.process, software).is_some()
+}
+
+/// Returns such a connection if it gets the response.
+fn connect_as_follower(process: &Process, software: &[u8; 6]) -> Option<Connection> {
+    let mut connection = process.connect();
     let header = b"\0\0\0\x25\0\x12\0\x03\0\0\0\x01\0\x10broker-2-fetcher\0";
     connection.send_raw(&[&header[..], b"\x07", software, b"\x021\0"].concat());
-    connection.frame().is_some()
+    connection.frame().is_some().then_some(connection)
 }
 
 #[test]
@@ -48,6 +53,28 @@ fn the_client_id_of_a_node_passes_no_limit_without_its_permission() {
 fn a_client_that_sets_the_client_id_of_a_node_passes_no_limit() {
     let broker = Broker::start(&["max.connections.per.ip=1"]);
     assert!(!serves_follower(&broker, b"sarama"));
+}
+
+#[test]
+fn an_address_passes_its_limit_only_by_the_reserve() {
+    let broker = Broker::start(&["max.connections.per.ip=1"]);
+    let admitted: Vec<Connection> =
+        (0..200).map_while(|_| connect_as_follower(&broker.process, b"milena")).collect();
+    assert!((1..=128).contains(&admitted.len()), "{}", admitted.len());
+}
+
+#[test]
+fn a_listener_for_clients_treats_no_connection_as_that_of_a_node() {
+    let directory = tempfile::tempdir().unwrap();
+    let settings = [
+        "listeners=PLAINTEXT://127.0.0.1:0,NODES://127.0.0.1:0",
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,NODES:PLAINTEXT",
+        "inter.broker.listener.name=NODES",
+        "listener.name.plaintext.max.connections=1",
+    ];
+    let process = Process::start(directory.path(), &settings);
+    let _idle = connect_as_follower(&process, b"milena").unwrap();
+    assert!(process.connect().is_served());
 }
 
 #[test]

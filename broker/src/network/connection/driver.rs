@@ -250,8 +250,9 @@ impl<'a> ClientConnection<'a> {
 
     #[cold]
     fn identify(&mut self, frame: &[u8]) {
-        if node_identity::is_node(self.broker, &self.peer, frame) {
-            self.permit.mark_as_node();
+        if node_identity::is_node(self.broker, &self.peer, frame)
+            && self.permit.try_mark_as_node(node_identity::reserve_per_address(self.broker))
+        {
             self.reader.mark_as_node();
         } else {
             self.socket.stream.limit_buffers(socket_limits(self.broker));

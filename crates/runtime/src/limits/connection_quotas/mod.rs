@@ -8,7 +8,8 @@
 //!
 //! A connection that is known to be a node's is subject to none of these limits. Busy clients are
 //! evicted only when nodes or logs need their file descriptors. Without an authorizer a program can
-//! pose as a node, so if nodes hold all descriptors, the address with the most has to yield.
+//! pose as a node. So the reserve of each address is bounded, and if nodes hold all descriptors,
+//! the address with the most has to yield.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -235,15 +236,19 @@ impl ConnectionQuotas {
         is_free.then(|| self.new_client_permit(&mut state, listener, address, is_protected))
     }
 
-    /// Admits the connection of a node. Returns `None` only if nodes hold all descriptors, and no
-    /// address has more of them than its own.
+    /// Admits the connection of a node. Returns `None` if its address already has `reserve` such
+    /// connections, or if nodes hold all descriptors and no address has more than its own.
     pub fn enter_as_node(
         self: &Arc<Self>,
         listener: &Arc<str>,
         address: IpAddr,
+        reserve: usize,
     ) -> Option<ConnectionPermit> {
         let mut state = self.state.lock();
         let address = address.to_canonical();
+        if state.nodes_from(address) >= reserve {
+            return None;
+        }
         if state.nodes.len() >= state.allowed.descriptors && !state.close_node_for(address) {
             return None;
         }
@@ -355,6 +360,10 @@ impl ConnectionQuotaState {
 
     fn has_room_from(&self, address: IpAddr) -> bool {
         self.by_address.get(&address).copied().unwrap_or_default() < self.most_from(address)
+    }
+
+    fn nodes_from(&self, address: IpAddr) -> usize {
+        self.nodes.range((address, u64::MIN)..=(address, u64::MAX)).count()
     }
 
     fn note_reached(&mut self, limit: &'static str) {
@@ -477,12 +486,17 @@ impl ConnectionQuotaState {
 }
 
 impl ConnectionPermit {
-    /// Notes that the connection is a node's, so that no client evicts it.
-    pub fn mark_as_node(&self) {
+    /// Notes that the connection is a node's, so that no client evicts it. Returns false, and it
+    /// stays a client's, if its address already has `reserve` such connections.
+    pub fn try_mark_as_node(&self, reserve: usize) -> bool {
         let mut state = self.connections.state.lock();
+        if state.clients.contains_key(&self.number) && state.nodes_from(self.address) >= reserve {
+            return false;
+        }
         state.clients.remove(&self.number);
         state.nodes.insert((self.address, self.number), self.as_evictable());
         state.make_room();
+        true
     }
 
     /// Runs `work`, or returns `None` once the connection is evicted. It must stay on one task.

@@ -190,7 +190,7 @@ async fn a_node_passes_the_limits_and_is_never_evicted() {
     let connections = ConnectionQuotas::new(allowed(1, 1));
     let (listener, client) = (Arc::<str>::from("CLIENTS"), taken(&connections));
     assert!(connections.try_enter(&listener, ONE, false).is_none());
-    let node = connections.enter_as_node(&listener, ONE).unwrap();
+    let node = connections.enter_as_node(&listener, ONE, 1).unwrap();
     assert!(!node.mark_idle(ConnectionPriority::Client).is_notified());
     assert!(!is_evicted(&client));
 }
@@ -198,11 +198,24 @@ async fn a_node_passes_the_limits_and_is_never_evicted() {
 #[tokio::test]
 async fn one_address_cannot_take_the_room_of_nodes() {
     let connections = ConnectionQuotas::new(ConnectionLimits { descriptors: 3, ..allowed(1, 1) });
-    let enter = |address| connections.enter_as_node(&"CLIENTS".into(), address);
+    let enter = |address| connections.enter_as_node(&"CLIENTS".into(), address, 10);
     let held = [ONE; 3].map(|address| enter(address).unwrap());
     assert!(enter(ONE).is_none());
     assert!(enter(OTHER).is_some());
     assert_eq!(held.each_ref().map(is_evicted), [false, false, true]);
+}
+
+#[tokio::test]
+async fn each_address_has_a_bounded_reserve() {
+    let connections = ConnectionQuotas::new(allowed(10, 10));
+    let enter = |address| connections.enter_as_node(&"CLIENTS".into(), address, 1);
+    let first = enter(ONE).unwrap();
+    assert!(first.try_mark_as_node(1));
+    assert!(enter(ONE).is_none());
+    assert!(!taken(&connections).try_mark_as_node(1));
+    assert!(enter(OTHER).is_some());
+    drop(first);
+    assert!(enter(ONE).is_some());
 }
 
 fn is_evicted(permit: &ConnectionPermit) -> bool {
@@ -215,7 +228,7 @@ async fn busy_clients_yield_their_descriptors_to_nodes_and_logs() {
     let connections = ConnectionQuotas::new(limits(4));
     let permits = [(); 4].map(|()| taken(&connections));
     assert!(connections.try_enter(&"NODES".into(), ONE, true).is_none());
-    permits[0].mark_as_node();
+    assert!(permits[0].try_mark_as_node(1));
     assert_eq!(permits.each_ref().map(is_evicted), [false, true, false, false]);
     connections.allow(limits(3));
     assert_eq!(permits.each_ref().map(is_evicted), [false, true, true, false]);
