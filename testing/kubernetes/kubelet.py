@@ -130,8 +130,6 @@ class Pod:
                     yield variable["name"], variable.get("value", "")
                 case {"fieldRef": {"fieldPath": path}}:
                     yield variable["name"], fields[path]
-                case {"resourceFieldRef": {"resource": "limits.memory"}}:
-                    yield variable["name"], str(self.memory_limit())
                 case other:
                     raise AssertionError(f"unsupported source of a variable: {other}")
 

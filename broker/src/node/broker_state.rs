@@ -11,6 +11,7 @@ use milena_replication::peers::InterBrokerClients;
 use milena_replication::replicas::ReplicaManager;
 use milena_runtime::config::Config;
 use milena_runtime::limits::ClientLimits;
+use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_runtime::metadata::MetadataCache;
 use milena_runtime::request::tracer::Tracer;
 use milena_runtime::security::tokens::token_key;
@@ -41,7 +42,9 @@ pub(super) fn publish_targets(config: &Config, resources: &NodeResources) -> Pub
     let (node, static_values) = (resources.node_id, config.static_values());
     let resolver = ConfigResolver { node, static_values, image: &image };
     let limits = ClientLimits::new(
-        config.get(broker_keys::SOCKET_REQUEST_MAX_BYTES),
+        config
+            .explicit(broker_keys::SOCKET_REQUEST_MAX_BYTES)
+            .unwrap_or_else(|| MemoryPart::LargestRequest.bytes()),
         request_budget(config),
         idle_timeout(config),
         config.listeners.iter().map(|listener| listener.name.clone()).collect(),

@@ -19,6 +19,7 @@ use milena_protocol::ids::{NodeId, Offset, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_replication::replicas::maintenance::log_directories::maintain_directories;
 use milena_runtime::config::{Config, HttpListener};
+use milena_runtime::limits::memory_plan;
 use milena_runtime::security::initial_users;
 use milena_runtime::system::environment::{NodeEnvironment, ThreadingMode};
 use milena_runtime::system::private_file::is_open_to_all;
@@ -122,6 +123,9 @@ impl Node {
         incarnation_id: Option<Uuid>,
     ) -> Result<Self, StartError> {
         check_roles(&config)?;
+        if !config.zookeeper_listeners.is_empty() {
+            memory_plan::reserve_for_zookeeper();
+        }
         let NodePorts {
             bound,
             http: http_listeners,

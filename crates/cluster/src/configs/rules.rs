@@ -87,9 +87,12 @@ const RULES: &[ConfigRule] = &[
         &[keys::QUEUED_MAX_REQUEST_BYTES.declaration, keys::SOCKET_REQUEST_MAX_BYTES.declaration],
         |it| {
             let queued = keys::QUEUED_MAX_REQUEST_BYTES.declaration;
-            let is_limited = number(it, queued).is_some_and(|bytes| bytes > 0);
+            let budget = number(it, queued).filter(|bytes| *bytes > 0)?;
             let request = keys::SOCKET_REQUEST_MAX_BYTES.declaration;
-            is_limited.then(|| at_most(it, request, queued))?
+            let lowered = it.static_values.lowered_default(request.name);
+            let does_default_fit = it.broker_override(request).is_none()
+                && lowered.is_some_and(|text| text.parse::<i64>().is_ok_and(|max| max <= budget));
+            if does_default_fit { None } else { at_most(it, request, queued) }
         },
     ),
     (&[keys::AUTHORIZER_CLASS_NAME.declaration], |it| {

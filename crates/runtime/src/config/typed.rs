@@ -311,7 +311,9 @@ impl Config {
 /// The settings for a `ConfigResolver`. It gets no passwords, which only [`Config::get`] reads.
 pub(super) fn static_values(settings: &ExplicitSettings) -> StaticValues {
     let mut values = StaticValues::new();
-    for (name, bytes) in memory_plan::lowered_defaults(memory_plan::node_bytes()) {
+    let listeners = settings.get(broker_keys::MILENA_ZOOKEEPER_LISTENERS.name());
+    let has_zookeeper = listeners.is_some_and(|it| !it.value.reveal().trim().is_empty());
+    for (name, bytes) in memory_plan::lowered_defaults(memory_plan::node_bytes(), has_zookeeper) {
         values.lower_default(name.to_owned(), bytes.to_string());
     }
     for (key, Setting { value, .. }) in settings {

@@ -1,10 +1,11 @@
 //! Divides a node's memory among everything that can take much of it.
 //!
-//! The buffers and caches add up to at most seven eighths, even with every feature at its limit.
-//! The rest is for the program, the page cache, and state such as metadata. State cannot wait or be
-//! evicted, so its limits are not part of the sum: they reject only what the node could not hold.
+//! The budgets add up to at most seven eighths, even with every feature at its limit. The rest is
+//! for the program, the page cache, and state such as metadata. A node that serves ZooKeeper
+//! clients derives its buffers and caches from half of its memory, to leave room for the tree.
 
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use milena_cluster::configs::broker_keys;
 
@@ -19,11 +20,16 @@ const BYTES_PER_ARENA: usize = 128 << 20;
 /// The window of zstd is 2 MiB at its default level, and 8 MiB at level 19.
 const BYTES_PER_DECOMPRESSION: usize = 4 << 20;
 
+/// Like the memory, this belongs to the process and not to one of its nodes.
+static HAS_ZOOKEEPER: AtomicBool = AtomicBool::new(false);
+
 /// A consumer of memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemoryPart {
     /// Requests in progress. Small ones and those of nodes may take a quarter more.
     Requests,
+    /// The one request that may exceed [`Self::Requests`]. It is not part of the sum.
+    LargestRequest,
     /// The requests of one listener's unauthenticated clients.
     Logins,
     /// Responses that clients have not read.
@@ -54,21 +60,28 @@ pub enum MemoryPart {
     SchemaCache,
     /// Responses and events that ZooKeeper clients have not read.
     ZooKeeperResponses,
-    /// The ZooKeeper service's nodes, which are state.
+    /// The ZooKeeper service's nodes. Only the leader applies this limit, and only to growth.
     ZooKeeperTree,
-    /// The ZooKeeper service's watches, which are state.
+    /// The ZooKeeper service's watches.
     ZooKeeperWatches,
 }
 
 impl MemoryPart {
     /// Returns its size on this node, which applies unless a setting overrides it.
     pub fn bytes(self) -> usize {
-        self.bytes_of(node_bytes())
+        self.planned_bytes(node_bytes(), HAS_ZOOKEEPER.load(Ordering::Relaxed))
+    }
+
+    fn planned_bytes(self, node_bytes: usize, has_zookeeper: bool) -> usize {
+        let is_buffer =
+            !matches!(self, Self::ZooKeeperTree | Self::ZooKeeperWatches | Self::LargestRequest);
+        self.bytes_of(if has_zookeeper && is_buffer { node_bytes / 2 } else { node_bytes })
     }
 
     fn bytes_of(self, node_bytes: usize) -> usize {
         let (share, max_mib) = match self {
-            Self::Requests => (32, 1024),
+            Self::Requests | Self::ZooKeeperTree => (32, 1024),
+            Self::LargestRequest => (64, 100),
             Self::Logins => (2, 16),
             Self::Responses => (16, 512),
             Self::NodeResponses => (8, 512),
@@ -78,16 +91,19 @@ impl MemoryPart {
             Self::Compaction => (8, 128),
             Self::ReplicaFetch => (2, 10),
             Self::MirrorFetch => (2, 32),
-            Self::TierCache => (16, 256),
+            Self::TierCache | Self::ZooKeeperWatches => (16, 256),
             Self::TierObject => (8, 64),
             Self::QueueIndexes => (6, 512),
             Self::SchemaCache => (2, 64),
             Self::ZooKeeperResponses => (8, 256),
-            Self::ZooKeeperTree => (192, 1024),
-            Self::ZooKeeperWatches => (32, 256),
         };
         (node_bytes.max(MIN_PLANNED_BYTES) / WHOLE * share).min(max_mib.saturating_mul(1 << 20))
     }
+}
+
+/// Leaves room for the ZooKeeper tree. Call it before the node creates its budgets.
+pub fn reserve_for_zookeeper() {
+    HAS_ZOOKEEPER.store(true, Ordering::Relaxed);
 }
 
 /// Returns the memory that the node had at its start. A simulation does not depend on its machine.
@@ -97,9 +113,13 @@ pub fn node_bytes() -> usize {
 }
 
 /// Returns the settings whose defaults are lowered on a node with this memory, with their values.
-pub fn lowered_defaults(node_bytes: usize) -> impl Iterator<Item = (&'static str, usize)> {
+pub fn lowered_defaults(
+    node_bytes: usize,
+    has_zookeeper: bool,
+) -> impl Iterator<Item = (&'static str, usize)> {
     let settings = [
         (broker_keys::QUEUED_MAX_REQUEST_BYTES.name(), MemoryPart::Requests),
+        (broker_keys::SOCKET_REQUEST_MAX_BYTES.name(), MemoryPart::LargestRequest),
         (broker_keys::MILENA_QUEUED_MAX_RESPONSE_BYTES.name(), MemoryPart::Responses),
         (broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE.name(), MemoryPart::Compaction),
         (broker_keys::REPLICA_FETCH_RESPONSE_MAX_BYTES.name(), MemoryPart::ReplicaFetch),
@@ -108,7 +128,7 @@ pub fn lowered_defaults(node_bytes: usize) -> impl Iterator<Item = (&'static str
         (broker_keys::MILENA_ZOOKEEPER_MAX_WATCH_BYTES.name(), MemoryPart::ZooKeeperWatches),
     ];
     settings.into_iter().filter_map(move |(name, part)| {
-        let bytes = part.bytes_of(node_bytes);
+        let bytes = part.planned_bytes(node_bytes, has_zookeeper);
         (bytes < part.bytes_of(usize::MAX)).then_some((name, bytes))
     })
 }
@@ -164,9 +184,8 @@ impl SocketLimits {
 mod tests {
     use super::*;
 
-    /// A node with two listeners, four fetchers and two mirror lanes.
-    #[test]
-    fn buffers_and_caches_leave_an_eighth() {
+    /// The sum on a node with two listeners, four fetchers and two mirror lanes.
+    fn buffer_bytes(bytes: usize, has_zookeeper: bool) -> usize {
         let parts = [
             (MemoryPart::Requests, 1),
             (MemoryPart::Logins, 2),
@@ -185,22 +204,34 @@ mod tests {
             (MemoryPart::TierObject, 1),
             (MemoryPart::ZooKeeperResponses, 1),
         ];
+        let size = |part: MemoryPart| part.planned_bytes(bytes, has_zookeeper);
+        let sum: usize = parts.into_iter().map(|(part, count)| size(part) * count).sum();
+        sum + size(MemoryPart::Requests) / 4
+    }
+
+    #[test]
+    fn buffers_and_caches_leave_an_eighth() {
         for bytes in [128 << 20, 256 << 20, 2 << 30] {
-            let sum: usize = parts.iter().map(|(part, count)| part.bytes_of(bytes) * count).sum();
-            assert!(sum + MemoryPart::Requests.bytes_of(bytes) / 4 <= bytes / 8 * 7, "{bytes}");
+            assert!(buffer_bytes(bytes, false) <= bytes / 8 * 7, "{bytes}");
         }
     }
 
     #[test]
-    fn the_zookeeper_tree_and_its_watches_fit_together() {
-        let parts = [MemoryPart::ZooKeeperTree, MemoryPart::ZooKeeperWatches];
-        assert!(parts.iter().map(|part| part.bytes_of(256 << 20)).sum::<usize>() < 256 << 20);
+    fn the_zookeeper_tree_fits_beside_the_buffers() {
+        for bytes in [256 << 20, 2 << 30, 8 << 30] {
+            // A backup takes two more copies.
+            let trees = 3 * MemoryPart::ZooKeeperTree.planned_bytes(bytes, true);
+            let watches = MemoryPart::ZooKeeperWatches.planned_bytes(bytes, true);
+            assert!(buffer_bytes(bytes, true) + trees + watches <= bytes / 8 * 7, "{bytes}");
+        }
     }
 
     #[test]
     fn defaults_are_lowered_only_on_a_small_node() {
-        assert_eq!(lowered_defaults(8 << 30).count(), 0);
-        assert!(lowered_defaults(256 << 20).any(|it| it == ("queued.max.request.bytes", 32 << 20)));
+        assert_eq!(lowered_defaults(8 << 30, false).count(), 0);
+        let lowered: Vec<_> = lowered_defaults(256 << 20, false).collect();
+        assert!(lowered.contains(&("queued.max.request.bytes", 32 << 20)));
+        assert!(lowered.contains(&("socket.request.max.bytes", 64 << 20)));
     }
 
     #[test]

@@ -45,19 +45,6 @@ if [[ -v ZONE ]]; then
   arguments+=(--set "broker.rack=$ZONE")
 fi
 
-# limit_memory KEY DEFAULT_MIB DIVISOR
-# Lowers a setting to a fraction of the memory limit, unless `config` sets it.
-limit_memory() {
-  local share=$((MEMORY_LIMIT / $3))
-  if ((share < $2 << 20)) && ! grep -q "^$1=" "$settings"; then
-    arguments+=(--set "$1=$share")
-  fi
-}
-# The node sizes its buffers itself, but is generous with the limits that reject requests.
-limit_memory socket.request.max.bytes 100 4
-limit_memory milena.zookeeper.max.tree.bytes 1024 8
-limit_memory milena.zookeeper.max.watch.bytes 256 32
-
 if [[ -v RESTORE_CLUSTER_ID ]]; then
   # shellcheck source=packaging/helm/milena/files/restore.sh
   . /etc/milena/chart/restore.sh

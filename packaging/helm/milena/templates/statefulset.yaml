@@ -48,7 +48,6 @@ spec:
           env:
             {{- include "milena.env" $ | nindent 12 }}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-            - {name: MEMORY_LIMIT, valueFrom: {resourceFieldRef: {resource: limits.memory}}}
             - {name: FIRST_NODE_ID, value: {{ ternary "0" "9000" $isBroker | quote }}}
             - name: ROLE
               value: {{ ternary "combined" $set.role (empty $values.controllers.replicas) }}
