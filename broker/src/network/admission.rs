@@ -86,10 +86,9 @@ impl fmt::Display for AdmissionError {
             Self::TimedOut => {
                 write!(f, "the client did not authenticate within {} s", TIME_LIMIT.as_secs())
             }
-            Self::Tls(error) if error.kind() == io::ErrorKind::UnexpectedEof => f.write_str(
-                "the client closed the connection during the TLS handshake; it may not trust this \
-                 certificate",
-            ),
+            Self::Tls(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                f.write_str("the client closed the connection during the TLS handshake")
+            }
             Self::Tls(error) if is_without_tls(error) => {
                 f.write_str("the client does not use TLS: its security.protocol is wrong")
             }
@@ -447,5 +446,16 @@ impl<'a> UnauthenticatedConnection<'a> {
                 Err(error) => return Err(AdmissionError::Failed(error)),
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_close_during_the_handshake_does_not_blame_the_certificate() {
+        let error = AdmissionError::Tls(io::ErrorKind::UnexpectedEof.into());
+        assert!(!error.to_string().contains("certificate"), "{error}");
     }
 }

@@ -52,10 +52,9 @@ impl fmt::Display for OpenError {
                 f,
                 "no rule of ssl.principal.mapping.rules matches the certificate of {subject:?}"
             ),
-            Self::Failed(error) if error.kind() == io::ErrorKind::UnexpectedEof => f.write_str(
-                "the client closed the connection during the TLS handshake; it may not trust this \
-                 certificate",
-            ),
+            Self::Failed(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                f.write_str("the client closed the connection during the TLS handshake")
+            }
             Self::Failed(error) => write!(f, "the TLS handshake failed: {error}"),
         }
     }
