@@ -272,6 +272,12 @@ impl Connection {
         self.wire.is_lost() || self.needs_renewal()
     }
 
+    /// Waits until either side has closed the connection.
+    #[doc(hidden)]
+    pub async fn closed(&self) {
+        self.wire.closed().await;
+    }
+
     /// Whether its session is about to expire, or its key has been replaced.
     pub(crate) fn needs_renewal(&self) -> bool {
         self.renew_at.is_some_and(|at| at <= Instant::now()) || self.is_retired()

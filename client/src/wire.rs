@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, mpsc, oneshot};
+use tokio::sync::{Mutex as AsyncMutex, Notify, OwnedMutexGuard, mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
@@ -56,6 +56,7 @@ struct TransportShared {
     address: String,
     max_answer_bytes: usize,
     state: Mutex<PipelineState>,
+    closed: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -86,8 +87,7 @@ struct RequestFrame {
 impl FramedTransport {
     /// Takes ownership of a socket and starts its reader and writer tasks.
     pub fn new(address: String, read: ReadHalf, write: WriteHalf, max_answer_bytes: usize) -> Self {
-        let shared =
-            Arc::new(TransportShared { address, max_answer_bytes, state: Mutex::default() });
+        let shared = TransportShared::new(address, max_answer_bytes);
         let (frames, queue) = mpsc::unbounded_channel();
         let (read, write) = (Arc::new(AsyncMutex::new(read)), Arc::new(AsyncMutex::new(write)));
         let halves = (Arc::downgrade(&read), Arc::downgrade(&write));
@@ -98,8 +98,7 @@ impl FramedTransport {
 
     /// Creates a transport that has only a name. Every frame submitted to it fails.
     pub fn without_socket(address: String) -> Self {
-        let shared =
-            Arc::new(TransportShared { address, max_answer_bytes: 0, state: Mutex::default() });
+        let shared = TransportShared::new(address, 0);
         let (tasks, halves) = Default::default();
         Self { shared, frames: mpsc::unbounded_channel().0, tasks, halves }
     }
@@ -118,6 +117,14 @@ impl FramedTransport {
         drop(state);
         self.close(self.shared.disconnected("a request got no response in time"));
         true
+    }
+
+    /// Waits until either side has closed the connection.
+    pub async fn closed(&self) {
+        let closed = self.shared.closed.notified();
+        if !self.is_lost() {
+            closed.await;
+        }
     }
 
     /// Notes that a caller has stopped waiting for a response that is due within `limit`. Otherwise
@@ -267,6 +274,10 @@ fn id_after(correlation_id: i32) -> i32 {
 }
 
 impl TransportShared {
+    fn new(address: String, max_answer_bytes: usize) -> Arc<Self> {
+        Arc::new(Self { address, max_answer_bytes, state: Mutex::default(), closed: Notify::new() })
+    }
+
     fn state(&self) -> std::sync::MutexGuard<'_, PipelineState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -298,6 +309,7 @@ impl TransportShared {
         let why = state.lost.get_or_insert(why).clone();
         let waiting = std::mem::take(&mut state.waiting);
         drop(state);
+        self.closed.notify_waiters();
         for (_, sender) in waiting {
             // The caller may have dropped its receiver.
             let _ = sender.send(Err(why.clone()));
@@ -453,4 +465,23 @@ async fn write_all(write: &mut WriteHalf, chunks: &mut VecDeque<Bytes>) -> std::
     }
     // TLS may have accepted bytes that did not fit into the socket.
     write.flush().await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    #[test]
+    fn a_close_ends_earlier_and_later_waits() {
+        let wire = FramedTransport::without_socket("broker".to_owned());
+        let mut context = Context::from_waker(Waker::noop());
+        let mut earlier = pin!(wire.closed());
+        assert!(earlier.as_mut().poll(&mut context).is_pending());
+        wire.close(wire.shared.loss());
+        assert!(earlier.poll(&mut context).is_ready());
+        let later = pin!(wire.closed());
+        assert!(later.poll(&mut context).is_ready());
+    }
 }

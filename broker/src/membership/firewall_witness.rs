@@ -5,15 +5,17 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use milena_client::connection::Connection;
 use milena_protocol::ids::NodeId;
 use milena_replication::peers::{NodeDialer, PeerPurpose};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::broker::Broker;
 use crate::controller::active_controller::listener_address;
 
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The shortest time between two attempts to connect.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// An older connection is replaced, because its other end may have lost power or time it out.
 const MAX_AGE: Duration = Duration::from_secs(300);
 
@@ -33,14 +35,19 @@ impl FirewallWitness {
             {
                 (self.0, renew_at) = (Some(connection), Instant::now() + MAX_AGE);
             }
-            sleep(CHECK_INTERVAL).await;
+            sleep(RETRY_INTERVAL).await;
+            if let Some(connection) = &self.0 {
+                // Either outcome calls for a new connection.
+                let _ = timeout_at(renew_at, connection.closed()).await;
+            }
         }
     }
 
     /// The address of a voter that has not exited, so that only a firewall refuses connections to
     /// it.
     pub(super) fn address(&self) -> Option<&str> {
-        self.0.as_ref().filter(|it| !it.is_lost()).map(Connection::address)
+        // An open connection is evidence even if its session is too old for requests.
+        self.0.as_ref().filter(|it| it.closed().now_or_never().is_none()).map(Connection::address)
     }
 }
 
