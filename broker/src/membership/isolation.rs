@@ -202,3 +202,16 @@ fn limit_clients(broker: &Broker, served: Option<ServedTopics>) {
         broker.diagnostics.requests.disconnect_clients(None);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_late_timers_count_as_a_pause() {
+        let ((), paused) = measure_pauses(sleep(RESPONSE_TIMEOUT)).await;
+        assert_eq!(paused, Duration::ZERO);
+        let ((), paused) = measure_pauses(tokio::time::advance(RESPONSE_TIMEOUT)).await;
+        assert_eq!(paused + TICK_INTERVAL, RESPONSE_TIMEOUT);
+    }
+}
