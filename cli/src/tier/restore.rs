@@ -35,7 +35,7 @@ const NEVER_RESTORED: [&str; 12] = [
     "delegation tokens",
     "the cluster id",
     "the CA",
-    "feature levels other than milena.version 5",
+    "feature levels other than milena.version 5 and above",
     "configuration files",
 ];
 

@@ -46,7 +46,8 @@ config: {}
 
 # The milena.version at which the cluster starts, or to which it is raised. The balancer and tiered
 # storage need 3. Mirroring, and share groups with very many waiting retries, need 4. Key order,
-# delivery times and queues over HTTP need 5. It cannot be lowered.
+# delivery times and queues over HTTP need 5. Reports of acks=1 records that a crash has lost
+# need 6. It cannot be lowered.
 featureLevel: 3
 
 balancer:

@@ -60,8 +60,8 @@ fn a_cluster_with_a_given_id_starts_as_high_as_its_settings_need() {
 fn raising_to_a_passed_level_succeeds_and_changes_nothing() {
     let shell = Shell::start();
     let output = shell.run("cluster features upgrade milena.version=1");
-    assert_eq!(output, "milena.version is already at level 5\n");
-    assert_eq!(levels(&shell), [5, 1]);
+    assert_eq!(output, "milena.version is already at level 6\n");
+    assert_eq!(levels(&shell), [6, 1]);
 }
 
 #[test]

@@ -334,12 +334,12 @@ fn a_restored_cluster_starts_at_a_level_that_the_previous_release_supports() {
 
 /// HTTP workers need the level, and no setting shows that there are any.
 #[test]
-fn a_backup_keeps_level_5_in_a_version_that_earlier_releases_reject() {
+fn a_backup_keeps_its_level_in_a_version_that_earlier_releases_reject() {
     let site = Site::filled("old", &[]).0;
     assert!(fs::read(site.path("bucket/cluster/metadata")).unwrap().starts_with(b"MLTC\0\x02"));
     site.restore("new");
     let output = site.start("new", &[]).run("cluster features upgrade milena.version=1");
-    assert_eq!(output, "milena.version is already at level 5\n");
+    assert_eq!(output, "milena.version is already at level 6\n");
 }
 
 #[test]

@@ -32,8 +32,11 @@ pub const MIRROR_LEVEL: i16 = 4;
 /// The level of `milena.version` from which share groups may keep key order, and records may have
 /// delivery times. Earlier releases would deliver such records early or out of order.
 pub const QUEUES_LEVEL: i16 = 5;
+/// The level of `milena.version` from which a node stores evidence for its next start that earlier
+/// releases would not keep current, such as the use of `acks=1`.
+pub const EVIDENCE_LEVEL: i16 = 6;
 /// The highest level of `milena.version` that this release supports.
-pub const NEWEST_LEVEL: i16 = QUEUES_LEVEL;
+pub const NEWEST_LEVEL: i16 = EVIDENCE_LEVEL;
 
 /// The feature that lets brokers keep their newest records in a write buffer and a sync journal.
 /// It can be lowered again, because a broker can move those records to its segments.

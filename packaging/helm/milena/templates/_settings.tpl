@@ -18,7 +18,7 @@
 {{- $defaults = dict "default.replication.factor" 3 "min.insync.replicas" 2 }}
 {{- end }}
 {{- /* With a cluster.id, a cluster starts at 3 or lower anyway. */}}
-{{- $defaultLevel := ternary 3 5 (hasKey (default dict .Values.config) "cluster.id") }}
+{{- $defaultLevel := ternary 3 6 (hasKey (default dict .Values.config) "cluster.id") }}
 {{- if and (lt (int .Values.featureLevel) $defaultLevel) (not (get .Values.config "milena.zookeeper.listeners")) }}
 {{- $_ := set $defaults "milena.initial.version" (int .Values.featureLevel) }}
 {{- end }}

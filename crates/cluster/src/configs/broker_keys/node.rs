@@ -69,7 +69,7 @@ keys! { NODE_KEYS =>
     /// fast writes; 0 admits nodes of Apache Kafka. The default is the newest level, but 3 with
     /// a ZooKeeper listener or after a restore, and with `cluster.id` the lowest that the settings
     /// need.
-    MILENA_INITIAL_VERSION: Option<i32> = int("milena.initial.version").between(0, 5).unlisted();
+    MILENA_INITIAL_VERSION: Option<i32> = int("milena.initial.version").between(0, 6).unlisted();
     /// The roles of this node: broker, controller or both.
     PROCESS_ROLES: Vec<String> = list("process.roles").default("broker,controller")
         .one_or_more_of(&["broker", "controller"]);
