@@ -169,6 +169,10 @@ impl LogDirectory {
             && let Ok(Some(slot)) = own.marks.slot(&*own.disk, log)
         {
             slot.store_written(&mark);
+            if let Some(acks) = theirs.marks.leader_acks(log) {
+                // Like the log's own mark, it is dropped if the disk has no room for it.
+                let _ = own.marks.store_leader_acks(&*own.disk, log, acks);
+            }
             theirs.marks.release(log);
         }
     }

@@ -13,7 +13,6 @@ use super::replay::was_active;
 use super::topic_id::read_topic_id;
 use crate::error::{OpenLogError, StorageError};
 use crate::log::evidence::IncompleteLog;
-use crate::log::leader_acks::read_epoch;
 use crate::state_files::LOST_RECORDS;
 
 /// A loss of records that no operator has acknowledged yet.
@@ -117,11 +116,13 @@ impl LogDirectory {
         marks.map(|mark| mark.followed_epoch).max().filter(|epoch| *epoch != LeaderEpoch::NONE)
     }
 
-    /// Whether a closed log may have records that were acknowledged, but not committed. Blocks.
-    pub fn has_leader_acks(&self, topic: &str, log: TopicIdPartition) -> bool {
-        let mark = self.registry.environment.marks.marks(log).highest();
-        mark.is_none_or(|mark| mark.committed < mark.end)
-            && read_epoch(&**self.disk(), &self.log_path(topic, log.partition)).is_some()
+    /// Whether a closed log must outlast its replica: it has a loss to report, or may have records
+    /// that were acknowledged, but not committed. Blocks.
+    pub fn must_keep_log(&self, topic: &str, log: TopicIdPartition) -> bool {
+        let marks = &self.registry.environment.marks;
+        let has_tail = marks.marks(log).highest().is_none_or(|mark| mark.committed < mark.end);
+        marks.leader_acks(log).is_some_and(|acks| has_tail || acks.may_be_lost)
+            || LOST_RECORDS.path(&self.log_path(topic, log.partition)).exists()
     }
 
     /// Reads the topic id of a log; `None` if it is missing or unreadable. Blocks.

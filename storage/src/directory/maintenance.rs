@@ -523,6 +523,7 @@ impl LogRegistry {
         let mut tick_at = Instant::now() + SYNC_INTERVAL;
         loop {
             match self.environment.maintenance.wait_for_sync(tick_at) {
+                SyncCall::Marks => _ = self.environment.sync_marks(),
                 SyncCall::Stop => return,
                 SyncCall::Due(logs) => {
                     let _ = self.sync_due(&logs);

@@ -56,5 +56,9 @@ pub(super) fn open_marks(
         }
     }
     let page_cache = own.page_cache_since(previous);
-    MarkStore::open(disk, root, (own.directory_id, &own.mount.boot_id), page_cache)
+    let marks = MarkStore::open(disk, root, (own.directory_id, &own.mount.boot_id), page_cache)?;
+    if !previous.is_some_and(|it| it.has_kept_records_for(own)) {
+        marks.doubt_leader_acks();
+    }
+    Ok(marks)
 }

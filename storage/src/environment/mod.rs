@@ -267,6 +267,7 @@ pub(crate) enum Shrinking {
 #[derive(Debug, Default)]
 struct ScheduledSyncs {
     due_at: HashMap<LogNumber, Instant>,
+    are_marks_due: bool,
     stopping: bool,
 }
 
@@ -277,6 +278,8 @@ pub(crate) enum SyncCall {
     Tick,
     /// These logs are due.
     Due(Vec<LogNumber>),
+    /// The durable marks are due.
+    Marks,
     /// The directory is closing.
     Stop,
 }
@@ -359,6 +362,12 @@ impl MaintenanceQueue {
         self.syncs_changed.notify_all();
     }
 
+    /// Has the durable marks synced before the next periodic sync. One sync serves many requests.
+    pub(crate) fn request_marks_sync(&self) {
+        self.syncs.lock().are_marks_due = true;
+        self.syncs_changed.notify_all();
+    }
+
     /// Waits until a log is due to be synced, the tick has come or the directory closes.
     pub(crate) fn wait_for_sync(&self, tick_at: Instant) -> SyncCall {
         let mut syncs = self.syncs.lock();
@@ -374,6 +383,9 @@ impl MaintenanceQueue {
             if !due.is_empty() {
                 due.sort_unstable();
                 return SyncCall::Due(due.into_iter().map(|(log, _)| log).collect());
+            }
+            if std::mem::take(&mut syncs.are_marks_due) {
+                return SyncCall::Marks;
             }
             let next = syncs.due_at.values().min().map_or(tick_at, |due_at| tick_at.min(*due_at));
             self.syncs_changed.wait_until(&mut syncs, next);

@@ -20,7 +20,7 @@ use milena_protocol::record::batch::LOG_OVERHEAD_BYTES;
 use crate::disk::state_file::{self, DamagedFile};
 use crate::disk::{DirectoryEntry, Disk, OpenMode};
 use crate::health::is_exhaustion;
-use crate::state_files::{INCOMPLETE, LEADER_ACKS, LOST_RECORDS, REACHED_OFFSET, RESERVED_OFFSETS};
+use crate::state_files::{INCOMPLETE, LOST_RECORDS, REACHED_OFFSET, RESERVED_OFFSETS};
 
 /// The content of `incomplete` for [`IncompleteLog::is_tail_lost`].
 const LOST_TAIL: &str = "tail\n";
@@ -166,7 +166,6 @@ pub(crate) struct RecoveryEvidence {
     pub(crate) has_deleted_segments: bool,
     pub(crate) is_marked_incomplete: bool,
     pub(crate) has_loss_report: bool,
-    pub(crate) has_leader_acks: bool,
     pub(crate) has_reserved_offsets: bool,
     /// Whether the directory or one of its files is a symbolic link, and so may be on another file
     /// system than the data directory.
@@ -180,7 +179,6 @@ impl RecoveryEvidence {
         self.has_reached_offset |= name == REACHED_OFFSET.name;
         self.is_marked_incomplete |= name == INCOMPLETE.name;
         self.has_loss_report |= name == LOST_RECORDS.name;
-        self.has_leader_acks |= name == LEADER_ACKS.name;
         self.has_reserved_offsets |= name == RESERVED_OFFSETS.name;
         self.has_deleted_segments |= name.ends_with(".log.deleted");
     }

@@ -1,21 +1,14 @@
 //! The records that a leader has acknowledged before they were committed, as with `acks=1`.
 //!
-//! An open log knows where they end. For the next process, `milena-leader-acks` has the last leader
-//! epoch with such records, in one line: `1 EPOCH CRC`. That changes too rarely to cost appends
-//! anything, but makes all records up to that epoch's end count as acknowledged. Other brokers
-//! ignore the file, and it has no effect once that epoch is committed.
-
-use std::path::Path;
+//! An open log knows where they end. For the next process, a durable mark has the last leader epoch
+//! with such records. So only the first append of an epoch stores it, but after a restart all
+//! records up to that epoch's end count as acknowledged.
 
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
-use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::log::writer::Log;
-use crate::state_files::LEADER_ACKS;
-
-/// The epoch of a damaged file, which covers the whole log.
-const ANY_EPOCH: LeaderEpoch = LeaderEpoch(i32::MAX);
+use crate::marks::LeaderAcks;
 
 impl Log {
     /// Records that the batch that ends at `end` is acknowledged without waiting for the high
@@ -30,8 +23,8 @@ impl Log {
         self.acknowledged_end.max(self.high_watermark())
     }
 
-    /// Makes the marks of a leader epoch outlast the process. Blocks unless that is done already,
-    /// but does not sync.
+    /// Makes the marks of a leader epoch outlast the process. May block unless that is done
+    /// already. The directory's thread then syncs them, and this call does not wait for it.
     ///
     /// # Errors
     /// When the disk fails or is full.
@@ -47,9 +40,10 @@ impl Log {
     #[cold]
     fn write_leader_acks(&self, epoch: LeaderEpoch) -> Result<(), StorageError> {
         self.state.ensure_available()?;
-        let (environment, text) = (&self.state.environment, epoch.0.to_string());
-        let stored = LEADER_ACKS.replace(&*environment.disk, self.path(), &text);
-        self.state.durability.mark_names_dirty();
+        let (environment, acks) =
+            (&self.state.environment, LeaderAcks { epoch, may_be_lost: false });
+        let stored = environment.marks.store_leader_acks(&*environment.disk, self.state.id(), acks);
+        environment.maintenance.request_marks_sync();
         environment.check_io("record the use of acks=1", stored)
     }
 
@@ -59,15 +53,15 @@ impl Log {
         if is_committed
             && self.acknowledged_epoch != LeaderEpoch::NONE
             && self.state.ensure_available().is_ok()
-            && self.state.environment.disk.remove_if_present(&LEADER_ACKS.path(self.path())).is_ok()
         {
+            self.state.environment.marks.clear_leader_acks(self.state.id());
             self.acknowledged_epoch = LeaderEpoch::NONE;
         }
         is_committed
     }
 
-    /// Forgets committed marks, but keeps the file until a call finds no new ones, so that a steady
-    /// producer does not wait for it again. Blocks.
+    /// Forgets committed marks, but keeps the stored one until a call finds no new ones, so that a
+    /// steady producer is never without it. Blocks.
     pub fn expire_leader_acks(&mut self) {
         if self.acknowledged_end == Offset::NONE {
             self.settle_leader_acks();
@@ -76,16 +70,20 @@ impl Log {
         }
     }
 
-    pub(crate) fn load_leader_acks(&mut self) {
-        let Some(epoch) = read_epoch(&*self.state.environment.disk, self.path()) else { return };
-        let found = self.reader().end_offset_for_epoch(epoch);
-        self.acknowledged_end = found.map_or(self.log_end_offset(), |(_, end)| end);
+    /// Takes over the stored mark, and reports the records that a power cut may have taken.
+    pub(crate) fn load_leader_acks(&mut self) -> Result<(), StorageError> {
+        let stored = self.state.environment.marks.leader_acks(self.state.id());
+        let Some(LeaderAcks { epoch, may_be_lost }) = stored else { return Ok(()) };
+        let (found, end) = (self.reader().end_offset_for_epoch(epoch), self.log_end_offset());
+        self.acknowledged_end = found.map_or(end, |(_, epoch_end)| epoch_end);
         self.acknowledged_epoch = epoch;
+        if may_be_lost {
+            self.report_loss(&format!(
+                "acks=1 offsets from {end} on may be lost: this replica was the leader when its \
+                 node lost its unsynced writes, as in a power cut"
+            ))?;
+            self.write_leader_acks(epoch)?;
+        }
+        Ok(())
     }
-}
-
-/// Reads the file in a log's directory.
-pub(crate) fn read_epoch(disk: &dyn Disk, log: &Path) -> Option<LeaderEpoch> {
-    let stored = LEADER_ACKS.read(disk, log, |text| text.parse().ok().map(LeaderEpoch));
-    stored.unwrap_or(Some(ANY_EPOCH))
 }

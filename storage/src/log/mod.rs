@@ -46,7 +46,7 @@ pub(crate) mod inherited;
 pub(crate) mod intact_batches;
 mod invariants;
 pub(crate) mod journaling;
-pub(crate) mod leader_acks;
+mod leader_acks;
 mod map_size;
 pub(crate) mod marks;
 pub(crate) mod preallocation;

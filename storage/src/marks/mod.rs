@@ -13,12 +13,15 @@
 //! | module | what |
 //! |---|---|
 //! | `mark` | one mark and its bytes |
+//! | `leader_acks` | the mark of a leader that has accepted `acks=1` |
 //! | `table` | one of the two files |
 //! | `store` | both files, and the slot of each log in them |
 
+mod leader_acks;
 mod mark;
 mod store;
 mod table;
 
+pub(crate) use leader_acks::LeaderAcks;
 pub(crate) use mark::{LogMark, StoredMarks};
 pub(crate) use store::{MarkSlot, MarkStore, PageCache};

@@ -10,6 +10,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use parking_lot::Mutex;
 
+use super::leader_acks::LeaderAcks;
 use super::mark::{LogMark, StoredMarks};
 use super::table::{MAX_SLOTS, MarkTable, PAGE_SLOTS, read_table};
 use crate::disk::Disk;
@@ -195,13 +196,54 @@ impl MarkStore {
         Ok(Some(slot))
     }
 
+    pub(crate) fn leader_acks(&self, log: TopicIdPartition) -> Option<LeaderAcks> {
+        self.marks(LeaderAcks::key(log)).durable.map(LeaderAcks::from_mark)
+    }
+
+    /// Stores a log's use of `acks=1`. That survives a kill at once, and a power loss after the
+    /// next [`Self::sync`].
+    pub(crate) fn store_leader_acks(
+        &self,
+        disk: &dyn Disk,
+        log: TopicIdPartition,
+        acks: LeaderAcks,
+    ) -> io::Result<()> {
+        if let Some(slot) = self.slot(disk, LeaderAcks::key(log))? {
+            slot.store_durable(&acks.as_mark());
+        }
+        Ok(())
+    }
+
+    pub(crate) fn clear_leader_acks(&self, log: TopicIdPartition) {
+        let slot = self.slots.lock().by_log.get(&LeaderAcks::key(log)).cloned();
+        if let Some(slot) = slot {
+            slot.clear();
+        }
+    }
+
+    /// Notes that the previous process has lost its unsynced writes, for the logs that were still
+    /// in an epoch with `acks=1`.
+    pub(crate) fn doubt_leader_acks(&self) {
+        let slots = self.slots.lock();
+        for (key, slot) in &slots.by_log {
+            let Some(log) = LeaderAcks::log_of(*key) else { continue };
+            let Some(LogMark { epoch, .. }) = slot.load().durable else { continue };
+            let synced = slots.by_log.get(&log).and_then(|own| own.load().durable);
+            if synced.is_none_or(|mark| mark.followed_epoch <= epoch) {
+                slot.store_durable(&LeaderAcks { epoch, may_be_lost: true }.as_mark());
+            }
+        }
+    }
+
     /// Forgets the marks of a log that is gone. No store of that log may be in progress.
     pub(crate) fn release(&self, log: TopicIdPartition) {
         let mut slots = self.slots.lock();
-        if let Some(slot) = slots.by_log.remove(&log) {
-            slot.clear();
-            slot.is_released.store(true, Ordering::Release);
-            slots.released.insert(log);
+        for key in [log, LeaderAcks::key(log)] {
+            if let Some(slot) = slots.by_log.remove(&key) {
+                slot.clear();
+                slot.is_released.store(true, Ordering::Release);
+                slots.released.insert(log);
+            }
         }
     }
 

@@ -21,15 +21,13 @@ pub(super) fn assess(
     if log.state.evidence.has_loss_report {
         log.register_loss_report();
     }
-    if log.state.evidence.has_leader_acks {
-        log.load_leader_acks();
-    }
     if log.state.evidence.has_reserved_offsets {
         log.load_reserved_offsets()?;
     }
     let recorded = RecordedOffsets::new(log.state.topic_id, checkpoints, marks);
     let evidence = gather(&log.state, recorded, extent)?;
     apply(log, evidence.decide())?;
+    log.load_leader_acks()?;
     log.state.replace_stored_marks(marks)
 }
 

@@ -69,6 +69,7 @@ impl LogRelocation {
         source.ensure_available().map_err(log_error)?;
         inherit(&source, copy).map_err(MoveError::Target)?;
         side_files::copy_markers(&source, &copy.state)?;
+        copy.store_leader_acks(log.acknowledged_epoch).map_err(MoveError::Target)?;
         copy.incomplete = log.incomplete;
         copy.persist_incomplete_mark().map_err(MoveError::Target)?;
         // With any settings, the old log may have synced these records and its followed epoch.

@@ -112,9 +112,6 @@ declare! {
     COPY_SOURCE = "milena-copy-source", Log(Copied), Line, PowerLoss,
         missing: "not being copied",
         damaged: "being copied from an unknown broker";
-    LEADER_ACKS = "milena-leader-acks", Log(Copied), Line, ProcessCrash,
-        missing: "only committed records were acknowledged",
-        damaged: "any record may have been";
     SYNCED = "milena-synced", Log(Copied), Unframed, ProcessCrash,
         missing: "acknowledged records may be unsynced",
         damaged: "only its name counts";

@@ -1,6 +1,7 @@
 //! Records that only a former leader has, after it has acknowledged them with `acks=1`.
 
 use milena_harness::command::CommandLine;
+use milena_harness::files::files_ending;
 use milena_harness::process::broker::{batch, large, produce, until};
 use milena_harness::process::cluster::{Cluster, FindBy};
 use milena_protocol::error_code::ErrorCode;
@@ -30,7 +31,6 @@ fn with_unreplicated_record(brokers: &[i32]) -> Cluster {
     for records in [large(900_000), large(900_000), batch(&[1])] {
         let response = produce(&mut cluster.node(2).connect(), TOPIC, records, 1);
         assert_eq!(response.error_code, ErrorCode::NONE);
-        assert!(cluster.node(2).directory().join("t-0/milena-leader-acks").exists());
     }
     cluster
 }
@@ -47,6 +47,19 @@ fn a_leader_that_restarts_reports_them() {
     replace_killed_leader(&mut cluster);
     cluster.node(2).start();
     cluster.until_reported("acks=1 offsets");
+}
+
+#[test]
+fn a_report_outlasts_the_reassignment_of_its_replica() {
+    let mut cluster = with_unreplicated_record(&[2, 3]);
+    replace_killed_leader(&mut cluster);
+    cluster.node(2).start();
+    cluster.until_reported("acks=1 offsets");
+    cluster.reassign(TOPIC, &[3]);
+    let disk = cluster.node(2).directory().to_owned();
+    until("a stray log has the report", || {
+        files_ending(&disk, "-stray").iter().any(|log| log.join("lost-records").exists())
+    });
 }
 
 #[test]

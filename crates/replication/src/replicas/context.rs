@@ -58,6 +58,8 @@ pub struct ReplicaContext {
     pub(super) has_synced_topic: AtomicBool,
     /// Whether the broker is about to stop, and so takes no records that only it would have.
     pub(super) is_handing_over: AtomicBool,
+    /// Whether `milena.version` lets logs store their use of `acks=1`.
+    pub(super) stores_leader_acks: AtomicBool,
 }
 
 /// How often the ISRs of this broker's partitions have changed.
@@ -92,6 +94,7 @@ impl ReplicaContext {
             tier_changes: TierChanges::default(),
             gates: DiskGate::for_directories(directories.len() + 1),
             is_handing_over: AtomicBool::new(false),
+            stores_leader_acks: AtomicBool::new(false),
             directories,
             group_commit: GroupCommit::new(simulated_waits::spawn_sync),
             has_synced_topic: AtomicBool::new(false),

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use milena_harness::files::copy_directory;
-use milena_harness::process::broker::until;
+use milena_harness::process::broker::{batch, produce, until};
 use milena_harness::process::cluster::Cluster;
 
 use super::support::{SHORT_SESSIONS, cut_power, delete_files, filled, split, *};
@@ -21,6 +21,36 @@ fn reboot(cluster: &mut Cluster, node: i32) {
     let text = fs::read_to_string(&witness).unwrap();
     let body = text.split_once("crc=").unwrap().0.replace("boot.id=", "boot.id=earlier-");
     fs::write(witness, format!("{body}crc={:08x}\n", crc32fast::hash(body.as_bytes()))).unwrap();
+}
+
+/// Returns a cluster whose leader has lost power after a write with `acks`, and is back in sync.
+fn after_power_cut_of_leader(acks: i16, settings: &[&str]) -> Cluster {
+    let mut cluster = filled(split(2, settings), &[("min.insync.replicas", "1")]);
+    let leader = cluster.leader("orders").id;
+    let response = produce(&mut cluster.node(leader).connect(), "orders", batch(&[1]), acks);
+    assert!(response.error_code.is_none());
+    // Nothing is left to truncate, just as if later records had gone with the page cache.
+    until_all_have(&cluster, "orders", RECORDS + 1);
+    cluster.node(leader).kill();
+    reboot(&mut cluster, leader);
+    cluster.node(leader).start();
+    until_all_have(&cluster, "orders", RECORDS + 1);
+    cluster
+}
+
+#[test]
+fn a_power_cut_of_a_leader_with_acks_1_is_a_possible_loss() {
+    after_power_cut_of_leader(1, &[]).until_reported("acks=1 offsets from");
+}
+
+#[test]
+fn a_power_cut_of_a_leader_with_acks_all_is_no_loss() {
+    after_power_cut_of_leader(-1, &[]).until_healthy();
+}
+
+#[test]
+fn below_level_6_the_use_of_acks_1_is_not_stored() {
+    after_power_cut_of_leader(1, &["milena.initial.version=5"]).until_healthy();
 }
 
 fn two_nodes_serve_in_new_mounts(mut cluster: Cluster) {

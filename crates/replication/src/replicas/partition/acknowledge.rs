@@ -128,9 +128,16 @@ impl Partition {
     }
 
     /// Keeps those of a retired replica, which cannot compare its log with the next leader's.
-    /// Returns false if that fails, so that the log must not be deleted. Blocks.
-    pub(crate) fn quarantine_leader_acks(&self) -> bool {
-        let kept = self.state.lock(Work::Delete).log.quarantine_before_removal(WallClock.now());
+    /// Returns false if the log must not be deleted, because that fails or it has a report of lost
+    /// records. Blocks.
+    pub(crate) fn prepare_removal(&self) -> bool {
+        let mut state = self.state.lock(Work::Delete);
+        if state.log.loss_report_path().exists() {
+            warn!(partition = %self, "the log reports lost records, so it is kept as a stray log");
+            return false;
+        }
+        let kept = state.log.quarantine_before_removal(WallClock.now());
+        drop(state);
         match &kept {
             Ok(None) => {}
             Ok(Some(kept)) => warn!(

@@ -227,7 +227,7 @@ impl Partition {
             }
             _ => {}
         }
-        if is_at_risk {
+        if is_at_risk && self.context.stores_leader_acks.load(Ordering::Relaxed) {
             // First, or a crash could hide that the batch was acknowledged.
             state.log.store_leader_acks(leader_epoch).map_err(AppendError::Storage)?;
         }

@@ -144,7 +144,7 @@ impl ReplicaManager {
                         self.failed.write().remove(&key);
                         // The review of former replicas sets such a log aside.
                         let storage = &self.directories()[directory];
-                        if was_unopened && !storage.has_leader_acks(topic.name(), key) {
+                        if was_unopened && !storage.must_keep_log(topic.name(), key) {
                             self.queues[directory].removed.add_unopened(topic.name(), key);
                         }
                     }
@@ -313,7 +313,7 @@ impl ReplicaManager {
         let image = self.image();
         for hosted in partitions {
             let is_kept =
-                image.topic_by_id(hosted.topic_id()).is_some() && !hosted.quarantine_leader_acks();
+                image.topic_by_id(hosted.topic_id()).is_some() && !hosted.prepare_removal();
             self.queues[directory].removed.add(hosted, is_kept);
         }
     }

@@ -74,7 +74,7 @@ impl ReplicaManager {
             let current = self.list_former(&self.image(), directory);
             for (replica, topic) in searched.iter().filter(|(it, _)| current.contains_key(*it)) {
                 let key = replica.key;
-                if kept.contains(&key) || storage.has_leader_acks(topic, key) {
+                if kept.contains(&key) || storage.must_keep_log(topic, key) {
                     self.directories.quarantine_log(storage, topic, key.partition);
                 } else {
                     let partition = PartitionName(topic, key.partition);
