@@ -166,7 +166,7 @@ impl Node {
             .map_err(StartError::Unsupported)?;
         let targets = publish_targets(&config, &resources);
         let clock = targets.metadata.clock().clone();
-        resume_clock(&clock, &config.metadata_log_dir, written_at);
+        resume_clock(&clock, written_at);
         driver.expire_tokens_by(clock.clone());
         let tiering = Tiering::new(resources.node_id, &config, targets.replicas.clone(), clock)
             .map_err(|error| StartError::Unsupported(format!("milena.tier.url: {error}")))?;

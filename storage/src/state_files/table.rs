@@ -87,9 +87,6 @@ declare! {
     BUCKET_WRITER = "bucket-writer", DataDirectory, Unframed, PowerLoss,
         missing: "the directory counts as the original",
         damaged: "it counts as a copy, which does not write to the bucket";
-    DOWNTIME = "milena-downtime", DataDirectory, Line, PowerLoss,
-        missing: "the time of the last write is trusted",
-        damaged: "the same";
     RESTORE_PLAN = "restore-plan", DataDirectory, Unframed, PowerLoss,
         missing: "no restore is pending",
         damaged: "the node does not start";

@@ -32,8 +32,6 @@ fn a_start_long_after_the_last_write_deletes_only_what_had_expired_by_then() {
     }
     node.set(FREQUENT_CHECKS.into());
     node.start();
-    // The writes of a short run do not confirm its clock.
-    node.restart();
     // A whole check lies between the two deletions.
     for topic in ["first", "second"] {
         cluster.create(topic, 1, 1, &[]);
@@ -41,6 +39,9 @@ fn a_start_long_after_the_last_write_deletes_only_what_had_expired_by_then() {
         until_expired(&cluster, topic);
     }
     assert_eq!(list(&mut cluster.connect(), "kept", -2, 7).offset.0, 0);
+    // A node that only ever runs briefly must not keep its data forever.
+    cluster.node(1).restart();
+    until_expired(&cluster, "kept");
 }
 
 #[test]
