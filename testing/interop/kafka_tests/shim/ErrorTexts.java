@@ -7,7 +7,7 @@ import java.util.concurrent.ConcurrentHashMap;
 public final class ErrorTexts {
     private static final Set<String> SEEN = ConcurrentHashMap.newKeySet();
 
-    /** Records the message of an `ApiException`. */
+    /** Records the message of an `ApiException` or of a response. */
     public static void remember(String message) {
         if (message != null) {
             SEEN.add(message);

@@ -11,6 +11,7 @@ import javassist.Modifier;
 import javassist.NotFoundException;
 import javassist.expr.ExprEditor;
 import javassist.expr.MethodCall;
+import org.apache.kafka.common.message.ApiMessageType;
 
 /** Writes changed copies of the classes of Kafka's server and harnesses. No test is changed. */
 public final class Patcher {
@@ -104,11 +105,29 @@ public final class Patcher {
     private void acceptAdvice() throws Exception {
         edit(KAFKA + "common.errors.ApiException").getConstructor("(Ljava/lang/String;)V")
             .insertAfter("shim.ErrorTexts.remember($1);");
+        for (ApiMessageType api : ApiMessageType.values()) {
+            if (api.highestSupportedVersion(true) >= api.lowestSupportedVersion()) {
+                rememberErrorTexts(pool.get(api.newResponse().getClass().getName()));
+            }
+        }
         for (CtMethod method : edit("org.junit.jupiter.api.AssertEquals").getDeclaredMethods()) {
             if (method.getName().equals("assertEquals")
                 && method.getSignature().startsWith("(Ljava/lang/Object;")) {
                 method.insertBefore("if (shim.ErrorTexts.onlyAddsAdvice($1, $2)) return;");
             }
+        }
+    }
+
+    private void rememberErrorTexts(CtClass response) throws Exception {
+        for (CtMethod method : response.getDeclaredMethods()) {
+            if (method.getName().matches("(?i).*errorMessage")
+                && method.getSignature().equals("()Ljava/lang/String;")) {
+                changed.add(response);
+                method.insertAfter("shim.ErrorTexts.remember($_);");
+            }
+        }
+        for (CtClass part : response.getDeclaredClasses()) {
+            rememberErrorTexts(part);
         }
     }
 
