@@ -3,7 +3,10 @@
 import fcntl
 import hashlib
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
 from . import jars
@@ -26,7 +29,6 @@ class Build:
     """The compiled shim, and the jars that it was compiled for."""
 
     directory: Path
-    catalog: Path
     libraries: str
 
     def java(self, *layers: str) -> list[str]:
@@ -34,36 +36,45 @@ class Build:
         directories = [str(self.directory / layer) for layer in (*layers, "classes")]
         return ["java", *JVM_OPTIONS, "-cp", ":".join([*directories, self.libraries])]
 
-    def list_tests(self, module: str) -> list[str]:
-        """Returns CLASS#METHOD for each method of a module that may start a cluster."""
-        return sorted((self.catalog / module).read_text().split())
+
+def list_tests(module: str) -> list[str]:
+    """Returns CLASS#METHOD for each method of a module that may start a cluster."""
+    _, version = jars.MODULES[module]
+    catalog = jars.locate(version) / digest([SHIM / "Catalog.java"]) / module
+    if not catalog.exists():
+        command = [*prepare(version).java(), "shim.Catalog", str(jars.test_jar(module))]
+        catalog.parent.mkdir(exist_ok=True)
+        catalog.write_bytes(subprocess.check_output(command))
+    return sorted(catalog.read_text().split())
 
 
+@cache
 def prepare(version: str) -> Build:
     """Returns the build for a version of Kafka, and makes it if it is not cached."""
-    jars.CACHE.mkdir(parents=True, exist_ok=True)
-    with (jars.CACHE / f"{version}.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        libraries = ":".join(map(str, jars.fetch(version)))
-        root = jars.CACHE / version
-        build = Build(root / digest(SOURCES), root / digest([SHIM / "Catalog.java"]), libraries)
+    root = jars.locate(version)
+    with locked(root):
+        build = Build(root / digest(SOURCES), ":".join(map(str, jars.fetch(version))))
+    with locked(build.directory):
         if not (build.directory / "complete").exists():
-            compile_shim(build, version)
+            compile_shim(build)
             (build.directory / "complete").touch()
-        return build
+    return build
+
+
+@contextmanager
+def locked(directory: Path) -> Iterator[None]:
+    directory.mkdir(parents=True, exist_ok=True)
+    with (directory / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
 
 
 def digest(files: list[Path]) -> str:
     return hashlib.sha256(b"".join(file.read_bytes() for file in files)).hexdigest()[:12]
 
 
-def compile_shim(build: Build, version: str) -> None:
+def compile_shim(build: Build) -> None:
     javac = ["javac", *(f"-J{option}" for option in JVM_OPTIONS), "-proc:none", "-Werror"]
     javac += ["-Xlint:all,-path,-classfile", "-cp", build.libraries]
     subprocess.run([*javac, "-d", build.directory / "classes", *SOURCES], check=True)
     subprocess.run([*build.java(), "shim.Patcher", build.directory], check=True)
-    build.catalog.mkdir(exist_ok=True)
-    for module, (_, published) in jars.MODULES.items():
-        if published == version and not (build.catalog / module).exists():
-            tests = subprocess.check_output([*build.java(), "shim.Catalog", jars.test_jar(module)])
-            (build.catalog / module).write_bytes(tests)

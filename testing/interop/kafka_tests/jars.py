@@ -1,7 +1,7 @@
 """Downloads Kafka's tests and their dependencies with Maven."""
 
+import hashlib
 import os
-import shutil
 import subprocess
 from pathlib import Path
 from xml.etree import ElementTree
@@ -24,10 +24,12 @@ LIBRARIES = [
     "org.junit.jupiter:junit-jupiter:5.14.4",
     "org.junit.jupiter:junit-jupiter-api:5.14.4",
     "org.junit.platform:junit-platform-launcher:1.14.4",
+    "junit:junit:4.13.2",
     "org.mockito:mockito-junit-jupiter:5.20.0",
     "org.hamcrest:hamcrest:3.0",
     "org.bouncycastle:bcpkix-jdk18on:1.80",
     "org.bitbucket.b_c:jose4j:0.9.6",
+    "org.apache.logging.log4j:log4j-slf4j-impl:2.25.4",
 ]
 # Kafka's artifacts, as NAME or NAME:CLASSIFIER.
 COMMON_ARTIFACTS = [
@@ -45,10 +47,14 @@ ARTIFACTS = {
         "kafka-server-common:test-fixtures",
         "kafka-metadata:test-fixtures",
         "kafka-storage:test-fixtures",
+        "kafka-storage-api:test-fixtures",
+        "kafka-group-coordinator:test-fixtures",
+        "kafka-streams:test-fixtures",
         "connect-runtime:test-fixtures",
     ],
     "4.3.1": [
         "connect-mirror",
+        "kafka-streams-scala_2.13",
         "kafka_2.13:test",
         "kafka-clients:test",
         "kafka-server-common:test",
@@ -58,24 +64,28 @@ ARTIFACTS = {
 }
 
 
+def locate(version: str) -> Path:
+    """Returns the directory of a version's jars. Runs with other dependencies do not share it."""
+    return CACHE / f"{version}-{hashlib.sha256(build_pom(version).encode()).hexdigest()[:12]}"
+
+
 def test_jar(module: str) -> Path:
     """Returns the path of a module's tests."""
     artifact, version = MODULES[module]
-    return CACHE / version / f"{artifact}-{version}-test.jar"
+    return locate(version) / f"{artifact}-{version}-test.jar"
 
 
 def fetch(version: str) -> list[Path]:
     """Returns the class path of a version of Kafka, and downloads it if it is not cached."""
-    directory, pom = CACHE / version, build_pom(version)
+    directory = locate(version)
     installed = directory / "installed"
-    if not installed.exists() or installed.read_text() != pom:
-        shutil.rmtree(directory, ignore_errors=True)
-        directory.mkdir(parents=True)
-        (directory / "pom.xml").write_text(pom)
+    if not installed.exists():
+        directory.mkdir(parents=True, exist_ok=True)
+        (directory / "pom.xml").write_text(build_pom(version))
         goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
         command = ["mvn", "--quiet", "--batch-mode", goal, "-DoutputDirectory=."]
         subprocess.run(command, cwd=directory, check=True)
-        installed.write_text(pom)
+        installed.touch()
     return sorted(directory.glob("*.jar"))
 
 

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from . import verdict
-from .build import Build, prepare
+from .build import Build, list_tests, prepare
 from .jars import MODULES
 from .results import Results, Test
 from .schedule import Schedule
@@ -34,12 +34,7 @@ def parse_options() -> argparse.Namespace:
 
 def main() -> bool:
     options = parse_options()
-    builds = {module: prepare(version) for module, (_, version) in MODULES.items()}
-    catalog = [
-        Test(module, *name.split("#"))
-        for module, build in builds.items()
-        for name in build.list_tests(module)
-    ]
+    catalog = [Test(module, *name.split("#")) for module in MODULES for name in list_tests(module)]
     checksum = hashlib.sha256(options.binary.read_bytes()).hexdigest()[:12]
     ours = Results(options.results / "milena", checksum)
     control = Results(options.results / "kafka", "kafka")
@@ -53,11 +48,11 @@ def main() -> bool:
     if not options.report:
         repeats = options.again or (options.failed and not options.control)
         due = [test for test in tests if repeats or not results.is_current(test)]
-        run(due, builds, results, options)
+        run(due, results, options)
         for _ in range(options.retries):
             due = select_failed(tests, results)
             print(f"Repeating {len(due)} methods:", *due)
-            run(due, builds, results, options)
+            run(due, results, options)
     cases = {test: results.load(test) for test in tests}
     stale = [] if options.control else verdict.find_stale(catalog, cases)
     for pattern in stale:
@@ -81,9 +76,8 @@ def select_failed(tests: list[Test], results: Results) -> list[Test]:
     return [test for test in tests if verdict.find_unexplained(test, results.load(test))]
 
 
-def run(
-    tests: list[Test], builds: dict[str, Build], results: Results, options: argparse.Namespace
-) -> None:
+def run(tests: list[Test], results: Results, options: argparse.Namespace) -> None:
+    builds = {test.module: prepare(MODULES[test.module][1]) for test in tests}
     results.directory.mkdir(parents=True, exist_ok=True)
     schedule = Schedule(tests)
     binary = None if options.control else options.binary

@@ -23,7 +23,7 @@ class Schedule:
         with self.lock:
             if previous and self.due[previous]:
                 return self.due[previous].pop(0)
-            backlog = {each: len(due) / (self.workers[each] + 0.5) for each, due in self.due.items()}
+            backlog = {each: len(self.due[each]) / (self.workers[each] + 0.5) for each in self.due}
             if not any(backlog.values()):
                 return []
             module = max(backlog, key=lambda each: backlog[each])

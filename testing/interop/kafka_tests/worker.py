@@ -27,6 +27,7 @@ OPTIONS = [
     "-XX:+DisplayVMOutputToStderr",
     "-Dfile.encoding=UTF-8",
     "-Djava.net.preferIPv4Stack=true",
+    f"-Dlog4j2.configurationFile={Path(__file__).with_name('log4j2.properties')}",
     # Names are never looked up in DNS.
     "-Djdk.net.hosts.file=/etc/hosts",
 ]

@@ -60,6 +60,9 @@ public final class Patcher {
             .setBody("return shim.KeyPairs.next($1);");
         edit(KAFKA + "server.ServerSocketFactory$KafkaServerSocketFactory", "openServerSocket")
             .insertBefore("$2 = shim.Ports.assign($2);");
+        // Otherwise each Connect worker scans all jars, which costs more than most tests.
+        edit(KAFKA + "connect.runtime.WorkerConfig", "pluginDiscovery").setBody(
+            "return " + KAFKA + "connect.runtime.isolation.PluginDiscoveryMode.SERVICE_LOAD;");
         // The libraries of the tests' Kerberos server are not installed.
         edit("kafka.api.SaslSetup", "initializeKerberos")
             .setBody("throw new UnsupportedOperationException(\"The test needs Kerberos\");");
