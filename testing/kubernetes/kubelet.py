@@ -100,6 +100,10 @@ class Pod:
         for mount in self.container["volumeMounts"]:
             source = self.volume(volumes[mount["name"]])
             self.sandbox.mount(source, mount["mountPath"], mount.get("readOnly", False))
+        # The limit is not enforced, but a node derives its budgets from it.
+        cgroup = user_directory(self.sandbox.directory / "cgroup")
+        (cgroup / "memory.max").write_text(f"{self.memory_limit()}\n")
+        self.sandbox.mount(cgroup, "/sys/fs/cgroup", is_read_only=True)
         phase = self.supervise()
         self.stop()
         self.sandbox.remove()
