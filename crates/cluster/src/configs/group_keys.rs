@@ -6,7 +6,7 @@ use super::broker_keys;
 use super::declaration::{boolean, double, int, list, long, string};
 use super::key::keys;
 use super::offset_reset::ShareOffsetReset;
-use super::reasons::STICKY_ASSIGNOR;
+use super::reasons::{NO_WARMUP, STICKY_ASSIGNOR};
 
 /// The longest delay or backoff: 30 days.
 const LONGEST_WAIT_MS: i64 = 30 * 24 * 3_600_000;
@@ -98,6 +98,10 @@ keys! { ALL =>
     /// The number of standby replicas for each task.
     STREAMS_NUM_STANDBY_REPLICAS: i32 = int("streams.num.standby.replicas").default("0")
         .at_least(0).inherits(broker_keys::GROUP_STREAMS_NUM_STANDBY_REPLICAS.declaration);
+    /// The maximum number of warm-up tasks.
+    STREAMS_NUM_WARMUP_REPLICAS: i32 = int("streams.num.warmup.replicas").default("2").at_least(0)
+        .unlisted().inherits(broker_keys::GROUP_STREAMS_NUM_WARMUP_REPLICAS.declaration)
+        .without_effect(NO_WARMUP);
     /// The client tags across which standby replicas are distributed.
     STREAMS_RACK_AWARE_ASSIGNMENT_TAGS: Vec<String> = list("streams.rack.aware.assignment.tags")
         .default("").inherits(broker_keys::GROUP_STREAMS_RACK_AWARE_ASSIGNMENT_TAGS.declaration)

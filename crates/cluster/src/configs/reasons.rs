@@ -24,6 +24,8 @@ pub const COORDINATOR: &str = "coordinators run on the connection threads, witho
 pub const ONE_ASSIGNOR: &str = "share groups have only one assignor, simple";
 /// Settings of an assignor that Kafka does not have yet.
 pub const STICKY_ASSIGNOR: &str = "the sticky assignor ignores tags, as in Kafka";
+/// Warm-up tasks of streams groups.
+pub const NO_WARMUP: &str = "the sticky assignor assigns no warm-up tasks";
 /// Snapshots of idle share partitions.
 pub const SNAPSHOTS: &str =
     "idle share states are rewritten when they prevent the deletion of too many old records";

@@ -166,15 +166,7 @@ pub fn broken_group_rules(
             let bound = table::broker(&format!("group.{kind}.{side}.{rest}"))?;
             Some((bound.name, number(resolver, bound)?))
         };
-        let mut reject = |bound, how: &str, limit: i64| {
-            let why = format!("{name} must be {how} or equal to {bound}, which is {limit}");
-            broken.push(BrokenRule { keys: vec![name, bound], why });
-        };
-        match (bound("min"), bound("max")) {
-            (Some((bound, min)), _) if set < min => reject(bound, "greater than", min),
-            (_, Some((bound, max))) if set > max => reject(bound, "less than", max),
-            _ => {}
-        }
+        broken.extend(broken_bound(name, set, bound("min"), bound("max")));
         if rest == "session.timeout.ms"
             && let Some(heartbeat) = table::group(&format!("{kind}.heartbeat.interval.ms"))
             && let Some((heartbeat, interval)) = value(heartbeat)
@@ -185,6 +177,26 @@ pub fn broken_group_rules(
         }
     }
     broken
+}
+
+/// Checks a group's value against its inclusive bounds, each a broker key with its value.
+fn broken_bound(
+    name: &'static str,
+    value: i64,
+    min: Option<(&'static str, i64)>,
+    max: Option<(&'static str, i64)>,
+) -> Option<BrokenRule> {
+    let (bound, side, limit) = match (min, max) {
+        (Some((bound, limit)), _) if value < limit => (bound, "greater", limit),
+        (_, Some((bound, limit))) if value > limit => (bound, "less", limit),
+        _ => return None,
+    };
+    let valid = match min.zip(max) {
+        Some(((_, min), (_, max))) => format!("in the range {min} to {max} inclusive"),
+        None => format!("{side} than or equal to {limit}"),
+    };
+    let why = format!("{name} must be {valid}. The limit comes from {bound}");
+    Some(BrokenRule { keys: vec![name, bound], why })
 }
 
 /// Describes a broken rule if the first key's value is above the second's.

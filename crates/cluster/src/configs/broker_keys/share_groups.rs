@@ -7,7 +7,7 @@ use milena_protocol::record::Compression;
 use super::super::declaration::{boolean, class, int, list, long, short, string};
 use super::super::key::keys;
 use super::super::reasons::{
-    COORDINATOR, ONE_ASSIGNOR, PLUGIN, PURGATORY, SNAPSHOTS, STICKY_ASSIGNOR, THREADS,
+    COORDINATOR, NO_WARMUP, ONE_ASSIGNOR, PLUGIN, PURGATORY, SNAPSHOTS, STICKY_ASSIGNOR, THREADS,
 };
 
 keys! { SHARE_GROUPS_KEYS =>
@@ -115,6 +115,9 @@ keys! { SHARE_GROUPS_KEYS =>
     /// The largest streams.num.standby.replicas that a group may set.
     GROUP_STREAMS_MAX_STANDBY_REPLICAS: i32 = int("group.streams.max.standby.replicas")
         .default("2").at_least(0);
+    /// The largest streams.num.warmup.replicas that a group may set.
+    GROUP_STREAMS_MAX_WARMUP_REPLICAS: i32 = int("group.streams.max.warmup.replicas")
+        .default("20").at_least(0).unlisted().without_effect(NO_WARMUP);
     /// The smallest streams.assignment.interval.ms that a group may set.
     GROUP_STREAMS_MIN_ASSIGNMENT_INTERVAL_MS: Duration =
         int("group.streams.min.assignment.interval.ms").default("0").at_least(0);
@@ -130,6 +133,9 @@ keys! { SHARE_GROUPS_KEYS =>
     /// The number of standby replicas for each task.
     GROUP_STREAMS_NUM_STANDBY_REPLICAS: i32 = int("group.streams.num.standby.replicas")
         .default("0").at_least(0);
+    /// The maximum number of warm-up tasks in a streams group.
+    GROUP_STREAMS_NUM_WARMUP_REPLICAS: i32 = int("group.streams.num.warmup.replicas")
+        .default("2").at_least(0).unlisted().without_effect(NO_WARMUP);
     /// The client tags across which standby replicas are distributed.
     GROUP_STREAMS_RACK_AWARE_ASSIGNMENT_TAGS: Vec<String> =
         list("group.streams.rack.aware.assignment.tags").default("")
