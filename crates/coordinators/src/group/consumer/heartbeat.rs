@@ -186,13 +186,15 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             records.member(&updated.id, &member_value(updated));
         }
         let has_new_subscription = !updated.has_same_subscription(before);
-        let change = MembershipChange {
+        let mut change = MembershipChange {
             updated: Some(updated),
             replaced: replaced.as_ref(),
-            must_grow: has_new_subscription,
             ..MembershipChange::default()
         };
-        let plan = if has_new_subscription || self.epoch == 0 || self.wants_plan(context) {
+        change.must_grow = has_new_subscription
+            || (updated.assignor != before.assignor
+                && self.changes_assignor(&change, context.settings));
+        let plan = if change.must_grow || self.epoch == 0 || self.wants_plan(context) {
             self.plan(context, &change, &mut records)
         } else {
             self.unchanged()

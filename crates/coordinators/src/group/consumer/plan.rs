@@ -256,6 +256,15 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         self.targets.get(of)
     }
 
+    /// Whether the members prefer another assignor after the change.
+    pub(super) fn changes_assignor(
+        &self,
+        change: &MembershipChange<'_>,
+        settings: &ConsumerGroupSettings,
+    ) -> bool {
+        preferred(&self.members_after(change), settings) != self.assignor(settings)
+    }
+
     pub fn assignor(&self, settings: &ConsumerGroupSettings) -> AssignorKind {
         preferred(&self.members.iter().collect(), settings)
     }

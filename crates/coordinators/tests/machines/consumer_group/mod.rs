@@ -548,6 +548,19 @@ fn most_members_choose_the_assignor() {
     assert_eq!(world.group.assignor(&world.settings).name(), "uniform", "the first configured");
 }
 
+#[test]
+fn the_group_is_assigned_again_when_its_assignor_changes() {
+    let (mut world, epoch) = pair();
+    for (name, expected) in [("uniform", epoch), ("range", epoch + 1)] {
+        world.wait(SECOND);
+        let request = ConsumerGroupHeartbeatRequest {
+            server_assignor: Some(name.into()),
+            ..heartbeat("a", epoch)
+        };
+        assert_eq!(world.send(&request).unwrap().member_epoch, expected, "{name}");
+    }
+}
+
 /// A decision whose records were not written must have no effect. Otherwise a new partition could
 /// be missed, or the group could wait for a member that never joined.
 #[test]
