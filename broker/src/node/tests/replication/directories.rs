@@ -74,6 +74,18 @@ fn a_replica_is_made_in_the_directory_that_was_requested_for_it() {
     assert!(second.moves().all().is_empty());
 }
 
+#[test]
+fn a_directory_can_be_requested_before_the_topic_exists() {
+    let root = tempfile::tempdir().unwrap();
+    let manager = manager(root.path());
+    let path = root.path().join("c").display().to_string();
+    let result = manager.move_replica(TOPIC, PARTITION, &path);
+    assert_eq!(result, Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+    apply(&manager, &image(&[1], Uuid::UNASSIGNED_DIRECTORY));
+    let hosted = manager.hosting(&TOPIC_ID, PARTITION).unwrap();
+    assert_eq!(hosted.directory_id(), manager.directories()[2].id());
+}
+
 /// A log that an operator has moved by hand keeps its records.
 #[test]
 fn a_log_is_opened_where_it_lies() {

@@ -264,7 +264,8 @@ impl ReplicaManager {
         if holder.is_some() {
             return holder;
         }
-        let named = self.directories.index_of(self.requests.find(key).unwrap_or(named));
+        let named =
+            self.directories.index_of(self.requested_directory(topic, key).unwrap_or(named));
         let rank = |index| (late.contains(&index), log_counts[index]);
         let chosen = named.or_else(|| self.directories.emptiest(image.broker(self.node), &rank))?;
         log_counts[chosen] += 1;

@@ -13,7 +13,7 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::replica::quota::QuotaWindows;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
-use milena_protocol::partition::TopicIdPartition;
+use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use milena_reports::health::SlowFollower;
 use milena_storage::{LogDirectory, RecordValidation, StorageError};
 use parking_lot::{Mutex, RwLock};
@@ -54,6 +54,8 @@ pub struct ReplicaManager {
     directories: DataDirectories,
     moves: ActiveMoves,
     requests: RequestedDirectories,
+    /// The directories requested for partitions that did not exist yet.
+    early_requests: Mutex<OrdMap<TopicPartition, Uuid>>,
     /// The targets of the moves, persisted for the next start.
     move_targets: RequestedDirectories,
     registry: PartitionRegistry,
@@ -144,6 +146,7 @@ impl ReplicaManager {
             moves: ActiveMoves::default(),
             has_bucket: AtomicBool::new(false),
             requests: RequestedDirectories::of_new_replicas(&directories),
+            early_requests: Mutex::new(OrdMap::new()),
             move_targets: RequestedDirectories::of_moves(&directories),
             directories: DataDirectories::new(directories),
             registry: PartitionRegistry::default(),

@@ -6,14 +6,18 @@ use std::sync::Arc;
 
 use milena_cluster::controller::directories::DirectoryAssignment;
 use milena_cluster::metadata::batch::DIRECTORIES;
+use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
-use milena_protocol::partition::TopicIdPartition;
+use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use milena_storage::{LogDirectory, SpaceState, fits_future_name};
 
 use super::super::partition::Partition;
 use super::ReplicaManager;
 use crate::replicas::disks::directory_moves::{ActiveMoves, ReplicaMove};
+
+/// Bounds the memory of requests for partitions that are never created.
+const MAX_EARLY_REQUESTS: usize = 10_000;
 
 impl ReplicaManager {
     /// The moves between directories that are under way.
@@ -40,7 +44,7 @@ impl ReplicaManager {
 
     /// Starts moving a replica to the data directory at this path, without waiting for completion.
     /// An existing move to another directory is cancelled. If the replica is not hosted yet, the
-    /// directory is remembered for it. Blocks.
+    /// directory is remembered for it: until a restart, if the partition does not exist. Blocks.
     ///
     /// # Errors
     /// REPLICA_NOT_AVAILABLE where the replica is not here yet; else why it cannot be in this
@@ -63,9 +67,31 @@ impl ReplicaManager {
         }
         let image = self.image();
         let known = image.topic(topic).filter(|topic| topic.partition(index).is_some());
-        let known = known.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+        let Some(known) = known else {
+            let mut early = self.early_requests.lock();
+            if early.len() < MAX_EARLY_REQUESTS {
+                early.insert(TopicPartition { topic: topic.into(), partition: index }, target.id());
+            }
+            return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        };
         let key = TopicIdPartition::new(known.id(), index);
         self.holding_replica((known.name(), key), || self.request_move(key, target))
+    }
+
+    /// The directory that was requested for a replica before this broker hosted it.
+    pub(super) fn requested_directory(&self, topic: &Text, key: TopicIdPartition) -> Option<Uuid> {
+        self.requests.find(key).or_else(|| {
+            let name = TopicPartition::new(topic.clone(), key.partition);
+            let id = self.early_requests.lock().get(&name).copied()?;
+            let is_cordoned = self.image().broker(self.node).is_some_and(|it| it.is_cordoned(id));
+            (!is_cordoned && !self.directories.find(id)?.is_offline()).then_some(id)
+        })
+    }
+
+    /// Forgets the directory that was requested for a replica. Blocks.
+    pub(super) fn forget_request(&self, topic: &Text, key: TopicIdPartition) {
+        self.early_requests.lock().remove(&TopicPartition::new(topic.clone(), key.partition));
+        self.requests.forget(|replica| *replica == key);
     }
 
     fn request_move(&self, key: TopicIdPartition, target: &LogDirectory) -> Result<(), ErrorCode> {

@@ -436,7 +436,7 @@ impl ReplicaManager {
     fn open_one(&self, assignment: &ReplicaAssignment<'_>) -> Result<Arc<Partition>, OpenLogError> {
         let ReplicaAssignment { topic, index, partition, config, .. } = assignment;
         let key = assignment.key();
-        let requested = self.requests.find(key);
+        let requested = self.requested_directory(topic.name(), key);
         let named = requested.or_else(|| partition.directory_of(self.node));
         let OpenedLog { mut log, directory_id, is_orphan } = self.directories.open_log(
             named,
@@ -474,7 +474,7 @@ impl ReplicaManager {
             hosted.completeness().note_restart();
         }
         if requested.is_some() {
-            self.requests.forget(|replica| *replica == key);
+            self.forget_request(assignment.topic.name(), key);
         }
         // A move was started before the restart.
         if let Some(target) = copy {
