@@ -32,7 +32,10 @@ pub fn place_partitions(
     if factor > brokers.len() {
         return Err(PlacementError::TooFewBrokers);
     }
-    Ok(indexes.map(|index| replicas(&live, &spare, factor, index)).collect())
+    // Rounds begin at the first new partition, because only a complete round is even.
+    let skipped = indexes.start % live.len();
+    let round = |index: usize| (index - skipped) / live.len();
+    Ok(indexes.map(|index| replicas(&live, &spare, factor, index, round(index))).collect())
 }
 
 /// The partition index whose first replica [`place_partitions`] puts on the live broker with the
@@ -49,10 +52,11 @@ fn replicas(
     spare: &[&BrokerState],
     factor: usize,
     index: usize,
+    round: usize,
 ) -> Vec<NodeId> {
     // After each full round over the brokers the followers shift by one, so that the partitions of
     // a failed leader are spread over several brokers.
-    let (first, round) = (index % live.len(), index / live.len());
+    let first = index % live.len();
     let others = live.len() - 1;
     let shifted = (0..others).map(|step| (first + 1 + (step + round) % others) % live.len());
     let followers = shifted.filter_map(|position| live.get(position).copied());
@@ -99,6 +103,18 @@ mod tests {
             leaders[replicas[0].0 as usize] += 1;
         }
         assert_eq!(leaders, [100; 6]);
+    }
+
+    #[test]
+    fn replicas_are_even_wherever_a_topic_starts() {
+        let brokers = [0, 1, 2].map(|id| BrokerState { id: NodeId(id), rack: None, is_live: true });
+        for start in 0..6 {
+            let mut counts = [0; 3];
+            for id in place_partitions(&brokers, start..start + 3, 2).unwrap().concat() {
+                counts[id.0 as usize] += 1;
+            }
+            assert_eq!(counts, [2; 3], "from {start}");
+        }
     }
 
     /// A new partition must not get an inactive leader.
