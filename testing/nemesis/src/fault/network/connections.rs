@@ -30,7 +30,7 @@ const SETTING: &str = "max.connections";
 const FETCH_WAIT_MS: i32 = 2_000;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const RECONNECT_BACKOFF: Duration = Duration::from_secs(1);
-const FILL_TIMEOUT: Duration = Duration::from_secs(60);
+const FILL_TIMEOUT: Duration = Duration::from_secs(180);
 const FILL_POLL: Duration = Duration::from_millis(50);
 /// The restart of the controller causes one, and a split vote another.
 const MAX_ELECTIONS: i32 = 3;
