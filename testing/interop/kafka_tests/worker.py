@@ -17,7 +17,12 @@ ISOLATION = [
     *("unshare", "--net", "--pid", "--mount-proc", "--kill-child"),
     *("sh", "-ec", 'ip link set lo up; mount -t tmpfs tmpfs "$0"; cd "$0"; exec "$@"'),
 ]
+PROFILES = ["Branches", "Calls", "Checkcasts", "InlinedCalls", "VirtualCalls"]
 OPTIONS = [
+    # Only cryptography repays the optimizing compiler, and it needs no profiles.
+    "-XX:TieredStopAtLevel=4",
+    f"-XX:CompilerDirectivesFile={Path(__file__).with_name('compiler.json')}",
+    *(f"-XX:-C1Profile{each}" for each in PROFILES),
     "-Xms256m",
     # The default causes several full collections while classes load.
     "-XX:MetaspaceSize=256m",
