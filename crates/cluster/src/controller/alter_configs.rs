@@ -21,6 +21,7 @@ use crate::configs::{
     self, BrokenRule, ConfigDeclaration, ConfigResolver, ConfigType, ConfigUpdateMode,
     TopicTiering, broken_group_rules, broken_rules, client_metrics_keys, elements, topic_keys,
 };
+use crate::metadata::batch::CORDONED;
 use crate::metadata::image::{ConfigOverrides, ConfigResource, OWN_FORMATS_LEVEL, TopicImage};
 use crate::metadata::topic_names::check_name;
 use crate::request_limits::{MAX_BROKER_RESOURCES, MAX_CHANGES, MAX_METRICS_RESOURCES};
@@ -185,6 +186,7 @@ impl Controller {
     ) -> Result<(), ControllerError> {
         let broken = match resource.kind {
             ConfigResource::BROKER => {
+                self.check_cordon_level(before, after)?;
                 let node = resource.name.parse().map_or(NodeId::NONE, NodeId);
                 let image = self.image.with_config(resource, after.clone());
                 let current = ConfigResolver { node, ..self.resolver() };
@@ -212,6 +214,23 @@ impl Controller {
             Some(BrokenRule { why, .. }) => Err(invalid(resource, why)),
             None => Ok(()),
         }
+    }
+
+    /// Rejects a new cordon that the broker's registration could not record.
+    fn check_cordon_level(
+        &self,
+        before: &ConfigOverrides,
+        after: &ConfigOverrides,
+    ) -> Result<(), ControllerError> {
+        let key = configs::broker_keys::CORDONED_LOG_DIRS.name();
+        let is_new = after.contains_key(key) && after.get(key) != before.get(key);
+        if is_new && self.image.metadata_version() < CORDONED {
+            return Err(invalid_config(format!(
+                "{key} needs a higher feature level; run `milena cluster features upgrade \
+                 metadata.version={CORDONED}`"
+            )));
+        }
+        Ok(())
     }
 
     fn alter(
@@ -356,6 +375,7 @@ impl Controller {
             ConfigResource::BROKER if name.is_empty() => Ok(()),
             ConfigResource::BROKER => match name.parse().map(NodeId) {
                 Ok(id) if self.image.broker(id).is_some() => Ok(()),
+                Ok(id) if self.image.controllers().any(|it| it.controller_id == id) => Ok(()),
                 Ok(id) => invalid(format!(
                     "Unexpected broker id: no broker with the id {id} is registered"
                 )),
@@ -545,7 +565,33 @@ pub fn resources_of_kind(
 
 #[cfg(test)]
 mod tests {
+    use milena_protocol::metadata_record::RegisterControllerRecord;
+
     use super::*;
+    use crate::controller::fixture::broker_record;
+
+    fn set_on_node_7(controller: &Controller, key: &str, value: &str) -> Result<(), ErrorCode> {
+        let resource = ConfigResource { kind: ConfigResource::BROKER, name: "7".into() };
+        let values = vec![(Text::from(key), Some(Text::from(value)))];
+        let mut decided = controller.replace_configs(&[(resource, values)], false);
+        decided.response.remove(0).map_err(|error| error.code)
+    }
+
+    #[test]
+    fn a_dedicated_controller_can_have_its_own_settings() {
+        let mut controller = Controller::bootstrapped();
+        let record = RegisterControllerRecord { controller_id: NodeId(7), ..Default::default() };
+        controller.replay_next(&[record.into()]);
+        assert_eq!(set_on_node_7(&controller, "max.connections", "100"), Ok(()));
+    }
+
+    #[test]
+    fn a_cordon_needs_its_metadata_version() {
+        let mut controller = Controller::empty();
+        controller.replay_next(&[broker_record(7, 0, true)]);
+        let result = set_on_node_7(&controller, "cordoned.log.dirs", "*");
+        assert_eq!(result, Err(ErrorCode::INVALID_CONFIG));
+    }
 
     /// A TLS setting stored by an earlier version must be deletable, or it would forever appear to
     /// be in effect.
