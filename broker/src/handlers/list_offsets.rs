@@ -165,9 +165,8 @@ impl OffsetLookup {
                 return Ok(partition);
             }
         }
-        let partition = self.broker.replicas.leading(&topic.id, requested.partition_index)?;
-        partition.check_epoch(requested.current_leader_epoch)?;
-        Ok(partition)
+        let epoch = requested.current_leader_epoch;
+        self.broker.replicas.leading_in_epoch(&topic.id, requested.partition_index, epoch)
     }
 
     fn look_up(

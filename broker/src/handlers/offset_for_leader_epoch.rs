@@ -42,8 +42,11 @@ pub fn handle(
                 .into_iter()
                 .map(|requested| {
                     let looked = found.as_ref().map_err(|code| *code).and_then(|topic| {
-                        let partition = broker.replicas.leading(&topic.id, requested.partition)?;
-                        partition.check_epoch(requested.current_leader_epoch)?;
+                        let partition = broker.replicas.leading_in_epoch(
+                            &topic.id,
+                            requested.partition,
+                            requested.current_leader_epoch,
+                        )?;
                         let unknown = (LeaderEpoch::NONE, Offset::NONE);
                         if requested.leader_epoch == LeaderEpoch::NONE {
                             return Ok(unknown);

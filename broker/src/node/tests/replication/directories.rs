@@ -86,6 +86,16 @@ fn a_directory_can_be_requested_before_the_topic_exists() {
     assert_eq!(hosted.directory_id(), manager.directories()[2].id());
 }
 
+#[test]
+fn a_follower_compares_the_leader_epoch_first() {
+    let root = tempfile::tempdir().unwrap();
+    let manager = manager(root.path());
+    apply(&manager, &image(&[2, 1], Uuid::UNASSIGNED_DIRECTORY));
+    let error = |epoch| manager.leading_in_epoch(&TOPIC_ID, PARTITION, epoch).err();
+    assert_eq!(error(LeaderEpoch(9)), Some(ErrorCode::UNKNOWN_LEADER_EPOCH));
+    assert_eq!(error(LeaderEpoch::NONE), Some(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+}
+
 /// A log that an operator has moved by hand keeps its records.
 #[test]
 fn a_log_is_opened_where_it_lies() {

@@ -12,7 +12,7 @@ use milena_cluster::configs::{ConfigResolver, StaticValues, broker_keys};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::replica::quota::QuotaWindows;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
+use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use milena_reports::health::SlowFollower;
 use milena_storage::{LogDirectory, RecordValidation, StorageError};
@@ -203,6 +203,23 @@ impl ReplicaManager {
             Some(partition) if partition.is_leading() => Ok(partition),
             _ => Err(self.missing_partition_error(topic_id, index)),
         }
+    }
+
+    /// A partition that this broker leads in the client's leader epoch; −1 matches any.
+    ///
+    /// # Errors
+    /// FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH, also from a follower, and otherwise those of
+    /// [`Self::leading`].
+    pub fn leading_in_epoch(
+        &self,
+        topic_id: &Uuid,
+        index: PartitionIndex,
+        epoch: LeaderEpoch,
+    ) -> Result<Arc<Partition>, ErrorCode> {
+        let partition = self.hosting(topic_id, index)?;
+        let is_leading = partition.is_leading();
+        partition.check_epoch(epoch)?;
+        if is_leading { Ok(partition) } else { Err(self.missing_partition_error(topic_id, index)) }
     }
 
     /// A topic's partitions whose logs are open now, for a request that visits several.
