@@ -6,6 +6,7 @@
 //! other.
 
 use milena_base::collections::{OrdMap, OrdSet};
+use milena_base::sort::StableSort;
 use milena_protocol::codec::Text;
 
 use super::task::{TargetTasks, TaskId, TaskRole};
@@ -86,12 +87,16 @@ fn assign_active<'a>(
         has_room
     };
     let mut open: Vec<&TaskId> = spec.tasks.iter().map(|(task, _)| task).collect();
+    // Subtopologies differ in cost, so a member with too many tasks keeps some of each.
+    open.stable_sort_by_key(|task| task.partition);
     for role in [TaskRole::Active, TaskRole::Standby] {
         open.retain(|task| {
             let candidates = former.get(&(role, (*task).clone())).into_iter().flatten();
             !candidates.into_iter().any(|candidate| give(task, candidate, loads))
         });
     }
+    // The rest is dealt out one subtopology at a time, for the same reason.
+    open.stable_sort();
     for task in open {
         if let Some((_, least)) = loads.by_load.first().copied() {
             give(task, least, loads);

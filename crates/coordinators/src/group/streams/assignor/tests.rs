@@ -37,6 +37,19 @@ fn tasks_are_even_and_stay_where_they_are() {
     assert_eq!(assigned(&["a1", "b1", "c1"], &more, 10, 0), more);
 }
 
+#[test]
+fn a_new_member_gets_tasks_of_every_subtopology() {
+    let of = |id: &str| [0, 1].map(|it| (TaskId { subtopology: id.into(), ..task(it) }, false));
+    let tasks = [of("0"), of("1")].concat();
+    let mut all = TargetTasks::new();
+    all.extend(tasks.iter().map(|(id, _)| (TaskRole::Active, id.clone())));
+    let (old, new) = (Text::from("old"), Text::from("new"));
+    let members = [(&old, (&old, Some(&all))), (&new, (&new, None))].into_iter().collect();
+    let found = assign(&TaskSpec { members, tasks, standbys: 0 });
+    let moved: Vec<&str> = found["new"].iter().map(|(_, id)| id.subtopology.as_str()).collect();
+    assert_eq!(moved, ["0", "1"]);
+}
+
 /// Replicas in one process would fail together, and two threads would open the same directory.
 #[test]
 fn standby_replicas_are_in_other_processes() {
