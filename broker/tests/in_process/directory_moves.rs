@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use milena_broker::embedded::EmbeddedNode;
-use milena_client::admin::{Admin, DirectoryMove, LogDirStatus, NewTopic};
+use milena_client::admin::{Admin, ConfigChange, DirectoryMove, LogDirStatus, NewTopic, Resource};
 use milena_client::client::{Client, ClientOptions};
 use milena_client::consumer::{Consumer, ConsumerOptions, Start};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
@@ -182,6 +182,29 @@ async fn a_move_can_be_taken_back_and_redirected() {
     let admin = Admin::new(fixture.client().await);
     until_settled(&admin, "t", &second).await;
     assert_eq!(fixture.logs("t-0").len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_raised_throttle_applies_to_a_running_move() {
+    let key = "replica.alter.log.dirs.io.max.bytes.per.second";
+    let fixture = Fixture::start(&[&format!("{key}=1")]);
+    let client = fixture.client().await;
+    let admin = Admin::new(client.clone());
+    create(&admin, "t").await;
+    let producer = Producer::new(client, ProducerOptions::default());
+    for _ in 0..3 {
+        let record = NewRecord::new("t").value(vec![7; 100_000]);
+        producer.send(record).await.unwrap().wait().await.unwrap();
+    }
+    let [target, _] = others(&fixture, &admin, "t").await;
+    assert_eq!(ask(&admin, "t", &target).await, ErrorCode::NONE);
+    let has_copy = |it: &LogDirStatus| it.future_replicas.iter().any(|one| one.bytes > 0);
+    while !admin.all_log_dirs(NODE).await.unwrap().iter().any(has_copy) {
+        tokio::time::sleep(POLL_PAUSE).await;
+    }
+    let raised = ConfigChange::Set(key.to_owned(), "100000000".to_owned());
+    admin.alter_configs(&Resource::Broker(NODE), &[raised], false).await.unwrap();
+    until_settled(&admin, "t", &target).await;
 }
 
 /// Queued moves survive a restart, and the space of the old logs is freed promptly.

@@ -59,7 +59,11 @@ impl IoThrottle {
         Self { bytes_per_second, paid_until: None }
     }
 
+    /// Changes the rate. A higher one cancels the delay that earlier transfers have built up.
     pub fn set_limit(&mut self, bytes_per_second: f64) {
+        if bytes_per_second > self.bytes_per_second {
+            self.paid_until = None;
+        }
         self.bytes_per_second = bytes_per_second;
     }
 
@@ -101,6 +105,6 @@ mod tests {
         assert_eq!(pace.throttle_delay(after(500), 1000), Duration::from_secs(1));
         assert_eq!(pace.throttle_delay(after(60_000), 1500), Duration::from_millis(500));
         pace.set_limit(f64::MAX);
-        assert_eq!(pace.throttle_delay(after(90_000), u64::MAX), Duration::ZERO);
+        assert_eq!(pace.throttle_delay(after(60_000), u64::MAX), Duration::ZERO);
     }
 }

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_cluster::configs::broker_keys;
+use milena_cluster::metadata::image::MetadataImage;
 use milena_reports::health::ProblemKind;
 use milena_runtime::system::blocking;
 use milena_runtime::telemetry::problems::Failure;
@@ -74,7 +75,8 @@ impl RunningMove {
         let board = &self.context.metrics.observed.problems;
         let problems = board.source(ProblemKind::FailingAuxiliaryJob, "log directory move");
         while let Ok(false) = self.blocking(|moving| Ok(moving.has_ended())).await {
-            let next = match self.step(&mut is_announced).await {
+            let limit = self.bytes_per_second(&self.context.metadata.image_owned());
+            let next = match self.step(limit, &mut is_announced).await {
                 Ok(next) => {
                     problems.report(Vec::new());
                     next
@@ -104,11 +106,7 @@ impl RunningMove {
             };
             match next {
                 NextStep::Now => {}
-                NextStep::After(rest) => {
-                    // Wake up early if the move is cancelled: other moves are waiting for their
-                    // turn.
-                    drop(tokio::time::timeout(rest, self.moving.given_up()).await);
-                }
+                NextStep::After(rest) => self.pause(rest, limit).await,
                 NextStep::Never => {
                     self.context.replicas.lanes().reassign_lane(partition);
                     self.context.replicas.lanes().announce();
@@ -126,9 +124,19 @@ impl RunningMove {
         drop(blocking::spawn(move || context.replicas.give_up(&moving)).await);
     }
 
-    async fn step(&self, is_announced: &mut bool) -> Result<NextStep, MoveError> {
+    /// Waits for `rest`, which can be an hour under a low `limit`. It ends early if the limit is
+    /// raised, or if the move is cancelled, because other moves are waiting for their turn.
+    async fn pause(&self, rest: Duration, limit: i64) {
+        tokio::select! {
+            biased;
+            () = self.moving.given_up() => {}
+            () = self.context.metadata.until(|image| self.bytes_per_second(image) > limit) => {}
+            () = tokio::time::sleep(rest) => {}
+        }
+    }
+
+    async fn step(&self, limit: i64, is_announced: &mut bool) -> Result<NextStep, MoveError> {
         let now = self.context.clock.now();
-        let limit = self.bytes_per_second();
         let step = usize::try_from(limit).unwrap_or(usize::MAX);
         let step = step.clamp(LEAST_STEP_BYTES, MOST_STEP_BYTES);
         let copied = self.blocking(move |moving| moving.copy_paced(step, now)).await?;
@@ -163,9 +171,8 @@ impl RunningMove {
         done.unwrap_or_else(|error| Err(MoveError::Copy(error.to_string())))
     }
 
-    fn bytes_per_second(&self) -> i64 {
-        let image = self.context.metadata.image_owned();
-        let resolver = self.context.resolver(&image);
+    fn bytes_per_second(&self, image: &MetadataImage) -> i64 {
+        let resolver = self.context.resolver(image);
         resolver.broker(broker_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND)
     }
 }
