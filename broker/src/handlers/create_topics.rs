@@ -11,7 +11,8 @@ use milena_base::collections::OrdSet;
 use milena_cluster::configs::ConfigDescription;
 use milena_cluster::controller::topics::{CreatedTopic, NewTopic};
 use milena_cluster::controller::{ControllerDecision, ControllerError};
-use milena_cluster::metadata::image::ConfigResource;
+use milena_cluster::coordinator::placement::coordinator_topic_id;
+use milena_cluster::metadata::image::{ConfigResource, INTERNAL_TOPICS};
 use milena_cluster::request_limits::MAX_CHANGES;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::create_topics::{
@@ -134,7 +135,7 @@ async fn create(
         }
     }
     let names: Vec<Text> = allowed.iter().map(|topic| topic.name.clone()).collect();
-    let new: Vec<NewTopic> = allowed.into_iter().map(new_topic).collect();
+    let new: Vec<NewTopic> = allowed.into_iter().map(|it| new_topic(&broker, it)).collect();
     let keys = new.iter().flat_map(|topic| &topic.configs).map(|(name, _)| &**name);
     let without_effect = ConfigWarning::without_effect(ConfigResource::TOPIC, keys);
     let mutations = broker.limits.quotas().mutations(&context, context.version >= 6);
@@ -168,10 +169,15 @@ async fn create(
     CreateTopicsResponse { throttle_time_ms: throttle::millis(wait), topics }
 }
 
-fn new_topic(topic: CreateTopicsTopic) -> NewTopic {
+fn new_topic(broker: &Broker, topic: CreateTopicsTopic) -> NewTopic {
+    let mut id = new_uuid();
+    // The request of another node's coordinator cannot carry the id that it has chosen.
+    if INTERNAL_TOPICS.contains(&topic.name.as_str()) {
+        id = coordinator_topic_id(id, &broker.metadata.image());
+    }
     NewTopic {
         name: topic.name.detach(),
-        id: new_uuid(),
+        id,
         partitions: topic.num_partitions,
         replication_factor: topic.replication_factor,
         assignments: topic

@@ -1,5 +1,6 @@
 //! Nodes that are only controllers, nodes that are only brokers, and a cluster of five nodes.
 
+use milena_cluster::coordinator::placement::may_have_legacy_keys;
 use milena_harness::background::Background;
 use milena_harness::command::{CommandLine, failed};
 use milena_harness::process::broker::{
@@ -10,6 +11,7 @@ use milena_harness::process::cluster::{Cluster, FindBy, free_ports, made, quorum
 use milena_harness::process::{Connection, serve};
 use milena_harness::rest_client::{call, cluster_path};
 use milena_harness::settings::HTTP;
+use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
 use milena_protocol::api::init_producer_id::InitProducerIdRequest;
 use milena_protocol::api::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
@@ -67,6 +69,17 @@ fn controllers_apart_serve_brokers_that_know_the_voters() {
 #[test]
 fn dedicated_controllers_serve_brokers_that_know_their_addresses() {
     controllers_apart(FindBy::BootstrapServers);
+}
+
+/// Each coordinator would otherwise wait for a second partition, and write a completion record.
+#[test]
+fn a_new_offsets_topic_needs_no_migration() {
+    let cluster = Cluster::split(1, 1, FindBy::Voters, &["offsets.topic.num.partitions=1"]);
+    cluster.until_live(&[2]);
+    let mut connection = cluster.connect();
+    let request = FindCoordinatorRequest { key: "g".into(), ..Default::default() };
+    until("there is a coordinator", || connection.ask(&request, 3).error_code.is_none());
+    assert!(!may_have_legacy_keys(topic(&mut connection, "__consumer_offsets").topic_id));
 }
 
 /// A health check must not take a controller out of service because it serves no clients.
