@@ -374,7 +374,8 @@ impl Controller {
             }
             ConfigResource::BROKER if name.is_empty() => Ok(()),
             ConfigResource::BROKER => match name.parse().map(NodeId) {
-                Ok(id) if self.image.broker(id).is_some() => Ok(()),
+                // A sole controller does not register.
+                Ok(id) if id == self.node || self.image.broker(id).is_some() => Ok(()),
                 Ok(id) if self.image.controllers().any(|it| it.controller_id == id) => Ok(()),
                 Ok(id) => invalid(format!(
                     "Unexpected broker id: no broker with the id {id} is registered"
@@ -583,6 +584,12 @@ mod tests {
         let record = RegisterControllerRecord { controller_id: NodeId(7), ..Default::default() };
         controller.replay_next(&[record.into()]);
         assert_eq!(set_on_node_7(&controller, "max.connections", "100"), Ok(()));
+    }
+
+    #[test]
+    fn a_sole_controller_can_have_its_own_settings() {
+        let resource = ConfigResource::broker(Text::from("1"));
+        assert_eq!(Controller::empty().check_resource(&resource), Ok(()));
     }
 
     #[test]
