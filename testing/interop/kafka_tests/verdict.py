@@ -21,6 +21,7 @@ class Difference:
     tests: list[str]
     failure: str
     reason: str
+    sometimes: bool = False
 
     def __post_init__(self) -> None:
         if self.kind not in UNREACHABLE + EXPLAINED or not self.failure or not self.reason:
@@ -55,7 +56,8 @@ def find_stale(catalog: list[Test], cases: dict[Test, list[Case]]) -> list[str]:
         for pattern in difference.tests:
             tests = [test for test in runnable if test.matches([pattern])]
             # A race in a test does not fail every time.
-            if (tests and difference.kind == "kafka") or not all(map(cases.get, tests)):
+            may_pass = difference.sometimes or difference.kind == "kafka"
+            if (tests and may_pass) or not all(map(cases.get, tests)):
                 continue
             if not any(difference.explains(test, case) for test in tests for case in cases[test]):
                 stale.append(pattern)
@@ -78,7 +80,7 @@ def report(cases: dict[Test, list[Case]], results: Results, control: Results) ->
         print(f"{module:8}", *(f"{count[column]:11}" for column in columns))
     reachable = sum(total[column] for column in COUNTED)
     missing = sum(not found for found in cases.values())
-    older = sum(not results.is_current(test) for test in cases) - missing
+    older = sum(not results.is_current(test) for test, found in cases.items() if found)
     print(
         f"\n{total['passed']} of {reachable} cases that need no internals or plug-ins passed "
         f"({total['passed'] / max(reachable, 1):.1%}).\n"
