@@ -4,6 +4,9 @@ use super::kind::ConfigType;
 use super::offset_reset::ShareOffsetReset;
 use super::values::ConfigValue as _;
 
+/// The assignors of streams groups.
+pub(super) const TASK_ASSIGNORS: &[&str] = &["sticky"];
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum ValueConstraint {
     Any,
@@ -17,6 +20,8 @@ pub enum ValueConstraint {
     /// Real numbers in a range, both ends included.
     Fraction(f64, f64),
     NotEmpty,
+    /// A list in which an empty element is an error, instead of being skipped.
+    NoEmptyElement,
     /// One of these words; in a list, each element.
     OneOf(&'static [&'static str]),
     OneOrMoreOf(&'static [&'static str]),
@@ -61,6 +66,10 @@ impl ValueConstraint {
                     let (number, expected) = (kind.name().to_uppercase(), self.reported(kind));
                     Some(format!("Not a number of type {number}. It must be {expected}"))
                 }
+                Self::OneOf(TASK_ASSIGNORS) => Some(format!(
+                    "'{value}' is not a registered task assignor. Registered assignors are: {}",
+                    TASK_ASSIGNORS.join(", ")
+                )),
                 Self::OneOf(words) | Self::OneOrMoreOf(words) | Self::OneOfAnyCase(words) => {
                     Some(format!("String must be one of: {}", words.join(", ")))
                 }
@@ -103,6 +112,7 @@ impl ValueConstraint {
             }
             Self::OneOrMoreOf(words) => format!("at least one of {}", words.join(", ")),
             Self::NotEmpty => format!("{noun}, not empty"),
+            Self::NoEmptyElement => format!("{noun} without empty elements"),
             Self::ThrottledReplicas => "* or a list of partition:broker".to_owned(),
             Self::NotInternal => format!("{noun} that does not start with __"),
             Self::HostLimits => "a list of host:number".to_owned(),

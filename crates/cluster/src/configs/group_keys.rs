@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::broker_keys;
+use super::constraint::TASK_ASSIGNORS;
 use super::declaration::{boolean, double, int, list, long, string};
 use super::key::keys;
 use super::offset_reset::ShareOffsetReset;
@@ -86,8 +87,8 @@ keys! { ALL =>
         .default("1000").at_least(0)
         .inherits(broker_keys::GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS.declaration);
     /// The assignor of the group.
-    STREAMS_ASSIGNOR_NAME: Option<String> = string("streams.assignor.name").one_of(&["sticky"])
-        .at_run_time();
+    STREAMS_ASSIGNOR_NAME: String = string("streams.assignor.name").default("sticky")
+        .one_of(TASK_ASSIGNORS).alias(&[("", "sticky")]).at_run_time();
     /// How often members of the group send heartbeats.
     STREAMS_HEARTBEAT_INTERVAL_MS: Duration = int("streams.heartbeat.interval.ms").default("5000")
         .at_least(1).inherits(broker_keys::GROUP_STREAMS_HEARTBEAT_INTERVAL_MS.declaration);
@@ -105,7 +106,7 @@ keys! { ALL =>
     /// The client tags across which standby replicas are distributed.
     STREAMS_RACK_AWARE_ASSIGNMENT_TAGS: Vec<String> = list("streams.rack.aware.assignment.tags")
         .default("").inherits(broker_keys::GROUP_STREAMS_RACK_AWARE_ASSIGNMENT_TAGS.declaration)
-        .without_effect(STICKY_ASSIGNOR);
+        .no_empty_element().without_effect(STICKY_ASSIGNOR);
     /// A member that sends no heartbeat for this long is removed.
     STREAMS_SESSION_TIMEOUT_MS: Duration = int("streams.session.timeout.ms").default("45000")
         .at_least(1).inherits(broker_keys::GROUP_STREAMS_SESSION_TIMEOUT_MS.declaration);

@@ -152,6 +152,10 @@ impl ConfigDeclaration {
         Self { valid: ValueConstraint::NotEmpty, ..self }
     }
 
+    pub(super) const fn no_empty_element(self) -> Self {
+        Self { valid: ValueConstraint::NoEmptyElement, ..self }
+    }
+
     /// Allows `*`, or pairs `partition:broker`.
     pub(super) const fn throttled_replicas(self) -> Self {
         Self { valid: ValueConstraint::ThrottledReplicas, ..self }
@@ -332,6 +336,12 @@ impl ConfigDeclaration {
     }
 
     fn list<'a>(&self, value: &'a str) -> Option<Cow<'a, str>> {
+        if self.valid == ValueConstraint::NoEmptyElement
+            && !value.is_empty()
+            && value.split(',').any(|element| unquoted(trimmed(element)).is_empty())
+        {
+            return None;
+        }
         let mut words: Vec<&str> = Vec::new();
         for element in elements(value) {
             let word = self.word(unquoted(element))?;
