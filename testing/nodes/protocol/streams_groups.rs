@@ -78,6 +78,20 @@ fn describe(connection: &mut Connection, epoch: i32) -> ErrorCode {
 }
 
 #[test]
+fn a_description_without_a_member_gets_the_error_text_of_kafka() {
+    let rest = Rest::start_with(&[]);
+    let mut connection = rest.process.connect();
+    find(&mut connection, APPLICATION, 0);
+    heartbeat(&mut connection, 0);
+    let request = StreamsGroupTopologyDescriptionUpdateRequest {
+        group_id: APPLICATION.into(),
+        ..Default::default()
+    };
+    let response = connection.ask(&request, 0);
+    assert_eq!(response.error_message.as_deref(), Some("MemberId can't be empty."));
+}
+
+#[test]
 fn an_application_is_displayed_with_its_tasks_and_its_lag() {
     let rest = Rest::start_with(&[NO_DELAY]);
     rest.create("orders", 2);

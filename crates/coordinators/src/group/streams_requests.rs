@@ -14,7 +14,7 @@ use milena_protocol::error_code::ErrorCode;
 
 use super::coordinator::{GroupCoordinator, GroupOutputs, append};
 use super::decision::GroupError;
-use super::membership::GroupProtocol;
+use super::membership::{GroupProtocol, check_not_blank};
 use super::record;
 use super::registry::HostedGroup;
 use super::request_context::GroupRequestContext;
@@ -81,15 +81,12 @@ impl GroupCoordinator {
         request: &StreamsGroupTopologyDescriptionUpdateRequest,
     ) -> StreamsGroupTopologyDescriptionUpdateResponse {
         let id = &request.group_id;
-        let reported = match id.is_empty() || request.member_id.is_empty() {
-            true => {
-                let message = "The group id and the member id are required.";
-                Err(GroupError::new(ErrorCode::INVALID_REQUEST, message))
-            }
-            false => self
-                .with_streams(id, |group| group.describe_topology(request))
-                .unwrap_or_else(|| Err(self.not_found(id, GroupProtocol::Streams))),
-        };
+        let reported = check_not_blank("GroupId", Some(id))
+            .and_then(|()| check_not_blank("MemberId", Some(&request.member_id)))
+            .and_then(|()| {
+                self.with_streams(id, |group| group.describe_topology(request))
+                    .unwrap_or_else(|| Err(self.not_found(id, GroupProtocol::Streams)))
+            });
         let rejected = reported.err();
         StreamsGroupTopologyDescriptionUpdateResponse {
             error_code: rejected.as_ref().map_or(ErrorCode::NONE, |rejected| rejected.code),

@@ -84,10 +84,9 @@ impl GroupProtocol {
             return Ok(());
         }
         let compared = if received > current { "greater" } else { "smaller" };
-        let owned = if matches!(self, Self::Streams) { "tasks" } else { "partitions" };
         let message = format!(
             "The {} group member has a {compared} member epoch ({received}) than the one known by \
-             the group coordinator ({current}). The member must abandon all its {owned} and \
+             the group coordinator ({current}). The member must abandon all its partitions and \
              rejoin.",
             self.name()
         );

@@ -64,9 +64,8 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         let epoch = self.topology.as_ref().map(|topology| topology.epoch);
         if epoch != Some(request.topology_epoch) {
             let message = format!(
-                "The description is for topology epoch {}, but group {} is at epoch {}.",
+                "Topology epoch {} does not match the group's current topology epoch {}.",
                 request.topology_epoch,
-                self.id,
                 epoch.map_or("none".to_owned(), |epoch| epoch.to_string())
             );
             return Err(GroupError::new(ErrorCode::INVALID_REQUEST, message));
