@@ -77,14 +77,13 @@ async fn fetch(
     if epoch == FIRST_EPOCH && !said.is_empty() {
         return Err(ErrorCode::INVALID_REQUEST);
     }
-    let session = broker.share.sessions.resolve(session_request(
-        &request,
-        &member,
-        share_member::connection(broker, context),
-    ));
+    let connection = share_member::connection(broker, context);
+    let resolve = || broker.share.sessions.resolve(session_request(&request, &member, connection));
+    let mut session = resolve();
     if session.as_ref().is_err_and(|code| *code == ErrorCode::SHARE_SESSION_LIMIT_REACHED) {
-        // Otherwise the client would retry immediately.
+        // Otherwise the client would retry immediately. A session may end meanwhile.
         sleep_until(deadline).await;
+        session = resolve();
     }
     let session = session?;
     let has_acknowledged = !said.is_empty();

@@ -158,6 +158,24 @@ async fn fetches_and_acknowledgements_count_in_one_session() {
     assert_eq!(code(other.send(now(), &[]).await), ErrorCode::NONE);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_fetch_gets_the_session_that_another_member_has_closed() {
+    let node = QueueNode::start(&["group.share.max.share.sessions=1"]).await;
+    let mut one = node.join("limited", "one").await;
+    let mut other = node.join("limited", "other").await;
+    let waiting = |max_wait_ms| ShareFetchRequest { max_wait_ms, ..request() };
+    one.send(waiting(0), &[]).await;
+    let began = std::time::Instant::now();
+    let close = async {
+        one.send(waiting(50), &[]).await;
+        one.epoch = -1;
+        one.send(waiting(0), &[]).await;
+        began.elapsed().as_millis() < 500
+    };
+    let (response, was_in_time) = tokio::join!(other.send(waiting(500), &[]), close);
+    assert!(response.error_code.is_none() || !was_in_time, "{response:?}");
+}
+
 /// A crashed consumer's records are released without waiting for their locks to expire.
 #[tokio::test(flavor = "multi_thread")]
 async fn records_are_free_when_a_connection_or_a_session_ends() {
