@@ -239,7 +239,7 @@ impl TopicDescriber<'_> {
                 .map(|(index, partition)| {
                     let leader_gone =
                         !self.broker.is_leader_available(self.image, partition.leader);
-                    MetadataPartition {
+                    let described = MetadataPartition {
                         error_code: if leader_gone {
                             ErrorCode::LEADER_NOT_AVAILABLE
                         } else {
@@ -256,7 +256,8 @@ impl TopicDescriber<'_> {
                             .copied()
                             .filter(|node| !self.image.is_live(*node))
                             .collect(),
-                    }
+                    };
+                    if self.context.version == 0 { without_offline(described) } else { described }
                 })
                 .collect(),
             topic_authorized_operations: if self.with_operations {
@@ -266,6 +267,17 @@ impl TopicDescriber<'_> {
             },
         }
     }
+}
+
+/// Clients of version 0 look up every replica in the list of live brokers.
+fn without_offline(mut partition: MetadataPartition) -> MetadataPartition {
+    let offline = &partition.offline_replicas;
+    partition.replica_nodes.retain(|node| !offline.contains(node));
+    partition.isr_nodes.retain(|node| !offline.contains(node));
+    if partition.error_code.is_none() && !offline.is_empty() {
+        partition.error_code = ErrorCode::REPLICA_NOT_AVAILABLE;
+    }
+    partition
 }
 
 #[cfg(test)]
@@ -290,6 +302,17 @@ mod tests {
 
     fn is_over(waiting: Pin<&mut impl Future<Output = ()>>) -> bool {
         waiting.poll(&mut Context::from_waker(Waker::noop())).is_ready()
+    }
+
+    #[test]
+    fn version_0_reports_an_offline_replica_as_an_error() {
+        let partition = without_offline(MetadataPartition {
+            replica_nodes: vec![NodeId(1), NodeId(2)],
+            offline_replicas: vec![NodeId(2)],
+            ..Default::default()
+        });
+        assert_eq!(partition.replica_nodes, [NodeId(1)]);
+        assert_eq!(partition.error_code, ErrorCode::REPLICA_NOT_AVAILABLE);
     }
 
     /// Waiting saves the client a retry of up to a second, but must end as soon as the leader is
