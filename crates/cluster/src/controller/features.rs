@@ -8,6 +8,7 @@
 use std::fmt;
 
 use milena_base::sort::StableSort;
+use milena_base::spelling::did_you_mean;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
@@ -296,10 +297,9 @@ fn check_level(update: &FeatureUpdate, current: i16, node: NodeId) -> Result<(),
         return reject(update, "A feature version cannot be less than 0.");
     }
     let Some(feature) = SUPPORTED.iter().find(|feature| feature.name == update.name) else {
-        let known = SUPPORTED.iter().map(|feature| feature.name).collect::<Vec<_>>().join(", ");
-        let why = format!(
-            "Local controller {node} does not support this feature. Supported features: {known}."
-        );
+        let near = did_you_mean(&update.name, SUPPORTED.iter().map(|feature| feature.name));
+        let end = if near.is_empty() { "." } else { near.as_str() };
+        let why = format!("Local controller {node} does not support this feature{end}");
         return reject(update, why);
     };
     let (min, max) = (feature.min_level, feature.max_level);
