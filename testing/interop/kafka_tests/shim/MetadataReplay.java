@@ -39,10 +39,28 @@ final class MetadataReplay {
     }
 
     private void replay(RecordBatch batch) {
+        if (batch.baseOffset() > image.offset() + 1) {
+            loadSnapshot();
+        }
         if (batch.lastOffset() <= image.offset()) {
             return;
         }
         MetadataDelta delta = new MetadataDelta.Builder().setImage(image).build();
+        addRecords(batch, delta);
+        image = delta.apply(
+            new MetadataProvenance(batch.lastOffset(), batch.partitionLeaderEpoch(), 0, true));
+    }
+
+    private void loadSnapshot() {
+        MetadataDelta delta = new MetadataDelta.Builder().setImage(MetadataImage.EMPTY).build();
+        try (var snapshot = new SnapshotFiles(node).openLatest()) {
+            snapshot.records().batches().forEach(batch -> addRecords(batch, delta));
+            var id = snapshot.snapshotId();
+            image = delta.apply(new MetadataProvenance(id.offset() - 1, id.epoch(), 0, true));
+        }
+    }
+
+    private void addRecords(RecordBatch batch, MetadataDelta delta) {
         for (var record : batch) {
             if (!batch.isControlBatch()) {
                 var value = new ByteBufferAccessor(record.value());
@@ -54,7 +72,5 @@ final class MetadataReplay {
                 leader = ControlRecordUtils.deserializeLeaderChangeMessage(record).leaderId();
             }
         }
-        image = delta.apply(
-            new MetadataProvenance(batch.lastOffset(), batch.partitionLeaderEpoch(), 0, true));
     }
 }

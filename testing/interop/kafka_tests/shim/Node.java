@@ -109,6 +109,7 @@ final class Node {
         synchronized (this) {
             if (settings == null) {
                 settings = new Settings(shared);
+                storeDirectoryId();
             }
             if (server instanceof ControllerServer controller) {
                 controller.socketServerFirstBoundPortFuture().complete(firstPort());
@@ -167,6 +168,17 @@ final class Node {
                 throw new IllegalStateException("Node " + id() + " did not start: " + end);
             }
             Thread.sleep(POLL_MILLIS);
+        }
+    }
+
+    /** The test kit gives a controller one directory id in memory, and formats with another. */
+    private void storeDirectoryId() throws IOException {
+        String directory = config().metadataLogDir();
+        var given = shared.metaPropsEnsemble().logDirProps().get(directory);
+        Path stored = Path.of(directory, "meta.properties");
+        if (config().getBoolean("controller.quorum.auto.join.enable") && given != null) {
+            String line = "directory.id=" + given.directoryId().orElseThrow();
+            Files.writeString(stored, read(stored).replaceFirst("directory.id=.*", line));
         }
     }
 

@@ -35,6 +35,7 @@ public final class Patcher {
         patcher.write(arguments[0] + "/common");
         patcher.replaceServers();
         patcher.adaptTestKit();
+        patcher.adaptLogins();
         patcher.acceptAdvice();
         patcher.write(arguments[0] + "/milena");
     }
@@ -105,6 +106,20 @@ public final class Patcher {
         });
     }
 
+    private void adaptLogins() throws Exception {
+        edit("kafka.api.SaslSetup", "jaasSections").insertBefore("shim.PlainLogins.select($0);");
+        edit("kafka.api.SaslSetup", "closeSasl").insertBefore("shim.PlainLogins.select(null);");
+        // Kafka 4.4 has moved these classes.
+        String root = pool.find("kafka.security.JaasModule") == null ? KAFKA : "kafka.";
+        edit(root + "security.JaasModule", "krb5LoginModule").insertBefore(
+            "if (shim.PlainLogins.isActive()) return plainLoginModule($4.split(\"[/@]\")[0],"
+                + " shim.PlainLogins.PASSWORD, false, shim.PlainLogins.USERS);");
+        edit(root + "security.JaasTestUtils", "saslConfigs")
+            .insertAfter("shim.PlainLogins.configure($_);");
+        String unsigned = "common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredJws";
+        edit(KAFKA + unsigned, "value").setBody("return shim.SignedTokens.issue(principalName());");
+    }
+
     private void acceptAdvice() throws Exception {
         edit(KAFKA + "common.errors.ApiException").getConstructor("(Ljava/lang/String;)V")
             .insertAfter("shim.ErrorTexts.remember($1);");
@@ -147,6 +162,7 @@ public final class Patcher {
     private void write(String directory) throws Exception {
         for (CtClass type : changed) {
             type.writeFile(directory);
+            type.defrost();
         }
         changed.clear();
     }

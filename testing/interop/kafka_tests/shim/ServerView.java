@@ -39,6 +39,8 @@ record ServerView(Node node) implements Call.Responder {
             case "metadataCache" -> metadataCache();
             case "lastAppliedOffset" -> node.image().offset();
             case "endOffset" -> new LogOffsetMetadata(node.image().offset() + 1);
+            case "latestSnapshotId" -> new SnapshotFiles(node).latestId();
+            case "latestSnapshot" -> new SnapshotFiles(node).openLatest();
             case "brokerEpoch" -> node.image().cluster().broker(node.id()).epoch();
             case "controllers" -> node.image().cluster().controllers();
             case "isActive" -> node.isActiveController();

@@ -47,6 +47,7 @@ final class Settings {
             properties.putIfAbsent("log.retention.check.interval.ms", "500");
             properties.put("log.initial.task.delay.ms", "100");
         }
+        SignedTokens.install(properties);
         PrincipalRelay.install(properties, ports);
     }
 
