@@ -26,6 +26,7 @@ record ReplicaView(Node node, TopicPartition partition) implements Call.Responde
         return switch (call.method()) {
             case "leaderLogIfLocal" ->
                 state().leader == node.id() ? Call.proxy(UnifiedLog.class, this) : null;
+            case "leaderIdIfLocal" -> state().leader == node.id() ? node.id() : null;
             case "leaderReplicaIdOpt" -> state().leader;
             case "getLeaderEpoch" -> state().leaderEpoch;
             case "isLeader" -> state().leader == node.id();
@@ -45,6 +46,7 @@ record ReplicaView(Node node, TopicPartition partition) implements Call.Responde
 
     private Optional<File> directory() {
         return node.config().logDirs().stream()
-            .map(parent -> new File(parent, partition.toString())).filter(File::exists).findFirst();
+            .map(parent -> new File(parent, partition.toString()).getAbsoluteFile())
+            .filter(File::exists).findFirst();
     }
 }
