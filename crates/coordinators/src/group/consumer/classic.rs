@@ -66,7 +66,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             request.member_id.detach()
         };
         self.check_capacity(&id, context.settings)?;
-        let said = self.check_protocols(request, context.settings)?;
+        self.check_protocols(request, context.settings)?;
         if id.len() > MAX_KEY_TEXT {
             let message = "MemberId can't be longer than 32767 bytes.";
             return Err(GroupError::new(ErrorCode::INVALID_REQUEST, message));
@@ -79,6 +79,11 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             };
             return Ok((Vec::new(), response));
         }
+        let said = request.protocols.first().and_then(|it| subscription(&it.metadata));
+        let Some(said) = said else {
+            let message = "the protocol metadata is not a consumer subscription";
+            return Err(GroupError::new(ErrorCode::INCONSISTENT_GROUP_PROTOCOL, message));
+        };
         let found = self.find_classic(id, is_nameless, request)?;
         // A member that was removed without knowing it must first give up its partitions, as in a
         // classic group.
@@ -118,7 +123,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         &self,
         request: &JoinGroupRequest,
         settings: &ConsumerGroupSettings,
-    ) -> Result<ConsumerProtocolSubscription, GroupError> {
+    ) -> Result<(), GroupError> {
         let reject =
             |message: String| GroupError::new(ErrorCode::INCONSISTENT_GROUP_PROTOCOL, message);
         if settings.migration == GroupMigrationPolicy::Disabled {
@@ -134,10 +139,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             let id = &request.member_id;
             return Err(reject(format!("Member {id}'s protocols are not supported.")));
         }
-        let said = request.protocols.first().and_then(|it| subscription(&it.metadata));
-        said.ok_or_else(|| {
-            reject("the protocol metadata is not a consumer subscription".to_owned())
-        })
+        Ok(())
     }
 
     fn find_classic(

@@ -227,6 +227,15 @@ fn not_every_classic_group_is_converted() {
     assert_eq!(code(upgrade(&classic, &world.settings)), ErrorCode::GROUP_ID_NOT_FOUND);
 }
 
+#[test]
+fn a_request_for_a_member_id_needs_no_subscription() {
+    let mut world = ConsumerGroupFixture::new(&[("t", 4)]);
+    world.send(&join("n", &["t"])).unwrap();
+    let mut request = classic_join("", &[]);
+    request.protocols[0].metadata = Bytes::new();
+    assert_eq!(send_join(&mut world, &request).unwrap().error_code, ErrorCode::MEMBER_ID_REQUIRED);
+}
+
 /// An old client can join a consumer group, but not with a protocol that other members lack.
 #[test]
 fn old_clients_join_new_groups() {
