@@ -17,7 +17,7 @@ record ReplicaView(Node node, TopicPartition partition) implements Call.Responde
         ReplicaView view = new ReplicaView(node, (TopicPartition) partition);
         PartitionRegistration state = view.state();
         boolean exists = state != null && Replicas.contains(state.replicas, node.id())
-            && node.brokerState() == BrokerState.RUNNING;
+            && (type == UnifiedLog.class || node.brokerState() == BrokerState.RUNNING);
         return exists ? Call.proxy(type, view) : null;
     }
 
