@@ -23,10 +23,16 @@ pub async fn handle(
 ) -> UnregisterControllerResponse {
     let UnregisterControllerRequest { controller_id } = request;
     let may = broker.allows(&context, AclOperation::Alter, AclResource::Cluster);
-    let members = broker.controllers.local.quorum().members;
-    if may && members.iter().any(|voter| voter.key.id == controller_id) {
-        let message =
-            format!("Controller {controller_id} is a voter: remove it from the quorum first");
+    let view = broker.controllers.local.quorum();
+    if may && view.members.iter().any(|voter| voter.key.id == controller_id) {
+        let start = if view.leader == controller_id {
+            "Controller cannot unregister itself while it is active. "
+        } else {
+            ""
+        };
+        let message = format!(
+            "{start}Controller {controller_id} is a voter: remove it from the quorum first"
+        );
         return UnregisterControllerResponse {
             error_code: ErrorCode::INVALID_REQUEST,
             error_message: Some(message.into()),

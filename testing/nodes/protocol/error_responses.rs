@@ -528,3 +528,17 @@ fn errors_contain_the_words_of_kafka() {
         assert!(response.contains(words), "{words:?} is not in {response}");
     }
 }
+
+#[test]
+fn a_rejected_unregistration_starts_with_the_text_of_kafka() {
+    let mut broker = Broker::start(&["node.id=1"]);
+    for (id, start) in [
+        (1, "Controller cannot unregister itself while it is active."),
+        (9, "Controller ID 9 is not currently registered."),
+    ] {
+        let request =
+            unregister_controller::UnregisterControllerRequest { controller_id: NodeId(id) };
+        let message = broker.connection.ask(&request, 0).error_message.unwrap();
+        assert!(message.starts_with(start), "{message}");
+    }
+}

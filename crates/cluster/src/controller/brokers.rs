@@ -316,7 +316,7 @@ impl Controller {
             return rejected(ErrorCode::INVALID_REQUEST, message);
         }
         if !self.image.controllers().any(|controller| controller.controller_id == id) {
-            let message = format!("Controller ID {id} is not currently registered");
+            let message = format!("Controller ID {id} is not currently registered.");
             return rejected(ErrorCode::CONTROLLER_ID_NOT_REGISTERED, message);
         }
         let record = UnregisterControllerRecord { controller_id: id };
