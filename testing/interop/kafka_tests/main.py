@@ -93,7 +93,7 @@ def drain(
     batch = schedule.take(None)
     while batch:
         build = builds[batch[0].module]
-        if worker and worker.build != build:
+        if worker and not worker.can_run(build, batch[0]):
             worker.close()
         if not worker or worker.process.poll() is not None:
             worker = Worker(build, binary, results.directory / "jvm.log")
