@@ -186,26 +186,25 @@ impl LiveSharePartition {
             self.check()?;
             let upper = self.upper();
             let now = self.context.clock.now();
-            let next = {
-                let machine = &self.state.lock().machine;
-                (!machine.settings().scans()).then(|| {
-                    (machine.next_range(now, upper, request), machine.has_waiting_records())
-                })
+            let metadata_at = self.context.metadata.image().offset();
+            let (knows_settings, next) = {
+                let state = self.state.lock();
+                let scans = state.machine.settings().scans();
+                let next = (!scans).then(|| state.machine.next_range(now, upper, request));
+                (state.settings_at == metadata_at, next)
             };
-            let Some((range, has_waiting)) = next else {
+            if !knows_settings {
+                // A step applies changed settings, which decide what may be read.
+                self.step(ShareInput::Tick);
+                continue;
+            }
+            let Some(range) = next else {
                 match Box::pin(self.acquire_eligible(request, limits)).await? {
                     Some(acquired) => return Ok(acquired),
                     None => continue,
                 }
             };
-            let Some(range) = range else {
-                // A step applies a backoff or a delay that was lowered since the last one.
-                if !has_waiting || self.knows_settings() {
-                    return Ok(AcquiredRecords::default());
-                }
-                self.step(ShareInput::Tick);
-                continue;
-            };
+            let Some(range) = range else { return Ok(AcquiredRecords::default()) };
             let size = (limits.max_bytes, limits.at_least_one_batch);
             let batches = match self.read_batches(range.offsets.clone(), upper, size).await? {
                 Some(batches) => batches,
@@ -269,12 +268,6 @@ impl LiveSharePartition {
 
     pub(super) fn inspect<T>(&self, read: impl FnOnce(&SharePartition) -> T) -> T {
         read(&self.state.lock().machine)
-    }
-
-    /// Whether the group's settings cannot have changed since the last step.
-    fn knows_settings(&self) -> bool {
-        let metadata_at = self.context.metadata.image().offset();
-        self.state.lock().settings_at == metadata_at
     }
 
     /// Starts applying a member's acknowledgements. The result arrives once they are stored.

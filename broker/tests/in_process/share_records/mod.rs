@@ -332,8 +332,15 @@ async fn a_group_can_leave_out_aborted_records() {
     // Offsets 1 and 3 are the markers.
     let mut member = node.join("all", "one").await;
     assert_eq!(member.fetch().await, [(0, 0, 1), (2, 2, 1)]);
-    let mut member = node.join("committed", "one").await;
-    assert_eq!(member.fetch().await, [(2, 2, 1)]);
+    let mut other = node.join("committed", "one").await;
+    assert_eq!(other.fetch().await, [(2, 2, 1)]);
+
+    // A new level applies to the very next fetch.
+    for offset in [0, 2] {
+        assert_eq!(member.acknowledge(&[(offset, offset, &[RELEASE])]).await, ErrorCode::NONE);
+    }
+    configure(&node.servers(), "all", "share.isolation.level", "read_committed").await;
+    assert_eq!(member.fetch().await, [(2, 2, 2)]);
 }
 
 /// Clients close with prefetched records that their application has never seen.

@@ -228,11 +228,6 @@ impl<R: ShareRules> SharePartition<R> {
         self.state_epoch
     }
 
-    /// Whether records wait for a backoff, a delay, their delivery time or their key.
-    pub fn has_waiting_records(&self) -> bool {
-        self.waiting.records() > 0 || self.delay.held_until().is_some()
-    }
-
     /// When the log has grown; none if the group has no delivery delay.
     pub fn append_times(&self) -> Option<&AppendTimes> {
         self.delay.times()

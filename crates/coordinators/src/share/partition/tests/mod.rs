@@ -313,7 +313,8 @@ fn without_a_backoff_or_a_delay_nothing_is_tracked() {
     let mut queue = Queue::new(PLAIN);
     queue.append(1);
     queue.drain(|_| Release);
-    assert_eq!((queue.machine.has_waiting_records(), queue.deadline()), (false, None));
+    assert_eq!((queue.machine.waiting.records(), queue.deadline()), (0, None));
+    assert!(queue.machine.delay.held_until().is_none());
     assert!(queue.machine.append_times().is_none());
 }
 
