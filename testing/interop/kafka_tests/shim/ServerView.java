@@ -25,10 +25,11 @@ record ServerView(Node node) implements Call.Responder {
     public Object respond(Call call) throws Exception {
         Object argument = call.arguments().length == 0 ? null : call.arguments()[0];
         return switch (call.method()) {
-            case "socketServer", "dataPlaneRequestProcessor", "loader", "raftManager", "raftLog",
+            case "socketServer", "dataPlaneRequestProcessor", "raftManager", "raftLog",
                 "lifecycleManager", "controller", "groupCoordinator", "transactionCoordinator",
                 "replicaManager", "logManager", "registrationsPublisher", "tokenCache" ->
                 Call.proxy(call.result(), this);
+            case "loader" -> node.isAlive() ? Call.proxy(call.result(), this) : null;
             case "config" -> node.config();
             case "clusterId" -> node.clusterId();
             case "brokerId", "localBrokerId" -> node.id();

@@ -47,6 +47,11 @@ final class Settings {
             properties.putIfAbsent("log.retention.check.interval.ms", "500");
             properties.put("log.initial.task.delay.ms", "100");
         }
+        if (properties.containsKey("unclean.leader.election.interval.ms")) {
+            // Milena holds unclean elections when it checks the balance of leaders.
+            properties.putIfAbsent("leader.imbalance.check.interval.seconds", "1");
+            properties.putIfAbsent("auto.leader.rebalance.enable", "false");
+        }
         SignedTokens.install(properties);
         PrincipalRelay.install(properties, ports);
     }
