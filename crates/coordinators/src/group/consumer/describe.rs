@@ -14,6 +14,7 @@ use super::member::ConsumerGroupMember;
 use super::record::{EXPRESSION, GROUP, TOPICS, record_builder};
 use super::rules::ConsumerGroupRules;
 use super::settings::ConsumerGroupSettings;
+use crate::group::assignor::PartitionsByTopic;
 
 const CLASSIC: i8 = 0;
 const CONSUMER: i8 = 1;
@@ -52,8 +53,12 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         member: &ConsumerGroupMember,
         topics: &MetadataImage,
     ) -> ConsumerGroupDescribeMember {
-        let assigned =
-            member.assigned.iter().map(|(id, owned)| (*id, owned.keys().copied().collect()));
+        // A member owns a partition until it has confirmed the revocation.
+        let mut owned = PartitionsByTopic::new();
+        for (id, partitions) in member.assigned.iter().chain(member.pending.iter()) {
+            owned.entry(*id).or_default().extend(partitions.keys().copied());
+        }
+        let assigned = owned.iter().map(|(id, indexes)| (*id, indexes.iter().copied().collect()));
         let target = self.targets.get(&member.id).into_iter().flatten();
         let target = target.map(|(id, partitions)| (*id, partitions.iter().copied().collect()));
         ConsumerGroupDescribeMember {
@@ -64,7 +69,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
             subscribed_topic_names: member.topics.iter().cloned().collect(),
-            subscribed_topic_regex: member.expression.clone(),
+            subscribed_topic_regex: Some(member.expression.clone().unwrap_or_default()),
             assignment: described(assigned, topics),
             target_assignment: described(target, topics),
             member_type: if member.classic.is_some() { CLASSIC } else { CONSUMER },

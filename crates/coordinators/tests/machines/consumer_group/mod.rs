@@ -534,6 +534,18 @@ fn a_description_shows_all_assignments() {
 }
 
 #[test]
+fn a_description_includes_the_partitions_that_are_being_revoked() {
+    let mut world = ConsumerGroupFixture::new(&[("t", 4)]);
+    world.send(&join("a", &["t"])).unwrap();
+    world.wait(SECOND);
+    world.send(&join("b", &["t"])).unwrap();
+    assert_eq!(assigned(&world.send(&heartbeat("a", 2)).unwrap()), of("t", &[0, 1]));
+    let group = world.group.describe(&world.topics.image, &world.settings);
+    assert_eq!(group.members[0].assignment.topic_partitions[0].partitions.len(), 4);
+    assert_eq!(group.members[0].subscribed_topic_regex.as_deref(), Some(""));
+}
+
+#[test]
 fn most_members_choose_the_assignor() {
     let mut world = ConsumerGroupFixture::new(&[("t", 4)]);
     let with = |id: &str, name: &str| ConsumerGroupHeartbeatRequest {
