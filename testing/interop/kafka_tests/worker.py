@@ -13,6 +13,8 @@ from .results import Case, Test
 CASE_TIMEOUT_SECONDS = 420
 # MirrorMaker's tests count metrics in a static map, to which this class adds other topic names.
 ISOLATED = ["IdentityReplicationIntegrationTest"]
+# Classes in these modules keep a cluster in a static field, and cannot start it a second time.
+ONCE_PER_JVM = ["streams", "connect", "tools"]
 # Only loopback is reachable. The nodes and their files vanish with the JVM, and the JVM with us.
 ISOLATION = [
     *("setpriv", "--pdeathsig", "KILL"),
@@ -46,6 +48,7 @@ class Worker:
     def __init__(self, build: Build, binary: Path | None, log: Path) -> None:
         self.build = build
         self.is_isolated = False
+        self.classes: set[str] = set()
         scratch = build.directory / "scratch"
         scratch.mkdir(exist_ok=True)
         java = build.java("common")
@@ -70,11 +73,14 @@ class Worker:
 
     def can_run(self, build: Build, test: Test) -> bool:
         """Returns whether the test may follow the previous batch in this JVM."""
+        if test.module in ONCE_PER_JVM and test.class_name in self.classes:
+            return False
         return build == self.build and test.matches(ISOLATED) == self.is_isolated
 
     def run(self, batch: list[Test]) -> dict[Test, list[Case]]:
         """Runs methods of one class. If the JVM ends, omits those that it has not started."""
         self.is_isolated = batch[0].matches(ISOLATED)
+        self.classes.add(batch[0].class_name)
         methods = [test.method for test in batch]
         print(batch[0].class_name, *methods, file=self.process.stdin, flush=True)
         # The empty name stands for the class, whose result applies to all its methods.
