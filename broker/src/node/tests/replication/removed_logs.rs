@@ -50,6 +50,13 @@ fn apply(manager: &Arc<ReplicaManager>, image: &Arc<MetadataImage>) {
     manager.apply(image, &MetadataChanges::between(&manager.image(), image));
 }
 
+/// Creates the topic after the start, because a log that is missing at the start reports a loss.
+fn start_with_new_topic(root: &Path) -> Arc<ReplicaManager> {
+    let manager = start(root, &Arc::default());
+    apply(&manager, &image(TOPIC_ID, 2, NODE));
+    manager
+}
+
 fn count_names_ending(root: &Path, ending: &str) -> usize {
     let names = std::fs::read_dir(root).unwrap().map(|entry| entry.unwrap().file_name());
     names.filter(|name| name.to_string_lossy().ends_with(ending)).count()
@@ -59,7 +66,7 @@ fn count_names_ending(root: &Path, ending: &str) -> usize {
 fn a_removed_partition_leaves_service_before_its_log_is_deleted() {
     for next in [Arc::default(), image(TOPIC_ID, 2, NodeId(2))] {
         let root = tempfile::tempdir().unwrap();
-        let manager = start(root.path(), &image(TOPIC_ID, 2, NODE));
+        let manager = start_with_new_topic(root.path());
         let hosted = manager.hosting(&TOPIC_ID, PARTITION).unwrap();
         apply(&manager, &next);
         assert!(hosted.is_retired() && manager.count() == 0 && manager.assigned_count() == 0);
@@ -74,7 +81,7 @@ fn a_removed_partition_leaves_service_before_its_log_is_deleted() {
 fn a_log_that_takes_the_name_of_a_removed_one_is_not_deleted_in_its_place() {
     for topic_id in [TOPIC_ID, NEXT_TOPIC_ID] {
         let root = tempfile::tempdir().unwrap();
-        let manager = start(root.path(), &image(TOPIC_ID, 2, NODE));
+        let manager = start_with_new_topic(root.path());
         apply(&manager, &image(TOPIC_ID, 2, NodeId(2)));
         apply(&manager, &image(topic_id, 1, NODE));
         while manager.delete_next(0) {}

@@ -10,6 +10,7 @@ use milena_cluster::replica::sync_duty::SyncReason;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::Batch;
+use milena_runtime::system::blocking_calls::check_may_block;
 use milena_runtime::system::clock::WallClock;
 use milena_runtime::system::tasks::rarely;
 use milena_runtime::system::thread_work::Work;
@@ -131,6 +132,7 @@ impl Partition {
     /// Returns false if the log must not be deleted, because that fails or it has a report of lost
     /// records. Blocks.
     pub(crate) fn prepare_removal(&self) -> bool {
+        check_may_block("read a state file");
         let mut state = self.state.lock(Work::Delete);
         if state.log.loss_report_path().exists() {
             warn!(partition = %self, "the log reports lost records, so it is kept as a stray log");
