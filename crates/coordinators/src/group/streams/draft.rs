@@ -187,9 +187,8 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
         let has_work = state.resolved.as_ref().is_some_and(|it| !it.each_task().is_empty());
         state.gathers_until.is_none()
             && has_work
-            && self.group.members.values().any(|member| self.group.counts_on(member))
             && self.group.epoch == self.group.assignment_epoch
-            && self.group.targets.values().all(|tasks| tasks.is_empty())
+            && self.group.awaits_tasks()
     }
 
     fn assign(&mut self, context: &GroupContext<'_>) {

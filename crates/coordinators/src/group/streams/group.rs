@@ -21,7 +21,7 @@ pub enum StreamsGroupState {
     Empty,
     /// Its topics are missing or have incompatible partition counts.
     NotReady,
-    /// The group has changed since the target assignment was computed.
+    /// The group has changed since the target assignment was computed, or waits for more members.
     Assigning,
     /// Members are moving to their target tasks.
     Reconciling,
@@ -162,13 +162,20 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
             StreamsGroupState::Empty
         } else if topology_epoch != Some(self.validated_topology_epoch) {
             StreamsGroupState::NotReady
-        } else if self.epoch > self.assignment_epoch {
+        } else if self.epoch > self.assignment_epoch || self.awaits_tasks() {
             StreamsGroupState::Assigning
         } else if self.members.values().all(reached) {
             StreamsGroupState::Stable
         } else {
             StreamsGroupState::Reconciling
         }
+    }
+
+    /// Returns whether members could work but no task is assigned, as during the initial delay.
+    pub(super) fn awaits_tasks(&self) -> bool {
+        self.topology.as_ref().is_some_and(|it| !it.subtopologies.is_empty())
+            && self.members.values().any(|member| self.counts_on(member))
+            && self.targets.values().all(|tasks| tasks.is_empty())
     }
 
     pub fn subscribes(&self, topic: &str) -> bool {

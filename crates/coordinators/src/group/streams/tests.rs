@@ -190,6 +190,14 @@ fn an_empty_group_waits_for_members_that_start_together() {
     assert_eq!(shares, [3, 3, 3]);
 }
 
+#[test]
+fn a_group_that_waits_for_more_members_is_not_stable() {
+    let mut world = World::new();
+    world.settings.initial_rebalance_delay = Duration::from_secs(3);
+    world.beat(&mut Client::new("a", "p"));
+    assert_eq!(world.group.state(), StreamsGroupState::Assigning);
+}
+
 /// A modified application must be able to restart under its old name.
 #[test]
 fn a_new_topology_is_taken_once_the_old_members_are_gone() {
