@@ -4,6 +4,7 @@ import json
 import os
 import time
 from dataclasses import dataclass
+from http import HTTPStatus
 from http.client import HTTPConnection
 from pathlib import Path
 from urllib.parse import urlencode
@@ -38,7 +39,9 @@ def scrape_job(name: str, path: str) -> str:
     return f"  - job_name: {name}\n{''.join(lines)}"
 
 
-def matches(expected: float | Between | None, values: list[float]) -> bool:
+def matches(expected: float | Between | None, values: list[float] | str) -> bool:
+    if isinstance(values, str):
+        return False
     if isinstance(expected, Between):
         return len(values) == 1 and expected.least <= values[0] <= expected.most
     return values == ([] if expected is None else [expected])
@@ -61,11 +64,15 @@ class Prometheus(Process):
         super().__init__([*command, "--log.level=debug"], directory / "prometheus.log")
         until("all nodes are scraped", lambda: self.query("sum(up)") == [2 * len(NODES)], pause=1)
 
-    def query(self, text: str) -> list[float]:
+    def query(self, text: str) -> list[float] | str:
+        """Returns the values, or the reason why the current series cannot be evaluated."""
         connection = HTTPConnection(self.address, timeout=60)
         connection.request("GET", f"/api/v1/query?{urlencode({'query': text})}")
         with connection.getresponse() as response:
-            if response.status != 200:
+            # A join fails if a new leader is scraped before the old one's series become stale.
+            if response.status == HTTPStatus.UNPROCESSABLE_ENTITY:
+                return str(json.load(response)["error"])
+            if response.status != HTTPStatus.OK:
                 raise OSError(f"{text}: {response.read().decode()}")
             return [float(it["value"][1]) for it in json.load(response)["data"]["result"]]
 
