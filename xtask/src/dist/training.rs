@@ -42,7 +42,7 @@ const PRODUCE_LOADS: [&str; 11] = [
 const LATENCY_LOADS: [&str; 2] =
     ["--partitions=2 --size=230 --rate=7000", "--partitions=60 --size=900 --rate=20000 --linger=2"];
 /// Transactions, consumer groups and share groups, with librdkafka.
-const APPLICATIONS: &str = "packaging/profile/applications.py";
+const APPLICATIONS: &str = "packaging/profile/train.py";
 
 /// An instrumented binary, and the directory for its data and counters.
 struct Training<'a> {

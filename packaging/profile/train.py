@@ -1,4 +1,4 @@
-"""Trains the optimizer on transactions, consumer groups and share groups: applications.py BROKER"""
+"""Trains the optimizer on transactions, consumer groups and share groups: train.py BROKER"""
 
 import sys
 import time
