@@ -160,7 +160,7 @@ def main() -> int:
         signal.signal(number, interrupt)
     (options.output / "logs").mkdir(parents=True, exist_ok=True)
     if "kafka" in arguments.brokers:
-        Kafka.install(options)
+        Kafka.install(options.jars, options.output)
     selected, results = [row for row in ROWS if row in arguments.rows], []
     for broker, file_system in itertools.product(arguments.brokers, arguments.file_systems):
         for layout, rows in plan(broker, selected, arguments.threads):

@@ -232,13 +232,13 @@ class Milena(Cluster):
 
 class Kafka(Cluster):
     @staticmethod
-    def install(options: Options) -> None:
-        here, jars = Path(__file__).resolve().parent, options.jars
+    def install(jars: Path, classes: Path) -> None:
+        here = Path(__file__).resolve().parent
         if not jars.is_dir():
             pom = here.parents[1] / "testing/interop/kafka/pom.xml"
             prepare("mvn", "dependency:copy-dependencies", "-f", pom, f"-DoutputDirectory={jars}")
         source = here / "TimedKafka.java"
-        prepare("javac", "-proc:none", "-cp", f"{jars}/*", "-d", options.output, source)
+        prepare("javac", "-proc:none", "-cp", f"{jars}/*", "-d", classes, source)
 
     def start(self) -> None:
         java = ["java", *KAFKA_JVM, "-cp", f"{self.options.jars}/*:{self.options.output}"]

@@ -66,7 +66,14 @@ class Throttle:
 class Disk:
     """A mounted file system. Only one on a faulty device can be paused or slowed."""
 
-    def __init__(self, cleanup: ExitStack, path: Path, file_system: str, is_faulty: bool) -> None:
+    def __init__(
+        self,
+        cleanup: ExitStack,
+        path: Path,
+        file_system: str,
+        is_faulty: bool = False,
+        limits: faulty_image.Limits | None = None,
+    ) -> None:
         self.path, self.data = path, path / "data"
         image = path.with_suffix(".image")
         with image.open("wb") as file:
@@ -80,6 +87,8 @@ class Disk:
             cleanup.callback(self.medium.kill)
             until("FUSE serves the image", lambda: image.stat().st_dev != host, 10, 0.01)
             cleanup.callback(prepare, "umount", "--lazy", image)
+        elif limits:
+            limit_image(cleanup, image, limits)
         # Without direct I/O, the page cache of the image would hide the disk.
         device = prepare("losetup", "--find", "--show", "--direct-io=on", "-b", 512, image)
         cleanup.callback(prepare, "losetup", "--detach", device)
@@ -138,6 +147,17 @@ class Disk:
                 check(witness.result() >= faulty_image.SLOW_FLUSH_SECONDS, "a sync was not slow")
             finally:
                 self.medium.process.send_signal(signal.SIGUSR2)
+
+
+def limit_image(cleanup: ExitStack, image: Path, limits: faulty_image.Limits) -> None:
+    numbers = limits.seconds_per_request, limits.requests_per_second, limits.bytes_per_second
+    # A busy machine must not slow the device further.
+    command = ["nice", "-n", "-15", sys.executable, faulty_image.__file__, str(image)]
+    pipe = subprocess.PIPE
+    server = subprocess.Popen([*command, *map(str, numbers)], stdin=pipe, stdout=pipe)
+    check(bool(server.stdout and server.stdout.readline()), "FUSE does not serve the image")
+    cleanup.callback(prepare, "umount", "--lazy", image)
+    cleanup.enter_context(server)
 
 
 def mount(cleanup: ExitStack, path: Path, *arguments: str) -> None:

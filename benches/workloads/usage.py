@@ -21,8 +21,21 @@ def machine_cpu_seconds() -> float:
     return time.monotonic() * (len(lines) - 1) - unused
 
 
+def device_counters(directory: Path) -> dict[str, int]:
+    """Returns the requests and bytes of the block device that holds a directory."""
+    device = directory.stat().st_dev
+    text = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text()
+    fields = [int(field) for field in text.split()]
+    return {
+        "reads": fields[0],
+        "read_bytes": fields[2] * SECTOR_BYTES,
+        "writes": fields[4],
+        "written_bytes": fields[6] * SECTOR_BYTES,
+        "flushes": fields[15],
+    }
+
+
 def device_bytes(directory: Path) -> tuple[int, int]:
     """Returns the bytes read from and written to the block device that holds a directory."""
-    device = directory.stat().st_dev
-    fields = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text().split()
-    return int(fields[2]) * SECTOR_BYTES, int(fields[6]) * SECTOR_BYTES
+    counters = device_counters(directory)
+    return counters["read_bytes"], counters["written_bytes"]
