@@ -104,6 +104,14 @@ impl DirectoryHealth {
         }
     }
 
+    /// As [`Self::ensure_online`], but waits for a thread that is taking the directory offline.
+    pub(crate) fn ensure_no_failure(&self) -> Result<(), StorageError> {
+        if self.has_failed.load(Ordering::SeqCst) {
+            self.offline.wait();
+        }
+        self.ensure_online()
+    }
+
     /// Fails if this log is individually offline.
     #[inline]
     pub(crate) fn ensure_log_online(&self, log: u64) -> Result<(), StorageError> {

@@ -187,7 +187,7 @@ fn count(image: &MetadataImage, holds: impl Fn(&PartitionImage) -> bool) -> usiz
 /// Returns the data directories, including those that could not be opened.
 fn log_directories(broker: &Broker) -> Vec<LogDirectoryState> {
     let failures = broker.replicas.storage_failures();
-    let state = |path: &Path, space: Option<DiskSpace>, buffered_bytes: usize, journaled_bytes| {
+    let state = |path: &Path, space: Option<DiskSpace>| {
         let of = |scope| failures.iter().filter(move |failure| failure.scope == scope);
         LogDirectoryState {
             path: path.to_owned(),
@@ -195,15 +195,18 @@ fn log_directories(broker: &Broker) -> Vec<LogDirectoryState> {
             offline_logs: of(FailureScope::Log).filter(|it| it.path.starts_with(path)).count(),
             total_bytes: space.map_or(0, |space| space.total_bytes),
             free_bytes: space.map_or(0, |space| space.usable_bytes),
-            buffered_bytes: buffered_bytes as u64,
-            journaled_bytes,
+            ..LogDirectoryState::default()
         }
     };
     let open = broker.replicas.directories().iter();
     let unusable = broker.replicas.unusable_directories().iter();
-    open.map(|it| state(it.path(), it.usage().space, it.buffered_bytes(), it.journaled_bytes()))
-        .chain(unusable.map(|failure| state(&failure.path, None, 0, 0)))
-        .collect()
+    let open = open.map(|it| LogDirectoryState {
+        buffered_bytes: it.buffered_bytes() as u64,
+        journaled_bytes: it.journaled_bytes(),
+        unsynced_age: it.unsynced_age(),
+        ..state(it.path(), it.usage().space)
+    });
+    open.chain(unusable.map(|failure| state(&failure.path, None))).collect()
 }
 
 #[cfg(test)]

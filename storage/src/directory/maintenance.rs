@@ -26,7 +26,8 @@ use parking_lot::Mutex;
 use rustix::fs::{Advice, fadvise};
 
 use super::idle_logs::{self, IDLE_SECONDS, IdleBudget, UNCHANGED_SECONDS};
-use crate::directory::slow_logs::SlowLogs;
+use super::slow_logs::SlowLogs;
+use super::sync_pace::{SYNC_EACH_BUFFERED_LOGS, SyncPace};
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::map::budget::excess_maps;
 use crate::disk::{Disk, is_unsupported};
@@ -45,13 +46,10 @@ use crate::space::SpaceState;
 
 /// The fewest ticks between two writes of the synced checkpoint files.
 const CHECKPOINT_TICKS: u32 = 5;
-/// The number of unsynced logs from which one `syncfs` is cheaper than syncing each.
-const SYNC_ALL_LOGS: usize = 32;
-/// The number of unsynced logs up to which each is synced while the write buffer is in use, because
-/// `syncfs` would write the buffer too. With more, the buffer is paused.
-const SYNC_EACH_BUFFERED_LOGS: usize = 256;
+/// The shortest pause between two rounds, so that a disk that is behind has time for others.
+const MIN_ROUND_PAUSE: Duration = Duration::from_millis(250);
 /// How long a round may spend on syncing the segments of journaled logs.
-const SWEEP_TIME: Duration = Duration::from_millis(250);
+const SWEEP_TIME: Duration = Duration::from_millis(500);
 /// How long a round may spend on unlinks that yield to appends, because saves wait for it.
 const UNLINK_TIME: Duration = Duration::from_secs(1);
 /// The part of a file that leaves the page cache in one step.
@@ -68,6 +66,8 @@ pub(crate) struct LogRegistry {
     unlinks: Mutex<PendingUnlinks>,
     slow_logs: SlowLogs,
     saved: Mutex<SavedLogs>,
+    /// All records that were appended before are durable.
+    durable_at: Mutex<Instant>,
 }
 
 /// The logs whose newest tail marks may not be in the tail checkpoint.
@@ -98,7 +98,14 @@ struct PendingUnlinks {
 impl LogRegistry {
     pub(crate) fn new(environment: Arc<DirectoryEnvironment>) -> Self {
         let (logs, unlinks, slow_logs, saved) = Default::default();
-        Self { environment, logs, unlinks, slow_logs, saved }
+        Self {
+            environment,
+            logs,
+            unlinks,
+            slow_logs,
+            saved,
+            durable_at: Mutex::new(Instant::now()),
+        }
     }
 
     pub(crate) fn find(&self, key: &TopicPartition) -> Option<Arc<LogState>> {
@@ -166,12 +173,22 @@ impl LogRegistry {
 
     /// Makes the records of all logs durable.
     pub(crate) fn sync(&self, writes_ledger: bool) -> Result<(), StorageError> {
-        self.sync_logs(&self.active_logs(), writes_ledger)
+        let began_at = Instant::now();
+        self.sync_logs(&self.active_logs(), began_at, writes_ledger)
     }
 
-    fn sync_logs(&self, awake: &[Arc<LogState>], writes_ledger: bool) -> Result<(), StorageError> {
+    /// Runs one round of the periodic sync. `awake` has the logs that were active at `began_at`.
+    fn sync_logs(
+        &self,
+        awake: &[Arc<LogState>],
+        began_at: Instant,
+        writes_ledger: bool,
+    ) -> Result<(), StorageError> {
+        let mut grown_count = 0;
         for state in awake {
-            state.note_growth(state.active().age() as usize);
+            let grown_bytes = state.active().age() as usize;
+            grown_count += usize::from(grown_bytes > 0 && state.recovery_point() < state.log_end());
+            state.note_growth(grown_bytes);
             state.reads.tick();
             // Appends read no clock, and get their time from this call.
             state.appended_at();
@@ -179,26 +196,37 @@ impl LogRegistry {
         let is_dirty = |state: &&Arc<LogState>| state.recovery_point() < state.log_end();
         let (linked, mut dirty): (Vec<&Arc<LogState>>, Vec<_>) =
             awake.iter().filter(is_dirty).partition(|state| state.evidence.is_linked);
-        let buffer = &self.environment.write_buffer;
-        // A journaled log stays dirty for a minute after its last append, and needs no sync now.
-        let written = dirty.iter().filter(|state| state.durable_end() < state.log_end()).count();
-        buffer.set_paused(written > SYNC_EACH_BUFFERED_LOGS);
-        let most = if buffer.used_bytes() > 0 { SYNC_EACH_BUFFERED_LOGS } else { SYNC_ALL_LOGS };
+        let pace = SyncPace::of(&self.environment);
         // A journaled log keeps its maps until its segment is synced.
         let candidates = if excess_maps() > 0 { &[][..] } else { &dirty[..] };
-        let others = self.slow_logs.journal(&self.environment, candidates, most);
+        let others = self.slow_logs.journal(&self.environment, pace, candidates, grown_count);
         if let Some(others) = others.filter(|_| candidates.len() == dirty.len()) {
             dirty = others;
         }
-        let is_synced = dirty.len() > most && self.sync_together(&dirty).or_else(unless_full)?;
-        if is_synced {
+        let due: Vec<_> = dirty.iter().chain(&linked).map(|log| (*log, log.log_end())).collect();
+        let prefers_file_system = pace.prefers_file_system(&dirty);
+        let is_crowded = prefers_file_system && dirty.len() > SYNC_EACH_BUFFERED_LOGS;
+        self.environment.write_buffer.set_paused(is_crowded);
+        if prefers_file_system && self.sync_together(&dirty).or_else(unless_full)? {
             dirty.clear();
         }
         // A link may lead to another file system, which `syncfs` does not cover.
-        let flushed = flush_each(dirty.into_iter().chain(linked));
+        dirty.extend(linked);
+        let flushed = pace.sync_each(&dirty, || true);
+        // `syncfs` leaves out a log whose own sync is running, which may hang.
+        if due.iter().all(|(log, end)| log.durable_end() >= *end) {
+            *self.durable_at.lock() = began_at;
+        }
         let written = if writes_ledger { self.write_checkpoints(awake) } else { Ok(()) };
         // Also if a full disk has failed one of those, because the marks need no space.
         self.environment.sync_marks().and(flushed).and(written)
+    }
+
+    pub(super) fn unsynced_age(&self) -> Duration {
+        let age = self.durable_at.lock().elapsed();
+        let active = self.by_numbers(&self.environment.maintenance.active_logs());
+        let has_unsynced = active.iter().any(|log| log.durable_end() < log.log_end());
+        if has_unsynced { age } else { Duration::ZERO }
     }
 
     fn write_checkpoints(&self, awake: &[Arc<LogState>]) -> Result<(), StorageError> {
@@ -227,14 +255,16 @@ impl LogRegistry {
     }
 
     /// Frees space in the sync journal, and creates or removes it. Call it after a round of syncs.
+    /// An awaited sync has recently taken `sync_time`.
     pub(crate) fn maintain_journal(
         &self,
         awake: &[Arc<LogState>],
         sweep_time: Duration,
+        sync_time: Duration,
     ) -> Result<(), StorageError> {
         let environment = &self.environment;
         self.slow_logs.sweep(environment, awake, sweep_time)?;
-        environment.sync_journal.tick(&environment.marks, self.slow_logs.are_journaled())
+        environment.sync_journal.tick(&environment.marks, self.slow_logs.are_journaled(), sync_time)
     }
 
     /// Writes all checkpoints if they have lines of logs that are gone or shorter.
@@ -252,7 +282,9 @@ impl LogRegistry {
 
     /// Syncs the logs that requested a sync before the next tick.
     fn sync_due(&self, numbers: &[LogNumber]) -> Result<(), StorageError> {
-        flush_each(self.by_numbers(numbers).iter().inspect(|state| state.durability.sync_started()))
+        let due = self.by_numbers(numbers);
+        due.iter().for_each(|state| state.durability.sync_started());
+        SyncPace::of(&self.environment).sync_each(&Vec::from_iter(&due), || true).map(drop)
     }
 
     /// Syncs the whole file system. Returns false if the system does not support that.
@@ -529,6 +561,7 @@ impl LogRegistry {
                     let _ = self.sync_due(&logs);
                 }
                 SyncCall::Tick => {
+                    let began_at = Instant::now();
                     ticks = ticks.wrapping_add(1);
                     let is_ledgers = ticks.is_multiple_of(CHECKPOINT_TICKS);
                     let interval = || self.environment.checkpoints.write_interval_seconds();
@@ -542,9 +575,10 @@ impl LogRegistry {
                         // Until the checkpoints follow, only the marks have the high watermarks.
                         awake.iter().for_each(|state| state.refresh_durable_mark());
                     }
-                    let _ = self.sync_logs(&awake, writes_all);
-                    tick_at = Instant::now() + SYNC_INTERVAL;
-                    let _ = self.maintain_journal(&awake, SWEEP_TIME);
+                    let _ = self.sync_logs(&awake, began_at, writes_all);
+                    tick_at = (began_at + SYNC_INTERVAL).max(Instant::now() + MIN_ROUND_PAUSE);
+                    let sync_time = self.environment.awaited_syncs.last();
+                    let _ = self.maintain_journal(&awake, SWEEP_TIME, sync_time);
                     idle_logs::park(&awake, UNCHANGED_SECONDS, excess_maps());
                     if is_ledgers {
                         let _ = self.write_outdated_checkpoints();
@@ -605,19 +639,6 @@ impl LogRegistry {
             }
         }
     }
-}
-
-/// Syncs logs. One that lacks space or descriptors does not keep the others from being synced.
-fn flush_each<'a>(logs: impl Iterator<Item = &'a Arc<LogState>>) -> Result<(), StorageError> {
-    let mut result = Ok(());
-    for state in logs {
-        match state.flush(state.log_end()) {
-            Ok(()) | Err(StorageError::Deleted) => {}
-            Err(error) if error.is_transient() => result = Err(error),
-            Err(error) => return Err(error),
-        }
-    }
-    result
 }
 
 fn unless_full(error: StorageError) -> Result<bool, StorageError> {

@@ -78,6 +78,7 @@ pub(crate) mod set_aside;
 mod slow_logs;
 mod start_space;
 mod stop;
+mod sync_pace;
 #[cfg(test)]
 mod tests;
 mod topic_id;
@@ -480,7 +481,8 @@ impl LogDirectory {
         let awake = maintenance.active_logs();
         self.registry.environment.write_buffer.maintain()?;
         self.registry.sync(false)?;
-        self.registry.maintain_journal(&self.registry.active_logs(), Duration::MAX)?;
+        let sync_time = self.disk().simulated_wait(self.path());
+        self.registry.maintain_journal(&self.registry.active_logs(), Duration::MAX, sync_time)?;
         self.registry.save(&awake)?;
         // No sooner, so that the speed of a simulation does not change its steps.
         idle_logs::park(&self.registry.active_logs(), idle_logs::IDLE_SECONDS, excess_maps());
@@ -561,6 +563,12 @@ impl LogDirectory {
     /// Returns the number of bytes of the sync journal that logs use.
     pub fn journaled_bytes(&self) -> u64 {
         self.registry.environment.sync_journal.used_bytes()
+    }
+
+    /// Returns an upper bound of the age of the oldest record that a power cut would take, or zero
+    /// if all are durable. It is the time since the last complete periodic sync began.
+    pub fn unsynced_age(&self) -> Duration {
+        self.registry.unsynced_age()
     }
 
     /// Returns whether the previous process's sync journal was missing or damaged. No record

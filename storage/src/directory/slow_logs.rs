@@ -6,6 +6,8 @@
 //! numbers. When it has passed all logs, the journal's older generation is in the segments, and the
 //! next generation and sweep begin.
 //!
+//! Logs whose syncs are awaited are in the same journal, and wait for the same sweep.
+//!
 //! If the journal or the sweep cannot keep up, one round syncs all segments as without a journal.
 //! The journal checks for itself what is synced, so nothing here can lose records.
 
@@ -14,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use super::sync_pace::SyncPace;
 use crate::environment::{DirectoryEnvironment, LogNumber};
 use crate::error::StorageError;
 use crate::fast_writes::sync_journal::JournalUse;
@@ -24,7 +27,8 @@ use crate::log::state::LogState;
 const SWEEP_ROUNDS: u64 = 60;
 /// The rounds after which a sweep is given up.
 const LATE_SWEEP_ROUNDS: u64 = 75;
-/// The most segments that a sweep syncs in a round. For more, one `syncfs` at its end is cheaper.
+/// The most segments that a sweep syncs in a round. For more, one `syncfs` at its end is cheaper,
+/// unless awaited syncs would wait for that.
 const MAX_SWEPT_LOGS: usize = 256;
 /// The mean size of a round's entries up to which writing them twice pays, in bytes.
 const SLOW_BYTES: u64 = 16 << 10;
@@ -45,38 +49,49 @@ struct Sweep {
 
 impl SlowLogs {
     /// Journals the new bytes of the slow ones among the `unsynced` logs, and returns the logs that
-    /// must still sync their segments now. Returns `None` if all must, as when more than
-    /// `max_others` are not slow. Blocks.
+    /// must still sync their segments now. Returns `None` if all must, as when too many are not
+    /// slow. `grown_count` logs have had an append since the last round. Blocks.
     pub(super) fn journal<'a>(
         &self,
         environment: &DirectoryEnvironment,
+        pace: SyncPace,
         unsynced: &[&'a Arc<LogState>],
-        max_others: usize,
+        grown_count: usize,
     ) -> Option<Vec<&'a Arc<LogState>>> {
         let journal = &environment.sync_journal;
-        let is_due = |log: &&Arc<LogState>| log.durable_end() < log.log_end() || log.is_awaited();
+        let needs_segment = |log: &LogState| !pace.is_paced && log.is_awaited();
+        let is_due = |log: &&Arc<LogState>| log.durable_end() < log.log_end() || needs_segment(log);
         let due = unsynced.iter().copied().filter(is_due);
         let due: Vec<_> = due.map(|log| (log, log.log_end())).collect();
-        let stage =
-            |(log, _): &(&'a Arc<LogState>, _)| StagedEntry::of(log, JournalUse::Background);
-        let entries: Vec<_> = due.iter().filter_map(stage).collect();
+        let space = journal.generation();
+        let (mut entries, mut unstaged) = (Vec::with_capacity(due.len()), Vec::new());
+        for &(log, _) in &due {
+            match StagedEntry::of(log, JournalUse::Background) {
+                Some(entry) => entries.push(entry),
+                None => unstaged.push(log),
+            }
+        }
         let bytes: u64 = entries.iter().map(StagedEntry::size_bytes).sum();
-        let are_slow = bytes <= SLOW_BYTES * entries.len() as u64;
-        let are_many = entries.len() >= journal.options.journal_from_logs as usize;
-        let is_cheaper = are_slow
-            && bytes <= journal.generation_bytes() / 4
-            && due.len() - entries.len() <= max_others;
+        let is_cheaper = bytes <= SLOW_BYTES * entries.len() as u64
+            && bytes <= space.total_bytes / 4
+            && !pace.prefers_file_system(&unstaged);
+        let from_logs = journal.options.journal_from_logs as usize;
+        // Awaited syncs may have put a log's new bytes into the journal already.
+        let awaited_count = if pace.is_paced { grown_count.saturating_sub(due.len()) } else { 0 };
+        let are_many = entries.len() + awaited_count >= from_logs;
         if is_cheaper && are_many {
             journal.request_background_use();
         }
         let previous = self.0.lock().take();
         let mut sweep = previous.unwrap_or_default();
-        sweep.quiet_rounds = if are_many { 0 } else { sweep.quiet_rounds + 1 };
+        // Syncing all that is left at once would delay awaited syncs.
+        let is_needed = are_many || pace.is_paced && unsynced.len() >= from_logs;
+        sweep.quiet_rounds = if is_needed { 0 } else { sweep.quiet_rounds + 1 };
         let is_journaled = is_cheaper
             && (are_many || previous.is_some() && sweep.quiet_rounds <= QUIET_ROUNDS)
             && sweep.rounds < LATE_SWEEP_ROUNDS
             && journal.has_space(JournalUse::Background)
-            && journal.used_bytes() + bytes <= journal.generation_bytes() * 7 / 8;
+            && space.used_bytes + bytes <= space.total_bytes * 7 / 8;
         if is_journaled {
             *self.0.lock() = Some(sweep);
             write_to_journal(journal, JournalUse::Background, entries);
@@ -84,7 +99,7 @@ impl SlowLogs {
             drop(entries);
         }
         let others =
-            due.into_iter().filter(|(log, end)| log.is_awaited() || log.durable_end() < *end);
+            due.into_iter().filter(|(log, end)| needs_segment(log) || log.durable_end() < *end);
         is_journaled.then(|| others.map(|(log, _)| log).collect())
     }
 
@@ -105,23 +120,18 @@ impl SlowLogs {
         let (journal, started_at) = (&environment.sync_journal, Instant::now());
         sweep.rounds += 1;
         let share = |done: u64, total: u64| (active.len() as u64 * done).div_ceil(total) as usize;
+        let (space, pace) = (journal.generation(), SyncPace::of(environment));
         let end = share(sweep.rounds, SWEEP_ROUNDS)
-            .max(share(journal.used_bytes(), journal.generation_bytes() * 5 / 8));
+            .max(share(space.used_bytes, space.total_bytes * 5 / 8));
         let start = active.partition_point(|log| Some(log.number) <= sweep.passed);
         let next = active.iter().take(end).skip(start);
-        let mut unsynced: Vec<_> = next.filter(|it| it.recovery_point() < it.log_end()).collect();
-        if unsynced.len() <= MAX_SWEPT_LOGS {
-            // The first sync then commits the metadata of all.
-            unsynced.iter().for_each(|log| log.start_write_back());
-            unsynced.reverse();
-            while let Some(log) = unsynced.pop_if(|_| started_at.elapsed() < time_limit) {
-                match log.flush(log.log_end()) {
-                    Ok(()) | Err(StorageError::Deleted) => sweep.passed = Some(log.number),
-                    Err(error) => return Err(error),
-                }
-            }
+        let unsynced: Vec<_> = next.filter(|it| it.recovery_point() < it.log_end()).collect();
+        let mut count = 0;
+        if pace.is_paced || unsynced.len() <= MAX_SWEPT_LOGS {
+            count = pace.sync_each(&unsynced, || started_at.elapsed() < time_limit)?;
+            sweep.passed = unsynced.iter().take(count).map(|log| log.number).max().or(sweep.passed);
         }
-        if unsynced.is_empty() && end >= active.len() {
+        if count == unsynced.len() && end >= active.len() {
             journal.rotate()?;
             (sweep.passed, sweep.rounds) = (None, 0);
         }

@@ -13,12 +13,13 @@ pub struct WriteOptions {
     pub chunk_bytes: usize,
     /// A log uses the buffer while it grows by a chunk within this time.
     pub chunk_time: Duration,
-    /// The size of the sync journal, in bytes: a multiple of 8 KiB.
+    /// The maximum size of the sync journal, in bytes: a multiple of 8 KiB.
     pub journal_bytes: usize,
-    /// The number of syncs within a second from which the journal is used.
+    /// The number of syncs within a second from which the journal is used. A sync that takes
+    /// longer than half a millisecond counts as several.
     pub journal_from_syncs: u32,
     /// The number of slow logs with new records within a second from which the periodic sync uses
-    /// the journal, unless other syncs do.
+    /// the journal.
     pub journal_from_logs: u32,
 }
 
@@ -28,7 +29,7 @@ impl Default for WriteOptions {
             buffer_bytes: 256 << 20,
             chunk_bytes: 2 << 20,
             chunk_time: Duration::from_secs(2),
-            journal_bytes: 128 << 20,
+            journal_bytes: 256 << 20,
             journal_from_syncs: 100,
             journal_from_logs: 100,
         }

@@ -17,7 +17,6 @@ use std::sync::atomic::Ordering;
 use milena_protocol::ids::Offset;
 
 use crate::disk::checkpoint::{self, DurabilityLevel};
-use crate::disk::map;
 use crate::error::StorageError;
 use crate::fast_writes::sync_journal::{JournalUse, SyncJournal};
 use crate::log::current_location::LogPlace;
@@ -99,10 +98,11 @@ impl FlushHandle {
 }
 
 impl LogState {
-    /// Has the kernel begin to write the active segment, before a sync waits for that.
-    pub(crate) fn start_write_back(&self) {
-        // The sync reports a failure.
-        let _ = self.active().file(&self.environment).inspect(|file| map::start_write_back(file));
+    /// Whether the next sync must also cover the leader epochs or the directory's entries.
+    pub(crate) fn has_unsynced_names(&self) -> bool {
+        // A truncation holds the lock for long, and must not delay the other logs.
+        self.durability.are_names_dirty()
+            || self.tail.try_lock().is_some_and(|it| it.epochs_changed)
     }
 
     /// Syncs the segments up to an offset.

@@ -10,6 +10,7 @@
 //! | `map_size` | how much of the active segment is mapped |
 //! | `reader`, `read_ahead` | reading without a lock, and ahead of sequential readers |
 //! | `flush`, `sync`, `journaling` | making it durable, in its files or in the sync journal |
+//! | `write_back` | sending it to the disk in steps, ahead of a sync |
 //! | `tail_checkpoint` | bounding what the next start reads |
 //! | `idle` | parking it without appends, and releasing its resources |
 //! | `marks` | recording how far it is written and durable |
@@ -69,4 +70,5 @@ pub(crate) mod sync;
 pub(crate) mod synced_mark;
 pub(crate) mod tail_checkpoint;
 pub(crate) mod truncate;
+mod write_back;
 pub(crate) mod writer;

@@ -4,8 +4,8 @@
 //! in a file that waits for its log (`undelivered`). Recovery then reads the segments as after any
 //! crash.
 //!
-//! A background journal is not replayed if the page cache has survived. It is kept instead, until
-//! the sync thread has synced its segments.
+//! A journal with slow logs is not replayed if the page cache has survived. It is kept instead,
+//! until the sync thread has synced its segments.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -42,6 +42,9 @@ mod flipped_bits;
 pub(crate) mod salvage;
 pub(crate) mod undelivered;
 
+/// The number of journaled segments from which writing and syncing each would delay a start.
+const MANY_SEGMENTS: usize = 128;
+
 /// The outcome of [`replay`].
 #[derive(Debug, Default)]
 pub(super) struct Replayed {
@@ -76,10 +79,13 @@ pub(super) fn replay(
     let is_cache_intact = page_cache == PageCache::Intact;
     replayed.had_fast_writes = has_journal || has_buffer;
     let is_background = has_journal && journal::is_background(root);
-    replayed.has_kept_journal = is_background && is_cache_intact;
+    let progress = has_journal.then(|| JournalProgress::read(root, own.directory_id)).flatten();
+    let has_slow_logs =
+        is_background || progress.is_some_and(|it| it.segment_count >= MANY_SEGMENTS);
+    replayed.has_kept_journal = has_slow_logs && is_cache_intact;
     let has_journal = has_journal && !replayed.has_kept_journal;
     if has_journal {
-        let content = journal::read(root, JournalProgress::read(root, own.directory_id))?;
+        let content = journal::read(root, progress)?;
         collect_journal(&content, &mut logs);
         // The copy only serves an operator, so a full disk must not stop the start.
         let _ = content.quarantine(disk, root);

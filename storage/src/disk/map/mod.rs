@@ -347,6 +347,25 @@ pub(crate) fn write_back(file: &File) -> io::Result<()> {
     }
 }
 
+/// Has the kernel begin to write the dirty pages in `next`, and waits for those in `running`.
+/// A later sync does not report a failure again.
+pub(crate) fn write_back_next(
+    file: &File,
+    running: Range<u64>,
+    next: Range<u64>,
+) -> io::Result<()> {
+    let steps = [(next, libc::SYNC_FILE_RANGE_WRITE), (running, libc::SYNC_FILE_RANGE_WAIT_AFTER)];
+    // A length of 0 would mean the rest of the file.
+    for (range, flags) in steps.into_iter().filter(|(range, _)| !range.is_empty()) {
+        let (start, len) = (range.start.cast_signed(), (range.end - range.start).cast_signed());
+        // SAFETY: the call takes no pointer, and `file` keeps the descriptor open.
+        if unsafe { libc::sync_file_range(file.as_raw_fd(), start, len, flags) } != 0 {
+            return Err(io::Error::last_os_error());
+        }
+    }
+    Ok(())
+}
+
 fn identity_of(file: &File) -> Option<(u64, u64)> {
     file.metadata().ok().map(|metadata| (metadata.dev(), metadata.ino()))
 }

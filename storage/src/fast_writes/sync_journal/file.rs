@@ -9,8 +9,10 @@
 use std::borrow::Cow;
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::sync::Arc;
 
 use milena_protocol::ids::Offset;
 
@@ -40,18 +42,38 @@ const BACKGROUND_TAG: &[u8] = b"background";
 /// Where a group has the fingerprints: of the next group's first sector, then of its own others.
 const GROUP_FINGERPRINTS_POSITION: usize = GROUP_HEAD_BYTES + ENTRY_HEAD_BYTES;
 const FINGERPRINT_BYTES: usize = size_of::<Fingerprint>();
-/// The size of the writes that create the file: small enough for other syncs to pass between them.
+/// The size of the writes that fill the file: small enough for other syncs to pass between them.
 const FILL_BYTES: usize = 256 << 10;
+/// A half is filled at least this far ahead of its groups, and for this many ticks at their rate.
+const FILLED_AHEAD_BYTES: u64 = 8 << 20;
+const FILLED_AHEAD_TICKS: u64 = 3;
+/// The size from which a generation is retired, unless a sweep does that. A start replays it.
+const MAX_UNSWEPT_BYTES: u64 = 16 << 20;
 /// The size that no group reaches, in bytes. The next valid one is searched for as far.
 const GROUP_LIMIT_BYTES: u64 = 2560 << 10;
 
-/// The syncs that a journal serves. It is created for one kind.
+/// The kind of a sync, and of the journal that is created for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JournalUse {
-    /// Those on which acknowledgements rely, such as those of logs with `flush.messages=1`.
+    /// One on which acknowledgements rely, such as that of a log with `flush.messages=1`.
     Awaited,
     /// The periodic sync of slow logs, which the sync of their durable marks follows.
     Background,
+}
+
+impl JournalUse {
+    /// Whether a journal of this kind takes an entry.
+    pub(super) fn takes(self, entry: Self) -> bool {
+        self == Self::Awaited || entry == Self::Background
+    }
+
+    /// How often a journal of this kind writes each group.
+    pub(super) fn copies(self) -> u64 {
+        match self {
+            Self::Awaited => 2,
+            Self::Background => 1,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -102,11 +124,18 @@ impl Header {
 #[derive(Debug)]
 pub(super) struct JournalFile {
     file: File,
+    /// The same file, opened again: the kernel reports a failed write once per open file, and a
+    /// fill's sync must not take that report from a group's.
+    fill_file: Arc<File>,
     pub(super) purpose: JournalUse,
     header: Header,
     generation: u64,
     /// The used bytes of the generation's half.
     position: u64,
+    /// The bytes of each half that durably hold [`FILLER`] or groups.
+    filled: [u64; 2],
+    /// The bytes of the groups since the last [`Self::plan_fill`].
+    recent_bytes: u64,
     sectors: SectorChecksums,
     /// One copy of the group that is being written.
     group: Vec<u8>,
@@ -127,20 +156,62 @@ impl JournalFile {
         let id = FileWitness::new_id();
         let header = Header { id, half_bytes: bytes as u64 / 2, first_generation: 0 };
         disk.allocate(&file, 0, (2 * BLOCK_BYTES + bytes) as u64)?;
-        let mut scratch = Vec::new();
-        let filler = copy_aligned(&mut scratch, &[&vec![FILLER; FILL_BYTES]]);
         // One sync per second can afford to change the file's metadata.
-        let filled_bytes = if purpose == JournalUse::Awaited { bytes } else { 0 };
-        for start in (0..filled_bytes).step_by(FILL_BYTES) {
-            let filler = filler.split_at(FILL_BYTES.min(bytes - start)).0;
-            disk.write_at(&file, filler, (BLOCK_BYTES + start) as u64)?;
+        let (filled_bytes, tracked_bytes) = match purpose {
+            JournalUse::Awaited => (0, BLOCK_BYTES + bytes),
+            JournalUse::Background => (header.half_bytes, BLOCK_BYTES),
+        };
+        let mut journal = Self {
+            file,
+            fill_file: Arc::new(disk.open_direct(&path)?),
+            purpose,
+            header,
+            generation: 0,
+            position: 0,
+            filled: [filled_bytes; 2],
+            recent_bytes: 0,
+            sectors: SectorChecksums::unused(tracked_bytes),
+            group: Vec::new(),
+            scratch: Vec::new(),
+        };
+        if let Some(fill) = journal.plan_fill() {
+            // The header's sync covers it.
+            fill.write(disk)?;
+            journal.note_filled(&fill);
         }
-        let (sectors, group) = (SectorChecksums::unused(BLOCK_BYTES + filled_bytes), Vec::new());
-        let mut journal =
-            Self { file, purpose, header, generation: 0, position: 0, sectors, group, scratch };
         journal.retire_previous(disk)?;
         FileWitness::JOURNAL.write(disk, root, id)?;
         Ok(journal)
+    }
+
+    /// Returns what to fill before the next tick, if anything. Filling the whole file at once would
+    /// take seconds of a cloud volume's bandwidth.
+    pub(super) fn plan_fill(&mut self) -> Option<JournalFill> {
+        let recent_bytes = std::mem::take(&mut self.recent_bytes);
+        let ahead = FILLED_AHEAD_BYTES.max(recent_bytes * FILLED_AHEAD_TICKS);
+        let range_of = |half: u64, filled: u64| {
+            let used = if half == self.generation % 2 { self.position } else { 0 };
+            let end = (used + ahead).next_multiple_of(FILL_BYTES as u64);
+            filled..end.clamp(filled, self.header.half_bytes)
+        };
+        let ranges = [range_of(0, self.filled[0]), range_of(1, self.filled[1])];
+        let is_needed = ranges.iter().any(|range| !range.is_empty());
+        is_needed.then(|| JournalFill {
+            file: Arc::clone(&self.fill_file),
+            header: self.header,
+            ranges,
+        })
+    }
+
+    /// Lets groups use what a fill has written. It must be durable before the next group.
+    pub(super) fn note_filled(&mut self, fill: &JournalFill) {
+        assert_eq!(fill.header.id, self.header.id, "another file was filled");
+        self.filled = fill.ranges.each_ref().map(|range| range.end);
+    }
+
+    /// The space of a generation, in bytes.
+    pub(super) fn generation_bytes(&self) -> u64 {
+        self.header.half_bytes
     }
 
     /// Whether another program has removed the file.
@@ -153,23 +224,29 @@ impl JournalFile {
         self.position
     }
 
-    /// Where the next group begins.
-    pub(super) fn next_group(&self) -> JournalProgress {
-        JournalProgress { id: self.header.id, generation: self.generation, position: self.position }
+    /// Where the next group begins. `segment_count` is the number that the journal has bytes of.
+    pub(super) fn next_group(&self, segment_count: usize) -> JournalProgress {
+        let (id, generation, position) = (self.header.id, self.generation, self.position);
+        JournalProgress { id, generation, position, segment_count }
     }
 
-    /// Whether the current generation has used a quarter of its space.
+    /// Whether the current generation is large enough to be retired without a sweep.
     pub(super) fn is_filling(&self) -> bool {
-        self.position >= self.header.half_bytes / 4
+        self.position >= MAX_UNSWEPT_BYTES.min(self.header.half_bytes / 4)
     }
 
-    /// Whether the current generation has room for a group of these entries.
+    /// Whether the current generation has space for a group of these entries.
     pub(super) fn fits(&self, entries: &[u8]) -> bool {
-        let (copies, bytes) = match self.purpose {
-            JournalUse::Awaited => (2, group_bytes(with_fingerprints(entries).1)),
-            JournalUse::Background => (1, group_bytes(entries.len())),
+        let bytes = match self.purpose {
+            JournalUse::Awaited => group_bytes(with_fingerprints(entries).1),
+            JournalUse::Background => group_bytes(entries.len()),
         };
-        bytes < GROUP_LIMIT_BYTES && self.position + copies * bytes <= self.header.half_bytes
+        let filled =
+            if self.generation.is_multiple_of(2) { self.filled[0] } else { self.filled[1] };
+        // A group has the fingerprint of the sector after it, which must hold what that says.
+        let end =
+            if filled < self.header.half_bytes { filled - BLOCK_BYTES as u64 } else { filled };
+        bytes < GROUP_LIMIT_BYTES && self.position + self.purpose.copies() * bytes <= end
     }
 
     /// Whether the other half holds a generation that is still needed.
@@ -240,6 +317,7 @@ impl JournalFile {
         disk.write_at(&self.file, copies, start)?;
         self.sectors.note_write(start, copies);
         self.position += 2 * bytes;
+        self.recent_bytes += 2 * bytes;
         Ok(())
     }
 
@@ -276,6 +354,34 @@ impl JournalFile {
             }
         }
         len
+    }
+}
+
+/// Unused parts of a journal that are about to get [`FILLER`]. Groups may be written meanwhile.
+pub(super) struct JournalFill {
+    file: Arc<File>,
+    header: Header,
+    /// Within each half.
+    ranges: [Range<u64>; 2],
+}
+
+impl JournalFill {
+    /// Fills the parts durably. Blocks.
+    pub(super) fn run(&self, disk: &dyn Disk) -> io::Result<()> {
+        self.write(disk)?;
+        disk.sync_data(&self.file).map_err(as_data_loss)
+    }
+
+    fn write(&self, disk: &dyn Disk) -> io::Result<()> {
+        let mut scratch = Vec::new();
+        let filler = copy_aligned(&mut scratch, &[&vec![FILLER; FILL_BYTES]]);
+        for (half, range) in (0..).zip(&self.ranges) {
+            for start in range.clone().step_by(FILL_BYTES) {
+                let filler = filler.split_at(FILL_BYTES.min((range.end - start) as usize)).0;
+                disk.write_at(&self.file, filler, self.header.start_of(half) + start)?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -418,7 +524,7 @@ fn read_content(
         let available = header.half_bytes.min(len.saturating_sub(header.start_of(number)));
         let mut generation = Generation { file: &mut *file, header, number, available };
         let groups = generation.read(&mut entries)?;
-        // The witness is written once the file is filled.
+        // The witness is written once the start of each half is filled.
         if has_witness && has_copies {
             destroyed.extend_from_slice(generation.destroyed_write(groups.last())?);
         }

@@ -19,14 +19,17 @@ pub(crate) struct JournalProgress {
     pub(super) generation: u64,
     /// Where the group begins in its half.
     pub(super) position: u64,
+    /// The number of segments in each generation, added up; 0 if an earlier release has stored it.
+    pub(crate) segment_count: usize,
 }
 
 impl JournalProgress {
     /// Reads what the previous process has stored.
     pub(crate) fn read(root: &Path, directory_id: Uuid) -> Option<Self> {
-        let LogMark { segment, position, end, .. } =
+        let LogMark { segment, position, end, committed, .. } =
             MarkStore::read_durable(root, directory_id).remove(&SLOT)?;
-        Some(Self { id: segment.0.cast_unsigned(), generation: end.0.cast_unsigned(), position })
+        let (id, generation) = (segment.0.cast_unsigned(), end.0.cast_unsigned());
+        Some(Self { id, generation, position, segment_count: committed.0.try_into().unwrap_or(0) })
     }
 
     pub(super) fn as_mark(self) -> LogMark {
@@ -37,7 +40,7 @@ impl JournalProgress {
             end,
             epoch: LeaderEpoch::NONE,
             epoch_start: end,
-            committed: Offset::ZERO,
+            committed: Offset(self.segment_count as i64),
             followed_epoch: LeaderEpoch::NONE,
         }
     }

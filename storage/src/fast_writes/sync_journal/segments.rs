@@ -36,6 +36,10 @@ impl JournaledSegments {
         self.by_file.is_empty()
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.by_file.len()
+    }
+
     /// Notes an entry that ends at position `end`.
     pub(super) fn add(&mut self, segment: Arc<JournaledSegment>, end: u64) {
         match self.by_file.entry(segment.file_id) {

@@ -13,12 +13,14 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use milena_protocol::ids::Offset;
 use milena_protocol::partition::TopicPartition;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
+use super::demand::JournalDemand;
 use super::file::{self, JournalContent, JournalFile, JournalUse};
 use super::segments::{JournaledSegment, JournaledSegments};
 use super::{inherited, progress};
@@ -34,14 +36,18 @@ use crate::marks::{MarkSlot, MarkStore};
 const MAX_ENTRY_BYTES: u64 = 128 << 10;
 /// The size from which a group takes no more entries, in bytes.
 const MAX_GROUP_BYTES: usize = 2 << 20;
+/// The same for background entries that awaited ones may have to wait for.
+const MAX_YIELDING_GROUP_BYTES: usize = 128 << 10;
+/// The most space for one copy of all entries, in bytes. A replay holds them in memory.
+const MAX_COPY_BYTES: usize = 128 << 20;
 /// What precedes the bytes of an entry, unless its topic has a long name.
 const USUAL_ADDRESS_BYTES: usize = 96;
-/// The number of ticks with few syncs after which the file is removed.
-const IDLE_TICKS: u32 = 30;
 /// The journal is created only if the disk has this many times its size free.
 const SHARE_OF_SPACE: u64 = 8;
 /// The number of unsynced segments from which one `syncfs` is cheaper than syncing each.
 const SYNC_ALL_SEGMENTS: usize = 32;
+/// The same while awaited syncs would wait for it.
+const SYNC_ALL_AWAITED_SEGMENTS: usize = 256;
 const OPERATION: &str = "write the sync journal";
 
 #[derive(Debug)]
@@ -54,14 +60,13 @@ pub(crate) struct SyncJournal {
     is_supported: AtomicBool,
     is_open: AtomicBool,
     is_background: AtomicBool,
+    /// Whether a sweep syncs the segments, and retires the generations.
+    is_swept: AtomicBool,
     /// Whether the file is that of the previous process, which takes no entries.
     is_inherited: AtomicBool,
     /// Whether a group has not fitted since the last tick.
     is_full: AtomicBool,
-    /// The number of awaited entries offered since the last tick.
-    demand: AtomicU32,
-    has_background_demand: AtomicBool,
-    idle_ticks: AtomicU32,
+    demand: JournalDemand,
     used_bytes: AtomicU64,
     journal: Mutex<Option<OpenJournal>>,
     retiring: Mutex<()>,
@@ -70,8 +75,8 @@ pub(crate) struct SyncJournal {
 #[derive(Debug)]
 struct OpenJournal {
     file: JournalFile,
-    /// The directory of a background journal, open since before its first entry, so that `syncfs`
-    /// reports every failed write.
+    /// The directory, open since before the first entry, so that `syncfs` reports every failed
+    /// write.
     root: Option<Arc<File>>,
     progress: Option<Arc<MarkSlot>>,
     current: JournaledSegments,
@@ -102,11 +107,10 @@ impl SyncJournal {
             is_supported: AtomicBool::new(true),
             is_open: AtomicBool::new(false),
             is_background: AtomicBool::new(false),
+            is_swept: AtomicBool::new(false),
             is_inherited: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
-            demand: AtomicU32::new(0),
-            has_background_demand: AtomicBool::new(false),
-            idle_ticks: AtomicU32::new(0),
+            demand: JournalDemand::default(),
             used_bytes: AtomicU64::new(0),
             journal: Mutex::default(),
             retiring: Mutex::default(),
@@ -127,16 +131,36 @@ impl SyncJournal {
         self.used_bytes.load(Ordering::Relaxed)
     }
 
-    /// The space of a generation, in bytes.
-    pub(crate) fn generation_bytes(&self) -> u64 {
-        self.options.journal_bytes as u64 / 2
+    /// Whether the file exists and takes awaited entries, so that other writes should yield.
+    pub(crate) fn serves_awaited(&self) -> bool {
+        self.is_open() && !self.is_background.load(Ordering::Relaxed)
+    }
+
+    /// The use of the current generation, or of a new background journal's. Blocks.
+    pub(crate) fn generation(&self) -> GenerationSpace {
+        match &*self.journal.lock() {
+            Some(OpenJournal { file, .. }) => GenerationSpace {
+                used_bytes: file.used_bytes() / file.purpose.copies(),
+                total_bytes: file.generation_bytes() / file.purpose.copies(),
+            },
+            None => {
+                let total_bytes = self.file_bytes(JournalUse::Background) as u64 / 2;
+                GenerationSpace { used_bytes: 0, total_bytes }
+            }
+        }
+    }
+
+    fn file_bytes(&self, purpose: JournalUse) -> usize {
+        self.options.journal_bytes.min(MAX_COPY_BYTES * purpose.copies() as usize)
     }
 
     /// Whether the next group of a kind is likely to be written.
     pub(crate) fn has_space(&self, purpose: JournalUse) -> bool {
-        self.is_open()
-            && self.is_background.load(Ordering::Relaxed) == (purpose == JournalUse::Background)
-            && !self.is_full.load(Ordering::Relaxed)
+        let is_taken = match purpose {
+            JournalUse::Awaited => self.serves_awaited(),
+            JournalUse::Background => self.is_open(),
+        };
+        is_taken && !self.is_full.load(Ordering::Relaxed)
     }
 
     /// Whether an entry of this size is cheaper than a sync of its segment.
@@ -147,20 +171,23 @@ impl SyncJournal {
     /// Returns whether an awaited entry is worth adding to a group. Frequent offers create the
     /// file.
     pub(crate) fn offer(&self) -> bool {
-        self.demand.fetch_add(1, Ordering::Relaxed);
+        self.demand.note_awaited();
         self.has_space(JournalUse::Awaited)
     }
 
-    /// Has the next tick create or keep a background journal, unless awaited syncs are frequent.
+    /// Has the next tick create or keep a journal for slow logs.
     pub(crate) fn request_background_use(&self) {
-        self.has_background_demand.store(true, Ordering::Relaxed);
+        self.demand.note_slow_logs();
     }
 
     /// Begins the next group, if the journal takes entries of that kind. Blocks.
     pub(crate) fn begin_group(&self, purpose: JournalUse) -> Option<JournalGroup<'_>> {
         let open = MutexGuard::try_map(self.journal.lock(), Option::as_mut).ok()?;
-        let is_taken = self.is_open() && open.file.purpose == purpose;
-        let group = JournalGroup { journal: self, open, entries: Vec::new(), segments: Vec::new() };
+        let is_taken = self.is_open() && open.file.purpose.takes(purpose);
+        let is_yielding = open.file.purpose != purpose;
+        let max_bytes = if is_yielding { MAX_YIELDING_GROUP_BYTES } else { MAX_GROUP_BYTES };
+        let (entries, segments) = Default::default();
+        let group = JournalGroup { journal: self, open, max_bytes, entries, segments };
         is_taken.then_some(group)
     }
 
@@ -192,10 +219,10 @@ impl SyncJournal {
         if is_journaled() { self.retire_all() } else { Ok(()) }
     }
 
-    /// Lets a log's sealed segment leave the journal. A background journal keeps it until the sweep
-    /// has passed, because retiring sooner would sync all slow logs. Blocks.
+    /// Lets a log's sealed segment leave the journal. During a sweep it stays until that has
+    /// passed, because retiring sooner would sync all slow logs. Blocks.
     pub(crate) fn release_sealed(&self, partition: &TopicPartition) -> Result<(), StorageError> {
-        if self.is_background.load(Ordering::Relaxed) { Ok(()) } else { self.forget(partition) }
+        if self.is_swept.load(Ordering::SeqCst) { Ok(()) } else { self.forget(partition) }
     }
 
     /// Retires the older generation, if there is one, and begins the next. Blocks.
@@ -216,13 +243,10 @@ impl SyncJournal {
             assert!(journal.previous.is_empty(), "segments would be retired without a sync");
             journal.file.begin_generation();
             journal.previous = std::mem::take(&mut journal.current);
-            if journal.file.purpose == JournalUse::Background {
-                self.used_bytes.store(0, Ordering::Relaxed);
-            }
         }
     }
 
-    /// Notes that the directory has the background journal of the previous process.
+    /// Notes that the directory has the journal of the previous process.
     pub(crate) fn inherit(&self) {
         self.is_inherited.store(true, Ordering::SeqCst);
     }
@@ -269,6 +293,8 @@ impl SyncJournal {
         });
         let Some((segments, root)) = unsynced else { return Ok(()) };
         self.sync_segments(&segments, root.as_deref())?;
+        // The kernel may have reported a failed write to another thread instead.
+        self.health.ensure_no_failure()?;
         let mut guard = self.journal.lock();
         let Some(journal) = guard.as_mut() else { return Ok(()) };
         // A header describes sectors, whose content is unknown after a failed write.
@@ -289,7 +315,9 @@ impl SyncJournal {
     }
 
     fn sync_segments(&self, paths: &[PathBuf], root: Option<&File>) -> Result<(), StorageError> {
-        if let Some(root) = root.filter(|_| paths.len() > SYNC_ALL_SEGMENTS)
+        let most =
+            if self.serves_awaited() { SYNC_ALL_AWAITED_SEGMENTS } else { SYNC_ALL_SEGMENTS };
+        if let Some(root) = root.filter(|_| paths.len() > most)
             && self.sync_file_system(root)?
         {
             return Ok(());
@@ -316,60 +344,78 @@ impl SyncJournal {
     }
 
     /// Creates, empties or removes the file, as the last second's syncs require. Blocks. Call it
-    /// after the periodic sync: unless that `is_in_journal`, it has made retiring cheap.
-    pub(crate) fn tick(&self, marks: &MarkStore, is_in_journal: bool) -> Result<(), StorageError> {
+    /// after the periodic sync: unless that `is_swept`, it has made retiring cheap. An awaited sync
+    /// has recently taken `sync_time`.
+    pub(crate) fn tick(
+        &self,
+        marks: &MarkStore,
+        is_swept: bool,
+        sync_time: Duration,
+    ) -> Result<(), StorageError> {
         self.retire_inherited()?;
-        let is_awaited = self.demand.swap(0, Ordering::Relaxed) >= self.options.journal_from_syncs;
-        let has_slow_logs = self.has_background_demand.swap(false, Ordering::Relaxed);
-        let wanted = match is_awaited {
-            true => Some(JournalUse::Awaited),
-            false => has_slow_logs.then_some(JournalUse::Background),
+        let _retiring = self.retiring.lock();
+        let was_swept = self.is_swept.swap(is_swept, Ordering::SeqCst);
+        let observe = |OpenJournal { file, .. }: &OpenJournal| {
+            // Only a journal that is written all the time is worth emptying in larger steps.
+            let is_due = was_swept
+                || file.purpose == JournalUse::Background
+                || file.has_previous()
+                || file.is_filling();
+            (Some(file.purpose), !self.is_open() || file.is_unlinked(), is_due && !is_swept)
         };
-        let retiring = self.retiring.lock();
-        let is_allowed = self.is_allowed.load(Ordering::SeqCst);
-        let observe = |it: &OpenJournal| {
-            let (is_displaced, should_retire) = match it.file.purpose {
-                JournalUse::Awaited => (false, it.file.has_previous() || it.file.is_filling()),
-                JournalUse::Background => (is_awaited, !is_in_journal),
-            };
-            let is_unusable = is_displaced || it.is_out_of_space || it.file.is_unlinked();
-            (it.file.purpose, is_unusable, should_retire)
-        };
-        let observed = self.journal.lock().as_ref().map(observe);
-        let is_idle = observed.is_some_and(|(purpose, ..)| wanted != Some(purpose));
-        let idle_ticks = if is_idle { self.idle_ticks.load(Ordering::Relaxed) + 1 } else { 0 };
-        self.idle_ticks.store(idle_ticks.min(IDLE_TICKS), Ordering::Relaxed);
-        match (observed, wanted) {
-            (None, Some(purpose)) if is_allowed => self.create(marks, purpose),
-            (None, _) => {}
-            (Some((_, is_unusable, _)), _)
-                if is_unusable || !is_allowed || idle_ticks >= IDLE_TICKS =>
-            {
-                drop(retiring);
-                return self.shut_down();
+        let (current, is_unusable, should_retire) =
+            self.journal.lock().as_ref().map(observe).unwrap_or_default();
+        let wanted = self
+            .demand
+            .choose(current, self.options.journal_from_syncs, sync_time)
+            .filter(|_| !is_unusable && self.is_allowed.load(Ordering::SeqCst));
+        if wanted != current {
+            self.close()?;
+            wanted.into_iter().for_each(|purpose| self.create(marks, purpose));
+        } else {
+            if should_retire {
+                let restore = |_: &_| self.is_swept.store(was_swept, Ordering::SeqCst);
+                self.retire_all().inspect_err(restore)?;
             }
-            (Some((.., true)), _) => self.retire_all()?,
-            (Some((.., false)), _) => {}
+            self.fill_ahead()?;
         }
         self.is_full.store(false, Ordering::Relaxed);
         Ok(())
     }
 
+    /// Prepares the blocks of the next groups, without delaying any. The caller holds `retiring`.
+    fn fill_ahead(&self) -> Result<(), StorageError> {
+        let fill = self.journal.lock().as_mut().and_then(|journal| journal.file.plan_fill());
+        let Some(fill) = fill.filter(|_| self.is_open()) else { return Ok(()) };
+        self.health.ensure_online()?;
+        let filled = fill.run(&*self.disk);
+        let mut guard = self.journal.lock();
+        let journal = guard.as_mut().expect("only the holder of `retiring` removes the file");
+        match filled {
+            Ok(()) => journal.file.note_filled(&fill),
+            Err(error) if is_full(&error) => self.note_out_of_space(journal),
+            Err(error) => return Err(self.health.take_offline(OPERATION, &error)),
+        }
+        Ok(())
+    }
+
     /// A failure only leaves the logs to sync their segments. The caller holds `retiring`.
     fn create(&self, marks: &MarkStore, purpose: JournalUse) {
-        let needed = self.options.journal_bytes as u64 * SHARE_OF_SPACE;
-        let space = self.disk.space(&self.root);
-        let has_room = space.is_ok_and(|space| space.is_none_or(|it| it.usable_bytes >= needed));
-        if !has_room || !self.is_supported.load(Ordering::Relaxed) || self.health.is_offline() {
+        if !self.is_supported.load(Ordering::Relaxed) || self.health.is_offline() {
             return;
         }
+        let Ok(space) = self.disk.space(&self.root) else { return };
+        let fits = |bytes: &usize| {
+            space.is_none_or(|it| it.usable_bytes >= *bytes as u64 * SHARE_OF_SPACE)
+        };
+        let sizes = [purpose, JournalUse::Background].map(|kind| self.file_bytes(kind));
+        let Some(bytes) = sizes.into_iter().find(fits) else { return };
         let is_background = purpose == JournalUse::Background;
-        match JournalFile::create(&*self.disk, &self.root, self.options.journal_bytes, purpose) {
+        match JournalFile::create(&*self.disk, &self.root, bytes, purpose) {
             Ok(file) => {
                 let (current, previous) = Default::default();
                 let progress = marks.slot(&*self.disk, progress::SLOT).ok().flatten();
-                let root =
-                    is_background.then(|| File::open(&self.root).ok()).flatten().map(Arc::new);
+                let root = File::open(&self.root).ok().map(Arc::new);
                 let journal =
                     OpenJournal { file, root, progress, current, previous, is_out_of_space: false };
                 let replaced = self.journal.lock().replace(journal);
@@ -388,6 +434,11 @@ impl SyncJournal {
     pub(crate) fn shut_down(&self) -> Result<(), StorageError> {
         self.retire_inherited()?;
         let _retiring = self.retiring.lock();
+        self.close()
+    }
+
+    /// The caller holds `retiring`.
+    fn close(&self) -> Result<(), StorageError> {
         if self.journal.lock().is_none() {
             return Ok(());
         }
@@ -429,10 +480,19 @@ impl SyncJournal {
     }
 }
 
+/// The space of a generation, for one copy of its groups.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct GenerationSpace {
+    pub(crate) used_bytes: u64,
+    pub(crate) total_bytes: u64,
+}
+
 /// Entries that become durable together. Nothing is retired until the group is written or dropped.
 pub(crate) struct JournalGroup<'a> {
     journal: &'a SyncJournal,
     open: MappedMutexGuard<'a, OpenJournal>,
+    /// The size from which it takes no more entries.
+    max_bytes: usize,
     entries: Vec<u8>,
     /// Each with the position at which its entry ends.
     segments: Vec<(Arc<JournaledSegment>, u64)>,
@@ -441,13 +501,13 @@ pub(crate) struct JournalGroup<'a> {
 impl JournalGroup<'_> {
     /// Makes room for `count` entries that have `bytes` of segments together.
     pub(crate) fn reserve(&mut self, count: usize, bytes: u64) {
-        let most = MAX_GROUP_BYTES + MAX_ENTRY_BYTES as usize;
+        let most = self.max_bytes + MAX_ENTRY_BYTES as usize;
         self.entries.reserve(most.min(bytes as usize + count * USUAL_ADDRESS_BYTES));
         self.segments.reserve(count);
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.entries.len() >= MAX_GROUP_BYTES
+        self.entries.len() >= self.max_bytes
     }
 
     /// Adds `bytes` as the content of a segment at `address`, unless `is_valid` denies it after the
@@ -472,7 +532,7 @@ impl JournalGroup<'_> {
 
     /// Writes and syncs the group, and returns whether it is durable.
     pub(crate) fn write(self) -> bool {
-        let Self { journal, mut open, entries, segments } = self;
+        let Self { journal, mut open, entries, segments, .. } = self;
         assert!(!open.is_out_of_space, "a write follows one that has failed");
         if entries.is_empty() || journal.health.is_offline() {
             return false;
@@ -487,7 +547,7 @@ impl JournalGroup<'_> {
         for (segment, end) in segments {
             open.current.add(segment, end);
         }
-        let written = open.file.next_group().as_mark();
+        let written = open.file.next_group(open.current.len() + open.previous.len()).as_mark();
         let appended = open.file.append(&*journal.disk, &entries);
         journal.used_bytes.store(open.file.used_bytes(), Ordering::Relaxed);
         match &appended {
@@ -495,6 +555,8 @@ impl JournalGroup<'_> {
             Err(error) if is_full(error) => journal.note_out_of_space(&mut open),
             Err(error) => drop(journal.health.take_offline(OPERATION, error)),
         }
+        // An awaited group goes before the next background one.
+        MappedMutexGuard::unlock_fair(open);
         appended.is_ok()
     }
 }

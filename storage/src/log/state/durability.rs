@@ -98,6 +98,13 @@ impl Durability {
         durable.as_ref().filter(|(it, _)| it.file_id == segment.file_id).map(|(_, bytes)| *bytes)
     }
 
+    /// Returns the size up to which a segment's file is known to be synced.
+    pub(crate) fn synced_bytes_of(&self, segment: &Segment) -> u64 {
+        let durable = self.durable_bytes.lock();
+        let known = durable.as_ref().filter(|(it, _)| it.file_id == segment.file_id);
+        known.map_or(0, |(it, _)| it.synced_bytes.load(Ordering::Acquire))
+    }
+
     /// Notes that the sync journal has covered the log up to a size of `segment`.
     pub(crate) fn note_journaled(&self, segment: &JournaledSegment, size: u64) {
         if let Some((known, bytes)) = &mut *self.durable_bytes.lock()

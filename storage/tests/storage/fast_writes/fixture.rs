@@ -44,6 +44,12 @@ pub fn slow_options() -> DirectoryOptions {
     DirectoryOptions { writes, ..options() }
 }
 
+/// The periodic sync and awaited syncs share the journal.
+pub fn shared_options() -> DirectoryOptions {
+    let writes = WriteOptions { journal_from_syncs: 0, ..slow_options().writes };
+    DirectoryOptions { writes, ..options() }
+}
+
 pub fn open(root: &Path, disk: Arc<dyn Disk>) -> LogDirectory {
     open_with(root, options(), disk)
 }

@@ -10,6 +10,7 @@ mod model;
 #[cfg(feature = "long")]
 mod planted_bugs;
 mod salvage;
+mod shared_journal;
 mod slow_logs;
 mod spans;
 mod undelivered;

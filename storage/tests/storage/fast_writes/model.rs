@@ -8,7 +8,9 @@ use milena_seeds::{Rng, quick_or_long};
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{DirectoryOptions, Log, LogConfig, LogDirectory, OpenLogError};
 
-use super::fixture::{CHUNK_BYTES, numbered, open_with, options, slow_options, span_options};
+use super::fixture::{
+    CHUNK_BYTES, numbered, open_with, options, shared_options, slow_options, span_options,
+};
 use crate::support::{NOW, TOPIC, TOPIC_ID, append, seeds, values};
 
 /// A seed whose power cut keeps unsynced records, but not their topic id.
@@ -96,6 +98,11 @@ fn a_crash_or_power_cut_keeps_what_was_promised_to_a_slow_log() {
 #[test]
 fn a_crash_or_power_cut_keeps_what_was_promised_to_a_log_with_long_spans() {
     assert!(run_model(&span_options()).0 > 0, "the buffer was never used");
+}
+
+#[test]
+fn a_crash_or_power_cut_keeps_what_was_promised_to_logs_that_share_the_journal() {
+    assert!(run_model(&shared_options()).1 > 0, "the journal was never used");
 }
 
 /// Returns the number of processes that have ended with a buffer, and with a journal.

@@ -11,7 +11,8 @@ use milena_storage::{DirectoryOptions, Log, LogConfig, LogDirectory, WriteOption
 use tempfile::TempDir;
 
 use super::fixture::{
-    append_numbered, commit, durable, edit, first_segment, numbered, open_with, slow_options,
+    append_numbered, commit, durable, edit, first_segment, numbered, open_with, shared_options,
+    slow_options,
 };
 use crate::support::keyed::{NO_PRODUCER, compacted, pair, write};
 use crate::support::{NOW, TOPIC, TOPIC_ID, append, compact_once, values};
@@ -25,22 +26,31 @@ const BLOCK: usize = 4096;
 const BATCH: usize = 81;
 
 /// A process, and the records of each of its logs.
-struct Node {
+pub struct Node {
     directory: LogDirectory,
-    logs: Vec<Log>,
-    expected: Vec<Vec<Vec<u8>>>,
+    pub logs: Vec<Log>,
+    pub expected: Vec<Vec<Vec<u8>>>,
 }
 
 impl Node {
     fn start(root: &Path, disk: &FaultDisk, count: i32) -> Self {
-        let directory = open_with(root, slow_options(), Arc::new(disk.clone()));
+        Self::start_with(root, disk, count, slow_options())
+    }
+
+    pub fn start_with(
+        root: &Path,
+        disk: &FaultDisk,
+        count: i32,
+        options: DirectoryOptions,
+    ) -> Self {
+        let directory = open_with(root, options, Arc::new(disk.clone()));
         let open = |index| open_numbered(&directory, index).unwrap();
         let logs: Vec<_> = (0..count).map(open).collect();
         Self { expected: logs.iter().map(values).collect(), directory, logs }
     }
 
     /// Appends to the first `count` logs, and runs the periodic sync.
-    fn round(&mut self, count: usize) {
+    pub fn round(&mut self, count: usize) {
         for (log, expected) in self.logs.iter_mut().zip(&mut self.expected).take(count) {
             expected.push(append_numbered(log, 10));
         }
@@ -49,7 +59,7 @@ impl Node {
         assert!(self.logs.iter().all(|log| log.flushed_offset() == log.log_end_offset()));
     }
 
-    fn kill(self) -> Vec<Vec<Vec<u8>>> {
+    pub fn kill(self) -> Vec<Vec<Vec<u8>>> {
         self.expected
     }
 
@@ -71,7 +81,7 @@ fn journaled(count: i32) -> (TempDir, FaultDisk, Node) {
     (root, disk, node)
 }
 
-fn assert_survives_power_cut(root: &Path, disk: &FaultDisk, expected: &[Vec<Vec<u8>>]) {
+pub fn assert_survives_power_cut(root: &Path, disk: &FaultDisk, expected: &[Vec<Vec<u8>>]) {
     disk.cut_power(root).unwrap();
     let node = Node::start(root, disk, expected.len() as i32);
     assert!(!node.directory.has_damaged_journal() && !node.incomplete().contains(&true));
@@ -101,7 +111,7 @@ fn no_round_syncs_more_than_its_share_of_the_segments() {
     }
 }
 
-fn recovery_points(root: &Path) -> Vec<String> {
+pub fn recovery_points(root: &Path) -> Vec<String> {
     let text = std::fs::read_to_string(root.join("recovery-point-offset-checkpoint")).unwrap();
     text.lines().filter(|line| line.starts_with(TOPIC)).map(str::to_owned).collect()
 }
@@ -304,13 +314,11 @@ fn an_acknowledgement_never_relies_on_a_background_journal() {
 }
 
 #[test]
-fn frequent_awaited_syncs_take_the_journal_over() {
+fn frequent_awaited_syncs_get_a_journal_with_two_copies_within_a_round() {
     let (root, disk, mut node) = journaled(3);
     node.logs[2].set_config(durable());
-    for _ in 0..2 {
-        node.expected[2].extend((0..100).map(|_| commit(&mut node.logs[2])));
-        node.round(2);
-    }
+    node.expected[2].extend((0..100).map(|_| commit(&mut node.logs[2])));
+    node.round(2);
     let before = node.directory.journaled_bytes();
     node.expected[2].push(commit(&mut node.logs[2]));
     assert_eq!(node.directory.journaled_bytes(), before + 2 * BLOCK as u64);
@@ -324,6 +332,10 @@ fn run_script(node: &mut Node, durable: &mut [usize]) -> Option<()> {
         for (log, expected) in node.logs.iter_mut().zip(&mut node.expected) {
             expected.push(numbered(round, 300));
             append(log, &[numbered(round, 300)]).ok()?;
+        }
+        if round % 3 == 1 {
+            node.logs[0].flush_handle().flush(node.logs[0].log_end_offset()).ok()?;
+            durable[0] = node.expected[0].len();
         }
         node.directory.maintain().ok()?;
         durable.iter_mut().zip(&node.expected).for_each(|(count, all)| *count = all.len());
@@ -340,10 +352,20 @@ fn run_script(node: &mut Node, durable: &mut [usize]) -> Option<()> {
 
 #[test]
 fn a_crash_at_any_step_and_a_power_cut_keep_every_round_that_has_ended() {
+    crash_at_any_step(&slow_options());
+}
+
+#[test]
+fn a_crash_at_any_step_of_a_shared_journal_keeps_every_round_and_awaited_sync() {
+    crash_at_any_step(&shared_options());
+}
+
+fn crash_at_any_step(options: &DirectoryOptions) {
     for step in (1..).step_by(quick_or_long(47, 1)) {
         let (root, disk, node) = journaled(3);
         node.kill();
-        let (mut node, mut durable) = (Node::start(root.path(), &disk, 3), [3; 3]);
+        let mut node = Node::start_with(root.path(), &disk, 3, options.clone());
+        let mut durable = [3; 3];
         let faults = [InjectedFault::Crash, InjectedFault::Torn, InjectedFault::FailedSync];
         let fault = faults[step as usize % 3];
         disk.fail_in(step, fault);

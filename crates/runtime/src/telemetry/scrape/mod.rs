@@ -412,6 +412,14 @@ impl MetricsCollector {
                 family.add(&labels, value)?;
             }
         }
+        let mut ages = page.family(
+            "milena_log_directory_unsynced_age_seconds",
+            "Upper bound of the age of the oldest record that is not synced to disk",
+            MetricType::Gauge,
+        )?;
+        for (directory, path) in directories.iter().zip(&paths) {
+            ages.add(&[("path", &**path)], directory.unsynced_age.as_secs_f64())?;
+        }
         Ok(())
     }
 

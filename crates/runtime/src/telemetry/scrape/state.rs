@@ -195,6 +195,8 @@ pub struct LogDirectoryState {
     pub buffered_bytes: u64,
     /// The part of the sync journal that logs use.
     pub journaled_bytes: u64,
+    /// An upper bound of the age of the oldest record that is not durable.
+    pub unsynced_age: Duration,
 }
 
 /// Moves of replicas between the data directories.

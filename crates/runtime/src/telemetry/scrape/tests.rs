@@ -50,6 +50,7 @@ fn node() -> NodeState {
             free_bytes: 60,
             buffered_bytes: 4,
             journaled_bytes: 5,
+            unsynced_age: Duration::from_millis(1500),
             is_offline: false,
             offline_logs: 0,
         }],
@@ -227,6 +228,7 @@ fn metrics_have_the_names_that_dashboards_use() {
         "milena_log_directory_free_bytes{path=\"/data \\\"x\\\"\"} 60",
         "milena_log_directory_buffered_bytes{path=\"/data \\\"x\\\"\"} 4",
         "milena_log_directory_journaled_bytes{path=\"/data \\\"x\\\"\"} 5",
+        "milena_log_directory_unsynced_age_seconds{path=\"/data \\\"x\\\"\"} 1.5",
         "milena_certificate_expiry_seconds{path=\"/node.pem\"} 1800000000",
     ] {
         assert!(page.lines().any(|other| other == line), "{line}\n{page}");

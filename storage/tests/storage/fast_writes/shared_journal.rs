@@ -1,0 +1,121 @@
+//! One journal for the periodic sync of slow logs and for awaited syncs.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use milena_storage::disk::FaultDisk;
+use milena_storage::{DirectoryOptions, LogConfig, WriteOptions};
+use tempfile::TempDir;
+
+use super::fixture::{append_numbered, commit, durable, new_fast_log, open_with, shared_options};
+use super::slow_logs::{Node, assert_survives_power_cut, recovery_points};
+use crate::support::{NOW, open_log, start_log, values};
+
+fn sized(journal_bytes: usize) -> DirectoryOptions {
+    let writes = WriteOptions { journal_bytes, ..shared_options().writes };
+    DirectoryOptions { writes, ..shared_options() }
+}
+
+/// Slow logs, of which the last one syncs every record, after three rounds.
+fn mixed(count: i32) -> (TempDir, FaultDisk, Node) {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let mut node = Node::start_with(root.path(), &disk, count, sized(1 << 20));
+    node.logs.last_mut().unwrap().set_config(durable());
+    (0..3).for_each(|_| mixed_round(&mut node));
+    (root, disk, node)
+}
+
+fn mixed_round(node: &mut Node) {
+    let last = node.logs.len() - 1;
+    node.expected[last].push(commit(&mut node.logs[last]));
+    node.round(last);
+}
+
+fn count_synced(root: &Path, work: impl FnOnce()) -> usize {
+    let before = recovery_points(root);
+    work();
+    before.iter().zip(recovery_points(root)).filter(|(old, new)| *old != new).count()
+}
+
+#[test]
+fn awaited_syncs_do_not_make_each_round_sync_all_slow_logs() {
+    let (root, disk, mut node) = mixed(40);
+    // More than one generation.
+    for round in 0..24 {
+        let synced = count_synced(root.path(), || mixed_round(&mut node));
+        assert!((1..=8).contains(&synced), "{synced} segments in round {round}");
+    }
+    assert_survives_power_cut(root.path(), &disk, &node.kill());
+}
+
+#[test]
+fn the_end_of_the_slow_load_does_not_sync_all_its_logs_at_once() {
+    let (root, _disk, mut node) = mixed(40);
+    for round in 0..8 {
+        let synced = count_synced(root.path(), || node.round(0));
+        assert!(synced <= 8, "{synced} segments in round {round}");
+    }
+}
+
+#[test]
+fn a_roll_of_a_synced_log_leaves_the_slow_logs_in_the_journal() {
+    let (root, disk, mut node) = mixed(40);
+    node.expected[39].push(commit(&mut node.logs[39]));
+    node.logs[39].roll(NOW).unwrap();
+    mixed_round(&mut node);
+    let expected = node.kill();
+    disk.cut_power(root.path()).unwrap();
+    let segment = std::fs::read(root.path().join("orders-38/00000000000000000000.log")).unwrap();
+    assert!(!segment.windows(10).any(|it| it == expected[38][2]), "its segment was synced");
+    assert_survives_power_cut(root.path(), &disk, &expected);
+}
+
+#[test]
+fn a_start_after_a_kill_replays_nothing_and_a_power_cut_then_loses_nothing() {
+    let (root, disk, mut node) = mixed(140);
+    node.expected[139].push(commit(&mut node.logs[139]));
+    let (expected, steps) = (node.kill(), disk.steps());
+    drop(open_with(root.path(), shared_options(), Arc::new(disk.clone())));
+    assert!(disk.steps() - steps < 20, "the segments are written or synced");
+    assert_survives_power_cut(root.path(), &disk, &expected);
+}
+
+#[test]
+fn a_journal_is_filled_ahead_of_its_groups_and_a_power_cut_at_that_limit_is_no_damage() {
+    // Two copies of a record's group take 256 KiB, and 8 MiB are filled at first.
+    const RECORD_BYTES: usize = 125 << 10;
+    for is_maintained in [false, true] {
+        let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+        let directory = open_with(root.path(), sized(18 << 20), Arc::new(disk.clone()));
+        let mut log = open_log(&directory, durable());
+        let mut expected = vec![commit(&mut log)];
+        directory.maintain().unwrap();
+        for number in 0..50 {
+            expected.push(append_numbered(&mut log, RECORD_BYTES));
+            log.flush_handle().flush(log.log_end_offset()).unwrap();
+            // This begins a generation, and fills it for the rate so far.
+            if is_maintained && number == 15 {
+                directory.maintain().unwrap();
+            }
+        }
+        assert_eq!(directory.journaled_bytes() > 8 << 20, is_maintained);
+        drop((log, directory));
+        disk.cut_power(root.path()).unwrap();
+        let (directory, log) = start_log(root.path(), disk, durable());
+        assert!(!directory.has_damaged_journal() && values(&log) == expected);
+    }
+}
+
+#[test]
+fn the_age_of_unsynced_records_is_zero_only_while_there_are_none() {
+    let (_root, _disk, directory, mut log) = new_fast_log(LogConfig::default());
+    assert_eq!(directory.unsynced_age(), Duration::ZERO);
+    append_numbered(&mut log, 10);
+    assert!(directory.unsynced_age() > Duration::ZERO);
+    let began_at = Instant::now();
+    directory.maintain().unwrap();
+    assert_eq!(directory.unsynced_age(), Duration::ZERO);
+    append_numbered(&mut log, 10);
+    assert!(directory.unsynced_age() <= began_at.elapsed(), "it counts from an earlier round");
+}
