@@ -82,6 +82,7 @@ pub use error::{
     AppendError, CompactError, OpenDirectoryError, OpenLogError, ReadError, StorageError,
 };
 pub use failure::{FailureScope, StorageFailure};
+pub use fast_writes::write_buffer::ReaderId;
 pub use fast_writes::write_options::WriteOptions;
 pub use group_commit::{GroupCommit, LogSyncs, NotSynced, SyncJob, SyncListener};
 pub use index::AbortedTransaction;

@@ -189,7 +189,7 @@ impl LogRegistry {
             let grown_bytes = state.active().age() as usize;
             grown_count += usize::from(grown_bytes > 0 && state.recovery_point() < state.log_end());
             state.note_growth(grown_bytes);
-            state.reads.tick();
+            state.review_readers();
             // Appends read no clock, and get their time from this call.
             state.appended_at();
         }

@@ -374,6 +374,7 @@ impl LogState {
                 partition: self.partition,
                 topic_id: self.topic_id,
                 reads: &self.reads,
+                last_offset: incoming.last_offset,
                 is_durable,
             };
             match tail.buffering.append(&target, writer, parts) {

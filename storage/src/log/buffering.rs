@@ -1,13 +1,13 @@
 //! Decides for each window of the active segment whether it goes to the write buffer.
 //!
-//! A log gets a chunk if it filled its last window quickly, and none of its readers lags so far
-//! that it would need the page cache. The faster it is, the more chunks it gets at once.
+//! A log gets a chunk if it filled its last window quickly, and none of its readers lags or pauses.
+//! The faster it is, the more chunks it gets at once.
 
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicPartition;
 
 use crate::disk::aligned::needs_larger_blocks;
@@ -19,9 +19,8 @@ use crate::fast_writes::write_buffer::{BufferedSegment, ReadActivity, Span};
 use crate::fast_writes::write_options::WriteOptions;
 use crate::segment::{Segment, SegmentFileKind};
 
-/// How long a log uses the page cache after a reader had to go to the disk for recent records.
-const LAGGING_READER_PAUSE: Duration = Duration::from_secs(30);
-/// How long it does so after the buffer ran full. Mixing both kinds of writes makes each wait.
+/// How long a log uses the page cache after the buffer ran full. Mixing both kinds of writes makes
+/// each wait.
 const OVERFLOW_PAUSE: Duration = Duration::from_secs(1);
 /// A span should last for at most the buffer's `chunk_time` divided by this.
 const SPANS_PER_CHUNK_TIME: u32 = 8;
@@ -44,6 +43,8 @@ pub(crate) struct AppendTarget<'a> {
     pub(crate) partition: PartitionIndex,
     pub(crate) topic_id: Uuid,
     pub(crate) reads: &'a Arc<ReadActivity>,
+    /// The last offset of the batch.
+    pub(crate) last_offset: Offset,
     /// Whether every append is synced, which the page cache does better.
     pub(crate) is_durable: bool,
 }
@@ -109,7 +110,7 @@ impl Buffering {
             let (head, head_rest) = rest[0].split_at(rest[0].len().min(room));
             let (body, body_rest) = rest[1].split_at(rest[1].len().min(room - head.len()));
             if let Some(span) = &self.span
-                && span.append(disk, position, [head, body])?
+                && span.append(disk, position, [head, body], target.last_offset)?
             {
                 has_buffered = true;
             } else {
@@ -135,16 +136,16 @@ impl Buffering {
         let buffer = &target.environment.write_buffer;
         let (previous, now) = (self.span.take(), Instant::now());
         let started_at = self.window_started_at.replace(now);
-        if map.residency.take_miss() {
-            self.paused_until = Some(now + LAGGING_READER_PAUSE);
-        }
         let WriteOptions { chunk_bytes, chunk_time, .. } = buffer.options;
         let filled_count = previous.as_ref().map_or(1, |span| span.chunk_count());
         let fill_time = started_at.map_or(Duration::MAX, |at| (now - at) / filled_count as u32);
-        let is_busy = fill_time < chunk_time;
+        if fill_time >= chunk_time || target.is_durable || !buffer.is_available() {
+            return;
+        }
+        target.reads.note_busy(target.environment.seconds());
         let is_paused = self.paused_until.is_some_and(|until| now < until);
         let fitting = map.capacity().saturating_sub(position) / chunk_bytes;
-        if !is_busy || is_paused || fitting == 0 || target.is_durable || !buffer.is_available() {
+        if is_paused || fitting == 0 || target.reads.needs_page_cache() {
             return;
         }
         // Spans only double, so that a short burst does not take many slots.

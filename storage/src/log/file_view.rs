@@ -47,7 +47,8 @@ impl FileView {
         let source = source.and_then(|segment| {
             let map = segment.current_map().filter(|map| map.is_intact())?;
             let position = map.position_of(rest)?;
-            map.residency.is_in_file(position + rest.len()).then_some(())?;
+            let (residency, end) = (&map.residency, position + rest.len());
+            (residency.is_in_file(end) || residency.is_past_buffer(position)).then_some(())?;
             let file = state.environment.descriptors.get(segment.file_id)?;
             map.is_of(&file).then_some((segment, file, position as u64))
         });

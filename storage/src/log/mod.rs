@@ -5,7 +5,7 @@
 //! | `state`, `current_location` | what its threads share, and how they follow it when it moves |
 //! | `published` | the part of that which every request reads |
 //! | `writer`, `admission`, `append` | checking and appending batches |
-//! | `buffering` | which appends go to the write buffer |
+//! | `buffering`, `reader_lag` | which appends go to the write buffer |
 //! | `preallocation`, `growth_rate` | allocating space and the next segment ahead of the writer |
 //! | `map_size` | how much of the active segment is mapped |
 //! | `reader`, `read_ahead` | reading without a lock, and ahead of sequential readers |
@@ -57,6 +57,7 @@ mod published;
 pub(crate) mod quarantine;
 mod read_ahead;
 pub(crate) mod reader;
+mod reader_lag;
 pub mod remote_batches;
 pub(crate) mod remote_bounds;
 pub(crate) mod remote_prefix;

@@ -16,9 +16,6 @@ use crate::segment::verified::VERIFIED_SLACK_BYTES;
 
 /// The size of an active segment's tail that is assumed to be in memory.
 const HOT_TAIL_BYTES: usize = 8 << 20;
-/// A reader within this distance of the end would soon find its bytes in the page cache, if the
-/// write buffer did not bypass it.
-const LAGGING_BYTES: usize = 512 << 20;
 /// A batch of the default `max.message.bytes` and an index interval: how far a search goes from its
 /// index entry, and a verification beyond its range.
 const OVERRUN_BYTES: usize = (1 << 20) + (16 << 10);
@@ -76,7 +73,9 @@ impl Segment {
         let size = self.limit(map);
         let hot_bytes = if self.sealed.load(Ordering::Acquire) { 0 } else { HOT_TAIL_BYTES };
         let hot_from = size.saturating_sub(hot_bytes).max(map.residency.uncached_end());
-        position >= map.residency.buffered_from().unwrap_or(size).min(hot_from)
+        let buffered_from =
+            map.residency.buffered_from().filter(|_| !map.residency.is_past_buffer(position));
+        position >= buffered_from.unwrap_or(size).min(hot_from)
             && self.is_trusted(position + VERIFIED_SLACK_BYTES)
     }
 
@@ -140,10 +139,6 @@ impl Segment {
         let touched = range.start..range.end + if is_bulk { OVERRUN_BYTES } else { 0 };
         if map.is_cached(touched.clone()) {
             return Ok(());
-        }
-        let residency = &map.residency;
-        if range.start < residency.uncached_end() && self.limit(map) < range.start + LAGGING_BYTES {
-            residency.note_miss();
         }
         if is_bulk {
             self.load_blocks(environment, map, touched);

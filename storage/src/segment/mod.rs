@@ -378,7 +378,9 @@ impl Segment {
         if self.map.load().is_none() {
             return true;
         }
-        let is_idle = now.saturating_sub(self.used_at.last(|| now)) >= idle_seconds;
+        // A new map would not show the chunks that the write buffer keeps for a paused reader.
+        let is_idle = now.saturating_sub(self.used_at.last(|| now)) >= idle_seconds
+            && (idle_seconds == 0 || !self.is_buffered());
         if is_idle {
             self.map.store(None);
             self.verified.lock().suspend(now);

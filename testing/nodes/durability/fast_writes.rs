@@ -143,11 +143,13 @@ impl Node {
     /// Leaves the newest record in the write buffer alone.
     fn killed_with_buffer() -> Option<Self> {
         let mut node = Self::new(BUSY)?;
-        node.kill_under_load(|node| {
-            let end = (node.batch(0).len() * node.count) as u64;
-            find(&node.segment(), end - 100..end, &node.newest_label()).is_none()
-        });
+        node.kill_under_load(|node| !node.is_newest_in_segment());
         Some(node)
+    }
+
+    fn is_newest_in_segment(&self) -> bool {
+        let end = (self.batch(0).len() * self.count) as u64;
+        find(&self.segment(), end - 100..end, &self.newest_label()).is_some()
     }
 
     /// Waits until every partition is served, and compares its records.
@@ -191,6 +193,27 @@ fn find(path: &Path, range: std::ops::Range<u64>, wanted: &[u8]) -> Option<u64> 
     let count = File::open(path).unwrap().read_at(&mut bytes, range.start).unwrap();
     let found = bytes[..count].windows(wanted.len()).position(|it| it == wanted);
     found.map(|index| range.start + index as u64)
+}
+
+#[test]
+fn a_paused_consumer_moves_its_partition_to_the_page_cache() {
+    let Some(mut node) = Node::new(BUSY) else { return };
+    let process = node.start();
+    let (producer, consumer) = (&mut process.connect(), &mut process.connect());
+    node.assert_whole(consumer);
+    work_until("the write buffer is in use", || {
+        node.produce(producer);
+        !node.is_newest_in_segment()
+    });
+    let mut cached_in_a_row = 0;
+    let request = fetch_request(TOPIC, node.count as i64, 0);
+    assert!(consumer.ask(&request, 12).responses[0].partitions[0].error_code.is_none());
+    until("the records of several chunks go to the page cache", || {
+        node.produce(producer);
+        cached_in_a_row = if node.is_newest_in_segment() { cached_in_a_row + 1 } else { 0 };
+        cached_in_a_row == 20
+    });
+    node.assert_whole(consumer);
 }
 
 #[test]

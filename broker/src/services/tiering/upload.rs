@@ -13,7 +13,9 @@ use milena_cluster::tier::{AbortedRange, Change, UploadBacklog, UploadPlan, Uplo
 use milena_protocol::ids::Offset;
 use milena_protocol::record::run::Batches;
 use milena_runtime::limits::memory_plan::MemoryPart;
-use milena_storage::{AbortedTransaction, BackgroundPacer, LogReader, ProducerSnapshot, ReadLimit};
+use milena_storage::{
+    AbortedTransaction, BackgroundPacer, LogReader, ProducerSnapshot, ReadLimit, ReaderId,
+};
 use milena_tier::store::{Unpaced, UploadPacer};
 use milena_tier::{MAX_OBJECT_BYTES, ObjectContent, TierWriter};
 
@@ -147,6 +149,7 @@ impl Uploader {
                 producers.apply(batches);
                 pacer.pause();
             })?;
+            reader.note_position(content.end_offset, || ReaderId::Service("uploads"));
             producers.expire(now, expiration_ms);
             content.producers = Some(producers.encode().into());
             Ok((content, producers, pacer))

@@ -360,7 +360,7 @@ pub(crate) fn attach(
     {
         return Err(slots);
     }
-    segment.residency.attach(position);
+    segment.residency.attach(&mapped);
     let (mut writers, mut readers) = Halves::default();
     for (FreeSlot(slot), description) in slots.into_iter().zip(descriptions) {
         slot.filled().store(0, Ordering::Release);

@@ -1,28 +1,29 @@
 //! Which bytes of a segment's map are in the write buffer, and which have left memory with it.
 
-use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::ops::Range;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::{Acquire, Release};
 
 /// Hints for readers that must not block. A stale hint costs time, never correctness.
 #[derive(Debug, Default)]
 pub(crate) struct Residency {
     attached: AtomicUsize,
     buffered_from: AtomicUsize,
+    buffered_end: AtomicUsize,
     uncached_end: AtomicUsize,
-    was_missed: AtomicBool,
 }
 
 impl Residency {
     /// Takes over what is known from an earlier map of the file, which has no slots.
     pub(super) fn inherit(&self, earlier: &Self) {
         self.uncached_end.store(earlier.uncached_end(), Release);
-        self.was_missed.store(earlier.take_miss(), Relaxed);
     }
 
-    pub(super) fn attach(&self, position: usize) {
+    pub(super) fn attach(&self, window: &Range<usize>) {
         if self.attached.load(Acquire) == 0 {
-            self.buffered_from.store(position, Release);
+            self.buffered_from.store(window.start, Release);
         }
+        self.buffered_end.fetch_max(window.end, Release);
         self.attached.fetch_add(1, Release);
     }
 
@@ -40,6 +41,13 @@ impl Residency {
         (self.attached.load(Acquire) > 0).then(from)
     }
 
+    /// Whether all windows of the write buffer end by the published byte at `position`. They may
+    /// stay for a reader long after the log has returned to the page cache. Never true wrongly.
+    #[inline]
+    pub(crate) fn is_past_buffer(&self, position: usize) -> bool {
+        position >= self.buffered_end.load(Acquire)
+    }
+
     /// Whether the file has the published bytes below `end`. Unlike the hints, never true wrongly.
     #[inline]
     pub(crate) fn is_in_file(&self, end: usize) -> bool {
@@ -50,15 +58,5 @@ impl Residency {
     #[inline]
     pub(crate) fn uncached_end(&self) -> usize {
         self.uncached_end.load(Acquire)
-    }
-
-    /// Notes that a reader had to go to the disk for recent bytes.
-    pub(crate) fn note_miss(&self) {
-        self.was_missed.store(true, Relaxed);
-    }
-
-    /// Whether there was a miss since the last call.
-    pub(crate) fn take_miss(&self) -> bool {
-        self.was_missed.swap(false, Relaxed)
     }
 }

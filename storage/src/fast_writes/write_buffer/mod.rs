@@ -14,6 +14,7 @@
 //! | `pool` | all spans of a data directory, and the threads that write them |
 //! | `pacing` | how long producers wait while the disk is behind |
 //! | `read_activity` | whether a log's written chunks are kept |
+//! | `reader_positions` | whether its readers need the page cache instead |
 
 mod chunk;
 pub(crate) mod files;
@@ -21,9 +22,12 @@ mod free_slots;
 mod pacing;
 mod pool;
 mod read_activity;
+mod reader_positions;
 mod span;
 
 pub(crate) use chunk::BufferedSegment;
 pub(crate) use pool::WriteBuffer;
 pub(crate) use read_activity::ReadActivity;
+pub(crate) use reader_positions::LogSample;
+pub use reader_positions::ReaderId;
 pub(crate) use span::Span;

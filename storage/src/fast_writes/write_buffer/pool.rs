@@ -4,6 +4,9 @@
 //! [`WriteBuffer::take_turn`] lets the broker slow the producers down. The files exist only
 //! while a log is busy.
 //!
+//! A written span stays for a few seconds, and beyond that while a reader needs it. Such a reader
+//! has moved its log to the page cache by then, so nothing that it lacks is only on the disk.
+//!
 //! Several threads write the chunks. Another one grows the buffer, so that it does not wait for
 //! those writes.
 
@@ -44,6 +47,8 @@ const MAX_RUNWAY_BYTES: usize = 32 << 20;
 /// A span is released at this multiple of [`WriteOptions::chunk_time`]. The kernel writes the
 /// buffer's own file back too, so a slow load should use little of it.
 const LIFETIME_FACTOR: u32 = 3;
+/// A span that a reader needs stays for this long instead, unless other logs need its slots.
+const NEEDED_LIFETIME: Duration = Duration::from_secs(300);
 /// The time without a chunk after which the files are removed.
 const IDLE_TIME: Duration = Duration::from_secs(30);
 /// The interval at which old chunks are released.
@@ -63,7 +68,6 @@ pub(crate) struct WriteBuffer {
     is_paused: AtomicBool,
     has_files: AtomicBool,
     has_backlog: AtomicBool,
-    is_congested: AtomicBool,
     is_paced: AtomicBool,
     /// Comes after `pool`.
     pacer: Mutex<Pacer>,
@@ -113,7 +117,7 @@ struct Pool {
 impl Pool {
     /// The oldest written span that `is_wanted`. A segment's spans should leave in order, or
     /// readers would load bytes from the disk that are still in the buffer.
-    fn releasable(&self, is_wanted: fn(&Span) -> bool) -> Option<Arc<Span>> {
+    fn releasable(&self, is_wanted: &dyn Fn(&Span) -> bool) -> Option<Arc<Span>> {
         let found = self.spans.iter().enumerate().find(|(index, span)| {
             let holds_back = |earlier: &Arc<Span>| {
                 earlier.segment.file_id == span.segment.file_id && earlier.status() < WRITTEN
@@ -182,7 +186,6 @@ impl WriteBuffer {
             is_paused: AtomicBool::new(false),
             has_files: AtomicBool::new(false),
             has_backlog: AtomicBool::new(false),
-            is_congested: AtomicBool::new(false),
             is_paced: AtomicBool::new(false),
             pacer: Mutex::default(),
             pool: Mutex::default(),
@@ -211,10 +214,16 @@ impl WriteBuffer {
             && !self.is_paused.load(Ordering::Relaxed)
     }
 
-    /// Whether the disk has fallen so far behind that the slots are about to run out.
-    #[inline]
+    /// Whether the disk or the readers have fallen so far behind that the slots run out.
     pub(crate) fn is_congested(&self) -> bool {
-        self.is_congested.load(Ordering::Relaxed)
+        let pool = self.pool.lock();
+        let needed = pool.chunk_count(|span| span.status() == WRITTEN && span.is_needed());
+        pool.backlog.len() + needed > pool.capacity() / 4
+    }
+
+    /// The estimated speed of the disk's writes.
+    pub(crate) fn disk_bytes_per_second(&self) -> f64 {
+        self.pacer.lock().bytes_per_second()
     }
 
     /// Whether the disk has fallen behind, so that producers should [take turns](Self::take_turn).
@@ -286,12 +295,23 @@ impl WriteBuffer {
         pool.span_chunks = count;
         // Half of the free slots stay for other logs, and so that gaps can join.
         while pool.free.count().div_ceil(2) < count
-            && let Some(oldest) = pool.releasable(|_| true)
+            && let Some(oldest) = self.reusable(&pool)
             && MutexGuard::unlocked(&mut pool, move || self.release(&oldest)).is_ok()
         {}
         let count = count.min(pool.free.count().div_ceil(2));
         let is_usable = self.is_available() && !pool.is_draining && !pool.has_faulted();
         if is_usable { pool.free.take_adjacent(count) } else { Vec::new() }
+    }
+
+    /// The span whose slots are reused next. One that a reader needs comes last, and only after its
+    /// ordinary lifetime. Before that, the log that finds no slot uses the page cache.
+    fn reusable(&self, pool: &Pool) -> Option<Arc<Span>> {
+        let is_old = |span: &Span| span.opened_at.elapsed() >= self.lifetime();
+        pool.releasable(&|span| !span.is_needed()).or_else(|| pool.releasable(&is_old))
+    }
+
+    fn lifetime(&self) -> Duration {
+        self.options.chunk_time.saturating_mul(LIFETIME_FACTOR)
     }
 
     /// Ends the appends to the chunks of a span below the position `end`, and has them written.
@@ -309,7 +329,6 @@ impl WriteBuffer {
         pool.backlog.retain(|chunk| chunk.status() == CLOSED);
         let closed = pool.backlog.len();
         self.has_backlog.store(closed > 0, Ordering::Relaxed);
-        self.is_congested.store(closed > pool.capacity() / 4, Ordering::Relaxed);
         let room = pool.capacity().saturating_sub(pool.open_spans * pool.span_chunks.max(1));
         let backlog = closed as f64 / room.max(1) as f64;
         self.is_paced.store(self.pacer.lock().set_backlog(backlog), Ordering::Relaxed);
@@ -364,7 +383,8 @@ impl WriteBuffer {
     /// Releases the written spans of logs without readers, such as followers. That leaves the rest
     /// of the buffer to readers, and the kernel little of it to write back.
     fn release_unread(&self) -> Result<(), StorageError> {
-        let next = || self.pool.lock().releasable(|span| !span.segment.reads.has_readers());
+        let is_unread = |span: &Span| !span.segment.reads.has_readers() && !span.is_needed();
+        let next = || self.pool.lock().releasable(&is_unread);
         std::iter::from_fn(next).try_for_each(|span| self.release(&span))
     }
 
@@ -521,17 +541,21 @@ impl WriteBuffer {
             let pool = self.pool.lock();
             (pool.files.clone(), pool.wanted_at, pool.is_draining)
         };
+        // An open span goes to the page cache, where its readers find it.
+        let is_kept = |span: &Span| {
+            span.is_needed() && !span.is_open() && span.opened_at.elapsed() < NEEDED_LIFETIME
+        };
         // A snapshot or reflink copy shares the buffer's blocks, and an append then needs new ones.
         let is_at_risk = files.is_some_and(|it| {
             it.is_unlinked() || !it.mapped.is_intact() || !self.has_space(self.options.buffer_bytes)
         });
-        let is_idle = wanted_at.is_some_and(|at| at.elapsed() >= IDLE_TIME);
+        let is_idle = wanted_at.is_some_and(|at| at.elapsed() >= IDLE_TIME)
+            && self.select(is_kept).is_empty();
         if is_draining || is_at_risk || is_idle || !self.is_allowed.load(Ordering::SeqCst) {
             self.pool.lock().is_draining = true;
             return self.shut_down();
         }
-        let lifetime = self.options.chunk_time.saturating_mul(LIFETIME_FACTOR);
-        self.release_each(|span| span.opened_at.elapsed() >= lifetime)?;
+        self.release_each(|span| span.opened_at.elapsed() >= self.lifetime() && !is_kept(span))?;
         self.release_unread()?;
         self.prepare_runway();
         Ok(())

@@ -6,8 +6,10 @@
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Instant;
 
+use milena_protocol::ids::Offset;
 use parking_lot::Mutex;
 
 use super::chunk::{BufferedSegment, CLOSED, Chunk, OPEN, OPERATION, RELEASED, WritePath};
@@ -25,6 +27,8 @@ pub(crate) struct Span {
     window: Range<usize>,
     chunk_bytes: usize,
     pub(super) opened_at: Instant,
+    /// The last offset of the batches that it has bytes of.
+    last_offset: AtomicI64,
     pub(super) chunks: Vec<Arc<Chunk>>,
     /// One for each chunk, or none after the release. Contended only during the release.
     writers: Mutex<Vec<SlotWriter>>,
@@ -42,6 +46,7 @@ impl Span {
             chunk_bytes: window.len() / readers.len(),
             window,
             opened_at: Instant::now(),
+            last_offset: AtomicI64::new(Offset::NONE.0),
             chunks: readers.into_iter().map(chunk).collect(),
             writers: Mutex::new(writers),
         }
@@ -60,6 +65,11 @@ impl Span {
         self.chunks.last().is_some_and(|chunk| chunk.status() == OPEN)
     }
 
+    /// Whether a reader has yet to read some of its records.
+    pub(super) fn is_needed(&self) -> bool {
+        self.segment.reads.is_needed(Offset(self.last_offset.load(Ordering::Relaxed)))
+    }
+
     /// Whether the bytes at `position` must be offered to [`Self::append`].
     pub(crate) fn takes(&self, position: usize) -> bool {
         self.window.contains(&position) && self.is_open()
@@ -76,13 +86,15 @@ impl Span {
         self.chunks.iter().take(ended + 1).filter(|chunk| chunk.status() <= CLOSED)
     }
 
-    /// Appends bytes that fit into the chunk at `position`. Returns false if the span was released:
-    /// the segment's file then has all earlier bytes, and takes these too.
+    /// Appends bytes of the batch up to `last_offset` that fit into the chunk at `position`.
+    /// Returns false if the span was released: the segment's file then has all earlier bytes, and
+    /// takes these too.
     pub(crate) fn append(
         &self,
         disk: &dyn Disk,
         position: usize,
         parts: [&[u8]; 2],
+        last_offset: Offset,
     ) -> Result<bool, MapError> {
         let mut writers = self.writers.lock();
         if writers.is_empty() {
@@ -94,6 +106,7 @@ impl Span {
         if disk.admit_mapped_write(writer.address(), len) < len {
             return Err(MapError::Io(io::Error::other("the copy is incomplete")));
         }
+        self.last_offset.store(last_offset.0, Ordering::Relaxed);
         writer.append(parts).map(|()| true)
     }
 

@@ -5,6 +5,7 @@ mod damage;
 mod failed_syncs;
 pub mod fixture;
 mod journal;
+mod lagging_readers;
 mod last_write;
 mod model;
 #[cfg(feature = "long")]
