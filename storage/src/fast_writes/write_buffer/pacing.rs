@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 /// The share of the buffer that may wait for the disk before appends are paced.
 const PACED_FROM: f64 = 1.0 / 8.0;
 /// The share at which appends are as fast as the disk. Their speed halves with each further one.
-const STEADY_AT: f64 = 1.0 / 4.0;
+pub(super) const STEADY_AT: f64 = 1.0 / 4.0;
 /// The shares from and down to which chunks spill. Appends stay paced, so that few have to.
 const SPILLS_FROM: f64 = 5.0 / 8.0;
 const SPILLS_DOWN_TO: f64 = 3.0 / 8.0;

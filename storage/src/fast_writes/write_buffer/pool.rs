@@ -22,7 +22,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 use super::chunk::{BufferedSegment, CLOSED, Chunk, WRITTEN, WritePath};
 use super::files::{self, BufferFiles};
 use super::free_slots::FreeSlots;
-use super::pacing::Pacer;
+use super::pacing::{Pacer, STEADY_AT};
 use super::span::Span;
 use crate::disk::descriptors::FileId;
 use crate::disk::map::SegmentMap;
@@ -156,6 +156,12 @@ impl Pool {
                 + spare.max(self.free_runway_slots())
         };
         !is_complete && !self.has_faulted() && self.free.count() < wanted()
+    }
+
+    /// Whether the appends are about to use up the slots that the buffer has grown to so far.
+    fn is_outgrown(&self) -> bool {
+        let written = || self.chunk_count(|span| span.status() == WRITTEN);
+        !self.unallocated.is_empty() && self.free.count() + written() <= self.open_spans + 1
     }
 
     fn has_faulted(&self) -> bool {
@@ -330,7 +336,9 @@ impl WriteBuffer {
         let closed = pool.backlog.len();
         self.has_backlog.store(closed > 0, Ordering::Relaxed);
         let room = pool.capacity().saturating_sub(pool.open_spans * pool.span_chunks.max(1));
-        let backlog = closed as f64 / room.max(1) as f64;
+        // An append that finds no slot waits in the kernel for the direct writes of its file.
+        let least = if closed > 0 && pool.is_outgrown() { STEADY_AT } else { 0.0 };
+        let backlog = (closed as f64 / room.max(1) as f64).max(least);
         self.is_paced.store(self.pacer.lock().set_backlog(backlog), Ordering::Relaxed);
     }
 

@@ -17,7 +17,8 @@ use milena_storage::{
 use rustix::io::Errno;
 
 use super::fixture::{
-    CHUNK_BYTES, append_numbered, file_has, fill_buffer, first_segment, new_fast_log, open, options,
+    CHUNK_BYTES, append_numbered, file_has, fill_buffer, first_segment, new_fast_log, open,
+    open_with, options,
 };
 use crate::support::{
     NOW, TOPIC, TOPIC_ID, append, open_directory, open_log, values, values_at_start,
@@ -202,6 +203,28 @@ fn a_log_whose_chunks_are_not_written_is_paced_and_loses_nothing() {
     directory.maintain().unwrap();
     assert!(!is_paced(&log));
     assert_eq!(values(&log), expected);
+}
+
+/// Their backlog is a small share of the size that the buffer may grow to.
+#[test]
+fn producers_that_outrun_the_growth_of_the_buffer_are_paced() {
+    let (root, mut options, chunk_bytes) = (tempfile::tempdir().unwrap(), options(), 512 << 10);
+    (options.writes.chunk_bytes, options.writes.buffer_bytes) = (chunk_bytes, 256 * chunk_bytes);
+    let directory = open_with(root.path(), options, Arc::new(FaultDisk::new()));
+    let mut log = open_log(&directory, LogConfig::default());
+    let (reader, now) = (log.reader(), std::time::Instant::now());
+    let is_paced = || reader.pace(chunk_bytes, || now) < reader.pace(chunk_bytes, || now);
+    let mut append_chunks = |count| {
+        (0..count).for_each(|_| _ = append(&mut log, &[vec![7; chunk_bytes]]).unwrap());
+    };
+    append_chunks(2);
+    directory.maintain().unwrap();
+    append_chunks(4);
+    assert!(!is_paced(), "with free slots");
+    append_chunks(14);
+    assert!(is_paced(), "without them");
+    directory.maintain().unwrap();
+    assert!(!is_paced(), "after the writes");
 }
 
 /// With the real sizes, threads and direct writes, where the file system has them.
