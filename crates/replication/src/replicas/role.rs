@@ -99,8 +99,8 @@ pub enum NextFetch {
 }
 
 /// The initial backoff after an error; it doubles with each further one. A leader often learns of
-/// its election a moment after its followers.
-const FIRST_FETCH_BACKOFF: Duration = Duration::from_millis(10);
+/// a new epoch a moment after its followers, and its producers wait for their next fetch.
+const FIRST_FETCH_BACKOFF: Duration = Duration::from_millis(2);
 
 impl FollowerState {
     /// Starts following with the current log, or waits if there is no leader.
