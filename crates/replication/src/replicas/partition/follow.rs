@@ -157,6 +157,9 @@ impl Partition {
             self.throttle.record_received(bytes);
             let copied = self.throttle.record_copied(bytes, end.0 - end_before.0, high_watermark);
             follow_up.copied_bytes = if end < high_watermark { copied } else { 0 };
+            if end >= high_watermark && responded.error_code.is_none() {
+                self.throttle.note_reached_end();
+            }
         }
         if responded.error_code == ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE {
             self.tier.request_cut(responded.last_stable_offset);

@@ -36,6 +36,8 @@ pub struct PartitionThrottle {
     is_paced: AtomicBool,
     /// Whether the throttled replica has reached the high watermark once.
     has_caught_up: AtomicBool,
+    /// Whether the other copies have paused for it.
+    is_joining: AtomicBool,
     /// The leader's last known high watermark while the replica is paced; −1 before the first.
     high_watermark: AtomicI64,
     /// The records by which that has advanced, less those that were copied for free.
@@ -55,6 +57,7 @@ impl PartitionThrottle {
             is_in_sync: AtomicBool::default(),
             is_paced: AtomicBool::default(),
             has_caught_up: AtomicBool::default(),
+            is_joining: AtomicBool::default(),
             high_watermark: AtomicI64::new(-1),
             free_records: AtomicI64::default(),
             turn_at: AtomicU64::default(),
@@ -133,6 +136,13 @@ impl PartitionThrottle {
         if yields { backlog as usize } else { 0 }
     }
 
+    /// Notes that a response has brought this follower to the high watermark.
+    pub fn note_reached_end(&self) {
+        if self.is_copying() && !self.is_joining.swap(true, Ordering::AcqRel) {
+            self.context.throttles().copy_turns.lock().yield_to_join(self.context.clock().now());
+        }
+    }
+
     /// Schedules the next fetch of a copy, after its disk took `write_time` for `bytes` of backlog.
     pub fn end_turn(&self, bytes: usize, write_time: Duration) {
         let now = self.context.clock().now();
@@ -159,6 +169,10 @@ impl PartitionThrottle {
             return Some(turn_at);
         }
         let quotas = self.context.throttles();
+        let paused_until = quotas.copy_turns.lock().paused_until;
+        if now < paused_until && self.is_copying() && !self.is_joining.load(Ordering::Acquire) {
+            return Some(paused_until);
+        }
         let quota = if self.as_follower.load(Ordering::Acquire) {
             &quotas.follower
         } else if self.has_caught_up.load(Ordering::Acquire)
@@ -172,5 +186,29 @@ impl PartitionThrottle {
             QuotaAllowance::NothingUntil(at) => Some(at),
             QuotaAllowance::Bytes(_) | QuotaAllowance::Unlimited => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::ids::NodeId;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_other_copies_pause_once_for_each_that_joins_the_isr() {
+        let context = Arc::new(ReplicaContext::new(NodeId(1), Default::default(), Vec::new()));
+        let [joining, other] = [(); 2].map(|()| PartitionThrottle::new(Arc::clone(&context)));
+        joining.set_paced(true);
+        other.set_paced(true);
+        let now = context.clock().now();
+        assert_eq!(other.withheld_until(now, Some(1)), None);
+
+        joining.note_reached_end();
+        assert_eq!(joining.withheld_until(now, Some(1)), None, "it waits for itself");
+        let until = other.withheld_until(now, Some(1)).expect("the other copy continues");
+        tokio::time::advance(until.since(now)).await;
+        joining.note_reached_end();
+        assert_eq!(other.withheld_until(until, Some(1)), None, "the pause does not end");
     }
 }

@@ -3,11 +3,19 @@
 //! Their quota limits only the average of many seconds, and allows bursts at the disks' full speed.
 //! So the replicas take turns, one response each, and yield as [`BackgroundPacer`] does. They
 //! always do, because the appends of the source are unknown here.
+//!
+//! From the moment a copy has caught up, producers wait for its fetches and syncs, and for the
+//! metadata that completes its move. The other copies share its lane and disk, so they pause then.
 
 use std::time::Duration;
 
+use milena_cluster::time::MonotonicTime;
 use milena_storage::BackgroundPacer;
 use tokio::time::Instant;
+
+/// The time that a copy which has caught up gets for joining the ISR: about twenty syncs of a cloud
+/// volume.
+const JOIN_TIME: Duration = Duration::from_millis(50);
 
 /// One fetch of a copy.
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,11 +33,18 @@ pub(crate) struct CopyStep {
 pub(crate) struct CopyTurns {
     pub(crate) bytes_per_second: i64,
     last_turn_at: Option<Instant>,
+    /// No turn begins before this.
+    pub(crate) paused_until: MonotonicTime,
 }
 
 impl CopyTurns {
     pub(crate) fn new() -> Self {
-        Self { bytes_per_second: i64::MAX, last_turn_at: None }
+        Self { bytes_per_second: i64::MAX, last_turn_at: None, paused_until: MonotonicTime(0) }
+    }
+
+    /// Pauses the copies, because one of them has caught up.
+    pub(crate) fn yield_to_join(&mut self, now: MonotonicTime) {
+        self.paused_until = now.plus(JOIN_TIME);
     }
 
     /// Returns how long a replica waits after a step that ends `now`. Turns are short, so that a
@@ -51,7 +66,7 @@ mod tests {
 
     /// The waits in milliseconds of three replicas that got a megabyte each in one response.
     fn waits(bytes_per_second: i64, time_ms: u64, write_ms: u64) -> [u128; 3] {
-        let (mut turns, now) = (CopyTurns { bytes_per_second, last_turn_at: None }, Instant::now());
+        let (mut turns, now) = (CopyTurns { bytes_per_second, ..CopyTurns::new() }, Instant::now());
         let [time, write_time] = [time_ms, write_ms].map(Duration::from_millis);
         let step = CopyStep { bytes: 1_000_000, time, write_time };
         [step; 3].map(|step| turns.take(step, now).as_millis())
