@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use milena_harness::process::Connection;
 use milena_harness::process::broker::{
-    Broker, batch, create, fetch, fetch_partition, fetch_request, large, produce_request,
-    records_of,
+    Broker, batch, batch_with, create, fetch, fetch_partition, fetch_request, large, now_ms,
+    produce_in_transaction, produce_request, records_of, transactional_options, write_abort_marker,
 };
 use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchResponse};
 use milena_protocol::error_code::ErrorCode;
@@ -140,6 +141,91 @@ fn a_fetch_does_not_wait_for_bytes_that_it_cannot_return() {
         request.topics[0].partitions[0].partition_max_bytes = limit;
         assert!(!records_of(&fetch(&mut broker.connection, &request)).is_empty(), "{limit}");
     }
+}
+
+/// Sends a fetch for the first partitions of `t` that waits for `min_bytes`.
+fn await_bytes(broker: &Broker, partition_count: i32, min_bytes: usize) -> Connection {
+    let partitions = (0..partition_count).map(|partition| fetch_partition(partition, 0)).collect();
+    let (min_bytes, max_bytes) = (min_bytes as i32, i32::MAX);
+    let mut consumer = broker.process.connect();
+    consumer.send(
+        &FetchRequest { min_bytes, max_bytes, max_wait_ms: LONG_MS, ..fetch_of(partitions) },
+        12,
+    );
+    consumer
+}
+
+fn received_bytes(consumer: &mut Connection) -> usize {
+    let response = consumer.receive::<FetchRequest>(12);
+    response.responses[0].partitions.iter().map(|it| records_of(it).len()).sum()
+}
+
+#[test]
+fn a_waiting_fetch_adds_up_the_bytes_of_its_partitions() {
+    let mut broker = Broker::start(&[]);
+    create(&mut broker.connection, "t", 5, &[]);
+    let min_bytes = 40 * batch(&[1]).len();
+    let mut consumer = await_bytes(&broker, 5, min_bytes);
+    for index in 0..40 {
+        let mut request = produce_request("t", batch(&[1]), -1);
+        request.topic_data[0].partition_data[0].index.0 = index % 5;
+        broker.connection.ask(&request, 12);
+    }
+    assert_eq!(received_bytes(&mut consumer), min_bytes);
+}
+
+#[test]
+fn a_wait_for_bytes_ends_at_the_limit_of_a_partition_and_at_the_end_of_a_segment() {
+    for (segment_bytes, expected) in [("104857600", 1 << 20), ("1048576", 2 * large(400_000).len())]
+    {
+        let mut broker = Broker::with_topic(&[("segment.bytes", segment_bytes)]);
+        let mut consumer = await_bytes(&broker, 1, 2_000_000);
+        for _ in 0..3 {
+            assert!(broker.produce("t", large(400_000)).error_code.is_none());
+        }
+        assert_eq!(received_bytes(&mut consumer), expected, "segment.bytes={segment_bytes}");
+    }
+}
+
+#[test]
+fn a_wait_for_bytes_ends_when_the_counted_records_are_deleted() {
+    let mut broker = Broker::with_topic(&[]);
+    for (topic_stays, expected) in
+        [(true, ErrorCode::OFFSET_OUT_OF_RANGE), (false, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)]
+    {
+        let offset = i64::from(!topic_stays);
+        let mut consumer = broker.process.connect();
+        consumer
+            .send(&FetchRequest { min_bytes: 1 << 19, ..fetch_request("t", offset, LONG_MS) }, 12);
+        assert!(broker.produce("t", batch(&[1])).error_code.is_none());
+        let code = if topic_stays {
+            broker.delete_records("t", 1).error_code
+        } else {
+            broker.delete_topic("t")
+        };
+        assert!(code.is_none());
+        let response = consumer.receive::<FetchRequest>(12);
+        assert_eq!(response.responses[0].partitions[0].error_code, expected);
+    }
+}
+
+#[test]
+fn a_reader_of_committed_records_counts_a_transaction_when_it_ends() {
+    let mut broker = Broker::start(&["transaction.partition.verification.enable=false"]);
+    broker.create("t", &[]);
+    let records = batch_with(transactional_options(7, 0, 0), &[now_ms(); 20]);
+    let mut consumer = broker.process.connect();
+    let min_bytes = records.len() as i32;
+    consumer.send(
+        &FetchRequest { min_bytes, isolation_level: 1, ..fetch_request("t", 0, LONG_MS) },
+        12,
+    );
+    assert!(produce_in_transaction(&mut broker.connection, ("id", "t"), records, 11).is_none());
+    assert!(write_abort_marker(&mut broker.connection, "t", 7, 0).is_none());
+    let response = consumer.receive::<FetchRequest>(12);
+    let partition = &response.responses[0].partitions[0];
+    assert_eq!(Batches::new(&records_of(partition)).count(), 2);
+    assert_eq!(partition.aborted_transactions.as_ref().map(Vec::len), Some(1));
 }
 
 /// One large batch must not block a partition, and many must not fill the client's memory.

@@ -2,8 +2,8 @@
 //!
 //! The response is sent immediately if there are enough records, if a partition has an error or
 //! more records than one read returns, or if the client does not want to wait. Otherwise the fetch
-//! waits for the partitions' offsets to advance. The response holds zero-copy views of the log. Its
-//! first batch may exceed the limits.
+//! waits for the partitions' offsets to advance, and adds up the new bytes until they are enough.
+//! The response holds zero-copy views of the log. Its first batch may exceed the limits.
 //!
 //! A follower reads up to the log end offset, and its fetch offset reports its progress to the
 //! leader. Only nodes may be followers. A consumer may read from a follower, up to the high
@@ -46,6 +46,7 @@ mod pass;
 mod read;
 mod remote;
 mod response;
+mod tally;
 mod throttled;
 mod wait;
 

@@ -151,6 +151,24 @@ impl FetchOperation<'_> {
             && (offsets.local_start_offset..=offsets.log_end_offset).contains(&from)
     }
 
+    /// The bounds of a read, for a response that has space for `left_bytes`.
+    #[inline(always)]
+    pub(super) fn read_limit(
+        &self,
+        partition: &Partition,
+        (wanted, offsets): (&PartitionFetchParams, LogOffsets),
+        left_bytes: usize,
+        at_least_one_batch: bool,
+    ) -> ReadLimit {
+        ReadLimit {
+            upper: self.read_end(partition, offsets),
+            max_bytes: left_bytes.min(wanted.max_bytes.max(0) as usize),
+            at_least_one_batch,
+            skips_empty: matches!(self.fetcher, FetcherKind::Consumer),
+            includes_unconfirmed: matches!(self.fetcher, FetcherKind::Tool),
+        }
+    }
+
     /// Adds the records to `found`, or the reason why there are none.
     #[inline(always)]
     pub(super) fn read(
@@ -160,13 +178,8 @@ impl FetchOperation<'_> {
         scope: &mut ReadScope<'_>,
         found: &mut PartitionReadResult,
     ) {
-        let mut limit = ReadLimit {
-            upper: self.read_end(partition, offsets),
-            max_bytes: scope.left.bytes.min(wanted.max_bytes.max(0) as usize),
-            at_least_one_batch: scope.left.is_first,
-            skips_empty: matches!(self.fetcher, FetcherKind::Consumer),
-            includes_unconfirmed: matches!(self.fetcher, FetcherKind::Tool),
-        };
+        let mut limit =
+            self.read_limit(partition, (wanted, offsets), scope.left.bytes, scope.left.is_first);
         if self.should_skip_uploaded(partition, wanted, offsets) {
             return self.read_uploaded(partition, (wanted, limit), scope, found);
         }

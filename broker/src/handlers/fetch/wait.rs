@@ -3,13 +3,14 @@
 use std::future::poll_fn;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use milena_protocol::record::run::Batches;
 use milena_runtime::system::task_timer;
 
 use super::pass::ReadPass;
 use super::remote::awaits_remote;
+use super::tally::SizeTally;
 use super::*;
 
 #[derive(PartialEq, Eq)]
@@ -28,7 +29,6 @@ impl FetchOperation<'_> {
         times: &mut Option<FetchTimes>,
     ) -> Option<ReadPass> {
         let (mut now, mut deadline, mut is_first) = (period.start, period.end, true);
-        let mut earlier_bytes = usize::MAX;
         loop {
             let mut pass = self.begin_pass(session, is_first);
             if !pass.is_complete() {
@@ -38,19 +38,19 @@ impl FetchOperation<'_> {
             if std::mem::take(&mut is_first) {
                 deadline = self.remote_deadline(&pass.results, deadline);
             }
-            // A response that still grows is not searched, which would cost time for each append.
-            let has_grown = pass.bytes > std::mem::replace(&mut earlier_bytes, pass.bytes);
-            if self.is_enough(&pass) || now >= deadline || (!has_grown && has_backlog(&pass)) {
+            if self.is_enough(&pass) || now >= deadline || has_backlog(&pass) {
                 self.report_failing_store(&mut pass);
                 return Some(pass);
             }
             let withheld = pass.results.iter().filter_map(|(_, found)| found.withheld_until);
             let until = withheld.fold(deadline, Instant::min);
+            let mut tally = self.begin_tally(&pass);
             session = pass.discard();
             times.iter_mut().for_each(FetchTimes::waits);
             // Progress since the pass was not signalled for partitions that were not watched.
             if !(session.watch_active() && self.has_news(&session)) {
-                let wake_up = poll_fn(|context| self.poll_wake_up(&session, context));
+                let wake_up =
+                    poll_fn(|context| self.poll_wake_up(&mut session, &mut tally, context));
                 if task_timer::timeout_at(until, wake_up).await == Some(WakeUp::Interruption) {
                     deadline = now;
                 }
@@ -61,13 +61,26 @@ impl FetchOperation<'_> {
         }
     }
 
-    fn poll_wake_up(&self, session: &FetchSession, context: &Context<'_>) -> Poll<WakeUp> {
+    fn poll_wake_up(
+        &self,
+        session: &mut FetchSession,
+        tally: &mut Option<SizeTally>,
+        context: &Context<'_>,
+    ) -> Poll<WakeUp> {
         // A follower with a new partition to fetch ends the wait by sending another request. This
         // needs no waker, because the connection polls its handler when one arrives.
         if self.is_follower() && self.context.peer.has_next_request.load(Ordering::Relaxed) {
             return Poll::Ready(WakeUp::Interruption);
         }
-        session.poll_progress(context).map(|()| WakeUp::Progress)
+        ready!(session.poll_progress(context));
+        if !tally.as_mut().is_some_and(|tally| self.keeps_waiting(tally, session)) {
+            return Poll::Ready(WakeUp::Progress);
+        }
+        // Further signals get another poll, or they could hold up the deadline and other tasks.
+        if session.poll_progress(context).is_ready() {
+            context.waker().wake_by_ref();
+        }
+        Poll::Pending
     }
 
     /// Whether another pass may find something. This is cheaper than the pass.

@@ -157,9 +157,21 @@ impl FetchSession {
         has_added
     }
 
-    /// Ready if a watched partition may have made progress since the last [`Self::resume`].
+    /// Ready if a watched partition may have made progress since its signals were last taken.
     pub fn poll_progress(&self, context: &Context<'_>) -> Poll<()> {
         self.signals.poll(context)
+    }
+
+    /// Activates the partitions that have signalled, and replaces `signalled` with their slots.
+    /// They stay watched, so the wait can continue once these are checked.
+    pub fn take_signalled(&mut self, signalled: &mut Vec<SlotId>) {
+        signalled.clear();
+        self.activate_signalled(|id| signalled.push(id));
+        for &id in signalled.iter() {
+            if let Some(slot) = find(&mut self.slots, id).filter(|it| it.watched.is_none()) {
+                slot.watch(id, self.access.interest, &mut self.signals);
+            }
+        }
     }
 
     /// Activates the partitions that have changed during a wait. After the last wait, that includes
@@ -363,9 +375,8 @@ impl FetchSession {
         self.active.sort_unstable_by_key(|id| find(&mut self.slots, *id).map_or(0, |it| it.turn));
     }
 
-    /// Activates the idle partitions that have made progress. Deferred changes are reviewed if that
-    /// was last done `delay` ago; zero takes them all.
-    fn activate_changed(&mut self, delay: Duration, now: Instant) {
+    /// Takes the signals, and passes each of their slots to `report`.
+    fn activate_signalled(&mut self, mut report: impl FnMut(SlotId)) {
         self.signals.take(|slot, has_lapsed| {
             let id = SlotId(slot);
             let Some(slot) = find(&mut self.slots, id) else { return };
@@ -374,7 +385,14 @@ impl FetchSession {
             }
             slot.is_in_sync = false;
             slot.activate(id, &mut self.active);
+            report(id);
         });
+    }
+
+    /// Activates the idle partitions that have made progress. Deferred changes are reviewed if that
+    /// was last done `delay` ago; zero takes them all.
+    fn activate_changed(&mut self, delay: Duration, now: Instant) {
+        self.activate_signalled(|_| {});
         if self.access.interest != FetchInterest::LogEnd {
             return;
         }

@@ -15,7 +15,7 @@ use super::super::slot_signals::SlotSignals;
 pub(super) const UNRESOLVED: ErrorCode = ErrorCode::NOT_LEADER_OR_FOLLOWER;
 
 /// The position of a partition in its session.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SlotId(pub(super) u32);
 
 /// A topic as a request names it: by name up to version 12, by id from 13 on.
