@@ -55,8 +55,8 @@ pub struct GroupCoordinator {
 impl GroupCoordinator {
     pub fn new(settings: Arc<GroupSettings>) -> Self {
         Self {
+            groups: GroupRegistry::new(settings.heartbeat_budget.clone()),
             settings,
-            groups: GroupRegistry::default(),
             offsets: GroupOffsets::default(),
             topics: Arc::default(),
             expires_at: None,

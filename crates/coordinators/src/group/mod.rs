@@ -30,7 +30,7 @@ mod topic_filter;
 
 pub use coordinator::GroupCoordinator;
 pub use decision::{GroupDecision, GroupError};
-pub use membership::{MemberState, MembershipSettings, OffsetCommitter};
+pub use membership::{HeartbeatBudget, MemberState, MembershipSettings, OffsetCommitter};
 pub use request::{
     CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest, OffsetCommitResults, Reply,
     SharePartitions,

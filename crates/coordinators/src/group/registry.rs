@@ -6,6 +6,7 @@ use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::codec::Text;
 
+use super::membership::HeartbeatBudget;
 use super::{classic, consumer, share, streams};
 
 #[derive(Debug)]
@@ -43,6 +44,11 @@ impl HostedGroup {
             Self::Share(group) => group.member_count(),
             Self::Streams(group) => group.member_count(),
         }
+    }
+
+    /// The members that count towards the heartbeat budget. Classic ones choose their interval.
+    fn paced_member_count(&self) -> usize {
+        if matches!(self, Self::Classic(_)) { 0 } else { self.member_count() }
     }
 
     /// Returns the generation or group epoch, which increases with each rebalance.
@@ -84,14 +90,26 @@ impl HostedGroup {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct GroupRegistry {
     groups: OrdMap<Text, HostedGroup>,
     /// The next deadline of each group.
     due: OrdSet<(MonotonicTime, Text)>,
+    /// Counts the members of all `groups`.
+    budget: HeartbeatBudget,
+}
+
+impl Drop for GroupRegistry {
+    fn drop(&mut self) {
+        self.budget.recount(self.groups.values().map(HostedGroup::paced_member_count).sum(), 0);
+    }
 }
 
 impl GroupRegistry {
+    pub(super) fn new(budget: HeartbeatBudget) -> Self {
+        Self { groups: OrdMap::new(), due: OrdSet::new(), budget }
+    }
+
     pub(super) fn get(&self, id: &str) -> Option<&HostedGroup> {
         self.groups.get(id)
     }
@@ -108,13 +126,14 @@ impl GroupRegistry {
     pub(super) fn insert(&mut self, id: Text, group: HostedGroup) {
         self.remove(&id);
         self.due.extend(group.next_due_at().map(|at| (at, id.clone())));
+        self.budget.recount(0, group.paced_member_count());
         self.groups.insert(id, group);
     }
 
     pub(super) fn remove(&mut self, id: &Text) {
-        if let Some(group) = self.groups.remove(id)
-            && let Some(at) = group.next_due_at()
-        {
+        let Some(group) = self.groups.remove(id) else { return };
+        self.budget.recount(group.paced_member_count(), 0);
+        if let Some(at) = group.next_due_at() {
             let was_scheduled = self.due.remove(&(at, id.clone()));
             assert!(was_scheduled, "{id} is missing from the schedule");
         }
@@ -140,7 +159,7 @@ impl GroupRegistry {
         }
     }
 
-    /// Applies a function to a group and updates its deadline.
+    /// Applies a function to a group and updates its deadline and the count of members.
     pub(super) fn change<T>(
         &mut self,
         id: &str,
@@ -148,8 +167,9 @@ impl GroupRegistry {
     ) -> Option<T> {
         let key = self.groups.get_key_value(id).map(|(key, _)| key.clone())?;
         let group = self.groups.get_mut(&key)?;
-        let before = group.next_due_at();
+        let (before, member_count) = (group.next_due_at(), group.paced_member_count());
         let result = change(group);
+        self.budget.recount(member_count, group.paced_member_count());
         let after = group.next_due_at();
         if before != after {
             if let Some(before) = before {

@@ -6,7 +6,7 @@ use milena_cluster::configs::{ConfigKey, ConfigResolver, StaticValues, broker_ke
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
 
-use super::membership::MembershipSettings;
+use super::membership::{HeartbeatBudget, MembershipSettings};
 use super::{consumer, share, streams};
 
 /// A quarter of a segment of `__consumer_offsets`.
@@ -33,6 +33,8 @@ pub struct GroupSettings {
     pub offsets_retention_check_interval: Duration,
     /// `offset.metadata.max.bytes`.
     pub offset_metadata_max_bytes: usize,
+    /// Shared by all coordinators of the node.
+    pub heartbeat_budget: HeartbeatBudget,
     pub consumer: consumer::ConsumerGroupSettings,
     pub share: share::ShareGroupSettings,
     pub streams: streams::StreamsGroupSettings,
@@ -52,7 +54,8 @@ impl GroupSettings {
         };
         let resolver =
             ConfigResolver { node: self.node, static_values: &StaticValues::new(), image };
-        let membership = keys.resolve(&resolver, id, self.consumer.membership);
+        let membership =
+            keys.resolve(&resolver, id, self.consumer.membership, &self.heartbeat_budget);
         consumer::ConsumerGroupSettings { membership, ..self.consumer.clone() }
     }
 
@@ -65,7 +68,7 @@ impl GroupSettings {
         };
         let resolver =
             ConfigResolver { node: self.node, static_values: &StaticValues::new(), image };
-        let membership = keys.resolve(&resolver, id, self.share.membership);
+        let membership = keys.resolve(&resolver, id, self.share.membership, &self.heartbeat_budget);
         share::ShareGroupSettings { membership, ..self.share.clone() }
     }
 
@@ -82,7 +85,8 @@ impl GroupSettings {
         };
         let resolver =
             ConfigResolver { node: self.node, static_values: &StaticValues::new(), image };
-        let membership = keys.resolve(&resolver, id, self.streams.membership);
+        let membership =
+            keys.resolve(&resolver, id, self.streams.membership, &self.heartbeat_budget);
         let standbys = resolver.group_override(id, group_keys::STREAMS_NUM_STANDBY_REPLICAS);
         let standbys = standbys.and_then(|count| usize::try_from(count).ok());
         streams::StreamsGroupSettings {
@@ -116,6 +120,7 @@ impl MembershipKeys {
         resolver: &ConfigResolver<'_>,
         id: &str,
         defaults: MembershipSettings,
+        budget: &HeartbeatBudget,
     ) -> MembershipSettings {
         let own = |key: ConfigKey<Duration>| resolver.group_override(id, key);
         let heartbeat_interval = own(self.heartbeat_interval);
@@ -124,6 +129,7 @@ impl MembershipKeys {
             heartbeat_interval: heartbeat_interval.unwrap_or(defaults.heartbeat_interval),
             is_heartbeat_interval_set: defaults.is_heartbeat_interval_set
                 || heartbeat_interval.is_some(),
+            budgeted_interval: budget.interval(),
             assignment_interval: own(self.assignment_interval)
                 .or_else(|| resolver.broker_set(self.default_assignment_interval))
                 .unwrap_or(defaults.assignment_interval),
@@ -144,6 +150,7 @@ impl Default for GroupSettings {
             offsets_retention: Duration::from_secs(7 * 24 * 3600),
             offsets_retention_check_interval: Duration::from_secs(600),
             offset_metadata_max_bytes: 4096,
+            heartbeat_budget: HeartbeatBudget::default(),
             consumer: consumer::ConsumerGroupSettings::default(),
             share: share::ShareGroupSettings::default(),
             streams: streams::StreamsGroupSettings::default(),

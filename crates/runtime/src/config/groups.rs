@@ -13,7 +13,7 @@ use super::typed::Config;
 const GROUPS_PER_SEGMENT: usize = 4;
 
 impl Config {
-    /// Returns the group coordinator settings for a node.
+    /// Returns the group coordinator settings for a node, with a new heartbeat budget.
     pub fn group_settings(&self, node: NodeId) -> group::GroupSettings {
         let segment_bytes = self.get(broker_keys::OFFSETS_TOPIC_SEGMENT_BYTES) as usize;
         let max_group_bytes = segment_bytes / GROUPS_PER_SEGMENT;
@@ -31,6 +31,7 @@ impl Config {
             offsets_retention_check_interval: self
                 .get(broker_keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS),
             offset_metadata_max_bytes: self.get(broker_keys::OFFSET_METADATA_MAX_BYTES),
+            heartbeat_budget: group::HeartbeatBudget::default(),
             consumer: group::consumer::ConsumerGroupSettings {
                 membership: group::MembershipSettings {
                     max_size: self.get(broker_keys::GROUP_CONSUMER_MAX_SIZE),
@@ -38,6 +39,7 @@ impl Config {
                     session_timeout: self.get(broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS),
                     heartbeat_interval: self.get(heartbeat_interval),
                     is_heartbeat_interval_set: self.explicit(heartbeat_interval).is_some(),
+                    budgeted_interval: Duration::ZERO,
                     assignment_interval: self
                         .get(broker_keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS),
                 },
@@ -51,6 +53,7 @@ impl Config {
                     session_timeout: self.get(broker_keys::GROUP_STREAMS_SESSION_TIMEOUT_MS),
                     heartbeat_interval: self.get(streams_heartbeat_interval),
                     is_heartbeat_interval_set: self.explicit(streams_heartbeat_interval).is_some(),
+                    budgeted_interval: Duration::ZERO,
                     assignment_interval: self
                         .get(broker_keys::GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS),
                 },
@@ -70,6 +73,7 @@ impl Config {
                     session_timeout: self.get(broker_keys::GROUP_SHARE_SESSION_TIMEOUT_MS),
                     heartbeat_interval: self.get(share_heartbeat_interval),
                     is_heartbeat_interval_set: self.explicit(share_heartbeat_interval).is_some(),
+                    budgeted_interval: Duration::ZERO,
                     assignment_interval: self.get(broker_keys::GROUP_SHARE_ASSIGNMENT_INTERVAL_MS),
                 },
                 initialize_retry_interval: self

@@ -4,6 +4,7 @@
 //! assignment for each group epoch, and every change is a record in `__consumer_offsets`. They
 //! differ in what is assigned and how it is handed over, which stays in their own modules.
 
+mod budget;
 mod committer;
 mod epoch;
 mod heartbeat;
@@ -16,6 +17,7 @@ mod static_members;
 mod timers;
 mod topic_hash;
 
+pub use budget::HeartbeatBudget;
 pub use committer::OffsetCommitter;
 pub use epoch::{
     LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH, UNUSED_EPOCH, next_group_epoch,

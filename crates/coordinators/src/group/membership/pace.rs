@@ -5,12 +5,14 @@
 //! to converge. Here the interval is a long-term rate limit: an idle group can get a burst of
 //! assignments, spaced more closely the smaller it is, and then one per interval. Members that do
 //! not have all their partitions yet also get a shorter heartbeat interval, which grows again if a
-//! member is slow to revoke partitions.
+//! member is slow to revoke partitions. The interval of a stable group grows with the time since
+//! its last change, until the node's members are within their [`budget`].
 
 use std::time::Duration;
 
 use milena_cluster::time::MonotonicTime;
 
+use super::budget;
 use super::settings::MembershipSettings;
 
 /// The number of assignments that can follow each other before the interval applies.
@@ -27,12 +29,12 @@ const MIN_UNSETTLED_INTERVAL: Duration = Duration::from_millis(20);
 /// The interval grows to the time since the last change divided by this.
 const BACKOFF_DIVISOR: u32 = 8;
 
-/// In a stable group without a configured interval, all members together send at most one heartbeat
-/// in this time, which costs less than half a percent of a core.
-const SETTLED_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(5);
-/// Lower bound on the heartbeat interval of a member in such a group. A joining member waits this
-/// long for partitions of others.
+/// Lower bound on the heartbeat interval in a stable group without a configured one. A joining
+/// member waits this long for partitions of others.
 const MIN_SETTLED_INTERVAL: Duration = Duration::from_millis(300);
+/// That interval grows to the time since the last change divided by this. Changes come in series,
+/// as in a rolling restart, so the next one is likely to find a short interval.
+const SETTLED_BACKOFF_DIVISOR: u32 = 2;
 
 /// Limits the rate of assignments, and sets the heartbeat interval.
 #[derive(Clone, Copy, Debug, Default)]
@@ -80,16 +82,17 @@ impl AssignmentPacer {
         is_settled: bool,
         settings: &MembershipSettings,
     ) -> i32 {
-        let members = u32::try_from(members).unwrap_or(u32::MAX);
+        let waited = self.changed_at.map_or(Duration::ZERO, |at| now.since(at));
         let interval = if !is_settled {
+            let members = u32::try_from(members).unwrap_or(u32::MAX);
             let soon =
                 UNSETTLED_INTERVAL_PER_MEMBER.saturating_mul(members).max(MIN_UNSETTLED_INTERVAL);
-            let waited = self.changed_at.map_or(Duration::ZERO, |at| now.since(at));
             soon.max(waited / BACKOFF_DIVISOR)
         } else if settings.is_heartbeat_interval_set {
             settings.heartbeat_interval
         } else {
-            SETTLED_INTERVAL_PER_MEMBER.saturating_mul(members).max(MIN_SETTLED_INTERVAL)
+            let grown = settings.budgeted_interval.min(waited / SETTLED_BACKOFF_DIVISOR);
+            grown.max(budget::interval_of(members)).max(MIN_SETTLED_INTERVAL)
         };
         to_millis(interval.min(settings.heartbeat_interval))
     }
@@ -148,5 +151,19 @@ mod tests {
         settings.is_heartbeat_interval_set = true;
         assert_eq!(interval(&pace, 1000, 50, true, &settings), 5000);
         assert_eq!(interval(&pace, 1000, 50, false, &settings), 50);
+    }
+
+    #[test]
+    fn the_interval_of_a_stable_group_grows_to_the_budget_but_not_beyond_the_setting() {
+        let mut pace = AssignmentPacer::default();
+        pace.changed(MonotonicTime(1000));
+        for (node_members, expected) in
+            [(3, [300, 300, 300]), (400, [300, 1000, 2000]), (100_000, [300, 1000, 5000])]
+        {
+            let budgeted_interval = budget::interval_of(node_members);
+            let settings = MembershipSettings { budgeted_interval, ..Default::default() };
+            let interval = |at| pace.heartbeat_interval_ms(MonotonicTime(at), 3, true, &settings);
+            assert_eq!([1000, 3000, 900_000].map(interval), expected, "{node_members} members");
+        }
     }
 }

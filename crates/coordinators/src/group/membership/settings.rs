@@ -14,8 +14,10 @@ pub struct MembershipSettings {
     /// `TYPE.heartbeat.interval.ms`: the longest interval sent to members.
     pub heartbeat_interval: Duration,
     /// Whether that interval was set explicitly. If so, members of a stable group get exactly this
-    /// interval; otherwise they get a shorter one while the group is small.
+    /// interval; otherwise they get a shorter one while the node has few members.
     pub is_heartbeat_interval_set: bool,
+    /// [`HeartbeatBudget::interval`](super::HeartbeatBudget::interval) when these were resolved.
+    pub budgeted_interval: Duration,
     /// `TYPE.assignment.interval.ms`: on average at most one assignment in this time.
     pub assignment_interval: Duration,
 }
@@ -28,6 +30,7 @@ impl Default for MembershipSettings {
             session_timeout: Duration::from_secs(45),
             heartbeat_interval: Duration::from_secs(5),
             is_heartbeat_interval_set: false,
+            budgeted_interval: Duration::ZERO,
             assignment_interval: Duration::from_secs(1),
         }
     }

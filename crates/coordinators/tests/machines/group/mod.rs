@@ -5,6 +5,7 @@ mod bugs;
 mod classic;
 mod compacted;
 mod expiry;
+mod heartbeat_budget;
 mod migration;
 mod migration_sim;
 mod offsets;

@@ -76,7 +76,7 @@ impl CoordinatorFixture {
         }
     }
 
-    fn share(&mut self, request: ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse {
+    pub fn share(&mut self, request: ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse {
         let ticket = self.send_share(request);
         self.share_response(ticket).expect("an answer at once")
     }
@@ -96,7 +96,7 @@ impl CoordinatorFixture {
     }
 
     /// Joins a member whose partitions get their state immediately.
-    fn share_joined(&mut self, id: &str, topics: &[&str]) -> ShareGroupHeartbeatResponse {
+    pub fn share_joined(&mut self, id: &str, topics: &[&str]) -> ShareGroupHeartbeatResponse {
         let ticket = self.send_share(share_join(id, topics));
         if !self.effects.is_empty() {
             self.effect();
