@@ -1,12 +1,13 @@
-//! Compares the specialized codecs of Produce and Fetch with the general one.
+//! Compares the specialized codecs with the general one.
 
 mod sample;
 
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use milena_protocol::api::{fetch, node_fetch, produce};
+use milena_protocol::api::{fetch, node_fetch, offset_commit, produce};
 use milena_protocol::codec::{MEMORY_SLACK_BYTES, Records, SPLICE_MIN_BYTES};
+use milena_protocol::coordinator_record::offset::OffsetCommitValue;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::message::{Context, DecodeError, Message, Reader, Shape, Writer};
 use milena_seeds::{Rng, quick_or_long};
@@ -81,6 +82,9 @@ fn the_codecs_agree_on_random_messages() {
     compare_random::<fetch::FetchRequest>();
     compare_random::<node_fetch::FetchRequest>();
     compare_random::<fetch::FetchResponse>();
+    compare_random::<offset_commit::OffsetCommitRequest>();
+    compare_random::<offset_commit::OffsetCommitResponse>();
+    compare_random::<OffsetCommitValue>();
 }
 
 /// Random messages usually contain a field that is left to the general codec. These must not.

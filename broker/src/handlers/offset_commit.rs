@@ -17,7 +17,7 @@ use milena_runtime::security::AclOperation;
 
 use crate::broker::Broker;
 use crate::request_steps::groups;
-use crate::request_steps::resolve::{self, ResolvedTopic, TopicKey};
+use crate::request_steps::resolve::{self, TopicKey};
 
 /// The first version that has topics by id.
 const FIRST_BY_ID: i16 = 10;
@@ -97,19 +97,17 @@ fn admit(
     let mut response = OffsetCommitResponseTopic {
         name: topic.name.clone(),
         topic_id: topic.topic_id,
-        partitions: Vec::new(),
+        partitions: Vec::with_capacity(topic.partitions.len()),
     };
     let key = TopicKey::new(context.version >= FIRST_BY_ID, &topic.name, topic.topic_id);
     let found = resolve::topic(broker, context, AclOperation::Read, key);
     let image = broker.metadata.image();
-    let exists = |topic: &ResolvedTopic, index| {
-        image.topic_by_id(topic.id).is_some_and(|topic| topic.partition(index).is_some())
-    };
-    let mut admitted = Vec::new();
+    let known = found.as_ref().ok().and_then(|found| image.topic_by_id(found.id));
+    let mut admitted = Vec::with_capacity(known.map_or(0, |_| topic.partitions.len()));
     for partition in &topic.partitions {
         let partition_index = partition.partition_index;
         let rejection = match &found {
-            Ok(topic) if exists(topic, partition_index) => None,
+            Ok(_) if known.is_some_and(|it| it.partition(partition_index).is_some()) => None,
             Ok(_) => Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
             Err(code) => Some(*code),
         };

@@ -5,13 +5,14 @@
 
 use super::request;
 use crate::codec::Text;
+use crate::codec::specialized::specialized;
 use crate::error_code::ErrorCode;
 use crate::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 use crate::message;
 
 message! {
     /// Offsets to store for a group.
-    pub struct OffsetCommitRequest: 2..=10, flexible 8 {
+    pub struct OffsetCommitRequest: 2..=10, flexible 8, codec specialized {
         group_id: Text [0..],
         /// The generation of a classic group or the member's epoch, or −1 if there is none.
         generation_id_or_member_epoch: i32 [1.., default -1],
@@ -23,13 +24,13 @@ message! {
         topics: Vec<OffsetCommitRequestTopic> [0..],
     }
 
-    pub struct OffsetCommitRequestTopic {
+    pub struct OffsetCommitRequestTopic, codec specialized {
         name: Text [0..=9],
         topic_id: Uuid [10..],
         partitions: Vec<OffsetCommitRequestPartition> [0..],
     }
 
-    pub struct OffsetCommitRequestPartition {
+    pub struct OffsetCommitRequestPartition, codec specialized {
         partition_index: PartitionIndex [0..],
         /// The next offset to consume.
         committed_offset: Offset [0..],
@@ -39,19 +40,19 @@ message! {
         committed_metadata: Option<Text> [0.., nullable 0..],
     }
 
-    pub struct OffsetCommitResponse: 2..=10, flexible 8 {
+    pub struct OffsetCommitResponse: 2..=10, flexible 8, codec specialized {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [3..],
         topics: Vec<OffsetCommitResponseTopic> [0..],
     }
 
-    pub struct OffsetCommitResponseTopic {
+    pub struct OffsetCommitResponseTopic, codec specialized {
         name: Text [0..=9],
         topic_id: Uuid [10..],
         partitions: Vec<OffsetCommitResponsePartition> [0..],
     }
 
-    pub struct OffsetCommitResponsePartition {
+    pub struct OffsetCommitResponsePartition, codec specialized {
         partition_index: PartitionIndex [0..],
         error_code: ErrorCode [0..],
     }

@@ -1,4 +1,4 @@
-//! Straight-line codecs for Produce and Fetch, generated from their declarations.
+//! Straight-line codecs for Produce, Fetch and offset commits, generated from their declarations.
 //!
 //! They handle what a healthy cluster exchanges. For anything else they return `None`, and the
 //! general codec starts the message again: invalid bytes, exceeded limits, unknown tagged fields,
@@ -274,6 +274,7 @@ fixed_size! {
     i8: i8::from_be_bytes, i8::to_be_bytes;
     i16: i16::from_be_bytes, i16::to_be_bytes;
     i32: i32::from_be_bytes, i32::to_be_bytes;
+    i64: i64::from_be_bytes, i64::to_be_bytes;
     bool: |bytes: [u8; 1]| bytes != [0], |it| [u8::from(it)];
     Uuid: Uuid, |it: Uuid| it.0;
 }

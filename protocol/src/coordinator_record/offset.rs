@@ -5,6 +5,7 @@
 use bytes::Bytes;
 
 use crate::codec::Text;
+use crate::codec::specialized::specialized;
 use crate::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
 use crate::message;
 
@@ -34,7 +35,7 @@ message! {
     }
 
     /// A committed offset.
-    pub struct OffsetCommitValue: 0..=4, flexible 4 {
+    pub struct OffsetCommitValue: 0..=4, flexible 4, codec specialized {
         /// The next offset to consume.
         offset: Offset [0..],
         leader_epoch: LeaderEpoch [3.., default LeaderEpoch::NONE],

@@ -2,12 +2,14 @@
 //! the version of a value, followed by the message. Subscriptions and assignments of consumers have
 //! the same form.
 
-use bytes::{BufMut, Bytes, BytesMut};
-use milena_protocol::codec::EncodeError;
+use bytes::{BufMut, Bytes};
+use milena_protocol::codec::{EncodeError, Writer};
 use milena_protocol::message::Message;
 
 /// The version in which all keys are encoded.
 const KEY_VERSION: i16 = 0;
+/// Most keys and values fit into this many bytes.
+const USUAL_BYTES: usize = 128;
 
 /// Encodes a key.
 ///
@@ -26,10 +28,10 @@ pub fn value<V: Message>(version: i16, value: &V) -> Result<Bytes, EncodeError> 
 }
 
 fn numbered<M: Message>(number: i16, message: &M, version: i16) -> Result<Bytes, EncodeError> {
-    let mut bytes = BytesMut::new();
-    bytes.put_i16(number);
-    bytes.extend_from_slice(&message.to_bytes(version)?);
-    Ok(bytes.freeze())
+    let mut writer = Writer::with_capacity(USUAL_BYTES);
+    writer.plain().put_i16(number);
+    message.write(&mut writer, version);
+    writer.into_bytes()
 }
 
 /// Splits a key or value into its leading number and the message.

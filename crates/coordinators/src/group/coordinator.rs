@@ -24,7 +24,7 @@ use super::consumer::{ConsumerGroup, ConsumerGroupSettings};
 use super::decision::GroupError;
 use super::membership::GroupProtocol;
 use super::offsets::GroupOffsets;
-use super::record::{self, ClassicGroupRecord};
+use super::record::{self, ClassicGroupRecord, ClassicRecordReader};
 use super::registry::{GroupRegistry, HostedGroup};
 use super::request::{GroupRequest, Reply};
 use super::request_context::GroupRequestContext;
@@ -46,6 +46,7 @@ pub struct GroupCoordinator {
     pub(super) groups: GroupRegistry,
     pub(super) offsets: GroupOffsets,
     pub(super) topics: Arc<MetadataImage>,
+    record_reader: ClassicRecordReader,
     /// When offsets are checked for expiry next; none until everything is loaded.
     expires_at: Option<MonotonicTime>,
     /// See [`CoordinatorMachine::limit_expiry`].
@@ -59,6 +60,7 @@ impl GroupCoordinator {
             settings,
             offsets: GroupOffsets::default(),
             topics: Arc::default(),
+            record_reader: ClassicRecordReader::default(),
             expires_at: None,
             expiry_limit: Timestamp(i64::MAX),
         }
@@ -440,7 +442,7 @@ impl CoordinatorMachine for GroupCoordinator {
     }
 
     fn replay(&mut self, record: ReplayedRecord<'_>) {
-        match record::read(record.key, record.value) {
+        match self.record_reader.read(record.key, record.value) {
             Some(ClassicGroupRecord::Offset(key, value)) => {
                 self.offsets.replay(&record, key, value)
             }

@@ -1,7 +1,7 @@
 //! Requests that commit, fetch and delete offsets.
 
 use milena_cluster::coordinator::{
-    AtomicAppend, CoordinatorOutput, CoordinatorRecord, OnFailure, ProducerIdentity, RequestTicket,
+    AtomicAppend, CoordinatorOutput, OnFailure, ProducerIdentity, RequestTicket,
 };
 use milena_cluster::time::ClockReading;
 use milena_protocol::api::offset_commit::OffsetCommitRequest;
@@ -15,7 +15,7 @@ use milena_protocol::api::offset_fetch::{
 };
 use milena_protocol::api::txn_offset_commit::TxnOffsetCommitRequest;
 use milena_protocol::codec::Text;
-use milena_protocol::coordinator_record::offset::{OffsetCommitKey, OffsetCommitValue};
+use milena_protocol::coordinator_record::offset::OffsetCommitValue;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::partition::TopicPartition;
@@ -24,7 +24,7 @@ use super::classic::ClassicOffsetCommitter;
 use super::coordinator::{GroupCoordinator, GroupOutputs, append};
 use super::membership::OffsetCommitter;
 use super::offsets::StoredOffset;
-use super::record;
+use super::record::{self, OffsetRecordWriter};
 use super::registry::HostedGroup;
 use super::request::{OffsetCommitResults, Reply};
 use super::request_context::GroupRequestContext;
@@ -137,9 +137,10 @@ impl GroupCoordinator {
         version: i16,
     ) -> Result<(), ErrorCode> {
         self.admit_commit(now, &commits.group, committer, version)?;
+        let group = self.groups.get(&commits.group);
         for (_, topic_id, partitions) in &commits.topics {
             for commit in partitions.iter().filter(|commit| !self.is_too_large(commit)) {
-                self.may_commit_of(&commits.group, &committer, *topic_id, commit.partition)?;
+                self.may_commit_of(group, &committer, *topic_id, commit.partition)?;
             }
         }
         Ok(())
@@ -156,12 +157,12 @@ impl GroupCoordinator {
     /// consumer group may commit only for partitions that it has owned since that epoch.
     fn may_commit_of(
         &self,
-        group: &Text,
+        group: Option<&HostedGroup>,
         committer: &ClassicOffsetCommitter<'_>,
         topic_id: Uuid,
         partition: PartitionIndex,
     ) -> Result<(), ErrorCode> {
-        match self.groups.get(group) {
+        match group {
             Some(HostedGroup::Consumer(group)) => {
                 let committer = as_of_consumers(committer, i16::MAX);
                 group.check_commit_of(&committer, topic_id, partition)
@@ -220,9 +221,17 @@ impl GroupCoordinator {
         let mut records = Vec::new();
         let mut responses: OffsetCommitResults = Vec::new();
         for (topic, topic_id, partitions) in &commits.topics {
+            let mut writer = admitted.and_then(|()| {
+                records.reserve(partitions.len());
+                OffsetRecordWriter::new(commits.group.clone(), topic.clone(), partitions.len())
+                    .map_err(|_| ErrorCode::INVALID_REQUEST)
+            });
             let decide = |commit: &PartitionCommit| {
-                let record =
-                    admitted.and_then(|()| self.stored(now, &commits, (topic, *topic_id), commit));
+                let record = writer.as_mut().map_err(|code| *code).and_then(|writer| {
+                    let value = self.stored(now, &commits, *topic_id, commit)?;
+                    // The texts came from a request with the same limits, so this does not fail.
+                    writer.record(commit.partition, &value).map_err(|_| ErrorCode::INVALID_REQUEST)
+                });
                 let code = record.map(|record| records.push(record)).err();
                 (commit.partition, code.unwrap_or(ErrorCode::NONE))
             };
@@ -243,27 +252,20 @@ impl GroupCoordinator {
         &self,
         now: ClockReading,
         commits: &OffsetCommitBatch,
-        (topic, topic_id): (&Text, Uuid),
+        topic_id: Uuid,
         commit: &PartitionCommit,
-    ) -> Result<CoordinatorRecord, ErrorCode> {
+    ) -> Result<OffsetCommitValue, ErrorCode> {
         if self.is_too_large(commit) {
             return Err(ErrorCode::OFFSET_METADATA_TOO_LARGE);
         }
-        let key = OffsetCommitKey {
-            group: commits.group.clone(),
-            topic: topic.clone(),
-            partition: commit.partition,
-        };
-        let value = OffsetCommitValue {
+        Ok(OffsetCommitValue {
             offset: commit.offset,
             leader_epoch: commit.leader_epoch,
             metadata: commit.metadata.clone(),
             commit_timestamp: now.wall,
             expire_timestamp: commits.expires_at,
             topic_id,
-        };
-        // The names came from requests with the same limits, so this does not happen.
-        record::offset(key, &value).map_err(|_| ErrorCode::INVALID_REQUEST)
+        })
     }
 
     pub(super) fn fetch(

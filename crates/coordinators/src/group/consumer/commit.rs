@@ -55,8 +55,9 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             return Ok(());
         }
         let member = self.member(committer.member_id).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
-        let assigned_in = member.assigned_in(topic, partition);
-        if committer.epoch == member.epoch || R::may_commit(committer.epoch, assigned_in) {
+        if committer.epoch == member.epoch
+            || R::may_commit(committer.epoch, member.assigned_in(topic, partition))
+        {
             Ok(())
         } else {
             Err(stale(member))
