@@ -76,6 +76,8 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
 }
 
 int clock_nanosleep(clockid_t id, int flags, const struct timespec *time, struct timespec *left) {
+    // The node's work takes no time here.
+    while (id == CLOCK_PROCESS_CPUTIME_ID) pause();
     int64_t deadline = nanoseconds(time) + (flags & TIMER_ABSTIME ? 0 : shared->now);
     while (begin_wait(deadline)) end_wait(pause());
     return 0;

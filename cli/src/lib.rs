@@ -534,7 +534,7 @@ fn serve(line: Serve, began: Instant) -> CliResult {
 fn run_node(line: Serve, began: Instant) -> Result<(), String> {
     let text = |error: &dyn std::fmt::Display| error.to_string();
     descriptors::raise_limit();
-    let runtime = workers::runtime_builder().build().map_err(|error| text(&error))?;
+    let runtime = workers::build_runtime(|builder| builder).map_err(|error| text(&error))?;
     // The process exits with its tasks running: nothing on disk depends on their end, and one that
     // blocks in place would panic at its next timer after a shutdown.
     let runtime = ManuallyDrop::new(runtime);

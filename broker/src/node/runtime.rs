@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use milena_runtime::system::workers::runtime_builder;
+use milena_runtime::system::workers::build_runtime;
 use tokio::runtime::Runtime;
 
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -23,10 +23,11 @@ pub(crate) fn build(timeout: Duration) -> io::Result<Runtime> {
 /// Keeps the number of the runtime's threads in `threads`.
 fn build_counting(threads: Arc<AtomicUsize>, timeout: Duration) -> io::Result<Runtime> {
     let (started, stopped) = (threads.clone(), threads.clone());
-    let runtime = runtime_builder()
-        .on_thread_start(move || _ = started.fetch_add(1, Ordering::SeqCst))
-        .on_thread_stop(move || _ = stopped.fetch_sub(1, Ordering::SeqCst))
-        .build()?;
+    let runtime = build_runtime(|builder| {
+        builder
+            .on_thread_start(move || _ = started.fetch_add(1, Ordering::SeqCst))
+            .on_thread_stop(move || _ = stopped.fetch_sub(1, Ordering::SeqCst))
+    })?;
     let keeper = TimerKeeper { threads, timeout };
     runtime.spawn(async move {
         let _keeper = keeper;

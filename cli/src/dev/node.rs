@@ -91,8 +91,8 @@ fn serve(launch: Launch, temporary: Option<&Path>) -> Result<(), Box<dyn std::er
     let format = if launch.log.is_json { LogFormat::Json } else { LogFormat::Text };
     logging::init(format, launch.log.filter.as_deref().or(Some("warn")))?;
     // As in `serve`, the process exits with its tasks running.
-    let runtime =
-        ManuallyDrop::new(workers::runtime_builder().worker_threads(WORKER_THREADS).build()?);
+    let runtime = workers::build_runtime(|builder| builder.worker_threads(WORKER_THREADS))?;
+    let runtime = ManuallyDrop::new(runtime);
     let entered = runtime.enter();
     tie_to_parent(temporary.map(Path::to_owned))?;
     let config = Config::load(&ConfigSources::of_process(None, launch.settings))?;

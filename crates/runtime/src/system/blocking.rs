@@ -125,6 +125,9 @@ pub fn spawn_boxed<T: Send + 'static>(run: Box<dyn FnOnce() -> T + Send>) -> Joi
 }
 
 /// Runs work with [`run_blocking_in_place`] if it is costly, and directly otherwise.
+///
+/// A computation does not need this to keep the sockets polled. It is for work that may wait, and
+/// for work of which clients can start enough to occupy all workers.
 #[inline]
 pub fn run_in_place_if<T>(is_costly: bool, run: impl FnOnce() -> T) -> T {
     if is_costly { run_blocking_in_place(run) } else { run() }

@@ -13,6 +13,7 @@ pub mod erased;
 pub mod local_hosts;
 pub mod log_output;
 pub mod log_suppressor;
+mod long_polls;
 pub mod memory;
 pub mod named_task;
 pub mod private_file;

@@ -1,4 +1,4 @@
-//! Frees the tasks that a blocked worker would keep from running.
+//! Frees the tasks that a blocked or computing worker would keep from running.
 //!
 //! Other workers steal from its queue, but cannot reach these:
 //!

@@ -6,6 +6,7 @@ use std::task::Poll;
 
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 
+use super::deferred_wakes;
 use super::stranded_tasks::{self, Tracked};
 
 /// Spawns a task on the current runtime.
@@ -32,6 +33,13 @@ pub fn rarely<'a, F: Future + Send + 'a>(
     step: impl FnOnce() -> F,
 ) -> Pin<Box<dyn Future<Output = F::Output> + Send + 'a>> {
     Box::pin(step())
+}
+
+/// Ensures that no other task depends on this worker alone. Call it before work that may take long.
+#[inline]
+pub fn expose_others() {
+    deferred_wakes::expose();
+    stranded_tasks::vacate_lifo_slot();
 }
 
 /// Lets other tasks run. Unlike with Tokio's function, this one resumes even if they block.

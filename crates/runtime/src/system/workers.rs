@@ -1,26 +1,32 @@
 //! The threads of a node's runtime.
 
+use std::io;
 use std::num::NonZero;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use tokio::runtime::Builder;
+use tokio::runtime::{Builder, Runtime};
 
 use super::blocking::POOL_LIMITS;
+use super::long_polls;
 
 /// Idle threads take jobs in turn, so after a burst the pool shrinks only to the number of jobs in
 /// this time.
 const KEEP_ALIVE: Duration = Duration::from_millis(250);
 
-/// Returns the builder of a node's runtime. It has a worker for each core, or as many as
-/// `TOKIO_WORKER_THREADS` says, and half as many again, which a slow disk cannot block.
-pub fn runtime_builder() -> Builder {
+/// Builds a node's runtime, after `adjust` has changed its settings. It has a worker for each core,
+/// or as many as `TOKIO_WORKER_THREADS` says, and half as many again, which a slow disk cannot
+/// block. While one worker computes, another polls the sockets.
+///
+/// # Errors
+/// Fails if the system has no thread or descriptor for it.
+pub fn build_runtime(adjust: impl FnOnce(&mut Builder) -> &mut Builder) -> io::Result<Runtime> {
     let configured = std::env::var("TOKIO_WORKER_THREADS").ok().and_then(|it| it.parse().ok());
     let threads = configured.or_else(|| available_parallelism().ok()).map_or(1, NonZero::get);
     let mut builder = Builder::new_multi_thread();
     builder.worker_threads(threads + threads.div_ceil(2));
     builder.max_blocking_threads(POOL_LIMITS.threads).thread_keep_alive(KEEP_ALIVE).enable_all();
-    builder
+    long_polls::build_monitored(adjust(&mut builder))
 }
 
 #[cfg(test)]
@@ -36,7 +42,7 @@ mod tests {
         const POLL_PAUSE: Duration = Duration::from_millis(20);
         static ENDED: AtomicUsize = AtomicUsize::new(0);
         let count = || _ = ENDED.fetch_add(1, Ordering::Relaxed);
-        let runtime = runtime_builder().on_thread_stop(count).build().unwrap();
+        let runtime = build_runtime(|builder| builder.on_thread_stop(count)).unwrap();
         let barrier = Arc::new(Barrier::new(BURST + 1));
         for barrier in vec![Arc::clone(&barrier); BURST] {
             runtime.spawn_blocking(move || barrier.wait());

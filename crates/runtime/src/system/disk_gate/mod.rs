@@ -23,7 +23,7 @@ use self::monitor::SAMPLE_INTERVAL;
 use self::sections::{DirectorySections, NodeSections, WorkerSection};
 use super::blocking::{self, BlockingScope};
 use super::simulated_waits::{self, DiskWork};
-use super::{deferred_wakes, stranded_tasks, tasks};
+use super::tasks;
 
 /// Waiting requests resume at this rate, so that others do not queue behind all of them.
 const RESUMED_PER_MS: u32 = 8;
@@ -55,7 +55,7 @@ impl DiskGate {
             _ if milena_client::simulation::is_active() => None,
             Some(holds_worker) => {
                 if holds_worker {
-                    expose_other_tasks();
+                    tasks::expose_others();
                 }
                 None
             }
@@ -77,7 +77,7 @@ impl DiskGate {
         }
         let section = self.node.enter_on_worker(self.index)?;
         monitor::ensure_sampling(&self.node);
-        expose_other_tasks();
+        tasks::expose_others();
         Some(section)
     }
 
@@ -157,13 +157,6 @@ impl DiskGate {
     fn directory(&self) -> &DirectorySections {
         &self.node.directories[self.index]
     }
-}
-
-/// Ensures that no other task depends on this worker alone.
-#[inline]
-fn expose_other_tasks() {
-    deferred_wakes::expose();
-    stranded_tasks::vacate_lifo_slot();
 }
 
 /// Marks this thread as being in a section.

@@ -13,6 +13,7 @@ use tokio::sync::{Notify, oneshot};
 
 use super::sections::{MAX_JOBS, MAX_THREADS};
 use super::*;
+use crate::system::deferred_wakes;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_PAUSE: Duration = Duration::from_millis(1);
