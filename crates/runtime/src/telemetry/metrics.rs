@@ -189,7 +189,7 @@ pub struct NodeCounters {
     /// By API key.
     apis: Box<[Striped<ApiCounts>]>,
     all_topics: Striped<TopicCounts>,
-    topics: RwLock<HashMap<Box<str>, CountedTopic>>,
+    topics: RwLock<CountedTopics>,
     other_topics: TopicCounters,
     pub compaction: CompactionCounts,
     /// Authentication and the audit log.
@@ -204,6 +204,13 @@ pub struct NodeCounters {
     /// Observations derived from the counters and the node's state over several minutes.
     pub observed: Observed,
     started_at_unix_seconds: f64,
+}
+
+#[derive(Debug, Default)]
+struct CountedTopics {
+    by_name: HashMap<Box<str>, CountedTopic>,
+    /// How many of them are in each scrape.
+    scraped_count: usize,
 }
 
 #[derive(Debug)]
@@ -331,7 +338,10 @@ impl NodeCounters {
 
     /// Removes the counters of a deleted topic.
     pub fn forget_topic(&self, topic: &str) {
-        self.topics.write().remove(topic);
+        let mut topics = self.topics.write();
+        if topics.by_name.remove(topic).is_some_and(|topic| topic.is_scraped) {
+            topics.scraped_count -= 1;
+        }
     }
 
     /// Counts a connection that was accepted.
@@ -406,7 +416,7 @@ impl NodeCounters {
     /// The counters of each topic, sorted by name, without the topics beyond [`MAX_TOPICS`].
     pub fn topics(&self) -> Vec<(String, TopicCounts)> {
         let topics = self.topics.read();
-        let scraped = topics.iter().filter(|(_, topic)| topic.is_scraped);
+        let scraped = topics.by_name.iter().filter(|(_, topic)| topic.is_scraped);
         let mut scraped: Vec<_> = scraped
             .map(|(name, topic)| (name.to_string(), TopicCounts::sum(&topic.counts.0)))
             .collect();
@@ -423,7 +433,7 @@ impl NodeCounters {
             [messages_in, bytes_in, bytes_out].map(MonotonicCounter::now)
         };
         let topics = self.topics.read();
-        topics.iter().map(|(name, topic)| (name.to_string(), total(topic))).collect()
+        topics.by_name.iter().map(|(name, topic)| (name.to_string(), total(topic))).collect()
     }
 
     /// When this node started, in seconds since 1970.
@@ -462,15 +472,16 @@ impl NodeCounters {
     /// Returns the counters of a topic, and creates them at the first call.
     pub fn topic(&self, topic: &str) -> TopicCounters {
         let mut topics = self.topics.write();
-        if let Some(known) = topics.get(topic) {
+        if let Some(known) = topics.by_name.get(topic) {
             return known.counts.clone();
         }
-        if topics.len() >= MAX_COUNTED_TOPICS {
+        if topics.by_name.len() >= MAX_COUNTED_TOPICS {
             return self.other_topics.clone();
         }
-        let is_scraped = topics.values().filter(|topic| topic.is_scraped).count() < MAX_TOPICS;
+        let is_scraped = topics.scraped_count < MAX_TOPICS;
+        topics.scraped_count += usize::from(is_scraped);
         let counts = TopicCounters::default();
-        topics.insert(topic.into(), CountedTopic { counts: counts.clone(), is_scraped });
+        topics.by_name.insert(topic.into(), CountedTopic { counts: counts.clone(), is_scraped });
         counts
     }
 }
@@ -508,6 +519,17 @@ mod tests {
         assert_eq!(metrics.topics().len(), MAX_TOPICS);
         assert_eq!(metrics.topic_totals().len(), MAX_COUNTED_TOPICS);
         assert_eq!(metrics.all_topics().messages_in.now(), MAX_COUNTED_TOPICS as u64 + 50);
+    }
+
+    #[test]
+    fn a_new_topic_takes_the_slot_of_a_deleted_one_in_the_scrape() {
+        let metrics = Metrics::new();
+        (0..=MAX_TOPICS).for_each(|index| _ = metrics.topic(&index.to_string()));
+        for (deleted, new, is_scraped) in [(MAX_TOPICS, "a", false), (0, "b", true)] {
+            metrics.forget_topic(&deleted.to_string());
+            let _ = metrics.topic(new);
+            assert_eq!(metrics.topics().iter().any(|(name, _)| name == new), is_scraped, "{new}");
+        }
     }
 
     #[test]
