@@ -4,5 +4,6 @@ pub mod advertised_endpoints;
 pub mod fault_channel;
 pub mod readiness;
 mod state;
+pub mod topic_listing;
 
 pub use state::{Broker, Subsystems};

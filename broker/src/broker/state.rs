@@ -27,6 +27,7 @@ use milena_runtime::telemetry::metrics::Metrics;
 use super::advertised_endpoints::AdvertisedEndpoints;
 use super::fault_channel::FaultChannel;
 use super::readiness::Readiness;
+use super::topic_listing::TopicListings;
 use crate::controller::Controllers;
 use crate::coordinators::Coordinators;
 use crate::diagnostics::Diagnostics;
@@ -76,6 +77,7 @@ pub struct Subsystems {
     /// The schema registry, which [`Broker::started_registry`] starts.
     pub registry: Arc<SchemaRegistry>,
     pub endpoints: AdvertisedEndpoints,
+    pub topic_listings: TopicListings,
     /// Authorization, the audit log and authenticated sessions.
     pub security: SecurityState,
     /// Quotas, connection limits and memory budgets.

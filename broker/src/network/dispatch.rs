@@ -15,12 +15,13 @@ use bytes::Bytes;
 use milena_client::simulation;
 use milena_cluster::liveness::ClientService;
 use milena_protocol::api::header::RequestHeader;
+use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::api::node_fetch::FetchRequest;
 use milena_protocol::api::produce::{ProduceRequest, ProduceResponse};
 use milena_protocol::api::share_fetch::ShareFetchRequest;
 use milena_protocol::api::write_share_group_state::WriteShareGroupStateRequest;
 use milena_protocol::api::{self, ApiKey, Request};
-use milena_protocol::codec::Reader;
+use milena_protocol::codec::{Reader, Writer};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
 use milena_replication::peers::PeerPurpose;
@@ -35,6 +36,7 @@ use milena_runtime::telemetry::otlp::stages;
 
 use crate::broker::readiness::Readiness;
 use crate::broker::{Broker, Subsystems};
+use crate::handlers::metadata::{self, ListedResponse};
 use crate::handlers::produce::{self, ProduceOutcome};
 use crate::handlers::relay_zookeeper::start as start_zookeeper_relay;
 use crate::handlers::{api_versions, envelope, fetch, share_state};
@@ -218,11 +220,35 @@ impl<R: Request> ApiResponse for ResponseTo<R> {
     }
 
     fn encode(&self, context: &RequestContext) -> ResponseAction {
-        if simulation::is_active() && !PeerPurpose::is_node_client_id(&context.client_id) {
+        if is_observed(context) {
             simulated_responses::observe::<R>(&self.0, context.version);
         }
         context.respond::<R>(&self.0)
     }
+}
+
+impl ApiResponse for ListedResponse {
+    fn error_code(&self) -> ErrorCode {
+        self.envelope.error_code
+    }
+
+    fn throttle_time_ms(&mut self) -> Option<&mut i32> {
+        self.envelope.throttle_time_ms()
+    }
+
+    fn encode(&self, context: &RequestContext) -> ResponseAction {
+        let write_body = |writer: &mut Writer| self.write(writer, context.version);
+        if is_observed(context) {
+            simulated_responses::observe_written::<MetadataRequest>(&write_body, context.version);
+        }
+        context.respond_with::<MetadataRequest>(&write_body)
+    }
+}
+
+/// Whether a simulation checks the response.
+#[inline]
+fn is_observed(context: &RequestContext) -> bool {
+    simulation::is_active() && !PeerPurpose::is_node_client_id(&context.client_id)
 }
 
 /// A handler whose request is decoded.
@@ -295,6 +321,8 @@ fn respond(
     begin: &dyn Fn(&RequestContext, Reader) -> Result<Handling, RequestRejection>,
 ) -> Result<StartedRequest, RequestRejection> {
     let IncomingRequest { context, body, .. } = request;
+    // Earlier requests of this poll may have woken tasks, which must not wait for a long handler.
+    tasks::expose_others();
     let mut time = HandlingTime::of_request(broker, &context);
     Ok(match time.run(|| begin(&context, body))? {
         Handling::Done(mut response) => {
@@ -364,6 +392,20 @@ fn start_api_versions(
     let error = ErrorCode::UNSUPPORTED_VERSION;
     count(broker, &request.context, &reply, error);
     Ok(StartedRequest::Done(reply))
+}
+
+fn start_metadata(
+    broker: &Arc<Broker>,
+    request: IncomingRequest,
+) -> Result<StartedRequest, RequestRejection> {
+    respond(broker, request, &|context, body| {
+        let request = context.decode::<MetadataRequest>(body)?;
+        let (broker, context) = to_owned(broker, context);
+        Ok(Handling::Later(Box::pin(async move {
+            let response = metadata::handle_cached(broker, context, request).await;
+            Box::new(response) as Box<dyn ApiResponse>
+        })))
+    })
 }
 
 fn start_envelope(

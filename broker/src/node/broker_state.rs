@@ -125,6 +125,7 @@ pub(super) fn new_broker(
         zookeeper,
         registry,
         endpoints: AdvertisedEndpoints::new(node_id, config.advertised_listeners.clone()),
+        topic_listings: Default::default(),
         security: SecurityState {
             authorizer,
             audit,

@@ -46,6 +46,30 @@ fn topics(connection: &mut Connection) -> Vec<MetadataTopic> {
     connection.ask(&MetadataRequest::default(), 12).topics
 }
 
+/// A list of all topics is put together from their cached encodings.
+#[test]
+fn a_list_of_all_topics_equals_a_request_that_names_them() {
+    let mut broker = Broker::start(&[]);
+    let mut names = Vec::new();
+    for name in ["b", "c", "a"] {
+        assert!(broker.create(name, &[]).is_none());
+        names.push(name);
+        names.sort_unstable();
+        // Downwards and upwards, so that some versions are still cached when a topic is added.
+        for version in (0..=13).rev().chain(0..=13) {
+            let include_cluster_authorized_operations = (8..=10).contains(&version);
+            let named = MetadataRequest {
+                include_cluster_authorized_operations,
+                ..metadata_request(names.iter().copied(), true)
+            };
+            let all = MetadataRequest { topics: (version == 0).then(Vec::new), ..named.clone() };
+            let listed = broker.connection.ask(&all, version);
+            assert_eq!(listed.topics.len(), names.len(), "version {version}");
+            assert_eq!(listed, broker.connection.ask(&named, version), "version {version}");
+        }
+    }
+}
+
 /// Admin clients send their requests to this node.
 #[test]
 fn the_controller_named_is_a_live_broker() {

@@ -6,6 +6,7 @@
 
 pub mod auto_create;
 mod fenced_brokers;
+mod listed_response;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +16,7 @@ use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::{MetadataImage, TopicImage};
 use milena_protocol::api::metadata::{
-    MetadataBroker, MetadataPartition, MetadataRequest, MetadataRequestTopic, MetadataResponse,
-    MetadataTopic,
+    MetadataBroker, MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataTopic,
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -26,7 +26,9 @@ use milena_runtime::metadata::MetadataCache;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 
+pub use self::listed_response::ListedResponse;
 use crate::broker::Broker;
+use crate::broker::topic_listing::TopicFormat;
 use crate::request_steps::resolve;
 
 /// A broken connection is noticed within this time on a busy machine.
@@ -34,17 +36,43 @@ const CONNECTION_LOSS_DELAY: Duration = Duration::from_millis(3);
 /// How long a response waits for new leaders.
 const NEW_LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 
-pub fn handle(
+/// As [`handle`], but takes a list of all topics from the broker's cache of their encoded form.
+pub(crate) async fn handle_cached(
     broker: Arc<Broker>,
     context: RequestContext,
     request: MetadataRequest,
+) -> ListedResponse {
+    // The operations depend on the principal.
+    if lists_all(&context, &request) && !request.include_topic_authorized_operations {
+        wait_for_leader_changes(&broker).await;
+        if let Some(response) = list(&broker, &context, &request) {
+            return response;
+        }
+    }
+    handle(broker, context, request).await.into()
+}
+
+/// Returns `None` if a topic cannot be encoded, which [`handle`]'s response then reports.
+fn list(
+    broker: &Broker,
+    context: &RequestContext,
+    request: &MetadataRequest,
+) -> Option<ListedResponse> {
+    let image = broker.metadata.image_owned();
+    let is_available = |leader| broker.is_leader_available(&image, leader);
+    let listing = broker.topic_listings.of_image(&image, context.version, &is_available).ok()?;
+    let topics = listing.select(|name| resolve::is_visible(broker, context, name));
+    Some(ListedResponse::new(without_topics(broker, context, request, &image), topics))
+}
+
+pub fn handle(
+    broker: Arc<Broker>,
+    context: RequestContext,
+    mut request: MetadataRequest,
 ) -> BoxFuture<'static, MetadataResponse> {
     Box::pin(async move {
-        let all = match &request.topics {
-            None => true,
-            Some(topics) => context.version == 0 && topics.is_empty(),
-        };
-        let requested = request.topics.unwrap_or_default();
+        let all = lists_all(&context, &request);
+        let requested = request.topics.take().unwrap_or_default();
         if let Some(rejected) = reject(&context, &requested) {
             return rejected;
         }
@@ -78,31 +106,43 @@ pub fn handle(
         } else {
             distinct(&requested).map(|topic| look.requested(topic)).collect()
         };
-        let brokers = broker.endpoints.live_brokers(&image, &context.peer);
-        let live = brokers.iter().map(|broker| broker.node_id);
-        let controller_id = broker.controllers.local.admin_broker(live);
-        MetadataResponse {
-            brokers: brokers
-                .into_iter()
-                .chain(fenced_brokers::still_listed(&broker, &image, &context.peer))
-                .map(|broker| MetadataBroker {
-                    node_id: broker.node_id,
-                    host: broker.host,
-                    port: broker.port,
-                    rack: broker.rack,
-                })
-                .collect(),
-            cluster_id: Some(broker.cluster_id.clone()),
-            controller_id,
-            topics,
-            cluster_authorized_operations: if request.include_cluster_authorized_operations {
-                broker.security.authorizer.cluster_operations(&context.peer.requester)
-            } else {
-                i32::MIN
-            },
-            ..Default::default()
-        }
+        MetadataResponse { topics, ..without_topics(&broker, &context, &request, &image) }
     })
+}
+
+fn lists_all(context: &RequestContext, request: &MetadataRequest) -> bool {
+    request.topics.as_ref().is_none_or(|topics| context.version == 0 && topics.is_empty())
+}
+
+fn without_topics(
+    broker: &Broker,
+    context: &RequestContext,
+    request: &MetadataRequest,
+    image: &MetadataImage,
+) -> MetadataResponse {
+    let brokers = broker.endpoints.live_brokers(image, &context.peer);
+    let live = brokers.iter().map(|broker| broker.node_id);
+    let controller_id = broker.controllers.local.admin_broker(live);
+    MetadataResponse {
+        brokers: brokers
+            .into_iter()
+            .chain(fenced_brokers::still_listed(broker, image, &context.peer))
+            .map(|broker| MetadataBroker {
+                node_id: broker.node_id,
+                host: broker.host,
+                port: broker.port,
+                rack: broker.rack,
+            })
+            .collect(),
+        cluster_id: Some(broker.cluster_id.clone()),
+        controller_id,
+        cluster_authorized_operations: if request.include_cluster_authorized_operations {
+            broker.security.authorizer.cluster_operations(&context.peer.requester)
+        } else {
+            i32::MIN
+        },
+        ..Default::default()
+    }
 }
 
 /// Waits for leader changes that this broker is about to learn of. When a leader's process exits,
@@ -228,56 +268,17 @@ impl TopicDescriber<'_> {
     }
 
     fn topic(&self, topic: &TopicImage) -> MetadataTopic {
-        let requester = &self.context.peer.requester;
-        MetadataTopic {
-            error_code: ErrorCode::NONE,
-            name: Some(topic.name().clone()),
-            topic_id: topic.id(),
-            is_internal: topic.is_internal(),
-            partitions: topic
-                .partitions()
-                .map(|(index, partition)| {
-                    let leader_gone =
-                        !self.broker.is_leader_available(self.image, partition.leader);
-                    let described = MetadataPartition {
-                        error_code: if leader_gone {
-                            ErrorCode::LEADER_NOT_AVAILABLE
-                        } else {
-                            ErrorCode::NONE
-                        },
-                        partition_index: index,
-                        leader_id: if leader_gone { NodeId::NONE } else { partition.leader },
-                        leader_epoch: partition.leader_epoch,
-                        replica_nodes: partition.replicas.to_vec(),
-                        isr_nodes: partition.isr.to_vec(),
-                        offline_replicas: partition
-                            .replicas
-                            .iter()
-                            .copied()
-                            .filter(|node| !self.image.is_live(*node))
-                            .collect(),
-                    };
-                    if self.context.version == 0 { without_offline(described) } else { described }
-                })
-                .collect(),
-            topic_authorized_operations: if self.with_operations {
-                self.broker.security.authorizer.topic_operations(requester, topic.name())
-            } else {
-                i32::MIN
-            },
+        let (version, image) = (self.context.version, self.image);
+        let is_available = |leader: NodeId| self.broker.is_leader_available(image, leader);
+        let format = TopicFormat { version, image, is_available: &is_available };
+        let mut described = format.describe(topic);
+        if self.with_operations {
+            let requester = &self.context.peer.requester;
+            described.topic_authorized_operations =
+                self.broker.security.authorizer.topic_operations(requester, topic.name());
         }
+        described
     }
-}
-
-/// Clients of version 0 look up every replica in the list of live brokers.
-fn without_offline(mut partition: MetadataPartition) -> MetadataPartition {
-    let offline = &partition.offline_replicas;
-    partition.replica_nodes.retain(|node| !offline.contains(node));
-    partition.isr_nodes.retain(|node| !offline.contains(node));
-    if partition.error_code.is_none() && !offline.is_empty() {
-        partition.error_code = ErrorCode::REPLICA_NOT_AVAILABLE;
-    }
-    partition
 }
 
 #[cfg(test)]
@@ -302,17 +303,6 @@ mod tests {
 
     fn is_over(waiting: Pin<&mut impl Future<Output = ()>>) -> bool {
         waiting.poll(&mut Context::from_waker(Waker::noop())).is_ready()
-    }
-
-    #[test]
-    fn version_0_reports_an_offline_replica_as_an_error() {
-        let partition = without_offline(MetadataPartition {
-            replica_nodes: vec![NodeId(1), NodeId(2)],
-            offline_replicas: vec![NodeId(2)],
-            ..Default::default()
-        });
-        assert_eq!(partition.replica_nodes, [NodeId(1)]);
-        assert_eq!(partition.error_code, ErrorCode::REPLICA_NOT_AVAILABLE);
     }
 
     /// Waiting saves the client a retry of up to a second, but must end as soon as the leader is

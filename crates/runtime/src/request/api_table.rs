@@ -33,7 +33,7 @@ macro_rules! with_api_rows {
         list_offsets::ListOffsetsRequest 1..=11, Broker, [Describe Topic]
             => respond_later(list_offsets::handle);
         metadata::MetadataRequest 0..=13, Broker, [Describe Topic, Create Topic, Create Cluster]
-            => respond_later(metadata::handle);
+            => start_metadata;
         offset_commit::OffsetCommitRequest 2..=10, Broker, [Read Group, Read Topic]
             => respond_later(offset_commit::handle);
         offset_fetch::OffsetFetchRequest 1..=10, Broker, [Describe Group, Describe Topic]

@@ -348,6 +348,12 @@ impl RequestContext {
         }
     }
 
+    /// As [`Self::respond`], for a response that `write_body` encodes.
+    pub fn respond_with<R: Request>(&self, write_body: &dyn Fn(&mut Writer)) -> ResponseAction {
+        let header_version = response_header_version::<R>(self.version);
+        self.frame_erased(R::KEY, write_body, self.version, header_version)
+    }
+
     /// Frames a response in a given version.
     pub fn frame<M: Message>(
         &self,

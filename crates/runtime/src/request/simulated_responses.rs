@@ -26,9 +26,14 @@ pub fn install(observer: fn(EncodedResponse<'_>)) {
 
 /// Passes a response to the observer, if there is one.
 pub fn observe<R: Request>(response: &R::Response, version: i16) {
+    observe_written::<R>(&|writer| response.write(writer, version), version);
+}
+
+/// As [`observe`], for a response that `write_body` encodes.
+pub fn observe_written<R: Request>(write_body: &dyn Fn(&mut Writer), version: i16) {
     let Some(observer) = OBSERVER.get() else { return };
     let mut writer = Writer::new();
-    response.write(&mut writer, version);
+    write_body(&mut writer);
     let Ok(body) = writer.into_bytes() else { return };
     observer(EncodedResponse {
         api_number: R::NUMBER,
