@@ -67,6 +67,9 @@ impl FetchOperation<'_> {
             next: 0,
             copies: BytesMut::new(),
         };
+        // A follower discards the response to a request that only reports its offsets.
+        pass.left.is_first =
+            self.limits.max_bytes > 0 || self.limits.may_wait || !self.is_follower();
         let (gates, now) = (self.broker.replicas.shared().gates(), self.fetch_time(&pass));
         let mut continues = true;
         while continues && let Some(slot) = pass.next_slot() {

@@ -98,6 +98,8 @@ struct InProcessLink {
     from: NodeId,
     to: NodeId,
     interrupted: Notify,
+    /// The request that has interrupted the fetch in flight, and is handled after it.
+    interruption: Mutex<Option<FetchRequest>>,
 }
 
 struct CallNetwork {
@@ -177,6 +179,7 @@ impl LeaderConnector for CallNetwork {
             from: self.from,
             to: leader,
             interrupted: Notify::new(),
+            interruption: Mutex::default(),
         };
         call.broker().map(|_| InProcessChannel { link: Arc::new(call), in_flight: None })
     }
@@ -208,6 +211,12 @@ impl InProcessLink {
                 }
             }
         };
+        let interruption = self.interruption.lock().take();
+        if let Some(request) = interruption {
+            let discarded = fetch(Arc::clone(&broker), request).await;
+            let mut partitions = discarded.responses.iter().flat_map(|topic| &topic.partitions);
+            assert!(partitions.all(|it| it.records.as_ref().is_none_or(|it| it.0.is_empty())));
+        }
         let partitions = response.responses.iter_mut().flat_map(|topic| &mut topic.partitions);
         for partition in partitions {
             let Some(records) = partition.records.as_mut().filter(|it| !it.0.is_empty()) else {
@@ -236,9 +245,14 @@ impl LeaderChannel for InProcessChannel {
         self.in_flight.as_mut().unwrap().await
     }
 
-    fn interrupt(&mut self, _: &FetchRequest) -> bool {
-        let is_supported = !self.link.world.has_foreign_leaders.load(Ordering::Relaxed);
+    fn can_interrupt(&self) -> bool {
+        !self.link.world.has_foreign_leaders.load(Ordering::Relaxed)
+    }
+
+    fn interrupt(&mut self, request: &FetchRequest) -> bool {
+        let is_supported = self.can_interrupt();
         if is_supported {
+            *self.link.interruption.lock() = Some(request.clone());
             self.link.interrupted.notify_waiters();
         }
         is_supported

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use milena_cluster::coordinator::ProducerIdentity;
 use milena_protocol::ids::BrokerEpoch;
 use milena_protocol::metadata_record::{MetadataRecord, PartitionRecord, TopicRecord};
 use milena_replication::peers::{BrokerConnector, PeerPurpose};
 use milena_replication::replicas::fetcher::network::{LeaderChannel, LeaderConnector};
+use milena_replication::replicas::partition::{AppendReceipt, Partition, TxnMarker};
 use milena_storage::disk::{DiskCalls, FaultDisk};
 use tokio::time::{Instant, timeout};
 
@@ -113,6 +115,90 @@ async fn a_fetch_that_cannot_be_interrupted_is_abandoned_only_if_it_gets_no_reco
     }
 }
 
+/// Appends a marker that every replica syncs.
+fn append_abort_marker(partition: &Partition) -> AppendReceipt {
+    let marker = TxnMarker {
+        producer: ProducerIdentity { id: ProducerId(7), epoch: ProducerEpoch(0) },
+        is_commit: false,
+        coordinator_epoch: LeaderEpoch(0),
+        is_raised: false,
+    };
+    partition.append_marker(marker, Timestamp(1)).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_fetch_does_not_delay_the_acknowledgement_of_a_sync() {
+    for is_foreign in [false, true] {
+        let cluster = idle_cluster().await;
+        cluster.world.write(&other_topic(1));
+        produce_to_other(&cluster).await;
+        cluster.world.has_foreign_leaders.store(is_foreign, Ordering::Relaxed);
+        let leader = cluster.partition(1);
+        let requirement = append_abort_marker(&leader).acknowledgement;
+        timeout(PROMPTLY, leader.acknowledged(requirement)).await.unwrap().unwrap();
+        let flushed = [2, 3].map(|node| cluster.partition(node).reader().offsets().flushed_offset);
+        assert_eq!(flushed, [requirement.end; 2]);
+        timeout(PROMPTLY, cluster.produce(1, "second")).await.unwrap();
+        assert_eq!(opened(&cluster), [(1, 1); 2]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fetch_of_no_bytes_acknowledges_a_followers_offset_and_reads_nothing() {
+    let mut cluster = with_record(&[]).await;
+    cluster.kill(2).await;
+    cluster.kill(3).await;
+    cluster.append(1, "second", -1);
+    cluster.append(1, "third", -1);
+    for (node, epoch) in [(2, 102), (3, 103)] {
+        let mut request = consume("", 2);
+        request.replica_state.replica_id = NodeId(node);
+        request.replica_state.replica_epoch = BrokerEpoch(epoch);
+        (request.max_wait_ms, request.max_bytes, request.session_epoch) = (0, 0, -1);
+        let response = fetch(cluster.broker(1), request).await;
+        let records = &response.responses[0].partitions[0].records;
+        assert!(records.as_ref().is_none_or(|it| it.0.is_empty()));
+    }
+    assert_eq!(cluster.ends(1), (Offset(3), Offset(2)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_follower_acknowledges_only_other_partitions_while_a_sync_hangs() {
+    let (mut cluster, disk) = (ReplicationCluster::wired(), Arc::new(FaultDisk::new()));
+    cluster.start_with(4, Some(disk.clone()));
+    let (leader, follower) = (cluster.broker(1), cluster.broker(4));
+    let directories = follower.replicas.directories();
+    let [marked, plain] = [1, 2].map(PartitionIndex).map(|index| {
+        let nodes = vec![NodeId(1), NodeId(4)];
+        let record = PartitionRecord {
+            replicas: nodes.clone(),
+            isr: nodes,
+            directories: vec![Uuid::UNASSIGNED_DIRECTORY, directories[1].id()],
+            ..partition_record(index)
+        };
+        cluster.world.write(&[record.into()]);
+        leader.replicas.hosting(&TOPIC_ID, index).unwrap()
+    });
+    let produce = async |partition: &Arc<Partition>| {
+        let placed = partition.append_as_leader(parsed(&batch("v")), -1, Timestamp(1), None);
+        let acknowledged = partition.acknowledged(placed.unwrap().acknowledgement);
+        timeout(TIMEOUT / 2, acknowledged).await.expect("the follower has stopped").unwrap();
+    };
+    produce(&marked).await;
+    produce(&plain).await;
+
+    let hang = disk.hang(directories[1].path(), DiskCalls::Syncs);
+    let requirement = append_abort_marker(&marked).acknowledgement;
+    marked.begin_sync(requirement.end);
+    eventually("the follower syncs the marker", || hang.waiting() > 0).await;
+    for _ in 0..3 {
+        produce(&plain).await;
+    }
+    assert_eq!(marked.lead_view().unwrap().lags, [(NodeId(4), 1)]);
+    drop(hang);
+    timeout(TIMEOUT / 2, marked.acknowledged(requirement)).await.unwrap().unwrap();
+}
+
 #[tokio::test]
 async fn a_fetch_is_interrupted_over_the_wire() {
     let mut cluster = ReplicationCluster::wired();
@@ -137,7 +223,7 @@ async fn a_fetch_is_interrupted_over_the_wire() {
                 () = eventually("the fetch waits", has_session) => {}
             }
         }
-        assert!(connection.interrupt(&request));
+        assert!(connection.interrupt(&FetchRequest { session_epoch: -1, ..Default::default() }));
         let response = connection.receive().await;
         assert_eq!(response.unwrap().responses[0].partitions[0].error_code, ErrorCode::NONE);
     }

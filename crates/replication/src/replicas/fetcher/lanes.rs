@@ -1,8 +1,8 @@
 //! Lanes: how the partitions that this broker follows are divided among fetchers. A lane has a
 //! leader, a share of its partitions, and one task with one connection that fetches them together.
 //!
-//! Partitions whose records must all be on stable storage have lanes of their own, because a lane's
-//! next fetch waits for its syncs. So have the replicas outside the ISR, or acknowledgements would
+//! Partitions whose records must all be on stable storage have lanes of their own, because each of
+//! their syncs interrupts a fetch. So have the replicas outside the ISR, or acknowledgements would
 //! wait behind their large responses. Each data directory has its own lanes, because a task waits
 //! for the disk that it appends to.
 //!

@@ -7,6 +7,7 @@ mod plan;
 mod response;
 mod response_wait;
 mod session;
+mod settlements;
 mod task;
 
 pub(crate) use lane_count::LaneSizing;

@@ -43,8 +43,12 @@ pub trait LeaderChannel: Send + 'static {
     /// Waits for the response to the fetch in flight. Cancel-safe.
     fn receive(&mut self) -> impl Future<Output = Result<FetchResponse, LeaderUnreachable>> + Send;
 
-    /// Makes the leader respond to the fetch in flight at once. Returns false if it cannot.
-    fn interrupt(&mut self, in_flight: &FetchRequest) -> bool;
+    /// Whether the leader has [`FETCH_INTERRUPTION`].
+    fn can_interrupt(&self) -> bool;
+
+    /// Makes the leader respond to the fetch in flight at once, by sending a request whose response
+    /// is discarded. Returns false if it cannot.
+    fn interrupt(&mut self, request: &FetchRequest) -> bool;
 
     /// Whether the next fetch needs a new channel, for a new key or a new SASL session.
     fn is_retired(&self) -> bool {
@@ -70,15 +74,12 @@ impl LeaderChannel for ExclusiveConnection<FetchRequest> {
         Ok(Self::receive(self).await?)
     }
 
-    fn interrupt(&mut self, in_flight: &FetchRequest) -> bool {
-        let empty = FetchRequest {
-            replica_id: in_flight.replica_id,
-            replica_state: in_flight.replica_state.clone(),
-            session_epoch: -1,
-            ..Default::default()
-        };
+    fn can_interrupt(&self) -> bool {
         self.features().iter().any(|feature| feature.name == FETCH_INTERRUPTION)
-            && self.send_unawaited(&empty).is_ok()
+    }
+
+    fn interrupt(&mut self, request: &FetchRequest) -> bool {
+        self.can_interrupt() && self.send_unawaited(request).is_ok()
     }
 
     fn is_retired(&self) -> bool {

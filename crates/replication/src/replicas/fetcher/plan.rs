@@ -4,20 +4,28 @@
 //! A partition that is new to the lane, or has backed off, enters the session through a queue, so
 //! that thousands of them do not delay the others. One that is assigned again leaves the session
 //! first: a leader reports its offsets only for a partition that has changed or is new there.
+//!
+//! A partition that must sync leaves the session too, because the leader would repeat its records
+//! for the old offset, and take the new one as an acknowledgement. It returns without queueing.
 
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicIdPartition;
+use milena_runtime::system::blocking;
 use milena_runtime::system::clock::SteadyClock;
 use milena_storage::id_map::IdMap;
 
+use super::super::follower_step::FetchFollowUp;
 use super::super::partition::Partition;
 use super::super::role::{NextFetch, ReplicaFetch};
 use super::super::sweep::{Sweep, sweep_interval};
+use super::settlements::Settlements;
 
 /// A request adds at most this many queued partitions to a session.
 const ADDED_TOGETHER: usize = 256;
@@ -32,6 +40,8 @@ struct PlannedPartition {
     /// Whether `next` has changed since the last request.
     is_unsent: bool,
     is_in_session: bool,
+    /// Whether it is omitted until the work that its last response has left is done.
+    is_settling: bool,
     /// Its time in the queue, while it is there.
     queued_until: Option<MonotonicTime>,
     /// When the last fetch was planned whose response has set `next`.
@@ -63,6 +73,7 @@ pub(super) struct FetchPlan {
     sweep: Sweep,
     /// When the throttle next allows an omitted partition.
     withheld_until: Option<MonotonicTime>,
+    settlements: Settlements,
 }
 
 impl FetchPlan {
@@ -82,15 +93,12 @@ impl FetchPlan {
             queue: OrdSet::new(),
             sweep: Sweep::new(clock.at(now).into_std()),
             withheld_until: None,
+            settlements: Settlements::new(),
         }
     }
 
-    /// Adds, replaces or removes partitions, and returns those that it had before. A response in
-    /// flight no longer applies to any of them.
-    pub(super) fn change(
-        &mut self,
-        changes: OrdMap<TopicIdPartition, Option<Arc<Partition>>>,
-    ) -> Vec<Arc<Partition>> {
+    /// Adds, replaces or removes partitions. A response in flight no longer applies to any of them.
+    pub(super) fn change(&mut self, changes: OrdMap<TopicIdPartition, Option<Arc<Partition>>>) {
         let removed = changes.keys().filter_map(|key| self.remove(*key)).collect();
         changes.into_values().flatten().for_each(|partition| self.add(partition));
         while matches!(self.partitions.last(), Some(None)) {
@@ -103,7 +111,7 @@ impl FetchPlan {
         }
         let known = self.indexes.len() + self.free_indexes.len();
         assert_eq!(known, self.partitions.len(), "an index is lost");
-        removed
+        release(removed);
     }
 
     /// Makes the leader report a partition in full again, because its response was not applied.
@@ -123,6 +131,7 @@ impl FetchPlan {
             next: None,
             is_unsent: false,
             is_in_session: false,
+            is_settling: false,
             queued_until: Some(self.now),
             advanced_at: None,
             sync_pause_ms: 0,
@@ -211,7 +220,10 @@ impl FetchPlan {
     /// Returns whether the partition must be planned again before every fetch.
     fn plan_partition(&mut self, index: usize) -> bool {
         let planned = self.partitions.get_mut(index).and_then(Option::as_mut);
-        let Some(planned) = planned.filter(|it| it.queued_until.is_none()) else { return false };
+        let Some(planned) = planned.filter(|it| it.queued_until.is_none() && !it.is_settling)
+        else {
+            return false;
+        };
         let is_throttled = planned.partition.throttle().is_follower_throttled();
         let (before, last_pause_ms) = (planned.next.take(), planned.sync_pause_ms);
         planned.sync_pause_ms = 0;
@@ -255,10 +267,12 @@ impl FetchPlan {
     }
 
     /// How long the leader may hold the next fetch without delaying an omitted partition.
-    pub(super) fn max_wait(&self, longest: Duration) -> Duration {
+    pub(super) fn max_wait(&self, longest: Duration, can_interrupt: impl Fn() -> bool) -> Duration {
+        let until_due = self.next_at().map(|at| at.since(self.now));
+        let until_settled = self.settlements.max_blind_wait().filter(|_| !can_interrupt());
+        let wait = until_due.into_iter().chain(until_settled).min();
         // A fetch that does not wait at all makes the leader visit the whole session.
-        let until = |at: MonotonicTime| at.since(self.now).max(Duration::from_millis(1));
-        self.next_at().map_or(longest, |at| until(at).min(longest))
+        wait.map_or(longest, |wait| wait.max(Duration::from_millis(1)).min(longest))
     }
 
     /// Whether the lane has no partitions.
@@ -331,6 +345,58 @@ impl FetchPlan {
         }
     }
 
+    /// Omits a partition until the work that its response has left is done. That work makes
+    /// progress only while [`Self::poll_settled`] is called.
+    pub(super) fn settle(&mut self, partition: Arc<Partition>, follow_up: FetchFollowUp) {
+        if let Some(index) = self.index_of(&partition.key())
+            && let Some(planned) = &mut self.partitions[index]
+        {
+            self.fetch_count -= usize::from(planned.next.take().is_some());
+            (planned.is_settling, planned.is_unsent) = (true, true);
+            self.unsent.push(index);
+        }
+        self.settlements.begin(partition, follow_up);
+    }
+
+    pub(super) fn settlements(&self) -> &Settlements {
+        &self.settlements
+    }
+
+    /// Plans the partitions whose work is done. Ready if there were any.
+    pub(super) fn poll_settled(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let mut settled = Vec::new();
+        while let Some(partition) = self.settlements.poll_next(context) {
+            settled.push(partition);
+        }
+        if settled.is_empty() {
+            return Poll::Pending;
+        }
+        self.now = self.clock.now();
+        for partition in &settled {
+            // If it was assigned again and has other work by now, planning finds that out.
+            if let Some(index) = self.index_of(&partition.key())
+                && let Some(planned) = &mut self.partitions[index]
+                && std::mem::take(&mut planned.is_settling)
+                && self.plan_partition(index)
+            {
+                self.stale.push(index);
+            }
+        }
+        release(settled);
+        Poll::Ready(())
+    }
+
+    /// Waits for [`Self::poll_settled`]. Cancel-safe.
+    pub(super) fn settled(&mut self) -> impl Future<Output = ()> {
+        poll_fn(|context| self.poll_settled(context))
+    }
+
+    /// The fetches that have been planned since the last request.
+    pub(super) fn unsent_fetches(&self) -> impl Iterator<Item = (&Partition, &ReplicaFetch)> {
+        let unsent = self.unsent.iter().filter_map(|index| self.partitions.get(*index)?.as_ref());
+        unsent.filter_map(|planned| Some((&*planned.partition, planned.next.as_ref()?)))
+    }
+
     /// Makes the next refresh visit a partition.
     pub(super) fn mark_stale(&mut self, index: usize) {
         self.stale.push(index);
@@ -338,6 +404,14 @@ impl FetchPlan {
 
     pub(super) fn clock(&self) -> SteadyClock {
         self.clock
+    }
+}
+
+/// Drops references to partitions. Closing the files of a deleted log waits for the disk.
+fn release(mut partitions: Vec<Arc<Partition>>) {
+    partitions.retain(|partition| Arc::strong_count(partition) == 1);
+    if !partitions.is_empty() {
+        drop(blocking::spawn(move || drop(partitions)));
     }
 }
 
@@ -352,7 +426,7 @@ mod tests {
     use milena_storage::{DirectoryOptions, LogConfig, LogDirectory, RealDisk};
 
     use super::*;
-    use crate::replicas::follower_step::{FetchFollowUp, FetchResponseTiming};
+    use crate::replicas::follower_step::FetchResponseTiming;
     use crate::replicas::partition::follow::AfterResponse;
 
     const LEADER: NodeId = NodeId(2);
@@ -450,6 +524,29 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn only_a_partition_that_syncs_leaves_the_session_until_it_has_synced() {
+        let (_directory, partitions, mut plan) = followers(2);
+        assign(&mut plan, &partitions[1..]);
+        assert_eq!(next_request(&mut plan, false), [true]);
+        respond(&partitions[0], 0);
+        partitions[0].set_replacement(true);
+        let AfterResponse::Settle(sync) = respond(&partitions[0], 3) else { panic!("no sync") };
+        plan.settle(Arc::clone(&partitions[0]), sync);
+        assert_eq!(next_request(&mut plan, false), [false]);
+        assert_eq!(next_request(&mut plan, true), [true], "a new session has only the other one");
+        assert_eq!(plan.max_wait(SECOND, || true), SECOND);
+        assert_eq!(plan.max_wait(SECOND, || false), Duration::from_millis(1));
+
+        plan.settled().await;
+        assert_eq!(partitions[0].reader().offsets().flushed_offset, Offset(3));
+        let acknowledged: Vec<_> = plan.unsent_fetches().map(|it| it.1.fetch_offset).collect();
+        assert_eq!(acknowledged, [Offset(3)]);
+        assert!(plan.requested(0).is_none(), "a response would apply to a fetch that was not sent");
+        assert_eq!(next_request(&mut plan, false), [true]);
+        assert_eq!(plan.max_wait(SECOND, || false), SECOND);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_partition_is_planned_again_only_when_it_is_stale_or_swept() {
         let (_directory, partitions, mut plan) = followers(1);
         assert_eq!(next_request(&mut plan, true), [true], "a new session names everything");
@@ -460,7 +557,7 @@ mod tests {
         assert!(receives(&mut plan, &partitions[0]));
         assert_eq!(next_request(&mut plan, false), [false]);
 
-        tokio::time::advance(plan.max_wait(SECOND)).await;
+        tokio::time::advance(plan.max_wait(SECOND, || true)).await;
         assert_eq!(next_request(&mut plan, false), [true]);
         tokio::time::advance(sweep_interval(1)).await;
         partitions[0].rest(SECOND);
@@ -478,7 +575,7 @@ mod tests {
         assign(&mut plan, &partitions);
         assert!(next_request(&mut plan, true).is_empty(), "an unsynced epoch is reported");
         partition.settled(follow_up).await;
-        tokio::time::advance(plan.max_wait(SECOND)).await;
+        tokio::time::advance(plan.max_wait(SECOND, || true)).await;
         assert_eq!(next_request(&mut plan, true), [true]);
     }
 
@@ -487,9 +584,9 @@ mod tests {
         let (_directory, partitions, mut plan) = followers(ADDED_TOGETHER + 2);
         assign(&mut plan, &partitions[1..]);
         assert_eq!(next_request(&mut plan, false), [true; ADDED_TOGETHER]);
-        assert_eq!(plan.max_wait(SECOND), Duration::from_millis(1));
+        assert_eq!(plan.max_wait(SECOND, || true), Duration::from_millis(1));
         assert_eq!(next_request(&mut plan, false), [true]);
-        assert_eq!(plan.max_wait(SECOND), SECOND);
+        assert_eq!(plan.max_wait(SECOND, || true), SECOND);
 
         plan.change(partitions[1..].iter().map(|it| (it.key(), None)).collect());
         assert_eq!(next_request(&mut plan, false), [false; ADDED_TOGETHER + 1]);

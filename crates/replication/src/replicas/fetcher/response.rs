@@ -1,7 +1,9 @@
 //! Applies a leader's response to the partitions of a lane, in short bounded sections of their data
 //! directory.
 
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use milena_protocol::api::fetch::{FetchPartitionResponse, FetchResponse};
@@ -13,12 +15,13 @@ use milena_runtime::system::disk_gate::DiskGate;
 use milena_runtime::system::simulated_waits::{self, DiskWork};
 use milena_runtime::system::tasks;
 use milena_runtime::telemetry::otlp::stages;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::super::partition::Partition;
 use super::super::partition::follow::AfterResponse;
 use super::super::role::ReplicaFetch;
 use super::plan::FetchPlan;
+use super::settlements::QUICK;
 use crate::replicas::follower_step::{FetchFollowUp, FetchResponseTiming, is_costly, records_of};
 
 /// Appending this many bytes of one partition takes a millisecond or more, which is worth handing
@@ -36,8 +39,8 @@ const LONGEST_TURN: Duration = Duration::from_millis(1);
 const UNTIMED_BYTES: usize = 64 << 10;
 const PART_BYTES: usize = 8 << 10;
 
-/// Applies a response, and waits until the next fetch may acknowledge it. After an error, a
-/// partition backs off for at most `backoff`.
+/// Applies a response, and starts the syncs without which a fetch must not acknowledge it. After an
+/// error, a partition backs off for at most `backoff`.
 pub(super) async fn apply(
     plan: &mut FetchPlan,
     response: &FetchResponse,
@@ -55,17 +58,37 @@ pub(super) async fn apply(
     if !parts.is_empty() {
         simulated_waits::wait(DiskWork::Append).await;
     }
-    let (settling, next, announced_end) = Default::default();
+    let is_quick = plan.settlements().is_quick();
+    let (settling, copies, next, announced_end) = Default::default();
     let mut walk =
-        ResponseWalk { plan, gate, parts: &parts, backoff, next, announced_end, settling };
+        ResponseWalk { plan, gate, parts: &parts, backoff, next, announced_end, settling, copies };
     while !parts.is_empty() && gate.run(|| walk.take_turn()) {
+        walk.begin_settlements();
         tasks::yield_now().await;
     }
+    walk.begin_settlements();
     drop(appending);
-    let _stage = (!walk.settling.is_empty()).then(|| stages::begin("sync"));
-    for (partition, after) in walk.settling {
-        partition.settled(after).await;
+    if !walk.copies.is_empty() || !walk.plan.settlements().is_empty() {
+        tasks::rarely(|| finish(walk.plan, walk.copies, is_quick)).await;
     }
+}
+
+/// Waits for the work that the next fetch should not overtake.
+async fn finish(
+    plan: &mut FetchPlan,
+    copies: Vec<(Arc<Partition>, FetchFollowUp)>,
+    is_quick: bool,
+) {
+    let _stage = (is_quick || !copies.is_empty()).then(|| stages::begin("sync"));
+    // Paced copies leave the disk to other work by writing one at a time.
+    for (partition, follow_up) in copies {
+        partition.settled(follow_up).await;
+    }
+    let all_settled = poll_fn(|context| {
+        let _ = plan.poll_settled(context);
+        if is_quick && !plan.settlements().is_empty() { Poll::Pending } else { Poll::Ready(()) }
+    });
+    let _ = timeout(QUICK, all_settled).await;
 }
 
 struct ResponsePart<'a> {
@@ -92,10 +115,20 @@ struct ResponseWalk<'a> {
     next: usize,
     /// The truncations of the parts before this one have been announced to their logs.
     announced_end: usize,
+    /// The work that this turn has left.
     settling: Vec<(Arc<Partition>, FetchFollowUp)>,
+    /// The same for the paced copies of all turns.
+    copies: Vec<(Arc<Partition>, FetchFollowUp)>,
 }
 
 impl ResponseWalk<'_> {
+    /// Syncs that begin together can share one write of the journal.
+    fn begin_settlements(&mut self) {
+        for (partition, follow_up) in self.settling.drain(..) {
+            self.plan.settle(partition, follow_up);
+        }
+    }
+
     /// Applies parts for about [`LONGEST_TURN`]. Returns whether any are left.
     fn take_turn(&mut self) -> bool {
         let (parts, began_at, appended_at) = (self.parts, Instant::now(), WallClock.now());
@@ -146,13 +179,16 @@ impl ResponseWalk<'_> {
         };
         match run_in_place_if(may_block(requested.fetch_offset, part.responded), take) {
             Some(AfterResponse::Fetch(next)) => self.plan.advance(index, next),
-            Some(AfterResponse::Settle(after)) => {
-                if after != FetchFollowUp::default() {
-                    // All syncs run at the same time.
-                    partition.begin_to_settle(after);
-                    self.settling.push((Arc::clone(partition), after));
-                }
+            Some(AfterResponse::Settle(after)) if after == FetchFollowUp::default() => {
                 self.plan.mark_stale(index);
+            }
+            Some(AfterResponse::Settle(after)) if after.copied_bytes > 0 => {
+                partition.begin_to_settle(after);
+                self.copies.push((Arc::clone(partition), after));
+                self.plan.mark_stale(index);
+            }
+            Some(AfterResponse::Settle(after)) => {
+                self.settling.push((Arc::clone(partition), after))
             }
             None => self.plan.restart(part.key),
         }

@@ -36,13 +36,8 @@ impl FetchSessionHandler {
         let mut capacity = plan.unsent_count();
         plan.send(self.is_new(), |key, fetch| match fetch {
             Some((hosted, fetch)) => {
-                let topic_id = key.topic_id;
-                if topics.last().is_none_or(|last| last.topic_id != topic_id) {
-                    let partitions = Vec::with_capacity(std::mem::take(&mut capacity));
-                    topics.push(FetchTopic { topic_id, partitions, ..Default::default() });
-                }
-                let topic = topics.last_mut().expect("it has been added");
-                topic.partitions.push(describe(key.partition, hosted, fetch, max_bytes));
+                let wanted = describe(key.partition, hosted, fetch, max_bytes);
+                add_partition(topics, key.topic_id, wanted, &mut capacity);
             }
             None => forget_partition(removed, &Text::default(), key.topic_id, key.partition),
         });
@@ -96,6 +91,40 @@ pub fn forget_partition(
     }
 }
 
+/// Returns the request that interrupts a fetch. It has no session and wants no records, but reports
+/// the offsets that were synced meanwhile, a round trip before the next fetch can.
+pub(super) fn interruption(in_flight: &FetchRequest, plan: &FetchPlan) -> FetchRequest {
+    let mut topics = Vec::new();
+    for (hosted, fetch) in plan.unsent_fetches() {
+        let key = hosted.key();
+        add_partition(&mut topics, key.topic_id, describe(key.partition, hosted, fetch, 0), &mut 0);
+    }
+    FetchRequest {
+        replica_id: in_flight.replica_id,
+        replica_state: in_flight.replica_state.clone(),
+        max_bytes: 0,
+        session_epoch: -1,
+        topics,
+        ..Default::default()
+    }
+}
+
+/// A new topic takes all of `capacity`.
+#[inline]
+fn add_partition(
+    topics: &mut Vec<FetchTopic>,
+    topic_id: Uuid,
+    partition: FetchPartition,
+    capacity: &mut usize,
+) {
+    if topics.last().is_none_or(|last| last.topic_id != topic_id) {
+        let partitions = Vec::with_capacity(std::mem::take(capacity));
+        topics.push(FetchTopic { topic_id, partitions, ..Default::default() });
+    }
+    topics.last_mut().expect("it has been added").partitions.push(partition);
+}
+
+#[inline]
 fn describe(
     index: PartitionIndex,
     hosted: &Partition,

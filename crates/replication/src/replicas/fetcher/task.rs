@@ -2,7 +2,8 @@
 //! repeats.
 //!
 //! Partitions come and go within its connection and fetch session. A new one interrupts the fetch
-//! in flight, which the leader would otherwise hold until it has records.
+//! in flight, which the leader would otherwise hold until it has records. So does one that has
+//! ended a sync, because the leader waits for its offset.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use milena_runtime::config::Config;
 use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_runtime::request::tracer::Tracer;
 use milena_runtime::system::clock::SteadyClock;
-use milena_runtime::system::{blocking, tasks};
+use milena_runtime::system::tasks;
 use milena_runtime::telemetry::otlp::span::{OpenSpan, SpanKind};
 use milena_runtime::telemetry::otlp::stages;
 use tokio::task::JoinSet;
@@ -27,7 +28,7 @@ use super::lanes::{FetcherLane, FetcherManager};
 use super::network::{LeaderChannel, LeaderConnector, LeaderUnreachable};
 use super::plan::FetchPlan;
 use super::response;
-use super::session::FetchSessionHandler;
+use super::session::{FetchSessionHandler, interruption};
 
 /// How long a new partition waits for the response to a fetch that cannot be interrupted, before
 /// the connection is replaced. A lane with traffic gets it sooner.
@@ -145,19 +146,22 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
                 self.session.replace();
             }
             if !due.has_fetches() {
-                if due.is_empty() && self.lanes.close_if_empty(&lane) {
+                let is_settled = due.settlements().is_empty();
+                if due.is_empty() && is_settled && self.lanes.close_if_empty(&lane) {
                     self.shared.absent().mark_found(self.leader());
                     self.shared.absent().settle(self.leader());
                     return;
                 }
-                if due.next_at().is_none() {
+                let next_at = due.next_at().map(|at| self.clock.at(at));
+                if next_at.is_none() && is_settled {
                     // There is nothing to fetch, so the leader need not keep any state.
                     self.abandon();
                 }
                 tokio::select! {
                     () = lane.changed() => {}
                     () = loosened => {}
-                    () = reached(due.next_at().map(|at| self.clock.at(at))) => {}
+                    () = due.settled() => {}
+                    () = reached(next_at) => {}
                 }
                 continue;
             }
@@ -231,11 +235,11 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
         let (shared, channel) = (&self.shared, self.channel.as_mut().expect("it has connected"));
         let replica_epoch = shared.broker_epoch().await;
         let rules = &self.rules;
+        let max_wait = due.max_wait(rules.max_wait, || channel.can_interrupt());
         let mut request = FetchRequest {
             replica_id: shared.node(),
             replica_state: FetchReplicaState { replica_id: shared.node(), replica_epoch },
-            max_wait_ms: i32::try_from(due.max_wait(rules.max_wait).as_millis())
-                .unwrap_or(i32::MAX),
+            max_wait_ms: i32::try_from(max_wait.as_millis()).unwrap_or(i32::MAX),
             min_bytes: rules.min_bytes,
             max_bytes: rules.max_bytes,
             ..Default::default()
@@ -243,18 +247,25 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
         self.session.fill(due, rules.partition_max_bytes, &mut request);
         let _stage = stages::begin("wait for the leader");
         channel.send(&request).map_err(FetchFailure::Lost)?;
-        let mut deadline = None;
+        let (mut deadline, mut is_interrupted) = (None, false);
         loop {
             tokio::select! {
                 biased;
                 responded = channel.receive() => return responded.map_err(FetchFailure::Lost),
                 () = reached(deadline) => return Err(FetchFailure::Abandoned),
                 () = self.lane.changed() => {}
+                () = due.settled() => {
+                    // A leader that cannot be interrupted has been given a short wait.
+                    is_interrupted =
+                        is_interrupted || channel.interrupt(&interruption(&request, due));
+                    continue;
+                }
             }
             match apply_changes(&self.lane, due) {
                 ChangeEffect::Disconnect => return Err(FetchFailure::Abandoned),
                 ChangeEffect::Interrupt if deadline.is_none() => {
-                    let is_interrupted = channel.interrupt(&request);
+                    is_interrupted =
+                        is_interrupted || channel.interrupt(&interruption(&request, due));
                     let wait = if is_interrupted { INTERRUPTED_WAIT } else { UNINTERRUPTED_WAIT };
                     deadline = Some(Instant::now() + wait);
                 }
@@ -294,12 +305,7 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
 fn apply_changes(lane: &FetcherLane, due: &mut FetchPlan) -> ChangeEffect {
     let Some(changes) = lane.take_changes() else { return ChangeEffect::None };
     let has_new = changes.partitions.values().any(Option::is_some);
-    let mut removed = due.change(changes.partitions);
-    removed.retain(|partition| Arc::strong_count(partition) == 1);
-    if !removed.is_empty() {
-        // Closing the files of a deleted log waits for the disk.
-        drop(blocking::spawn(move || drop(removed)));
-    }
+    due.change(changes.partitions);
     if changes.must_reconnect || due.is_empty() {
         due.resume_all();
         return ChangeEffect::Disconnect;
@@ -310,7 +316,11 @@ fn apply_changes(lane: &FetcherLane, due: &mut FetchPlan) -> ChangeEffect {
 /// Applies a lane's changes while its task connects, and returns when it must give up.
 async fn abandoned(lane: &FetcherLane, due: &mut FetchPlan) {
     while apply_changes(lane, due) != ChangeEffect::Disconnect {
-        lane.changed().await;
+        tokio::select! {
+            biased;
+            () = lane.changed() => {}
+            () = due.settled() => {}
+        }
     }
 }
 
