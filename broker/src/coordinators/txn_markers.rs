@@ -135,7 +135,7 @@ impl MarkerWriter {
         let mut outcomes = Vec::with_capacity(partitions.len());
         let mut placed = Vec::new();
         let appending = stages::begin("append");
-        // All markers are appended first, so that they are replicated together.
+        // All markers are appended first, so that they are replicated and synced together.
         for at in partitions {
             match self.append(&at).await {
                 Ok(marker) => placed.push((at, marker)),
@@ -143,6 +143,7 @@ impl MarkerWriter {
             }
         }
         drop(appending);
+        begin_syncs(placed.iter().map(|(_, marker)| marker));
         let _stage = stages::begin("wait for replicas");
         for (at, (partition, marker)) in placed {
             outcomes.push((at, committed(&partition, &marker, deadline).await));
@@ -345,6 +346,13 @@ pub(super) async fn append_marker_with(
         | ErrorCode::NOT_COORDINATOR => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         code => code,
     })
+}
+
+/// Starts the syncs that markers need. [`committed`] would start each only after the one before.
+pub fn begin_syncs<'a>(markers: impl Iterator<Item = &'a (Arc<Partition>, AppendReceipt)>) {
+    for (partition, placed) in markers.filter(|(_, placed)| placed.acknowledgement.must_flush) {
+        partition.begin_sync(placed.acknowledgement.end);
+    }
 }
 
 /// Waits until all in-sync replicas have a marker, and returns its outcome.

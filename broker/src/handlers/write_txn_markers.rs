@@ -22,7 +22,7 @@ use milena_runtime::security::{AclOperation, AclResource};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::coordinators::txn_markers::{MARKER_TIMEOUT, append_marker, committed};
+use crate::coordinators::txn_markers::{MARKER_TIMEOUT, append_marker, begin_syncs, committed};
 
 /// The first transaction version in which the epoch of a marker is above that of the producer.
 const RAISES_EPOCH: i8 = 2;
@@ -52,6 +52,8 @@ pub async fn handle(
     for marker in request.markers {
         begun.push(begin(&broker, marker, may_write, deadline).await);
     }
+    let partitions = begun.iter().flat_map(|marker| &marker.topics).flat_map(|topic| &topic.1);
+    begin_syncs(partitions.filter_map(|(_, began)| began.as_ref().ok()));
     let mut markers = Vec::with_capacity(begun.len());
     for marker in begun {
         markers.push(marker.await_replication(deadline).await);
