@@ -17,6 +17,8 @@ impl BatchedRequest for TxnMarkerBatch {
     type Reply = Vec<WriteTxnMarkersTopicResult>;
     type Request = WriteTxnMarkersRequest;
 
+    const MAX_IN_FLIGHT: usize = 4;
+
     fn key(item: &Self::Item) -> ProducerId {
         item.producer_id
     }

@@ -18,6 +18,8 @@ impl BatchedRequest for TxnPartitionBatch {
     type Reply = AddPartitionsToTxnResult;
     type Request = AddPartitionsToTxnRequest;
 
+    const MAX_IN_FLIGHT: usize = 4;
+
     fn key(item: &Self::Item) -> Text {
         item.transactional_id.clone()
     }

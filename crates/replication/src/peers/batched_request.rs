@@ -12,6 +12,10 @@ pub trait BatchedRequest: Send + Sync + 'static {
     /// The request that holds the items.
     type Request: Request + Send + Sync;
 
+    /// How many requests may be in flight to one broker, each on a connection of its own. With more
+    /// than one, an item need not wait for the syncs of earlier ones, but batches are smaller.
+    const MAX_IN_FLIGHT: usize = 1;
+
     fn key(item: &Self::Item) -> Self::Key;
 
     /// Merges the items into as few requests as possible.

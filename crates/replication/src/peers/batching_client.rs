@@ -1,11 +1,14 @@
-//! Sends one kind of request to brokers, over one connection each. Items that arrive while a
-//! request is in flight are batched into the next one.
+//! Sends one kind of request to brokers. Items that arrive while no further request may be in
+//! flight are batched into the next one. Items with the same key are sent one at a time, in order.
 
 use std::fmt;
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use milena_base::collections::OrdMap;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::connection::Connection;
 use milena_client::error::ClientError;
 use milena_protocol::ids::NodeId;
@@ -13,6 +16,7 @@ use milena_runtime::system::tasks;
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::batched_request::BatchedRequest;
 use super::broker_connector::BrokerConnector;
@@ -23,6 +27,8 @@ const MAX_BATCH_ITEMS: usize = 500;
 /// The maximum number of queued items per broker. Further ones are rejected, and their callers
 /// retry.
 const MAX_QUEUED_ITEMS: usize = 10_000;
+/// A spare connection is closed after this long, before a firewall could drop it unnoticed.
+const MAX_SPARE_IDLE: Duration = Duration::from_secs(30);
 
 /// The items of one request, and the callers that await their results.
 type PendingBatch<J> =
@@ -41,6 +47,32 @@ pub enum MissingResponse {
 struct QueuedItem<J: BatchedRequest> {
     item: J::Item,
     reply: BatchReplySender<J>,
+}
+
+struct SentBatch<'a, K> {
+    keys: OrdSet<K>,
+    exchange: BoxFuture<'a, Option<Connection>>,
+}
+
+/// The idle connections to one broker, in the order of their last use.
+#[derive(Default)]
+struct IdleConnections(Vec<(Connection, Instant)>);
+
+impl IdleConnections {
+    fn take(&mut self) -> Option<Connection> {
+        let connection = self.0.pop().map(|it| it.0).filter(|it| !it.is_lost());
+        let is_spare = |used_at: &Instant| used_at.elapsed() < MAX_SPARE_IDLE;
+        self.0.retain(|(_, used_at)| connection.is_some() && is_spare(used_at));
+        connection
+    }
+
+    /// After a failure, each of the others might take a timeout to fail too.
+    fn put_back(&mut self, connection: Option<Connection>) {
+        match connection {
+            Some(connection) => self.0.push((connection, Instant::now())),
+            None => self.0.clear(),
+        }
+    }
 }
 
 /// Sends one kind of request to brokers.
@@ -87,40 +119,82 @@ async fn send_batches<J: BatchedRequest>(
     broker: NodeId,
     mut queue: Receiver<QueuedItem<J>>,
 ) {
-    let mut connection = None;
-    let mut waiting = Vec::new();
+    let (mut idle, mut waiting) = (IdleConnections::default(), Vec::new());
+    let mut in_flight: Vec<SentBatch<'_, J::Key>> = Vec::new();
     loop {
-        if waiting.is_empty() && queue.recv_many(&mut waiting, MAX_BATCH_ITEMS).await == 0 {
-            return;
-        }
-        let (items, mut replies) = take_batch(&mut waiting);
-        if items.is_empty() {
-            continue;
-        }
-        let mut responses = OrdMap::new();
-        let requested =
-            send_items::<J>(&network, broker, &mut connection, items, &mut responses).await;
-        let missing = requested.err().unwrap_or(MissingResponse::NoResponse);
-        for (key, response) in responses {
-            if let Some(reply) = replies.remove(&key) {
-                // The caller may have stopped waiting.
-                let _ = reply.send(Ok(response));
+        if in_flight.len() < J::MAX_IN_FLIGHT {
+            let is_in_flight = |key: &J::Key| in_flight.iter().any(|it| it.keys.contains(key));
+            let batch = take_batch(&mut waiting, is_in_flight);
+            if !batch.0.is_empty() {
+                let keys = batch.0.iter().map(J::key).collect();
+                let exchange = Box::pin(exchange::<J>(&network, broker, idle.take(), batch));
+                in_flight.push(SentBatch { keys, exchange });
             }
         }
-        for reply in replies.into_values() {
-            let _ = reply.send(Err(missing));
+        let free = MAX_BATCH_ITEMS - waiting.len();
+        let may_send = free > 0 && in_flight.len() < J::MAX_IN_FLIGHT;
+        tokio::select! {
+            biased;
+            connection = poll_fn(|context| poll_ended(&mut in_flight, context)) => {
+                idle.put_back(connection);
+            }
+            count = queue.recv_many(&mut waiting, free), if may_send => {
+                if count == 0 {
+                    return;
+                }
+            }
         }
     }
 }
 
-/// Takes the first item of each key. A second item with the same key waits for the next request,
-/// because their results would be indistinguishable. Abandoned items are dropped.
-fn take_batch<J: BatchedRequest>(waiting: &mut Vec<QueuedItem<J>>) -> PendingBatch<J> {
+/// Removes a batch that has ended, and returns its connection unless that has failed.
+fn poll_ended<K>(
+    in_flight: &mut Vec<SentBatch<'_, K>>,
+    context: &mut Context<'_>,
+) -> Poll<Option<Connection>> {
+    for index in 0..in_flight.len() {
+        if let Poll::Ready(connection) = in_flight[index].exchange.as_mut().poll(context) {
+            in_flight.swap_remove(index);
+            return Poll::Ready(connection);
+        }
+    }
+    Poll::Pending
+}
+
+/// Sends a batch, and passes the results to its callers. Returns the connection unless it failed.
+async fn exchange<J: BatchedRequest>(
+    network: &BrokerConnector,
+    broker: NodeId,
+    mut connection: Option<Connection>,
+    (items, mut replies): PendingBatch<J>,
+) -> Option<Connection> {
+    let mut responses = OrdMap::new();
+    let requested = send_items::<J>(network, broker, &mut connection, items, &mut responses).await;
+    let missing = requested.err().unwrap_or(MissingResponse::NoResponse);
+    for (key, response) in responses {
+        if let Some(reply) = replies.remove(&key) {
+            // The caller may have stopped waiting.
+            let _ = reply.send(Ok(response));
+        }
+    }
+    for reply in replies.into_values() {
+        let _ = reply.send(Err(missing));
+    }
+    connection
+}
+
+/// Takes the first item of each key that is not in flight. A later item with the same key waits for
+/// the response, because it must not overtake, and in one request their results would be
+/// indistinguishable. Abandoned items are dropped.
+fn take_batch<J: BatchedRequest>(
+    waiting: &mut Vec<QueuedItem<J>>,
+    is_in_flight: impl Fn(&J::Key) -> bool,
+) -> PendingBatch<J> {
     let (mut items, mut replies): PendingBatch<J> = (Vec::new(), OrdMap::new());
     let mut others = Vec::new();
     for queued in waiting.drain(..).filter(|queued| !queued.reply.is_closed()) {
         let key = J::key(&queued.item);
-        if replies.contains_key(&key) {
+        if replies.contains_key(&key) || is_in_flight(&key) {
             others.push(queued);
             continue;
         }
@@ -139,7 +213,7 @@ async fn send_items<J: BatchedRequest>(
     items: Vec<J::Item>,
     responses: &mut OrdMap<J::Key, J::Reply>,
 ) -> Result<(), MissingResponse> {
-    let connection = match known.take().filter(|known| !known.is_lost()) {
+    let connection = match known.take() {
         Some(connection) => connection,
         None => connect(network, broker).await.ok_or(MissingResponse::NotSent)?,
     };
@@ -215,10 +289,18 @@ mod tests {
         drop(responses.pop());
         let mut requests = Vec::new();
         while !waiting.is_empty() {
-            let (items, replies) = take_batch(&mut waiting);
+            let (items, replies) = take_batch(&mut waiting, |_| false);
             assert_eq!(items.len(), replies.len());
             requests.push(items);
         }
         assert_eq!(requests, [vec![1, 2], vec![1]]);
+    }
+
+    /// A marker that arrives after its retry could end the producer's next transaction.
+    #[test]
+    fn an_item_does_not_overtake_one_with_its_key_on_another_connection() {
+        let (mut waiting, _responses): (Vec<_>, Vec<_>) = [1, 2].map(queued).into_iter().unzip();
+        assert_eq!(take_batch(&mut waiting, |key| *key == 1).0, [2]);
+        assert_eq!(take_batch(&mut waiting, |_| false).0, [1]);
     }
 }
