@@ -16,7 +16,7 @@ use milena_cluster::coordinator::{
 };
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, Sequence};
+use milena_protocol::ids::{LeaderEpoch, Offset, Sequence};
 use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
 use milena_replication::replicas::error_codes::produce_code;
 use milena_replication::replicas::partition::{
@@ -32,7 +32,7 @@ use tokio::time::timeout;
 
 use super::append_error::coordinator_code;
 
-/// How long records that nothing waits for may wait for the sync of later ones.
+/// Records that nothing waits for get one to two such periods to share the sync of later ones.
 const UNAWAITED_SYNC_DELAY: Duration = Duration::from_millis(100);
 
 /// Executes a coordinator's effects other than appends and responses. It must not block.
@@ -170,8 +170,9 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         state.machine.on_metadata_update(&self.context.metadata.image_owned());
         let now = self.now();
         run_in_place_if(state.machine.may_take_long(now, Some(&request)), || {
+            let relied_end = state.machine.relied_end(&request);
             state.machine.handle(now, ticket, request, &mut outputs);
-            self.execute(&mut state, outputs);
+            self.execute(&mut state, outputs, relied_end);
         });
         Ok(stages::is_recorded() && state.waiting.contains_key(&ticket))
     }
@@ -233,18 +234,24 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         let now = self.now();
         run_in_place_if(state.machine.may_take_long(now, None), || {
             step(&mut state.machine, now, &mut outputs);
-            self.execute(&mut state, outputs);
+            self.execute(&mut state, outputs, None);
         });
     }
 
-    fn execute(self: &Arc<Self>, state: &mut ShardState<M>, outputs: CoordinatorOutputs<M>) {
+    /// `relied_end` is the result of [`CoordinatorMachine::relied_end`].
+    fn execute(
+        self: &Arc<Self>,
+        state: &mut ShardState<M>,
+        outputs: CoordinatorOutputs<M>,
+        mut relied_end: Option<Offset>,
+    ) {
         assert!(!self.is_stopped(), "a stopped coordinator has outputs");
         let mut rejected = None;
         let mut releases = Vec::new();
         for output in outputs {
             match output {
                 CoordinatorOutput::Append(append) => match self.append(state, &append) {
-                    Ok(()) => {}
+                    Ok(()) => relied_end = None,
                     Err(code) if append.on_failure == OnFailure::Reject => rejected = Some(code),
                     Err(code) => {
                         let partition = &self.partition;
@@ -265,7 +272,9 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
                 CoordinatorOutput::Effect(effect) => releases.push(DeferredOutput::Effect(effect)),
             }
         }
-        self.release(state.appended, releases);
+        let mut required = state.appended;
+        required.end = relied_end.map_or(required.end, |end| end.min(required.end));
+        self.release(required, releases);
         let due = state.machine.deadline();
         if due.is_some_and(|due| state.next_timer_at.is_none_or(|at| due < at)) {
             self.changed.notify_one();
@@ -319,7 +328,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         if releases.is_empty() {
             // The high watermark of a durable partition waits until a sync is requested.
             if appended.must_flush && !self.partition.counts(&appended) {
-                self.sync_later();
+                self.sync_later(appended);
             }
             return;
         }
@@ -358,8 +367,9 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         });
     }
 
-    /// Requests a sync of the log after a delay, in which the next request usually syncs it.
-    fn sync_later(self: &Arc<Self>) {
+    /// Requests a sync of records after a delay, in which the next request usually syncs them. A
+    /// needless sync would delay that request's.
+    fn sync_later(self: &Arc<Self>, unawaited: AckRequirement) {
         if self.is_sync_delayed.swap(true, Ordering::AcqRel) {
             return;
         }
@@ -369,8 +379,10 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
             let Some(shard) = shard.upgrade() else { return };
             shard.is_sync_delayed.store(false, Ordering::Release);
             let appended = shard.state.lock().appended;
-            if !shard.partition.counts(&appended) {
+            if !shard.partition.counts(&unawaited) {
                 shard.partition.begin_sync(appended.end);
+            } else if !shard.partition.counts(&appended) {
+                shard.sync_later(appended);
             }
         });
     }

@@ -83,6 +83,10 @@ impl Disk for GatedDisk {
     }
 }
 
+/// As [`READ`], but only of the first record.
+const READ_FIRST: u8 = 251;
+/// A request that reads only the first record, and appends another.
+const COPY_FIRST: u8 = 252;
 /// A request for which [`EchoMachine`] emits no effect.
 const SILENT: u8 = 253;
 /// A request for which [`EchoMachine`] appends nothing.
@@ -98,6 +102,9 @@ impl CoordinatorMachine for EchoMachine {
     type Reply = u8;
     type Effect = u8;
 
+    fn relied_end(&self, request: &u8) -> Option<Offset> {
+        matches!(*request, READ_FIRST | COPY_FIRST).then_some(Offset(1))
+    }
     fn handle(
         &mut self,
         _: ClockReading,
@@ -105,7 +112,7 @@ impl CoordinatorMachine for EchoMachine {
         request: u8,
         outputs: &mut CoordinatorOutputs<Self>,
     ) {
-        if request == READ {
+        if matches!(request, READ | READ_FIRST) {
             return outputs.push(CoordinatorOutput::Reply(ticket, request));
         }
         let key_bytes = if request == OVERSIZED { 2 << 20 } else { 1 };
@@ -189,6 +196,36 @@ async fn a_read_waits_for_the_commit_of_earlier_records() {
     assert_eq!(responses, [Err(ErrorCode::COORDINATOR_NOT_AVAILABLE); 2]);
     assert_eq!(next(&mut case.effects).await, Some(7));
     assert_eq!(case.shard.call(READ).await, Ok(READ));
+}
+
+#[tokio::test]
+async fn a_response_waits_only_for_the_records_that_it_rests_on() {
+    let mut case = begin();
+    case.gate.set(false);
+    case.shard.notify(7).unwrap();
+    let before_commit = case.shard.call(READ_FIRST).await;
+    case.gate.set(true);
+    assert_eq!(before_commit, Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
+    assert_eq!(next(&mut case.effects).await, Some(7));
+
+    case.gate.set(false);
+    let responses = [case.shard.call(COPY_FIRST).await, case.shard.call(READ_FIRST).await];
+    case.gate.set(true);
+    assert_eq!(responses, [Err(ErrorCode::COORDINATOR_NOT_AVAILABLE), Ok(READ_FIRST)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_record_that_nothing_waits_for_is_not_synced_on_an_earlier_ones_timer() {
+    let mut case = begin();
+    case.shard.notify(SILENT).unwrap();
+    case.shard.notify(7).unwrap();
+    assert_eq!(next(&mut case.effects).await, Some(7));
+    tokio::time::sleep(UNAWAITED_SYNC_DELAY * 3 / 4).await;
+    case.shard.notify(SILENT).unwrap();
+    for (pause, flushed) in [(UNAWAITED_SYNC_DELAY / 2, 2), (UNAWAITED_SYNC_DELAY, 3)] {
+        tokio::time::sleep(pause).await;
+        assert_eq!(case.shard.partition().reader().offsets().flushed_offset, Offset(flushed));
+    }
 }
 
 #[tokio::test]

@@ -124,6 +124,12 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
         false
     }
 
+    /// Returns the end offset of the records that an immediate response to this request rests on,
+    /// if it is not all of them. Unless the request appends, its response waits only for those.
+    fn relied_end(&self, _request: &Self::Request) -> Option<Offset> {
+        None
+    }
+
     /// Handles a request. The response may be produced by a later request or tick.
     fn handle(
         &mut self,

@@ -491,6 +491,13 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
         self.settings.transaction_version = metadata.feature(FEATURE);
     }
 
+    /// The first write to each partition is verified, and need not wait for the syncs of other ids.
+    fn relied_end(&self, request: &TransactionRequest) -> Option<Offset> {
+        let TransactionRequest::Producer(requested) = request else { return None };
+        let ProducerRequest::AddPartitions(transaction) = &requested.ask else { return None };
+        self.entries.get(&transaction.transactional_id).map(|entry| entry.offset.plus(1))
+    }
+
     fn handle(
         &mut self,
         now: ClockReading,

@@ -1,10 +1,12 @@
 //! Adding partitions to a transaction.
 
-use milena_coordinators::transaction::TransactionState;
+use milena_cluster::coordinator::CoordinatorMachine;
+use milena_coordinators::transaction::{DeferrableRequest, TransactionRequest, TransactionState};
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Offset;
 
 use crate::transaction::node::{
-    FIRST, TransactionFixture, add, add_offsets, end, partition, producer, verify,
+    FIRST, TIMEOUT, TransactionFixture, add, add_offsets, end, partition, producer, verify,
 };
 
 /// The current producer can add partitions, and a fenced one cannot.
@@ -90,4 +92,18 @@ fn an_ended_transaction_accepts_no_partitions() {
     assert_eq!(node.immediate_response(5, add(holder, &[1])), Err(ErrorCode::PRODUCER_FENCED));
     node.open(next, 1);
     assert_eq!(node.known().partitions, [partition("t", 1)].into());
+}
+
+#[test]
+fn a_verification_rests_on_the_last_record_of_its_id() {
+    let (node, holder) = TransactionFixture::opened();
+    let request = TransactionRequest::Producer(DeferrableRequest {
+        version: 5,
+        max_wait: TIMEOUT,
+        fresh_producer_id: None,
+        ask: verify(holder, &[0]),
+    });
+    assert_eq!(node.machine.relied_end(&request), Some(Offset(node.log.len() as i64)));
+    // The id's tombstone may be any record.
+    assert_eq!(TransactionFixture::new().machine.relied_end(&request), None);
 }
