@@ -17,5 +17,6 @@ mod queues;
 mod replays;
 mod slow_disks;
 mod steps;
+mod sync_delays;
 mod sync_order;
 mod written_partition;
