@@ -11,10 +11,11 @@ from disk_waits.disks import check
 
 from . import library_loads, raw_loads, security
 from .library_loads import Stream, Transactions
-from .meter import Load, Trial, Values
+from .meter import MIN_RATE_SHARE, Load, Trial, Values
 from .raw_loads import Member
 
 SLOW_INTERVAL_SECONDS = 10
+SLOW_LINGER_SECONDS = 0.15
 SCRAPE_INTERVAL_SECONDS = 5
 BALANCED_MEGABYTES = 480
 
@@ -24,11 +25,12 @@ def mixed(trial: Trial) -> Values:
     cluster.create_acls(security.acls("mixed-", 100))
     busy = Stream("mixed-busy", 6, 100 * factor, 20, 2000)
     compacted = Stream("mixed-compacted", 3, 10 * factor, 20, 460, keys=1000)
-    transactions = Transactions("mixed-transactions", 6, 2, producers=5, per_second=10 * factor)
+    transactions = Transactions("mixed-transactions", 6, 2, producers=10, per_second=10 * factor)
     cluster.create_topic(busy.topic, busy.partitions)
     cluster.create_topic(transactions.topic, transactions.partitions)
     cluster.create_topic(compacted.topic, 3, cleanup_policy="compact", segment_ms=5000)
     cluster.coordinator(transactions.topic, is_transactional=True)
+    cluster.coordinator("mixed-steady")
     slow = start_slow_topics(trial)
 
     def start_stream(name: str, stream: Stream) -> Load:
@@ -44,7 +46,11 @@ def mixed(trial: Trial) -> Values:
     committer = trial.start("transactions", work, transactions.per_second)
     if not cluster.is_kafka:
         trial.start("scrape", partial(raw_loads.scrape, cluster, SCRAPE_INTERVAL_SECONDS))
-    trial.warm_up(40)
+    trial.warm_up(35)
+    # A JVM that still lags gets more time.
+    for _ in range(8 if cluster.is_kafka else 0):
+        if trial.measure(4).rate(producer) >= MIN_RATE_SHARE * busy.per_second:
+            break
     with trial.synced_window([producer, keyed, committer, slow]) as window:
         pausing.set_speed(0)
         trial.sleep(10)
@@ -73,9 +79,11 @@ def start_slow_topics(trial: Trial) -> Load:
     cluster.note(f"creating {count * width:,} partitions in {count:,} topics")
     # With one leader per topic, a group needs one connection for its fetches.
     cluster.create_topics({it: cluster.assignment(width, at) for at, it in enumerate(topics)}, {})
+    # Kafka creates its followers' logs after its leaders', and a later topic after both.
+    cluster.create_topic("mixed-last", len(cluster.ids))
     leaders = cluster.leaders(topics)
     rate = count * width / SLOW_INTERVAL_SECONDS * options.mixed_rate
-    work = partial(raw_loads.produce, cluster, leaders, rate, math.ceil(rate / 10))
+    work = partial(raw_loads.produce, cluster, leaders, rate, math.ceil(rate * SLOW_LINGER_SECONDS))
     producer = trial.start("slow partitions", work, rate)
     members = [Member(cluster, f"{topic}-group", topic) for topic in topics[::2]]
     # All groups together send as many empty fetches at any scale.

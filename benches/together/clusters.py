@@ -139,13 +139,16 @@ class Cluster(launcher.Cluster):
             return self.launch(
                 node, [binary, "serve", "--config", write_properties(file, settings | http)]
             )
-        # Several cold JVMs on few cores would miss the default timeouts.
+        # Several cold JVMs that create thousands of logs would miss the default timeouts.
         timeouts = {
-            "broker.session.timeout.ms": 60_000,
+            "broker.session.timeout.ms": READY_SECONDS * 1000,
+            "replica.lag.time.max.ms": READY_SECONDS * 1000,
             "initial.broker.registration.timeout.ms": READY_SECONDS * 1000,
             "controller.quorum.fetch.timeout.ms": 10_000,
         }
-        java = ["java", *JVM, "-cp", f"{self.options.jars}/*:{self.options.classes}", "TimedKafka"]
+        # A dedicated controller does too little to repay the optimizing compiler.
+        jvm = JVM if node in self.ids else [*JVM, "-XX:TieredStopAtLevel=1"]
+        java = ["java", *jvm, "-cp", f"{self.options.jars}/*:{self.options.classes}", "TimedKafka"]
         port = str(self.ports[node]["HTTP"])
         return self.launch(node, [*java, write_properties(file, settings | timeouts), port])
 

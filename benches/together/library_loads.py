@@ -18,6 +18,7 @@ from .clusters import READY_SECONDS, Cluster
 from .meter import Control, Schedule
 
 POLL_SECONDS = 0.05
+QUEUE_SECONDS = 3
 STAMP = struct.Struct("d")
 # More than a compressor's window would hold.
 DISTINCT_BYTES = 4 << 20
@@ -69,8 +70,9 @@ def produce(cluster: Cluster, stream: Stream, control: Control) -> None:
     producer.flush(READY_SECONDS)
     schedule = Schedule(control, stream.batches_per_second)
     while not control.should_stop():
-        # Beyond a second of records, the client waits rather than fill its queue.
-        due_at = schedule.advance() if len(producer) < stream.per_second else None
+        # The client waits rather than fill its queue, and leaves little from a faster warm-up.
+        is_full = len(producer) * control.speed.value > QUEUE_SECONDS * stream.per_second
+        due_at = None if is_full else schedule.advance()
         producer.poll(POLL_SECONDS if due_at is None else 0)
         if due_at is not None:
             # A shorter timeout would be rounded to none.

@@ -179,7 +179,12 @@ class Trial:
     def await_count(self, load: Load, count: int) -> None:
         if load.count < count:
             self.cluster.note(f"waiting for the load '{load.name}'")
-        until(f"the load '{load.name}' reaches {count}", lambda: load.count >= count, READY_SECONDS)
+
+        def has_reached() -> bool:
+            # Reading a count fails if its load has failed, on which this one may depend.
+            return {it: it.count for it in self.running_loads()}[load] >= count
+
+        until(f"the load '{load.name}' reaches {count}", has_reached, READY_SECONDS)
 
     def await_catch_up(self, producer: Load, consumer: Load, limit_seconds: float = 90) -> float:
         """Returns the seconds until the consumer has caught up, or the limit."""

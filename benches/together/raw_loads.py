@@ -27,7 +27,7 @@ from .meter import Control, Schedule
 
 POLL_SECONDS = 0.05
 RETRY_SECONDS = 0.02
-INSIST_SECONDS = 60
+INSIST_SECONDS = 90
 CONNECT_RETRIES = 3
 VALUE = bytes(100)
 CONNECTING = asyncio.Semaphore(32)
