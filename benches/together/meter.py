@@ -107,6 +107,8 @@ class Window:
     counts: dict[Load, int] = field(default_factory=dict)
     device: Counter[str] = field(default_factory=Counter)
     device_seconds: float = 0
+    unsynced_requests_per_second: float = 0
+    """Without the closing sync of a synced window."""
 
     def rate(self, load: Load) -> float:
         return self.counts[load] / self.seconds
@@ -247,6 +249,7 @@ class Trial:
             load.set_speed(1)
         with self.window(SETTLE_SECONDS) as window:
             yield window
+        window.unsynced_requests_per_second = window.device_values()["device requests/s"]
         window.device_seconds = time.monotonic() - began_at
         self.pause_and_sync(writers)
         window.device = self.device()

@@ -66,6 +66,7 @@ ROWS = [
             "both ÷ alone: p90": at_most(1.5),
             "both: device writes/s": ratio(0.7),
             "both ÷ sum: requests": at_most(1.5),
+            "both ÷ sum: requests before the last sync": at_most(1.5),
             "both ÷ sum: bytes": at_most(1.5),
         },
     ),

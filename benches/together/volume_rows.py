@@ -1,9 +1,12 @@
 """Rows of one node on a volume."""
 
+import math
 import time
+from contextlib import ExitStack
 from functools import partial
 
 from . import library_loads, raw_loads
+from .clusters import running
 from .library_loads import Stream, Transactions
 from .meter import Load, Trial, Values, Window
 
@@ -19,26 +22,20 @@ def throughput(trial: Trial) -> Values:
 
 
 def transactions(trial: Trial) -> Values:
-    """The transactions alone, then the slow partitions alone, and then both."""
-    cluster, partitions = trial.cluster, trial.options.slow_partitions
-
-    def measure(seconds: float, *loads: Load) -> Window:
-        with trial.synced_window(loads) as window:
-            trial.sleep(seconds)
-        return window
-
+    """The transactions alone, then beside the slow partitions, and then those alone."""
+    cluster = trial.cluster
     cluster.create_topic("paced", 4)
     cluster.coordinator("paced", is_transactional=True)
     paced = trial.start("transactions", partial(raw_loads.transact, cluster, "paced", 8, 80), 80)
     paced.favor()
     trial.warm_up(6, 5, [paced])
-    alone = measure(5, paced)
-    cluster.note(f"creating {partitions:,} partitions")
-    leaders = cluster.create_topic("slow", partitions)
-    work = partial(raw_loads.produce, cluster, leaders, partitions, 20)
-    slow = trial.start("slow partitions", work, partitions)
+    trial.sleep(2)
+    alone = measure_synced(trial, 5, paced)
+    slow = start_slow_partitions(trial)
+    paced.set_speed(1)
     trial.warm_up(3, 5, [slow])
-    background, both = measure(10, slow), measure(10, paced, slow)
+    both = measure_synced(trial, 10, paced, slow)
+    background = measure_synced(trial, 10, slow) if cluster.is_kafka else measure_apart(trial)
 
     values = {
         "alone: median ms": alone.quantile(paced, 0.5),
@@ -52,7 +49,36 @@ def transactions(trial: Trial) -> Values:
     for name, metric in (("requests", "device requests/s"), ("bytes", "device MB/s")):
         apart = values[f"alone: {metric}"] + values[f"slow partitions: {metric}"]
         values[f"both ÷ sum: {name}"] = values[f"both: {metric}"] / apart
+    # The closing sync costs as much with and without transactions, and so lowers the ratio.
+    rates = [it.unsynced_requests_per_second for it in (alone, background, both)]
+    values["both ÷ sum: requests before the last sync"] = rates[2] / (sum(rates[:2]) or math.nan)
     return values | both.reached()
+
+
+def measure_synced(trial: Trial, seconds: float, *loads: Load) -> Window:
+    with trial.synced_window(loads) as window:
+        trial.sleep(seconds)
+    return window
+
+
+def start_slow_partitions(trial: Trial) -> Load:
+    cluster, partitions = trial.cluster, trial.options.slow_partitions
+    cluster.note(f"creating {partitions:,} partitions")
+    leaders = cluster.create_topic("slow", partitions)
+    work = partial(raw_loads.produce, cluster, leaders, partitions, 20)
+    load = trial.start("slow partitions", work, partitions)
+    trial.await_loads()
+    return load
+
+
+def measure_apart(trial: Trial) -> Window:
+    """Measures the slow partitions on a new node, whose journal has never served transactions."""
+    with ExitStack() as cleanup:
+        fresh = running(trial.options, trial.cluster.topology, trial.cluster.name)
+        apart = Trial(cleanup, cleanup.enter_context(fresh))
+        slow = start_slow_partitions(apart)
+        apart.sleep(3)
+        return measure_synced(apart, 10, slow)
 
 
 def pause(trial: Trial) -> Values:
