@@ -35,8 +35,8 @@ TOPIC, GROUP, TRANSACTIONAL_ID = 2, 3, 5
 LITERAL, PREFIXED = 3, 4
 TRANSACTIONAL = 0x10
 TOPIC_ALREADY_EXISTS, FENCED_MEMBER_EPOCH, STALE_MEMBER_EPOCH = 36, 110, 113
-# A leader or a coordinator is not ready, a request has timed out, or a transaction is completing.
-RETRIABLE = {3, 5, 6, 7, 14, 15, 16, 19, 20, 51, 100}
+# A leader, coordinator or controller is not ready, a request has timed out, or a commit is pending.
+RETRIABLE = {3, 5, 6, 7, 14, 15, 16, 19, 20, 41, 51, 100}
 ALL_TOPICS_REQUEST: Request = (METADATA, 12, bytes(5))
 
 Assignment = Sequence[Sequence[int]]
