@@ -27,7 +27,7 @@ from .meter import Trial, Values
 from .report import BROKERS, Report
 from .rows import ROWS, Row
 
-DEFAULTS = {"scale": 1, "time": 1, "slow_partitions": 2000, "mixed_rate": 1}
+DEFAULTS = {"scale": 1, "time": 1, "slow_partitions": 2000, "mixed_rate": 0.25}
 ROW_TIMEOUT_SECONDS = 600
 
 
@@ -140,7 +140,7 @@ def create_parser() -> argparse.ArgumentParser:
     add("--brokers", default="milena,kafka", help="any of milena,kafka,baseline (%(default)s)")
     add("--scale", type=positive, metavar="FACTOR", help="multiplies the topics and groups")
     add("--time", type=positive, metavar="FACTOR", help="multiplies the windows and warm-ups")
-    add("--mixed-rate", type=positive, metavar="FACTOR", help="multiplies the mixed load's rates")
+    add("--mixed-rate", type=positive, metavar="FACTOR", help="of the mixed load (default: 0.25)")
     add("--slow-partitions", type=int, metavar="COUNT", help="at any scale (default: 2000)")
     add("--json", type=Path, metavar="FILE", help="also write the results there, after each row")
     add("--reuse", type=Path, metavar="FILE", help="take the other brokers from such a file")
