@@ -96,7 +96,7 @@ pub(super) fn new_broker(
     let tracer = tracer(config);
     let zookeeper = ZooKeeperService::new(node_id, config, coordinators.clone());
     let share = ShareGroups::new(node_id, config, &coordinators, tiering.clone());
-    let change_states = state_changes::changer(share.states.clone());
+    let change_states = state_changes::changer(share.partitions.clone());
     let shared = coordinators.clone();
     let coordinators =
         Coordinators::new(node_id, config, coordinators, tracer.clone(), change_states);

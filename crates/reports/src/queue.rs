@@ -44,8 +44,20 @@ pub struct QueueStatus {
     pub scan_error: Option<String>,
     /// Up to five records that block their keys.
     pub blockers: Vec<BlockingRecord>,
-    /// The number of waiting records that retention or a trim has recently deleted.
+    /// The number of waiting records that retention, compaction or a trim has recently deleted.
     pub removed: i64,
+    /// The failed records that were recently dropped without a dead letter.
+    #[serde(default)]
+    pub discarded: Vec<DiscardedRecords>,
+}
+
+/// The failed records that were dropped for one reason.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DiscardedRecords {
+    /// `delivery_limit`, `rejected` or `dead_letter_failed`.
+    pub reason: String,
+    /// Their number.
+    pub records: i64,
 }
 
 impl QueueStatus {
@@ -57,11 +69,14 @@ impl QueueStatus {
         serde_json::to_string(self).ok()
     }
 
-    /// Describes a failing key, a stopped look-ahead and deleted records, in that order.
-    pub fn problems(&self) -> [Option<String>; 3] {
+    /// Describes a failing key, a stopped look-ahead, deleted and discarded records, in that order.
+    pub fn problems(&self) -> [Option<String>; 4] {
         let failing = self.blockers.iter().find(|blocker| blocker.has_failed());
         let removed = (self.removed > 0).then(|| records(self.removed) + " deleted while waiting");
-        [failing.map(BlockingRecord::describe), self.look_ahead_problem(), removed]
+        let describe =
+            |it: &DiscardedRecords| format!("{} dropped ({})", records(it.records), it.reason);
+        let discarded = self.discarded.iter().map(describe).reduce(|all, next| all + ", " + &next);
+        [failing.map(BlockingRecord::describe), self.look_ahead_problem(), removed, discarded]
     }
 
     /// Describes why the leader reads no further, if it has stopped.

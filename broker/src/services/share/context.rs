@@ -15,9 +15,9 @@ use milena_runtime::metadata::MetadataCache;
 use milena_runtime::system::clock::{SteadyClock, WallClock};
 
 use super::dead_letter_writer::DeadLetterWriter;
+use super::drops::DropCounts;
 use super::excerpts::ExcerptCache;
 use super::persister::SharePersister;
-use super::removals::Removals;
 use crate::services::tiering::Tiering;
 
 pub struct ShareContext {
@@ -38,7 +38,7 @@ pub struct ShareContext {
     /// The estimated size of all indexes of keys and delivery times.
     pub index_bytes: AtomicUsize,
     pub(super) excerpts: ExcerptCache,
-    pub(super) removals: Removals,
+    pub(super) drops: DropCounts,
 }
 
 impl ShareContext {

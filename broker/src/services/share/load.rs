@@ -40,9 +40,6 @@ pub(super) async fn load(
     };
     let offsets = partition.reader().offsets();
     let settings = context.partition_settings(key);
-    if settings.scans() {
-        context.removals.note_loaded(key, &state, offsets.log_start_offset);
-    }
     let is_large = state.batches.len() > LARGE_BATCHES;
     let begin = SharePartitionStart {
         state,

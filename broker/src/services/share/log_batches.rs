@@ -48,14 +48,14 @@ impl LogBatches {
             && batch.base_offset() < upper
         {
             let is_stamped = batch.attributes().timestamp_type() == TimestampType::LogAppendTime;
+            let is_data = !batch.attributes().is_control() && !is_aborted(&batch, &aborted);
+            let is_emptied = is_data && batch.record_count() <= 0;
             batches.push(LogBatch {
-                first: batch.base_offset(),
+                first: if is_emptied { batch.next_offset() } else { batch.base_offset() },
                 end: batch.next_offset(),
                 bytes: batch.total_bytes(),
                 appended_at: is_stamped.then(|| batch.max_timestamp()),
-                is_for_consumers: batch.record_count() > 0
-                    && !batch.attributes().is_control()
-                    && !is_aborted(&batch, &aborted),
+                is_for_consumers: is_data && !is_emptied,
             });
             rest = next;
         }

@@ -525,6 +525,7 @@ impl LiveSharePartition {
                 ShareOutput::WriteLetters(letters) => {
                     tasks::spawn(Arc::clone(self).write_letters(letters));
                 }
+                ShareOutput::Dropped(dropped) => self.context.drops.note(&self.key, dropped),
                 ShareOutput::Wake if QueueBug::WakeUpLost.is_planted() => {}
                 ShareOutput::Wake => self.waiters.wake_for_news(),
                 ShareOutput::Acknowledged(..) | ShareOutput::Retire(_) => {}
@@ -544,12 +545,7 @@ impl LiveSharePartition {
         }
         let log_start = offsets.log_start_offset;
         if log_start > state.machine.start() {
-            let before = state.machine.held().removed;
             state.machine.step(now, ShareInput::LogStart(log_start), outputs);
-            if state.settings.scans() {
-                let removed = state.machine.held().removed - before;
-                self.context.removals.note(&self.key, removed, log_start);
-            }
         }
         let metadata_at = self.context.metadata.image().offset();
         if metadata_at != state.settings_at {

@@ -7,12 +7,15 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_base::collections::OrdMap;
-use milena_coordinators::share::partition::{BlockerState, KeyBlocker};
+use milena_coordinators::share::partition::{BlockerState, DropReason, KeyBlocker};
 use milena_coordinators::share::state::SharePartitionKey;
-use milena_reports::queue::{BlockingRecord, QueueReport, QueueStatus};
+use milena_protocol::codec::Text;
+use milena_reports::queue::{BlockingRecord, DiscardedRecords, QueueReport, QueueStatus};
+use milena_runtime::telemetry::scrape::MetricType;
 use milena_runtime::telemetry::scrape::page::{FeatureMetrics, MetricsPage};
 use tokio::time::timeout;
 
+use super::drops::DropCount;
 use super::partition::LiveSharePartition;
 use super::state::ShareGroups;
 
@@ -21,6 +24,8 @@ const MAX_BLOCKERS: usize = 5;
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Selection<'a> = &'a (dyn Fn(&SharePartitionKey) -> bool + Sync);
+/// The dropped records by group, topic and reason.
+type DropTotals = OrdMap<(Text, Text, DropReason), i64>;
 
 impl ShareGroups {
     /// Reports on a group in the partitions of a topic that this broker leads.
@@ -34,6 +39,7 @@ impl ShareGroups {
 
     /// Lets share partitions from which no member fetches notice trims and resets.
     pub async fn refresh_reports(&self, selects: Selection<'_>) {
+        self.partitions.context().drops.upkeep();
         let indexed = self.indexed(selects);
         let mut refreshes = Vec::new();
         for live in &indexed {
@@ -60,9 +66,21 @@ impl ShareGroups {
     pub fn metrics(&self) -> Arc<dyn FeatureMetrics> {
         Arc::new(QueueMetrics {
             reports: self.reports(&|_| true, 0),
+            drops: self.drop_totals(),
             failing_copies: self.copier.failures().len(),
             index_bytes: self.partitions.context().index_bytes.load(Ordering::Relaxed),
         })
+    }
+
+    fn drop_totals(&self) -> DropTotals {
+        let (context, mut totals) = (self.partitions.context(), DropTotals::new());
+        let image = context.metadata.image_owned();
+        for DropCount { key, reason, total, .. } in context.drops.all() {
+            let Some(topic) = image.topic_by_id(key.topic_id) else { continue };
+            let sum = totals.entry((key.group, topic.name().clone(), reason)).or_default();
+            *sum = sum.saturating_add(total);
+        }
+        totals
     }
 
     fn reports(&self, selects: Selection<'_>, max_blockers: usize) -> Vec<QueueReport> {
@@ -71,8 +89,16 @@ impl ShareGroups {
         for live in self.indexed(selects) {
             found.insert(live.key().clone(), status(&live, max_blockers));
         }
-        for (key, records) in context.removals.recent().into_iter().filter(|it| selects(&it.0)) {
-            found.entry(key).or_default().removed = records;
+        for DropCount { key, reason, recent: records, .. } in context.drops.all() {
+            if records == 0 || reason.is_deliberate() || !selects(&key) {
+                continue;
+            }
+            let status = found.entry(key).or_default();
+            if matches!(reason, DropReason::Deleted | DropReason::Compacted) {
+                status.removed += records;
+            } else {
+                status.discarded.push(DiscardedRecords { reason: reason.label().into(), records });
+            }
         }
         let image = context.metadata.image_owned();
         let reports = found.into_iter().filter_map(|(key, status)| {
@@ -100,6 +126,7 @@ fn status(live: &LiveSharePartition, max_blockers: usize) -> QueueStatus {
         scan_error: live.scan_error(),
         blockers: blockers.into_iter().map(describe_blocker).collect(),
         removed: 0,
+        discarded: Vec::new(),
     }
 }
 
@@ -132,6 +159,7 @@ fn describe_blocker(blocker: KeyBlocker) -> BlockingRecord {
 
 struct QueueMetrics {
     reports: Vec<QueueReport>,
+    drops: DropTotals,
     failing_copies: usize,
     index_bytes: usize,
 }
@@ -150,12 +178,19 @@ impl FeatureMetrics for QueueMetrics {
         gauge("milena_share_blocked_records", help, |it| it.blocked)?;
         let help = "Records whose delivery time is in the future";
         gauge("milena_share_scheduled_records", help, |it| it.scheduled)?;
-        let help = "Waiting records that retention or a trim deleted, until a day after the last";
+        let help = "Waiting records that were deleted or compacted, until a day after the last";
         gauge("milena_share_removed_records", help, |it| it.removed)?;
         let help = "Partitions whose look-ahead is full or has reached an unreadable batch";
         gauge("milena_share_stopped_look_aheads", help, |it| {
             it.look_ahead_problem().is_some().into()
         })?;
+        let help = "Records that ended without being accepted, and without a dead letter";
+        let mut family = page.family("milena_share_dropped_records", help, MetricType::Counter)?;
+        for ((group, topic, reason), records) in &self.drops {
+            let (group, topic, reason) = (group.as_str(), topic.as_str(), reason.label());
+            let labels = [("consumergroup", group), ("topic", topic), ("reason", reason)];
+            family.add(&labels, *records)?;
+        }
         let help = "Partitions whose due records cannot be copied to the target topic";
         page.gauge("milena_share_failing_copies", help, self.failing_copies)?;
         let help = "Memory used for key order and delivery times";

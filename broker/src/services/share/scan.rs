@@ -190,8 +190,10 @@ fn add_batch(
         end = run[0].offset.plus(run.len() as i64);
         batches.push(LogBatch { first: run[0].offset, end, ..batch });
     }
-    if end < batch.end && records.len() < MAX_RECORDS {
-        batches.push(LogBatch { first: end, is_for_consumers: false, ..batch });
+    if !batch.is_for_consumers {
+        batches.push(batch);
+    } else if end < batch.end && records.len() < MAX_RECORDS {
+        batches.push(LogBatch { first: batch.end, is_for_consumers: false, ..batch });
     }
     Ok(())
 }

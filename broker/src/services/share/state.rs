@@ -58,7 +58,7 @@ impl ShareGroups {
             ),
             clock: SteadyClock::default(),
             wall_clock: WallClock,
-            removals: Default::default(),
+            drops: Default::default(),
             index_bytes: Default::default(),
             excerpts: Default::default(),
         }));

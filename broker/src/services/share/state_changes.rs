@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use milena_base::collections::OrdMap;
+use milena_cluster::mirror::ledger;
 use milena_coordinators::group::{
     GroupCoordinator, GroupRequest, ShareStatesChange, ShareStatesEffect, ShareStatesReport,
 };
+use milena_coordinators::share::partition::{DropReason, DroppedRecords};
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -15,7 +17,9 @@ use milena_protocol::ids::Offset;
 use milena_protocol::partition::TopicIdPartition;
 use milena_runtime::system::tasks;
 
-use super::persister::SharePersister;
+use super::context::ShareContext;
+use super::partitions::SharePartitions;
+use super::persister::ALL_RANGES;
 use crate::coordinators::CoordinatorShard;
 
 /// The maximum number of concurrent state changes per group.
@@ -24,10 +28,10 @@ const MAX_CONCURRENT: usize = 1000;
 /// Returns the callback with which group coordinators change states. Each change runs in its own
 /// task.
 pub fn changer(
-    states: Arc<SharePersister>,
+    partitions: Arc<SharePartitions>,
 ) -> impl Fn(Arc<CoordinatorShard<GroupCoordinator>>, ShareStatesEffect) {
     move |shard, effect| {
-        tasks::spawn(change(states.clone(), shard, effect));
+        tasks::spawn(change(partitions.clone(), shard, effect));
     }
 }
 
@@ -39,7 +43,7 @@ enum StateChange {
 }
 
 async fn change(
-    states: Arc<SharePersister>,
+    partitions: Arc<SharePartitions>,
     shard: Arc<CoordinatorShard<GroupCoordinator>>,
     effect: ShareStatesEffect,
 ) {
@@ -56,7 +60,7 @@ async fn change(
     let mut failed = OrdMap::new();
     for some in changes.chunks(MAX_CONCURRENT) {
         let changed = some.iter().map(|(partition, change)| async {
-            let changed = change_one(&states, &group, *partition, *change).await;
+            let changed = change_one(partitions.context(), &group, *partition, *change).await;
             Some((*partition, changed.err()?))
         });
         failed.extend(join_all(changed).await.into_iter().flatten());
@@ -76,7 +80,7 @@ async fn change(
 }
 
 async fn change_one(
-    states: &SharePersister,
+    context: &ShareContext,
     group: &Text,
     TopicIdPartition { topic_id, partition }: TopicIdPartition,
     change: StateChange,
@@ -84,8 +88,32 @@ async fn change_one(
     let key = SharePartitionKey { group: group.clone(), topic_id, partition };
     match change {
         StateChange::Create(state_epoch, start) => {
-            states.initialize(&key, state_epoch, start).await
+            let passed = passed_records(context, &key, start).await?;
+            context.states.initialize(&key, state_epoch, start).await?;
+            if let Some(passed) = passed {
+                context.drops.note(&key, passed);
+            }
+            Ok(())
         }
-        StateChange::Delete => states.delete(&key).await,
+        StateChange::Delete => context.states.delete(&key).await,
     }
+}
+
+/// Returns the unfinished records before a new start offset.
+async fn passed_records(
+    context: &ShareContext,
+    key: &SharePartitionKey,
+    start: Option<Offset>,
+) -> Result<Option<DroppedRecords>, ErrorCode> {
+    // A link passes what the source has finished.
+    let is_mirror =
+        ledger::topic(&context.metadata.image(), key.topic_id).is_some_and(|it| it.is_mirror());
+    let Some(end) = start.filter(|_| !is_mirror) else { return Ok(None) };
+    let before = context.states.read_finished(key, ALL_RANGES).await?;
+    let Some(first) = before.start.filter(|first| *first < end) else { return Ok(None) };
+    let finished = before.finished.unwrap_or_default();
+    let over = finished.iter().filter(|range| range.dead_letter_count == 0);
+    let over: i64 = over.map(|range| (range.end.min(end).0 - range.first.0).max(0)).sum();
+    let records = end.0 - first.0 - over;
+    Ok(Some(DroppedRecords { reason: DropReason::Seek, span: first..end, records }))
 }

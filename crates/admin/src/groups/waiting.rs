@@ -30,14 +30,16 @@ pub fn blocked(lags: &[PartitionLag]) -> i64 {
     lags.iter().flat_map(|lag| &lag.queue).map(|queue| queue.blocked).sum()
 }
 
-/// Describes full look-aheads and deleted waiting records.
+/// Describes full look-aheads and dropped records.
 pub fn warnings(lags: &[PartitionLag]) -> Vec<String> {
     let mut warnings = Vec::new();
     for PartitionLag { partition: (topic, index), queue, .. } in lags {
-        let [_, stopped, removed] = queue.as_ref().map(|it| it.problems()).unwrap_or_default();
+        let [_, stopped, removed, discarded] =
+            queue.as_ref().map(|it| it.problems()).unwrap_or_default();
         let name = format!("partition {topic}-{index}");
         warnings.extend(stopped.map(|why| format!("{name} holds later records back, as {why}")));
-        warnings.extend(removed.map(|what| format!("{name}: {what}, by retention or a trim")));
+        warnings.extend(removed.map(|what| format!("{name}: {what}")));
+        warnings.extend(discarded.map(|what| format!("{name}: {what}")));
     }
     warnings
 }

@@ -532,9 +532,19 @@ pub(super) const REMOVED_WAITING_RECORDS: FindingKind = FindingKind {
     id: "share partitions that have lost waiting records",
     one: "1 share partition has lost waiting records",
     many: "share partitions have lost waiting records",
-    advice: "Retention or a trim deleted them. Produce them again, and check the topic's \
-             retention.ms and retention.bytes and the producers' timestamps. This warning ends \
-             after a day.",
+    advice: "Retention, compaction or a trim deleted them. Produce them again, and check the \
+             topic's retention.ms, retention.bytes and cleanup.policy and the producers' \
+             timestamps. Delete the group if nobody uses it. This warning ends after a day.",
+    command: None,
+};
+
+pub(super) const DISCARDED_RECORDS: FindingKind = FindingKind {
+    id: "share partitions that have dropped failed records",
+    one: "1 share partition has dropped failed records",
+    many: "share partitions have dropped failed records",
+    advice: "They were rejected or reached the delivery limit, and have no dead letter. The \
+             leader's log has their offsets. To keep such records, set the group's \
+             errors.deadletterqueue.topic.name. This warning ends after a day.",
     command: None,
 };
 

@@ -5,8 +5,8 @@ use milena_protocol::ids::NodeId;
 
 use super::catalog::{
     BLOCKED_BALANCER, BLOCKED_CONSUMERS, BLOCKED_KEYS, CA_WARNINGS, CERTIFICATES, CLOCK_SKEW,
-    DEGRADED_DISKS, EXHAUSTED_NODES, FAILING_COPIES, FULL_DISKS, FULL_LOOK_AHEADS,
-    HELD_DEAD_LETTERS, HUNG_NODES, JOINING_VOTERS, LONG_TRANSACTIONS, LOW_DISKS,
+    DEGRADED_DISKS, DISCARDED_RECORDS, EXHAUSTED_NODES, FAILING_COPIES, FULL_DISKS,
+    FULL_LOOK_AHEADS, HELD_DEAD_LETTERS, HUNG_NODES, JOINING_VOTERS, LONG_TRANSACTIONS, LOW_DISKS,
     OFFLINE_DIRECTORIES, OFFLINE_LOGS, PENDING_BALANCE, QUARANTINED_FILES, REBALANCING_GROUPS,
     REGISTRY_FAILURES, REGISTRY_WARNINGS, REMOVED_WAITING_RECORDS, SLOW_FOLLOWERS, STALLED_NODES,
     STRAY_LOGS, UNBALANCED_CLUSTER, UNREPLICATED_RECORDS, ZOOKEEPER_OUTAGES,
@@ -77,6 +77,7 @@ pub(super) struct NodeCheck {
     blocked_keys: AffectedItems,
     full_look_aheads: AffectedItems,
     removed_records: AffectedItems,
+    discarded_records: AffectedItems,
     failing_copies: AffectedItems,
     certificates: Vec<String>,
     /// All nodes report the same ones.
@@ -222,8 +223,12 @@ impl NodeCheck {
         for QueueReport { group, topic, partition, status } in &observed.queues {
             let is_visible =
                 may_see(ObservedName::Group(group)) && may_see(ObservedName::Topic(topic));
-            let kinds =
-                [&mut self.blocked_keys, &mut self.full_look_aheads, &mut self.removed_records];
+            let kinds = [
+                &mut self.blocked_keys,
+                &mut self.full_look_aheads,
+                &mut self.removed_records,
+                &mut self.discarded_records,
+            ];
             for (items, problem) in kinds.into_iter().zip(status.problems()) {
                 let Some(problem) = problem else { continue };
                 items.add(is_visible.then(|| format!("{group} in {topic}-{partition}: {problem}")));
@@ -273,6 +278,7 @@ impl NodeCheck {
                 self.blocked_keys.into_finding(&BLOCKED_KEYS),
                 self.full_look_aheads.into_finding(&FULL_LOOK_AHEADS),
                 self.removed_records.into_finding(&REMOVED_WAITING_RECORDS),
+                self.discarded_records.into_finding(&DISCARDED_RECORDS),
                 self.failing_copies.into_finding(&FAILING_COPIES),
                 self.rebalancing_groups.into_finding(&REBALANCING_GROUPS),
                 Finding::new(&BLOCKED_BALANCER, self.balance.blocked),

@@ -34,7 +34,7 @@ pub struct NodeObservations {
     pub ca_warnings: Vec<String>,
     /// Share groups whose dead letters cannot be written, with the count and the reason.
     pub held_letters: OrdMap<String, HeldLetters>,
-    /// Share partitions with a failing key, a full look-ahead or deleted waiting records.
+    /// Share partitions with a failing key, a full look-ahead or dropped records.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub queues: Vec<QueueReport>,
     /// Partitions whose due records cannot be copied to the target topic, with the reason.

@@ -7,6 +7,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
 use super::acknowledgement::{AcknowledgeType, Acknowledgement};
+use super::drops::DropReason;
 use super::input::{AcknowledgeId, ShareOutput};
 use super::machine::SharePartition;
 use super::ranges::{Delivery, DeliveryPhase, RecordLock};
@@ -108,7 +109,14 @@ impl<R: ShareRules> SharePartition<R> {
             }
             AcknowledgeType::Accept => DeliveryState::Acknowledged,
             AcknowledgeType::Reject if self.settings.has_dead_letters => DeliveryState::Archiving,
-            AcknowledgeType::Gap | AcknowledgeType::Reject => DeliveryState::Archived,
+            AcknowledgeType::Reject => {
+                self.note_drops_in(DropReason::Rejected, span.clone(), &|_| true);
+                DeliveryState::Archived
+            }
+            AcknowledgeType::Gap => {
+                self.note_drops_in(DropReason::Compacted, span.clone(), &|_| true);
+                DeliveryState::Archived
+            }
         };
         let write = self.next_write();
         self.ranges.update(span.clone(), |delivery| {

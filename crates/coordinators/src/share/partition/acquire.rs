@@ -5,6 +5,7 @@ use std::ops::Range;
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::Offset;
 
+use super::drops::DropReason;
 use super::input::{AcquireMode, AcquireRequest, AcquiredRange, Acquisition, LogBatch, ReadRange};
 use super::machine::SharePartition;
 use super::ranges::{Delivery, DeliveryPhase, RecordLock, count, overlap};
@@ -167,11 +168,11 @@ impl<R: ShareRules> SharePartition<R> {
             let can_begin = read_end <= window_end && (batch.first < window_end || self.has_room());
             if acquired.records >= wanted.request.max_records || !can_begin {
                 // Records that compaction has removed would otherwise keep the window full.
-                self.skip(read_end..batch.first.min(window_end));
+                self.skip_compacted(read_end..batch.first.min(window_end));
                 break;
             }
             // Compaction has removed what was between two batches.
-            self.skip(read_end..batch.first);
+            self.skip_compacted(read_end..batch.first);
             read_end = read_end.max(batch.end);
             if !batch.is_for_consumers {
                 self.skip(batch.first..batch.end);
@@ -205,7 +206,8 @@ impl<R: ShareRules> SharePartition<R> {
                         self.keys.finish(span);
                     }
                 }
-                self.skip(batch.first..batch.end.min(self.ranges.end()));
+                // The scan has seen records there.
+                self.skip_compacted(batch.first..batch.end.min(self.ranges.end()));
                 continue;
             }
             let end = if R::acquires_only_what_was_read() { batch.end } else { self.ranges.end() };
@@ -222,6 +224,21 @@ impl<R: ShareRules> SharePartition<R> {
             }
         }
         acquired.ranges
+    }
+
+    /// Drops the available and new offsets of a range. That is stored, or each later leader would
+    /// report them again.
+    fn skip_compacted(&mut self, span: Range<Offset>) {
+        if span.is_empty() || span.start > self.ranges.end() {
+            return;
+        }
+        self.ranges.append(span.end, Delivery::NEW);
+        let is_available = |it: &Delivery| it.phase == DeliveryPhase::Available;
+        if self.ranges.within(span.clone()).any(|(_, delivery)| is_available(delivery)) {
+            self.note_drops_in(DropReason::Compacted, span.clone(), &is_available);
+            self.skip(span.clone());
+            self.store(span);
+        }
     }
 
     /// Archives the available offsets in a range that has nothing to deliver. This is not stored

@@ -10,10 +10,11 @@ use std::ops::Range;
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::Offset;
 
+use super::drops::DropReason;
 use super::input::ShareOutput;
 use super::letters::{DeadLetterCause, DeadLetters};
 use super::machine::SharePartition;
-use super::ranges::{DeadLetterStep, DeliveryPhase};
+use super::ranges::{DeadLetterStep, DeliveryPhase, count};
 use super::rules::ShareRules;
 use crate::share::state::DeliveryState;
 
@@ -84,6 +85,9 @@ impl<R: ShareRules> SharePartition<R> {
         let found = self.ranges.within(span).filter(|(_, delivery)| is_archiving(&delivery.phase));
         let found: Vec<Range<Offset>> = found.map(|(span, _)| span).collect();
         for span in found {
+            if !self.settings.has_dead_letters {
+                self.note_drop(DropReason::DeadLetterFailed, span.clone(), count(&span));
+            }
             self.ranges.update(span.clone(), |delivery| {
                 delivery.phase = DeliveryPhase::Finished(DeliveryState::Archived);
             });

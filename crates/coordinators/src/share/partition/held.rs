@@ -27,8 +27,6 @@ pub struct HeldRecords {
     pub is_look_ahead_full: bool,
     /// Whether so many records are scheduled that no later ones are scanned.
     pub is_schedule_full: bool,
-    /// Unfinished offsets that were deleted from the log since the state was loaded.
-    pub removed: i64,
     /// Records in the index of keys, at about 27 bytes each.
     pub indexed: i64,
 }
@@ -67,7 +65,6 @@ impl<R: ShareRules> SharePartition<R> {
             next_due_at: self.waiting.scheduled.next_due_at(),
             is_look_ahead_full: self.look_ahead_left() <= 0,
             is_schedule_full: self.is_schedule_full(),
-            removed: self.scan.removed,
             indexed: self.keys.len() as i64,
         }
     }

@@ -7,6 +7,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, Timestamp};
 
 use super::acknowledgement::Acknowledgement;
+use super::drops::DroppedRecords;
 use super::letters::DeadLetters;
 use super::settings::ShareSettings;
 use crate::share::state::ShareStateChange;
@@ -62,6 +63,9 @@ pub enum ShareOutput {
     /// Write these dead letters, in order, then report how far that has succeeded. Some of them may
     /// have been written before. There is one such output at a time.
     WriteLetters(Vec<DeadLetters>),
+    /// Count and report these records. It precedes the write that stores their end, so no failure
+    /// hides a drop, but one can repeat it.
+    Dropped(DroppedRecords),
     /// There may be records for a member that waits.
     Wake,
     /// Drop this share partition and reload its state when it is needed. The stored state belongs
@@ -141,6 +145,8 @@ pub enum AcquireMode {
     RecordLimit,
 }
 
+/// A batch, or a part of one. Compaction has removed the offsets between two of them, so a batch
+/// without offsets marks the end of removed ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogBatch {
     pub first: Offset,

@@ -6,6 +6,7 @@
 //! | a record is held by one member at a time | until the member acknowledges it or leaves, or its lock expires |
 //! | an acknowledged record stays acknowledged | it takes effect, and the response is sent, once it is stored |
 //! | no record is skipped | the stored start is the first offset that is not finished |
+//! | no record ends unnoticed | it is accepted, gets a dead letter, or is reported as dropped |
 //! | an undeliverable record is not lost | it is archived once its dead letter is written, if the group has dead letters |
 //! | a record is redelivered a limited number of times | the last attempt delivers it alone, so that it cannot cause others to fail |
 //! | no record is early | a backoff or a delay runs from a time by which the failure or the append had happened, and a delivery time is compared with a fresh reading of the clock |
@@ -20,12 +21,13 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
 use super::delay::{AppendTimes, DeliveryDelay};
+use super::drops::{DropReason, DroppedRecords};
 use super::input::{ShareInput, ShareOutput};
 use super::key_index::KeyIndex;
 use super::letter_queue::DeadLetterQueue;
 use super::letters::DeadLetterCause;
 use super::progress::StoredProgress;
-use super::ranges::{DeadLetterStep, Delivery, DeliveryPhase, DeliveryRanges};
+use super::ranges::{DeadLetterStep, Delivery, DeliveryPhase, DeliveryRanges, count, overlap};
 use super::rules::{KafkaShareRules, ShareRules};
 use super::scan_progress::{MAX_LOOK_AHEAD, ScanProgress};
 use super::settings::ShareSettings;
@@ -71,6 +73,8 @@ pub struct SharePartition<R = KafkaShareRules> {
     pub(super) keys: KeyIndex,
     /// Whether the current step must wake a fetch.
     pub(super) has_news: bool,
+    /// What the current step must report.
+    drops: Vec<DroppedRecords>,
     pub(super) delay: DeliveryDelay,
     /// Relates timestamps to the monotonic clock, so that setting the wall clock changes no wait.
     pub(super) origin: ClockReading,
@@ -80,7 +84,7 @@ pub struct SharePartition<R = KafkaShareRules> {
 impl<R: ShareRules> SharePartition<R> {
     /// Starts delivering. Records that were still in flight under the previous leader are delivered
     /// again. The caller must then step with [`ShareInput::Tick`], because the previous leader may
-    /// have left dead letters to write.
+    /// have left dead letters to write, and records may have been deleted since.
     pub fn begin(begin: SharePartitionStart) -> Self {
         let SharePartitionStart { state, start, log, settings, now, append_times } = begin;
         let mut begun = Self {
@@ -94,10 +98,17 @@ impl<R: ShareRules> SharePartition<R> {
             scan: ScanProgress { look_ahead: MAX_LOOK_AHEAD, clock: now, ..Default::default() },
             keys: KeyIndex::default(),
             has_news: false,
+            drops: Vec::new(),
             delay: DeliveryDelay::new(append_times),
             origin: now,
             rules: PhantomData,
         };
+        let deleted = start..begun.start();
+        if !deleted.is_empty() && R::reports_earlier_deletions() {
+            let over = state.batches.iter().filter(|batch| batch.state.is_over());
+            let over: i64 = over.map(|batch| count(&overlap(&batch.span(), &deleted)).max(0)).sum();
+            begun.note_drop(DropReason::Deleted, deleted.clone(), count(&deleted) - over);
+        }
         let is_large = state.batches.len() > MAX_PLAIN_BATCHES;
         let do_failures_wait = (settings.backoff.is_enabled() || is_large) && R::resumes_backoff();
         begun.waiting.scheduled.schedule(RetryBackoff::default());
@@ -203,7 +214,36 @@ impl<R: ShareRules> SharePartition<R> {
         if has_more && (R::wakes_for_eligible() || !self.settings.scans()) {
             outputs.insert(wake_index, ShareOutput::Wake);
         }
+        if !self.drops.is_empty() {
+            outputs.splice(wake_index..wake_index, self.drops.drain(..).map(ShareOutput::Dropped));
+        }
         self.write_letters(now, outputs);
+    }
+
+    /// Reports that this many unfinished records of a span end without a dead letter.
+    pub(super) fn note_drop(&mut self, reason: DropReason, span: Range<Offset>, records: i64) {
+        if records <= 0 || !R::reports_drop(reason) {
+            return;
+        }
+        match self.drops.last_mut() {
+            Some(last) if last.reason == reason && last.span.end == span.start => {
+                (last.span.end, last.records) = (span.end, last.records + records);
+            }
+            _ => self.drops.push(DroppedRecords { reason, span, records }),
+        }
+    }
+
+    /// Reports the records of a span whose state is selected, before the caller finishes them.
+    pub(super) fn note_drops_in(
+        &mut self,
+        reason: DropReason,
+        span: Range<Offset>,
+        selects: &dyn Fn(&Delivery) -> bool,
+    ) {
+        let found = self.ranges.within(span).filter(|(_, delivery)| selects(delivery));
+        for span in found.map(|(span, _)| span).collect::<Vec<_>>() {
+            self.note_drop(reason, span.clone(), count(&span));
+        }
     }
 
     /// Whether each of the limits that can make a fetch wait allows progress.
@@ -267,13 +307,14 @@ impl<R: ShareRules> SharePartition<R> {
 
     fn forget_before(&mut self, offset: Offset) {
         let open = self.open_records() + (offset.0 - self.ranges.end().0).max(0);
+        let deleted = self.ranges.start()..offset;
         self.waiting.forget_before(offset);
         if R::unblocks_after_retention() {
             self.keys.finish(Offset::ZERO..offset);
         }
         self.ranges.keep_from(self.waiting.first());
         self.ranges.forget_before(offset);
-        self.scan.removed += open - self.open_records();
+        self.note_drop(DropReason::Deleted, deleted, open - self.open_records());
     }
 
     /// Counts the unfinished records below the end of the ranges.
@@ -300,6 +341,11 @@ impl<R: ShareRules> SharePartition<R> {
             true => DeliveryPhase::Failed(self.next_write()),
             false => DeliveryPhase::Available,
         };
+        if !self.settings.has_dead_letters {
+            self.note_drops_in(DropReason::DeliveryLimit, span.clone(), &|it| {
+                matches!(it.phase, DeliveryPhase::Acquired(_)) && R::is_spent(it.count, limit)
+            });
+        }
         self.ranges.update(span.clone(), |delivery| {
             if let DeliveryPhase::Acquired(_) = delivery.phase {
                 delivery.phase = match R::is_spent(delivery.count, limit) {

@@ -6,6 +6,7 @@ mod acknowledgement;
 mod acquire;
 mod dead_letters;
 mod delay;
+mod drops;
 mod held;
 mod input;
 mod key_index;
@@ -28,6 +29,7 @@ mod write;
 
 pub use acknowledgement::{AcknowledgeType, Acknowledgement, acknowledgements};
 pub use delay::AppendTimes;
+pub use drops::{DropReason, DroppedRecords};
 pub use held::{BlockerState, HeldRecords, KeyBlocker};
 pub use input::{
     AcknowledgeId, AcquireMode, AcquireRequest, AcquiredRange, Acquisition, LogBatch, ReadRange,

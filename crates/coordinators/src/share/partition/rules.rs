@@ -6,6 +6,8 @@
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::codec::Text;
 
+use super::drops::DropReason;
+
 pub trait ShareRules {
     fn is_holder(holder: &Text, member: &Text) -> bool {
         holder == member
@@ -55,6 +57,16 @@ pub trait ShareRules {
 
     /// Whether a record is kept as long as its dead letter cannot be written.
     fn is_kept_without_dead_letter() -> bool {
+        true
+    }
+
+    /// Whether records that are dropped for this reason are reported.
+    fn reports_drop(_reason: DropReason) -> bool {
+        true
+    }
+
+    /// Whether a new leader reports the records that were deleted before it loaded the state.
+    fn reports_earlier_deletions() -> bool {
         true
     }
 

@@ -9,10 +9,11 @@ use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::{Offset, Timestamp};
 
 use super::acquire::MAX_BATCH_RECORDS;
+use super::drops::DropReason;
 use super::input::{LogBatch, Scan, ScanRange};
 use super::key_index::KeyIndex;
 use super::machine::{LOAD_STEP, SharePartition};
-use super::ranges::{Delivery, DeliveryPhase};
+use super::ranges::{Delivery, DeliveryPhase, count};
 use super::rules::ShareRules;
 use crate::share::batches::{split, without_times};
 use crate::share::state::StateBatch;
@@ -100,9 +101,14 @@ impl<R: ShareRules> SharePartition<R> {
         self.scan.end = end;
         self.admit(due);
         self.ranges.append(end, Delivery::WAITING);
-        for batch in absent {
+        for batch in &absent {
             let count = batch.delivery_count;
             self.ranges.update(batch.span(), |it| *it = Delivery { count, ..Delivery::SKIPPED });
+        }
+        let present: Vec<_> = scan.batches.iter().map(|batch| batch.first..batch.end).collect();
+        for span in split(absent, &present).1.iter().map(StateBatch::span) {
+            self.note_drop(DropReason::Compacted, span.clone(), count(&span));
+            self.store(span);
         }
         self.scan_from(end);
     }

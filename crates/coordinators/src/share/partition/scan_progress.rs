@@ -20,6 +20,4 @@ pub(super) struct ScanProgress {
     pub(super) clock: ClockReading,
     /// The latest delivery time that an available or blocked record can have.
     pub(super) latest_due: Option<Timestamp>,
-    /// The number of records that were deleted while they were scheduled.
-    pub(super) removed: i64,
 }

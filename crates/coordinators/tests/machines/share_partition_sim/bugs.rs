@@ -1,7 +1,7 @@
 //! Planted bugs, which show that the checks work.
 
 use milena_cluster::time::MonotonicTime;
-use milena_coordinators::share::partition::ShareRules;
+use milena_coordinators::share::partition::{DropReason, ShareRules};
 use milena_protocol::codec::Text;
 
 /// A member may acknowledge records of another one.
@@ -108,6 +108,33 @@ pub enum LostDeadLetters {}
 
 impl ShareRules for LostDeadLetters {
     fn is_kept_without_dead_letter() -> bool {
+        false
+    }
+}
+
+/// A record at the delivery limit is not counted.
+pub enum SilentDeliveryLimit {}
+
+impl ShareRules for SilentDeliveryLimit {
+    fn reports_drop(reason: DropReason) -> bool {
+        reason != DropReason::DeliveryLimit
+    }
+}
+
+/// A compacted record is not counted.
+pub enum SilentCompaction {}
+
+impl ShareRules for SilentCompaction {
+    fn reports_drop(reason: DropReason) -> bool {
+        reason != DropReason::Compacted
+    }
+}
+
+/// Records that were deleted while no leader had the state are not counted.
+pub enum SilentDeletion {}
+
+impl ShareRules for SilentDeletion {
+    fn reports_earlier_deletions() -> bool {
         false
     }
 }

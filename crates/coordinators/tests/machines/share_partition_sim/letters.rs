@@ -49,6 +49,10 @@ impl DeadLetterTracker {
         self.written.extend(offsets.filter(|offset| *offset < end));
     }
 
+    pub fn is_written(&self, offset: i64) -> bool {
+        self.written.contains(&offset)
+    }
+
     /// Drops the expected dead letters, because the group no longer uses a dead-letter queue.
     pub fn waive(&mut self) {
         self.needed.clear();

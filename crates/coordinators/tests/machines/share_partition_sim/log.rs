@@ -29,6 +29,8 @@ pub struct SimulatedLog {
     pub clock_offset: i64,
     batches: Vec<LogBatch>,
     entries: Vec<LogEntry>,
+    /// The group reads no aborted record before this offset.
+    hidden_end: i64,
     keys: u64,
     scheduled_per_mille: u64,
 }
@@ -77,6 +79,12 @@ impl SimulatedLog {
 
     pub fn is_record(&self, offset: i64) -> bool {
         offset >= self.start && self.entry(offset).is_record
+    }
+
+    /// Whether the group has to account for an offset, even if it was removed since.
+    pub fn is_job(&self, offset: i64) -> bool {
+        let entry = self.entry(offset);
+        entry.was_record && !(entry.is_aborted && offset < self.hidden_end)
     }
 
     /// Returns the records before an offset that have its key.
@@ -163,6 +171,7 @@ impl SimulatedLog {
 
     /// Hides the aborted records so far, for the rest of the run.
     pub fn hide_aborted(&mut self) {
+        self.hidden_end = self.end;
         self.entries.iter_mut().for_each(|entry| entry.is_record &= !entry.is_aborted);
         for batch in &mut self.batches {
             batch.is_for_consumers = self.entries[batch.first.0 as usize].is_record;

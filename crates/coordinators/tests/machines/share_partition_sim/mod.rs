@@ -11,11 +11,13 @@
 //! | Q4 | The stored state finishes no blocked or scheduled record |
 //! | Q5 | Every acquired record is in its response |
 //! | Q6 | An eligible record within the look-ahead wakes a waiting fetch |
+//! | Q7 | Every job is accepted, waiting, a dead letter, or counted as dropped with the reason |
 //!
 //! A seed determines the whole run: `SHARE_PARTITION_SEEDS=N` runs that many,
 //! `SHARE_PARTITION_SEED=S` shows one.
 
 mod bugs;
+mod ledger;
 mod letters;
 mod log;
 mod model;
@@ -46,6 +48,12 @@ fn every_record_is_finished_once_and_held_by_one_member() {
         "compacted",
         "delayed",
         "deleted",
+        "deleted without a leader",
+        "dropped at the delivery limit",
+        "dropped by a deletion",
+        "dropped by a rejection",
+        "dropped by compaction",
+        "dropped without its letter",
         "finished",
         "group came back",
         "in parts",
@@ -109,6 +117,9 @@ fn planted_bugs_are_found() {
         found::<bugs::FailedWriteCounts>("a failed write counts"),
         found::<bugs::EarlyDeadLetters>("a dead letter is written before the state"),
         found::<bugs::LostDeadLetters>("a dead letter that cannot be written is forgotten"),
+        found::<bugs::SilentDeliveryLimit>("a record at the delivery limit is not counted"),
+        found::<bugs::SilentCompaction>("a compacted record is not counted"),
+        found::<bugs::SilentDeletion>("a deletion without a leader is not counted"),
         found::<bugs::ForgottenBackoff>("a new leader retries at once"),
         found::<bugs::ForgottenDelay>("a new leader takes all records for old"),
         found::<bugs::CloseBacksOff>("an orderly close causes a backoff"),

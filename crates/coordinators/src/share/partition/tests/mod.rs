@@ -11,6 +11,7 @@ use milena_protocol::ids::{Offset, Timestamp};
 use super::acknowledgement::AcknowledgeType::{Accept, Release};
 use super::acknowledgement::{AcknowledgeType, Acknowledgement};
 use super::delay::AppendTimes;
+use super::drops::DropReason;
 use super::input::{
     AcknowledgeId, AcquireMode, AcquireRequest, Acquisition, LogBatch, Scan, ScannedRecord,
     ShareInput, ShareOutput,
@@ -71,6 +72,7 @@ struct Queue {
     records: Vec<ScannedRecord>,
     now: i64,
     wakes: usize,
+    drops: Vec<(DropReason, i64)>,
 }
 
 impl Queue {
@@ -85,6 +87,7 @@ impl Queue {
             records: Vec::new(),
             now: START_MS,
             wakes: 0,
+            drops: Vec::new(),
         }
     }
 
@@ -134,6 +137,7 @@ impl Queue {
                     self.step(ShareInput::Written(Ok(())));
                 }
                 ShareOutput::Acknowledged(_, result) => assert_eq!(result, Ok(())),
+                ShareOutput::Dropped(it) => self.drops.push((it.reason, it.records)),
                 ShareOutput::Wake => self.wakes += 1,
                 other => panic!("{other:?}"),
             }
@@ -441,6 +445,26 @@ fn released_records_that_compaction_has_removed_leave_a_full_window() {
     let (batches, mode) = (vec![queue.log[1]], AcquireMode::BatchOptimized);
     queue.step(ShareInput::Acquire(Acquisition { request, range, batches, batch_size: 500, mode }));
     assert_eq!(queue.machine.next_offset(Offset(11)), Some(Offset(10)));
+}
+
+#[test]
+fn compacted_records_are_counted_once_and_markers_never() {
+    for is_ordered in [false, true] {
+        let mut queue = Queue::new(ShareSettings { is_ordered, ..PLAIN });
+        queue.append(1);
+        queue.append_batch(1, None, false);
+        queue.append(3);
+        queue.append_batch(4, None, false);
+        queue.append(1);
+        // Compaction has removed one batch, and emptied the next.
+        queue.log.remove(2);
+        queue.log[2].first = queue.log[2].end;
+        for _ in 0..2 {
+            assert_eq!(queue.fetch_offsets(), [0, 9]);
+            queue.fail_over();
+        }
+        assert_eq!(queue.drops, [(DropReason::Compacted, 7)]);
+    }
 }
 
 #[test]

@@ -160,7 +160,8 @@ fn deleted_scheduled_records_are_counted_and_unblock_their_keys() {
     queue.produce([(1, HOUR_MS), (1, HOUR_MS), (1, 0)]);
     assert_eq!(queue.fetch_offsets(), NOTHING);
     queue.step(ShareInput::LogStart(Offset(2)));
-    assert_eq!((queue.machine.held().removed, queue.fetch_offsets()), (2, vec![2]));
+    assert_eq!(queue.drops, [(DropReason::Deleted, 2)]);
+    assert_eq!(queue.fetch_offsets(), [2]);
 }
 
 #[test]

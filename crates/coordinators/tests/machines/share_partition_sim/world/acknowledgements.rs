@@ -77,6 +77,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         self.step(input, |world| {
             for (offset, _, kind) in held {
                 world.model.acknowledge(world.now, member, offset, kind);
+                world.ledger.acknowledge(offset, kind);
                 let is_end = !matches!(kind, AcknowledgeType::Release | AcknowledgeType::Renew);
                 if is_end || world.model.is_given_up(offset) {
                     world.ended.insert(offset);
@@ -117,6 +118,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         match result {
             Ok(()) => {
                 for (offset, count, kind) in request.held {
+                    self.ledger.confirm(offset, kind);
                     let is_stored = match kind {
                         AcknowledgeType::Renew => true,
                         AcknowledgeType::Release => self.store.count(offset) >= count,

@@ -40,6 +40,10 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             let end = self.rng.below(self.log.end as u64 + 1) as i64;
             self.letters.write(&letters, end);
         }
+        if self.rng.chance(200) {
+            self.log.delete_before(self.store.start + self.rng.below(20) as i64);
+            self.meet("deleted without a leader");
+        }
         self.machine = SharePartition::begin(SharePartitionStart {
             start: state.start.unwrap_or(Offset::ZERO),
             state,

@@ -21,6 +21,7 @@ use milena_protocol::ids::{Offset, Timestamp};
 use milena_seeds::Rng;
 use milena_seeds::simulation::Report;
 
+use crate::share_partition_sim::ledger::JobLedger;
 use crate::share_partition_sim::letters::DeadLetterTracker;
 use crate::share_partition_sim::log::SimulatedLog;
 use crate::share_partition_sim::model::Model;
@@ -84,6 +85,7 @@ pub struct SharePartitionSimulation<R: ShareRules> {
     last_request: u64,
     write: Option<ShareStateChange>,
     letters: DeadLetterTracker,
+    ledger: JobLedger,
     /// Records that a member has finished, or that were delivered too often.
     ended: OrdSet<i64>,
     /// Records whose completion was confirmed to a member.
@@ -147,6 +149,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             last_request: 0,
             write: None,
             letters: DeadLetterTracker::default(),
+            ledger: JobLedger::default(),
             ended: OrdSet::new(),
             confirmed: OrdSet::new(),
             observed_since: 0,
@@ -315,6 +318,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
                 ShareOutput::WriteLetters(letters) => {
                     self.letters.begin(letters, &self.model, &self.store)?;
                 }
+                ShareOutput::Dropped(dropped) => self.check_drop(&dropped)?,
                 ShareOutput::Wake => {}
                 ShareOutput::Retire(code) => return Err(format!("retired: {code:?}")),
             }

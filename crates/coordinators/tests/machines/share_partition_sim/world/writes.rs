@@ -1,6 +1,6 @@
 //! Writes of the state and of dead letters end, and no record may be lost by them.
 
-use milena_coordinators::share::partition::{ShareInput, ShareRules};
+use milena_coordinators::share::partition::{DropReason, DroppedRecords, ShareInput, ShareRules};
 use milena_coordinators::share::state::{DeliveryState, ShareStateChange};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
@@ -102,10 +102,41 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         if let Some(lost) = (self.store.start..self.machine.end().0).find(is_dropped) {
             return Err(format!("Q4: {lost} is lost: it is stored as finished"));
         }
-        self.letters.check(self.machine.start().0, &self.log, &self.model)
+        self.letters.check(self.machine.start().0, &self.log, &self.model)?;
+        self.ledger.check(self.machine.start().0, &self.store, &self.log, &self.letters)
+    }
+
+    /// Checks the reason and the number of dropped records.
+    pub(super) fn check_drop(&mut self, dropped: &DroppedRecords) -> Result<(), String> {
+        let settings = self.model.settings;
+        let is_spent = |at: i64| self.model.entry(at).count >= settings.delivery_limit;
+        // Members also acknowledge records as gaps.
+        let is_gap = |at: i64| !self.log.is_record(at) || self.ended.contains(&at);
+        let mut offsets = dropped.span.start.0..dropped.span.end.0;
+        let (is_right, event) = match dropped.reason {
+            DropReason::DeliveryLimit => (
+                !settings.has_dead_letters && offsets.all(is_spent),
+                "dropped at the delivery limit",
+            ),
+            DropReason::Rejected => (!settings.has_dead_letters, "dropped by a rejection"),
+            DropReason::Deleted => (offsets.end <= self.log.start, "dropped by a deletion"),
+            DropReason::Compacted => (offsets.all(is_gap), "dropped by compaction"),
+            DropReason::DeadLetterFailed => {
+                (!settings.has_dead_letters, "dropped without its letter")
+            }
+            DropReason::Skipped | DropReason::Purged | DropReason::Seek => {
+                (true, "dropped on request")
+            }
+        };
+        if !is_right {
+            return Err(format!("Q7: {dropped:?} has the wrong reason"));
+        }
+        self.meet(event);
+        self.ledger.report(dropped, &self.log, &self.letters)
     }
 
     pub(super) fn check_all_ended(&self) -> Result<(), String> {
+        self.ledger.check(self.log.end, &self.store, &self.log, &self.letters)?;
         let is_lost = |at: &i64| self.log.is_record(*at) && !self.ended.contains(at);
         match (0..self.log.end).find(is_lost) {
             Some(lost) => Err(format!("{lost} was never finished")),
