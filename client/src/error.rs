@@ -188,6 +188,19 @@ impl ClientError {
         }
     }
 
+    /// Returns whether the broker rejected a batch for the size or the content of its records, so
+    /// that it may accept others.
+    pub fn is_about_records(&self) -> bool {
+        matches!(
+            self.code(),
+            Some(
+                ErrorCode::INVALID_RECORD
+                    | ErrorCode::MESSAGE_TOO_LARGE
+                    | ErrorCode::RECORD_LIST_TOO_LARGE
+            )
+        )
+    }
+
     /// Returns the broker's error code, if the broker rejected the request.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {

@@ -63,7 +63,7 @@ impl OwnTopic {
         self.ensure().await;
         let producer = match self.producer.take() {
             Some(producer) => producer,
-            None => Producer::new(self.network.client().await?, options()),
+            None => Producer::new(self.network.client().await?, options()).without_size_limit(),
         };
         let mut sent = Vec::with_capacity(records.len());
         for record in &*records {

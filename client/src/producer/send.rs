@@ -48,6 +48,7 @@ pub struct Producer {
     pub(super) shared: Arc<ProducerShared>,
     sticky: Mutex<StickyPartitioner>,
     sender: AbortHandle,
+    has_size_limit: bool,
 }
 
 impl Producer {
@@ -67,7 +68,16 @@ impl Producer {
             coordinators: Arc::default(),
         });
         let sender = crate::tasks::spawn(sender::run(Arc::clone(&shared))).abort_handle();
-        Self { shared, sticky: Mutex::default(), sender }
+        Self { shared, sticky: Mutex::default(), sender, has_size_limit: true }
+    }
+
+    /// Leaves it to the broker to reject large records. A record above `max_request_bytes` then
+    /// gets a request of its own, and one above `buffer_bytes` waits for the whole buffer. Use this
+    /// to pass on records that others have written.
+    #[must_use]
+    pub fn without_size_limit(mut self) -> Self {
+        self.has_size_limit = false;
+        self
     }
 
     /// Returns the client that holds this producer's connections and metadata.
@@ -104,7 +114,7 @@ impl Producer {
     pub(super) fn check_size(&self, what: &str, cost: usize) -> Result<(), ClientError> {
         let options = &self.shared.options;
         let limit = options.max_request_bytes.min(options.buffer_bytes);
-        if cost <= limit {
+        if cost <= limit || !self.has_size_limit {
             return Ok(());
         }
         Err(ClientError::Unwritable {
@@ -125,6 +135,7 @@ impl Producer {
             let topic = topic.name.to_string();
             return Err(ClientError::NoSuchPartition { topic, partition, count });
         }
+        let cost = cost.min(self.shared.options.buffer_bytes);
         let permit = Arc::clone(&self.shared.memory).acquire_many_owned(cost as u32);
         let permit = permit.await.map_err(|_| ClientError::Closed)?;
         if self.shared.is_transactional() {

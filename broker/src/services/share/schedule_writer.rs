@@ -10,7 +10,6 @@ use milena_client::error::ClientError;
 use milena_client::producer::{Delivered, NewRecord, Producer, ProducerOptions};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::share::schedule_route::ScheduleTarget;
-use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::Batch;
@@ -27,8 +26,6 @@ use super::partition::AcquiredRecords;
 
 /// How long a copy is retried before its record is released.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
-/// The largest record that is sent, and the memory of a producer, in bytes.
-const MAX_RECORD_BYTES: usize = 64 << 20;
 /// A larger batch can take milliseconds to decompress.
 const LARGE_BATCH_BYTES: usize = 64 << 10;
 
@@ -125,13 +122,12 @@ impl ScheduleWriter {
         let options = ProducerOptions {
             compression,
             linger: Duration::from_millis(1),
-            max_request_bytes: MAX_RECORD_BYTES,
-            buffer_bytes: MAX_RECORD_BYTES,
             delivery_timeout: DELIVERY_TIMEOUT,
             create_topics: false,
             ..ProducerOptions::default()
         };
-        let producer = Arc::new(Producer::new(self.network.client().await?, options));
+        let client = self.network.client().await?;
+        let producer = Arc::new(Producer::new(client, options).without_size_limit());
         producers.retain(|(.., producer)| producer.strong_count() > 0);
         producers.push((target.clone(), compression, Arc::downgrade(&producer)));
         Ok(producer)
@@ -190,14 +186,10 @@ impl CopyRound<'_> {
             }
             Err(error) => error,
         };
-        match error.code() {
-            Some(
-                ErrorCode::INVALID_RECORD
-                | ErrorCode::MESSAGE_TOO_LARGE
-                | ErrorCode::RECORD_LIST_TOO_LARGE,
-            ) => self.rejected.push(offset),
-            _ if matches!(error, ClientError::Unwritable { .. }) => {}
-            _ => self.outage = Some(error.to_string()),
+        if error.is_about_records() {
+            self.rejected.push(offset);
+        } else if !matches!(error, ClientError::Unwritable { .. }) {
+            self.outage = Some(error.to_string());
         }
         self.failed.insert(offset, error.to_string());
     }

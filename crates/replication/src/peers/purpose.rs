@@ -126,6 +126,10 @@ impl PeerPurpose {
         match self {
             Self::Quorum => options.max_answer_bytes = MAX_QUORUM_RESPONSE_BYTES,
             Self::ShareStates => options.max_answer_bytes = MAX_SHARE_STATE_BYTES,
+            // The first batch of a response can be as large as the request that has written it.
+            Self::Replication | Self::Repair | Self::HttpFetch | Self::HttpQueues => {
+                options.max_answer_bytes += config.get(broker_keys::SOCKET_REQUEST_MAX_BYTES);
+            }
             _ => {}
         }
         options
