@@ -22,12 +22,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_base::collect::CollectBTree;
 use milena_protocol::ids::{Offset, Uuid};
+use milena_protocol::record::expected_offset::EXPECTED_OFFSET_HEADER;
 use tokio::time::timeout;
 
 pub use self::notes::NOTES_TOPIC;
 use self::notes::Sent;
 pub use self::origin::Origin;
-use self::origin::SHARE_PREFIX;
+#[doc(hidden)]
+pub use self::origin::{EMPTY_RECORD, GENERATED_KEY, kept_header_name};
+use self::origin::{SHARE_PREFIX, original_header_name};
 #[doc(hidden)]
 pub use self::ranges::SentRanges;
 use crate::client::Client;
@@ -65,9 +68,18 @@ impl DeadLetter {
     /// Returns whether the dead letter contains the original record. A share group copies the key
     /// and value only if its setting `errors.deadletterqueue.copy.record.enable` is true.
     pub fn has_copy(&self) -> bool {
-        let ConsumedRecord { key, value, headers, .. } = &self.record;
+        let ConsumedRecord { value, headers, .. } = &self.record;
         let is_of_share_group = headers.iter().any(|(name, _)| name.starts_with(SHARE_PREFIX));
-        key.is_some() || value.is_some() || !is_of_share_group
+        self.key().is_some() || value.is_some() || self.has(EMPTY_RECORD) || !is_of_share_group
+    }
+
+    /// The key of the original record.
+    fn key(&self) -> Option<&Bytes> {
+        self.record.key.as_ref().filter(|_| !self.has(GENERATED_KEY))
+    }
+
+    fn has(&self, header: &str) -> bool {
+        self.record.headers.iter().any(|(name, _)| name == header)
     }
 
     /// The memory that the record's key, value and headers take, in bytes.
@@ -90,17 +102,21 @@ impl DeadLetter {
 
     /// Rebuilds the original record, addressed to its original partition.
     fn resent(&self, partitions: usize) -> NewRecord {
-        let ConsumedRecord { topic, partition, offset, key, value, headers, .. } = &self.record;
+        let ConsumedRecord { topic, partition, offset, value, headers, .. } = &self.record;
         let known = self
             .origin
             .partition
             .filter(|known| usize::try_from(known.0).is_ok_and(|known| known < partitions));
-        let mut headers = headers.clone();
-        headers.retain(|(name, _)| !Origin::has_header(name) && name != SENT_BACK);
+        let mut headers = Vec::from_iter(headers.iter().filter_map(|(name, value)| {
+            let name = original_header_name(name)?;
+            // Both describe an earlier write of the record.
+            let is_outdated = name == SENT_BACK || name == EXPECTED_OFFSET_HEADER;
+            (!is_outdated).then(|| (name.to_owned(), value.clone()))
+        }));
         headers.push((SENT_BACK.to_owned(), Some(format!("{topic}-{partition}@{offset}").into())));
         NewRecord {
             partition: known,
-            key: key.clone(),
+            key: self.key().cloned(),
             value: value.clone(),
             headers,
             ..NewRecord::new(self.origin.topic.as_str())

@@ -26,6 +26,25 @@ pub(super) const SHARE_PREFIX: &str = "__dlq.errors.";
 /// The prefixes of all headers that Kafka Connect, share groups and Spring add.
 const PREFIXES: [&str; 3] = ["__connect.errors.", SHARE_PREFIX, "kafka_dlt-"];
 
+/// Precedes the name of a kept header that a broker or a reader of dead letters would act on.
+const KEPT_PREFIX: &str = "__dlq.errors.header.";
+/// The header of a dead letter whose key is not its record's, but only satisfies a compacted topic.
+pub const GENERATED_KEY: &str = "__dlq.errors.generated.key";
+/// The header of a dead letter that is the copy of a record without key and value.
+pub const EMPTY_RECORD: &str = "__dlq.errors.empty.record";
+
+/// Returns the name under which a share group's dead letter keeps a header of its record. The
+/// record's producer must not decide where it is sent back to.
+pub fn kept_header_name(name: &str) -> String {
+    let is_reserved = Origin::has_header(name) || name.starts_with("milena.");
+    [if is_reserved { KEPT_PREFIX } else { "" }, name].concat()
+}
+
+/// Reverses [`kept_header_name`]. Returns `None` for a header that describes the failure.
+pub(super) fn original_header_name(name: &str) -> Option<&str> {
+    name.strip_prefix(KEPT_PREFIX).or_else(|| (!Origin::has_header(name)).then_some(name))
+}
+
 /// The original location of a dead letter, and why it failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {

@@ -1,11 +1,15 @@
 //! Writes the dead letters of share groups (KIP-1191) to the topics that the groups name.
+//!
+//! If the topic rejects a letter, it is written compressed, and then without its copy. Only a topic
+//! that takes no letter at all holds them up.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::collections::OrdMap;
+use milena_client::dead_letters::{EMPTY_RECORD, GENERATED_KEY};
 use milena_client::error::ClientError;
-use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+use milena_client::producer::{Delivery, NewRecord, Producer, ProducerOptions};
 use milena_cluster::configs::{ConfigResolver, topic_keys};
 use milena_cluster::controller::topics::NewTopic;
 use milena_coordinators::share::letter_route::DeadLetterRoute;
@@ -13,13 +17,14 @@ use milena_coordinators::share::partition::DeadLetters;
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::PartitionIndex;
+use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_protocol::record::Compression;
 use milena_replication::peers::BrokerConnector;
 use milena_runtime::system::entropy::new_uuid;
 use milena_runtime::telemetry::scrape::state::DeadLetterCounts;
 use tokio::sync::Mutex;
 
-use super::dead_letter_records::GivenUpRecord;
+use super::dead_letter_records::{GivenUpRecord, RecordCopy};
 use crate::controller::active_controller::ActiveController;
 
 /// How long delivery of a dead-letter record is retried before the share partition starts over.
@@ -31,8 +36,8 @@ const MAX_COUNTED_GROUPS: usize = 1_000;
 pub struct DeadLetterWriter {
     controller: Arc<ActiveController>,
     network: BrokerConnector,
-    /// `None` until the first write, and after an error.
-    producer: Mutex<Option<Arc<Producer>>>,
+    /// One for each codec. There is none until the first write, and after an error.
+    producers: Mutex<Vec<(Compression, Arc<Producer>)>>,
     counts: parking_lot::Mutex<OrdMap<Text, DeadLetterCounts>>,
 }
 
@@ -44,10 +49,18 @@ pub(super) struct DeadLetterAddress<'a> {
     pub(super) route: &'a DeadLetterRoute,
 }
 
+/// How far a write has come.
+#[derive(Default)]
+pub(super) struct WrittenLetters {
+    pub(super) count: usize,
+    /// Those of them that lack the copy that the group asks for.
+    pub(super) without_copy: usize,
+}
+
 impl DeadLetterWriter {
     /// Creates a writer that connects on first use.
     pub fn new(controller: Arc<ActiveController>, network: BrokerConnector) -> Self {
-        Self { controller, network, producer: Mutex::default(), counts: Default::default() }
+        Self { controller, network, producers: Mutex::default(), counts: Default::default() }
     }
 
     /// The counts of each group since the start.
@@ -100,9 +113,14 @@ impl DeadLetterWriter {
         address: &DeadLetterAddress<'_>,
         letters: &DeadLetters,
         records: &[GivenUpRecord],
-    ) -> (usize, Result<(), ClientError>) {
-        let (written, outcome) = self.try_write(address, letters, records).await;
-        self.count(&address.from.group, written, outcome.is_err());
+    ) -> (WrittenLetters, Result<(), ClientError>) {
+        let mut written = WrittenLetters::default();
+        let outcome = self.try_write(address, letters, records, &mut written).await;
+        if outcome.is_err() {
+            // The topic may have been deleted and recreated with fewer partitions.
+            self.producers.lock().await.clear();
+        }
+        self.count(&address.from.group, written.count, outcome.is_err());
         (written, outcome)
     }
 
@@ -111,80 +129,92 @@ impl DeadLetterWriter {
         address: &DeadLetterAddress<'_>,
         letters: &DeadLetters,
         records: &[GivenUpRecord],
-    ) -> (usize, Result<(), ClientError>) {
-        let producer = match self.producer().await {
-            Ok(producer) => producer,
-            Err(error) => return (0, Err(error)),
-        };
+        written: &mut WrittenLetters,
+    ) -> Result<(), ClientError> {
+        let plain = self.producer(Compression::None).await?;
         let mut sent = Vec::with_capacity(records.len());
-        let mut outcome = Ok(());
-        for record in records {
-            match producer.send(letter(address, letters, record, true)).await {
-                Ok(delivery) => sent.push(delivery),
-                Err(error) => {
-                    outcome = Err(error);
-                    break;
+        for GivenUpRecord { offset, copy } in records {
+            // Uncompressed, it might even exceed the largest request, which ends the connection.
+            if copy.as_ref().is_ok_and(|copy| copy.size_bytes > address.route.max_bytes) {
+                sent.push(None);
+                continue;
+            }
+            let letter = letter(address, letters, *offset, copy.as_ref().map_err(|why| *why));
+            sent.push(Some(plain.send(letter).await?));
+        }
+        for (delivery, GivenUpRecord { offset, copy }) in sent.into_iter().zip(records) {
+            let copy = copy.as_ref().map_err(|why| *why);
+            let mut has_copy = copy.is_ok();
+            if rejection(delivery).await?.is_some() {
+                let compressing = self.producer(Compression::Zstd).await?;
+                let delivery = compressing.send(letter(address, letters, *offset, copy)).await?;
+                if let Some(code) = rejection(Some(delivery)).await? {
+                    let why = code.to_string();
+                    plain.send(letter(address, letters, *offset, Err(&why))).await?.wait().await?;
+                    has_copy = false;
                 }
             }
+            written.count += 1;
+            written.without_copy += usize::from(!has_copy);
         }
-        let mut written = 0;
-        for (delivery, record) in sent.into_iter().zip(records) {
-            let delivered = match delivery.wait().await {
-                // The dead-letter record has headers that the original did not have.
-                Err(error) if error.code() == Some(ErrorCode::MESSAGE_TOO_LARGE) => {
-                    let short = producer.send(letter(address, letters, record, false)).await;
-                    match short {
-                        Ok(delivery) => delivery.wait().await,
-                        Err(error) => Err(error),
-                    }
-                }
-                delivered => delivered,
-            };
-            if let Err(error) = delivered {
-                outcome = Err(error);
-                break;
-            }
-            written += 1;
-        }
-        if outcome.is_err() {
-            // The topic may have been deleted and recreated with fewer partitions.
-            self.producer.lock().await.take_if(|known| Arc::ptr_eq(known, &producer));
-        }
-        (written, outcome)
+        Ok(())
     }
 
-    async fn producer(&self) -> Result<Arc<Producer>, ClientError> {
-        let mut producer = self.producer.lock().await;
-        if let Some(known) = producer.as_ref() {
+    async fn producer(&self, compression: Compression) -> Result<Arc<Producer>, ClientError> {
+        let mut producers = self.producers.lock().await;
+        if let Some((_, known)) = producers.iter().find(|(codec, _)| *codec == compression) {
             return Ok(Arc::clone(known));
         }
         let options = ProducerOptions {
+            compression,
             linger: Duration::ZERO,
             delivery_timeout: DELIVERY_TIMEOUT,
             create_topics: false,
             ..ProducerOptions::default()
         };
-        let made = Arc::new(Producer::new(self.network.client().await?, options));
-        *producer = Some(Arc::clone(&made));
+        let client = self.network.client().await?;
+        let made = Arc::new(Producer::new(client, options).without_size_limit());
+        producers.push((compression, Arc::clone(&made)));
         Ok(made)
+    }
+}
+
+/// Waits for a letter, and returns the code if the topic rejects it for its size or content. One
+/// without a delivery was too large to be sent.
+async fn rejection(delivery: Option<Delivery>) -> Result<Option<ErrorCode>, ClientError> {
+    let Some(delivery) = delivery else { return Ok(Some(ErrorCode::MESSAGE_TOO_LARGE)) };
+    match delivery.wait().await {
+        Err(error) if error.is_about_records() => Ok(error.code()),
+        delivered => delivered.map(|_| None),
     }
 }
 
 fn letter(
     DeadLetterAddress { from, topic, route }: &DeadLetterAddress<'_>,
     letters: &DeadLetters,
-    record: &GivenUpRecord,
-    has_copy: bool,
+    offset: Offset,
+    copy: Result<&RecordCopy, &str>,
 ) -> NewRecord {
     let partitions = route.partitions.and_then(|count| i32::try_from(count).ok()).unwrap_or(1);
     let place = PartitionIndex(from.partition.0 % partitions.max(1));
     let mut letter = NewRecord::new(route.topic.as_str()).partition(place);
-    if has_copy {
-        letter.key.clone_from(&record.key);
-        letter.value.clone_from(&record.value);
+    let mut headers = letters.headers(from, topic, offset);
+    match copy {
+        Ok(copy) => {
+            (letter.key, letter.value) = (copy.key.clone(), copy.value.clone());
+            letter.headers.clone_from(&copy.headers);
+            if route.has_headers && copy.key.is_none() && copy.value.is_none() {
+                letter = letter.header(EMPTY_RECORD, "true");
+            }
+        }
+        Err(why) => {
+            let [.., (_, message)] = &mut headers;
+            *message = format!("{message} Not copied: {why}");
+        }
     }
-    for (name, value) in letters.headers(from, topic, record.offset) {
-        letter = letter.header(name, value);
+    if route.needs_key && letter.key.is_none() {
+        let key = format!("{} {topic}-{}@{offset}", from.group, from.partition);
+        letter = letter.key(key).header(GENERATED_KEY, "true");
     }
-    letter
+    headers.into_iter().fold(letter, |letter, (name, value)| letter.header(name, value))
 }

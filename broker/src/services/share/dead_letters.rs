@@ -10,7 +10,7 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::share::letter_route::{
     DeadLetterRoute, DeadLetterRouteError, letter_route,
 };
-use milena_coordinators::share::partition::{DeadLetters, ShareInput};
+use milena_coordinators::share::partition::{DeadLetters, DropReason, DroppedRecords, ShareInput};
 use milena_protocol::ids::Offset;
 use milena_reports::health::HeldLetters;
 use milena_storage::{ReadError, ReadLimit};
@@ -114,18 +114,22 @@ impl LiveSharePartition {
                     Err(error) => return Err(format!("the log cannot be read: {error}")),
                 };
                 let left = at..letters.span.end;
-                let (records, read_to) = given_up_records(&slice.records, &left, route.has_copies);
+                let (records, read_to) = given_up_records(&slice.records, &left, route);
                 slice
                     .ensure_intact()
                     .map_err(|error| format!("the log cannot be read: {error}"))?;
                 let (written, result) =
                     self.context().letters.write(&address, letters, &records).await;
-                if let Err(error) = result {
-                    *end = records.get(written).map_or(at, |record| record.offset);
-                    return Err(format!("topic {}: {error}", route.topic));
+                *end = records.get(written.count).map_or(read_to, |record| record.offset);
+                // Compaction has removed the records that were passed without a letter.
+                let lost = end.0 - at.0 - (written.count - written.without_copy) as i64;
+                if lost > 0 {
+                    let reason = DropReason::DeadLetterFailed;
+                    let dropped = DroppedRecords { reason, span: at..*end, records: lost };
+                    self.context().drops.note(from, dropped);
                 }
-                at = read_to.unwrap_or(letters.span.end);
-                *end = at.min(letters.span.end);
+                result.map_err(|error| format!("topic {}: {error}", route.topic))?;
+                at = read_to;
             }
             *end = letters.span.end;
         }

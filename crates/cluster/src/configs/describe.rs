@@ -447,7 +447,7 @@ mod tests {
         assert!(!format!("{all:?}").contains("hush"));
         assert!(all.iter().filter(|entry| entry.is_sensitive).count() > 2);
         assert_eq!(describe_topic(&resolver, "t", None).len(), 37);
-        assert_eq!(describe_group_of(&resolver, "g", None).len(), 27);
+        assert_eq!(describe_group_of(&resolver, "g", None).len(), 28);
         assert!(describe_broker(&resolver, true, None).is_empty());
     }
 }

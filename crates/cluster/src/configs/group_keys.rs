@@ -31,6 +31,11 @@ keys! { ALL =>
     /// exceeded the delivery limit. If empty, such records are archived.
     ERRORS_DEADLETTERQUEUE_TOPIC_NAME: String = string("errors.deadletterqueue.topic.name")
         .default("").not_internal().at_run_time();
+    /// Whether dead-letter records that include the key and value also keep the headers of the
+    /// original record.
+    MILENA_DEADLETTERQUEUE_COPY_HEADERS_ENABLE: bool =
+        boolean("milena.deadletterqueue.copy.headers.enable").default("false").at_run_time()
+        .unlisted();
     /// How long after a record was appended a share group first receives it.
     MILENA_SHARE_DELIVERY_DELAY_MS: Duration = long("milena.share.delivery.delay.ms").default("0")
         .between(0, LONGEST_WAIT_MS).at_run_time().unlisted();

@@ -8,7 +8,8 @@ use milena_protocol::codec::Text;
 use super::resolve::ConfigResolver;
 use super::{group_keys, topic_keys};
 use crate::metadata::image::{
-    ConfigOverrides, ConfigResource, INTERNAL_TOPICS, MetadataImage, QUEUES_LEVEL,
+    ConfigOverrides, ConfigResource, INTERNAL_TOPICS, LETTER_HEADERS_LEVEL, MetadataImage,
+    QUEUES_LEVEL,
 };
 use crate::metadata::topic_names::check_name;
 
@@ -56,16 +57,18 @@ pub(crate) fn check_level(
     overrides: &ConfigOverrides,
 ) -> Result<(), String> {
     let keys = [
-        group_keys::MILENA_SHARE_ORDERING.name(),
-        topic_keys::MILENA_SCHEDULE_MAX_MS.name(),
-        topic_keys::MILENA_SCHEDULE_TARGET.name(),
+        (group_keys::MILENA_DEADLETTERQUEUE_COPY_HEADERS_ENABLE.name(), LETTER_HEADERS_LEVEL),
+        (group_keys::MILENA_SHARE_ORDERING.name(), QUEUES_LEVEL),
+        (topic_keys::MILENA_SCHEDULE_MAX_MS.name(), QUEUES_LEVEL),
+        (topic_keys::MILENA_SCHEDULE_TARGET.name(), QUEUES_LEVEL),
     ];
-    match keys.into_iter().find(|key| overrides.contains_key(*key)) {
-        Some(key) if image.milena_version() < QUEUES_LEVEL => Err(format!(
+    let mut early = keys.into_iter().filter(|(_, level)| image.milena_version() < *level);
+    match early.find(|(key, _)| overrides.contains_key(*key)) {
+        Some((key, level)) => Err(format!(
             "{key} needs a higher feature level; run `milena cluster features upgrade \
-             milena.version={QUEUES_LEVEL}`, which cannot be undone"
+             milena.version={level}`, which cannot be undone"
         )),
-        _ => Ok(()),
+        None => Ok(()),
     }
 }
 

@@ -35,6 +35,9 @@ pub const QUEUES_LEVEL: i16 = 5;
 /// The level of `milena.version` from which a node stores evidence for its next start that earlier
 /// releases would not keep current, such as the use of `acks=1`.
 pub const EVIDENCE_LEVEL: i16 = 6;
+/// The level of `milena.version` from which dead letters may keep their records' headers, or get a
+/// generated key. Earlier releases would drop the headers.
+pub const LETTER_HEADERS_LEVEL: i16 = 6;
 /// The highest level of `milena.version` that this release supports.
 pub const NEWEST_LEVEL: i16 = EVIDENCE_LEVEL;
 

@@ -4,6 +4,7 @@ use std::fmt;
 
 use milena_cluster::configs::{ConfigResolver, broker_keys, group_keys, topic_keys};
 use milena_cluster::controller::features::SHARE_VERSION;
+use milena_cluster::metadata::image::LETTER_HEADERS_LEVEL;
 use milena_cluster::metadata::topic_names::is_valid_name;
 use milena_protocol::codec::Text;
 
@@ -17,6 +18,12 @@ pub struct DeadLetterRoute {
     pub partitions: Option<usize>,
     /// Whether dead letters include the key and value of the original record.
     pub has_copies: bool,
+    /// Whether such copies also include its headers.
+    pub has_headers: bool,
+    /// Whether a dead letter without a key must get one, because the topic is compacted.
+    pub needs_key: bool,
+    /// The topic's `max.message.bytes`.
+    pub max_bytes: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,6 +95,11 @@ pub fn letter_route(
         return Err(DeadLetterRouteError::Missing(topic));
     }
     let copies = group_keys::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE;
-    let has_copies = resolver.group_override(group, copies).unwrap_or_default();
-    Ok(Some(DeadLetterRoute { topic, partitions, has_copies }))
+    let has_copies: bool = resolver.group_override(group, copies).unwrap_or_default();
+    let headers = group_keys::MILENA_DEADLETTERQUEUE_COPY_HEADERS_ENABLE;
+    let has_headers = has_copies && resolver.group_override(group, headers).unwrap_or_default();
+    let needs_key = resolver.topic(&topic, topic_keys::CLEANUP_POLICY).compact
+        && resolver.image.milena_version() >= LETTER_HEADERS_LEVEL;
+    let max_bytes = resolver.topic(&topic, topic_keys::MAX_MESSAGE_BYTES) as usize;
+    Ok(Some(DeadLetterRoute { topic, partitions, has_copies, has_headers, needs_key, max_bytes }))
 }
