@@ -97,8 +97,9 @@ fn send_back(
         let sent = DeadLetterTopic::new(&client, &arguments.name).send_back(chooses).await;
         sent.map_err(|error| match error.code() {
             Some(ErrorCode::INVALID_PRODUCER_EPOCH | ErrorCode::PRODUCER_FENCED) => {
-                let why = "another process has started to send these records back. None is sent \
-                    twice: run the command again for the remaining ones";
+                let why = "another process has started to send these records back, or a \
+                    transaction has timed out. None is sent twice: run the command again for the \
+                    remaining ones";
                 CliError::Cannot(why.to_owned())
             }
             _ => error.into(),

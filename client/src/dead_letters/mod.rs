@@ -11,118 +11,37 @@
 //! | share groups of Apache Kafka 4.4 | `__dlq.errors.topic`, `….partition`, `….offset`, `….message` |
 //! | Spring | `kafka_dlt-original-topic`, `…-partition`, `…-offset`, `kafka_dlt-exception-message` |
 
-mod notes;
+mod letter;
+#[doc(hidden)]
+pub mod notes;
 mod origin;
 mod ranges;
+mod sender;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use milena_base::collect::CollectBTree;
-use milena_protocol::ids::{Offset, Uuid};
-use milena_protocol::record::expected_offset::EXPECTED_OFFSET_HEADER;
+use milena_protocol::ids::Offset;
+use milena_protocol::record::Compression;
 use tokio::time::timeout;
 
+pub use self::letter::{DeadLetter, SENT_BACK};
 pub use self::notes::NOTES_TOPIC;
 use self::notes::Sent;
 pub use self::origin::Origin;
 #[doc(hidden)]
 pub use self::origin::{EMPTY_RECORD, GENERATED_KEY, kept_header_name};
-use self::origin::{SHARE_PREFIX, original_header_name};
 #[doc(hidden)]
 pub use self::ranges::SentRanges;
+use self::sender::{LetterSender, Outcome};
 use crate::client::Client;
-use crate::consumer::{ConsumedRecord, ConsumerOptions, Start};
+use crate::consumer::{ConsumerOptions, Start};
 use crate::error::ClientError;
 use crate::metadata::Topic;
-use crate::producer::{NewRecord, Producer, ProducerOptions};
 
-/// The header on a resent record that identifies the dead letter it came from.
-pub const SENT_BACK: &str = "milena.sent-back";
-/// The number of records sent back in one transaction.
-const BATCH: usize = 500;
-
-/// A record that an application wrote to a dead-letter topic.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DeadLetter {
-    /// The record as stored in the dead-letter topic.
-    pub record: ConsumedRecord,
-    /// The record's original location, and why it failed.
-    pub origin: Origin,
-}
-
-impl DeadLetter {
-    /// Returns whether the key, the value or the reason contains this text.
-    pub fn contains(&self, text: &str) -> bool {
-        let has = |bytes: &Option<Bytes>| {
-            bytes.as_ref().is_some_and(|bytes| String::from_utf8_lossy(bytes).contains(text))
-        };
-        text.is_empty()
-            || has(&self.record.key)
-            || has(&self.record.value)
-            || self.origin.reason.contains(text)
-    }
-
-    /// Returns whether the dead letter contains the original record. A share group copies the key
-    /// and value only if its setting `errors.deadletterqueue.copy.record.enable` is true.
-    pub fn has_copy(&self) -> bool {
-        let ConsumedRecord { value, headers, .. } = &self.record;
-        let is_of_share_group = headers.iter().any(|(name, _)| name.starts_with(SHARE_PREFIX));
-        self.key().is_some() || value.is_some() || self.has(EMPTY_RECORD) || !is_of_share_group
-    }
-
-    /// The key of the original record.
-    fn key(&self) -> Option<&Bytes> {
-        self.record.key.as_ref().filter(|_| !self.has(GENERATED_KEY))
-    }
-
-    fn has(&self, header: &str) -> bool {
-        self.record.headers.iter().any(|(name, _)| name == header)
-    }
-
-    /// The memory that the record's key, value and headers take, in bytes.
-    pub fn size_bytes(&self) -> usize {
-        let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-        let ConsumedRecord { key, value, headers, .. } = &self.record;
-        let texts: usize = headers.iter().map(|(name, value)| name.len() + size(value)).sum();
-        size(key) + size(value) + texts + size_of_val(headers.as_slice())
-    }
-
-    /// Copies the record's bytes, so that it does not keep its whole batch in memory.
-    fn detached(mut self) -> Self {
-        let ConsumedRecord { key, value, headers, .. } = &mut self.record;
-        let values = headers.iter_mut().map(|(_, value)| value);
-        for bytes in [key, value].into_iter().chain(values).flatten() {
-            *bytes = Bytes::copy_from_slice(bytes);
-        }
-        self
-    }
-
-    /// Rebuilds the original record, addressed to its original partition.
-    fn resent(&self, partitions: usize) -> NewRecord {
-        let ConsumedRecord { topic, partition, offset, value, headers, .. } = &self.record;
-        let known = self
-            .origin
-            .partition
-            .filter(|known| usize::try_from(known.0).is_ok_and(|known| known < partitions));
-        let mut headers = Vec::from_iter(headers.iter().filter_map(|(name, value)| {
-            let name = original_header_name(name)?;
-            // Both describe an earlier write of the record.
-            let is_outdated = name == SENT_BACK || name == EXPECTED_OFFSET_HEADER;
-            (!is_outdated).then(|| (name.to_owned(), value.clone()))
-        }));
-        headers.push((SENT_BACK.to_owned(), Some(format!("{topic}-{partition}@{offset}").into())));
-        NewRecord {
-            partition: known,
-            key: self.key().cloned(),
-            value: value.clone(),
-            headers,
-            ..NewRecord::new(self.origin.topic.as_str())
-        }
-    }
-}
+/// A larger letter is sent only compressed, because a broker closes the connection of a request
+/// that exceeds its limit.
+const MAX_UNCOMPRESSED_BYTES: usize = 8 << 20;
 
 /// The result of sending dead letters back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -217,27 +136,24 @@ impl DeadLetterTopic {
     /// Sends the selected dead letters back to their original topics, each exactly once. Another
     /// process that is doing the same at the time is fenced.
     ///
+    /// If the process or its connection fails, a consumer that reads uncommitted records can get
+    /// the last batch twice. Milena's share groups do not.
+    ///
     /// # Errors
-    /// When a record cannot be written. Records sent before the failure remain sent and are
-    /// recorded as such.
+    /// When a record cannot be written. If its topic rejects it, it stays pending and the others
+    /// are sent first. Records sent before a failure remain sent and are recorded as such.
     pub async fn send_back(
         &self,
         mut is_chosen: impl FnMut(&DeadLetter) -> bool,
     ) -> Result<SentBack, ClientError> {
         notes::create_topic(&self.client).await?;
-        let options = ProducerOptions {
-            transactional_id: Some(Self::transactional_id(&self.name)),
-            create_topics: false,
-            ..ProducerOptions::default()
-        };
-        let producer = Producer::new(self.client.clone(), options);
-        // Any other process's transaction is now committed or aborted, so the notes are complete.
-        producer.init_transactions().await?;
         let topic = self.client.topic(&self.name, false).await?;
-        let mut sent = notes::read(&self.client, &self.consumer, topic.id).await?;
+        let id = Self::transactional_id(&self.name);
+        let begin = |codec| LetterSender::begin(&self.client, &self.consumer, &id, topic.id, codec);
+        let mut sender = begin(Compression::None).await?;
         let (mut chosen, mut bytes, mut without_copy) = (Vec::new(), 0, 0);
         let mut is_incomplete = false;
-        let search = self.read(&topic, &sent, |letter| {
+        let search = self.read(&topic, &sender.sent, |letter| {
             is_incomplete = chosen.len() >= self.limits.records || bytes >= self.limits.bytes;
             if is_incomplete {
                 return false;
@@ -257,41 +173,17 @@ impl DeadLetterTopic {
             Ok(searched) => searched?,
             Err(_) => is_incomplete = true,
         }
-        for letters in chosen.chunks(BATCH) {
-            self.send_together(&producer, letters, topic.id, &mut sent).await?;
+        let (plain, mut large): (Vec<_>, Vec<_>) =
+            chosen.iter().partition(|letter| letter.size_bytes() <= MAX_UNCOMPRESSED_BYTES);
+        let mut outcome = Outcome::default();
+        sender.send(&plain, &mut outcome).await?;
+        // The original record may have fitted only because it was compressed.
+        let rejected = outcome.rejected.extract_if(.., |(_, error)| error.is_about_records());
+        large.extend(rejected.map(|(letter, _)| letter));
+        if !large.is_empty() {
+            begin(Compression::Zstd).await?.send(&large, &mut outcome).await?;
         }
-        producer.close().await;
-        Ok(SentBack { sent: chosen.len(), without_copy, is_incomplete })
-    }
-
-    async fn send_together(
-        &self,
-        producer: &Producer,
-        letters: &[DeadLetter],
-        id: Uuid,
-        sent: &mut Sent,
-    ) -> Result<(), ClientError> {
-        producer.begin_transaction()?;
-        let written = async {
-            // The commit reports the result of each record.
-            for letter in letters {
-                let topic = self.client.topic(&letter.origin.topic, false).await?;
-                drop(producer.send(letter.resent(topic.partitions.len())).await?);
-                sent.entry(letter.record.partition).or_default().add(letter.record.offset);
-            }
-            let partitions: BTreeSet<_> =
-                letters.iter().map(|letter| letter.record.partition).collect_btree();
-            for partition in partitions {
-                drop(producer.send(notes::note(id, partition, &sent[&partition])).await?);
-            }
-            producer.commit_transaction().await
-        };
-        let written = written.await;
-        if written.is_err() {
-            // The next run aborts the transaction anyway, so this error can be ignored.
-            let _ = producer.abort_transaction().await;
-        }
-        written
+        Ok(SentBack { sent: outcome.into_result()?, without_copy, is_incomplete })
     }
 
     /// Passes the dead letters that have not been sent back to `take`, until it returns false or

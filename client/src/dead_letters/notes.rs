@@ -18,16 +18,19 @@ use crate::producer::NewRecord;
 pub const NOTES_TOPIC: &str = "__milena_dead_letters";
 /// The timeout of one poll, which elapses in full at the end of a topic.
 const POLL: Duration = Duration::from_millis(10);
+/// The topic's `max.message.bytes`. A note grows with the gaps among the letters that were sent.
+const MAX_NOTE_BYTES: &str = "67108864";
 
 /// The offsets that were sent back, for each partition of one topic.
 pub(super) type Sent = BTreeMap<PartitionIndex, SentRanges>;
 
 /// Creates the notes topic if it does not exist.
-pub(super) async fn create_topic(client: &Client) -> Result<(), ClientError> {
+pub async fn create_topic(client: &Client) -> Result<(), ClientError> {
     if client.topic(NOTES_TOPIC, false).await.is_ok() {
         return Ok(());
     }
     let wanted = NewTopic::new(NOTES_TOPIC).partitions(1).config("cleanup.policy", "compact");
+    let wanted = wanted.config("max.message.bytes", MAX_NOTE_BYTES);
     for (_, outcome) in Admin::new(client.clone()).create_topics(&[wanted], false).await? {
         match outcome {
             Err(Refused { code: ErrorCode::TOPIC_ALREADY_EXISTS, .. }) | Ok(_) => {}
@@ -54,14 +57,8 @@ pub(super) async fn read(
     };
     let partitions = notes.partitions.iter().map(|one| (one.index, Start::Beginning));
     read_to_end(client, options, NOTES_TOPIC, partitions, |record| {
-        let key = record.key.as_deref().and_then(|key| std::str::from_utf8(key).ok());
-        let value = record.value.as_deref().and_then(|value| std::str::from_utf8(value).ok());
-        let place = key.and_then(|key| key.rsplit_once(' '));
-        if let (Some((id, partition)), Some(text)) = (place, value)
-            && id == topic.to_string()
-            && let Ok(partition) = partition.parse()
-        {
-            sent.insert(PartitionIndex(partition), SentRanges::of_text(text));
+        if let Some((_, partition, ranges)) = parse(&record).filter(|(id, ..)| *id == topic) {
+            sent.insert(partition, ranges);
         }
         true
     })
@@ -69,13 +66,20 @@ pub(super) async fn read(
     Ok(sent)
 }
 
+/// Returns the arguments of [`note`] for a record.
+pub fn parse(record: &ConsumedRecord) -> Option<(Uuid, PartitionIndex, SentRanges)> {
+    let (id, partition) = std::str::from_utf8(record.key.as_deref()?).ok()?.rsplit_once(' ')?;
+    let ranges = SentRanges::of_text(std::str::from_utf8(record.value.as_deref()?).ok()?);
+    Some((Uuid::parse(id)?, PartitionIndex(partition.parse().ok()?), ranges))
+}
+
 /// Builds the record that notes which offsets of a partition were sent back.
-pub(super) fn note(topic: Uuid, partition: PartitionIndex, sent: &SentRanges) -> NewRecord {
+pub fn note(topic: Uuid, partition: PartitionIndex, sent: &SentRanges) -> NewRecord {
     NewRecord::new(NOTES_TOPIC).key(format!("{topic} {partition}")).value(sent.to_text())
 }
 
 /// The options for reading notes and dead letters.
-pub(super) fn consumer_options() -> ConsumerOptions {
+pub fn consumer_options() -> ConsumerOptions {
     ConsumerOptions {
         isolation: Isolation::ReadCommitted,
         reset: Reset::Beginning,
@@ -90,12 +94,20 @@ pub(super) async fn read_to_end(
     options: &ConsumerOptions,
     topic: &str,
     partitions: impl Iterator<Item = (PartitionIndex, Start)>,
-    mut take: impl FnMut(ConsumedRecord) -> bool,
+    take: impl FnMut(ConsumedRecord) -> bool,
 ) -> Result<(), ClientError> {
     let mut consumer = Consumer::new(client, options.clone());
     for (partition, start) in partitions {
         consumer.assign(topic, partition, start);
     }
+    poll_to_end(&mut consumer, take).await
+}
+
+/// Passes a consumer's records to `take`, until it returns false or the end is reached.
+pub async fn poll_to_end(
+    consumer: &mut Consumer,
+    mut take: impl FnMut(ConsumedRecord) -> bool,
+) -> Result<(), ClientError> {
     loop {
         let records = consumer.poll(POLL).await?;
         for record in records {

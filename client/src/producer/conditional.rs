@@ -79,7 +79,7 @@ impl Producer {
         expected: Offset,
         mut records: Vec<NewRecord>,
     ) -> Result<Delivered, AppendAtError> {
-        let (shared, options) = (&self.shared, &self.shared.options);
+        let options = &self.shared.options;
         let misused = |what| AppendAtError::Client(ClientError::Misused { what });
         if options.acks != Acks::All {
             return Err(misused("a conditional append needs acks=all"));
@@ -94,18 +94,30 @@ impl Producer {
             record.headers.retain(|(name, _)| name != EXPECTED_OFFSET_HEADER);
             record.headers.push((EXPECTED_OFFSET_HEADER.to_owned(), Some(offset.into())));
         }
-        let cost = records.iter().map(NewRecord::cost).sum();
-        self.check_size("a batch", cost)?;
-        let topic = shared.client.topic(&name, options.create_topics).await?;
-        let memory = self.reserve(&topic, partition, cost).await?;
-        let delivery = lane::lock(&shared.lanes)
-            .append_atomic(&topic, partition, &records, memory, options)?;
-        shared.wake.notify_one();
-        let delivered = delivery.wait().await?;
+        let delivered = self.write_batch(&name, partition, &records).await?;
         if delivered.offset == expected || delivered.offset == Offset::NONE {
             Ok(Delivered { offset: expected, ..delivered })
         } else {
             Err(AppendAtError::NotEnforced { stored_at: delivered.offset })
         }
+    }
+
+    /// Writes records as one batch, of which the broker stores all or none. Returns the delivery of
+    /// the first.
+    pub(crate) async fn write_batch(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+        records: &[NewRecord],
+    ) -> Result<Delivered, ClientError> {
+        let (shared, options) = (&self.shared, &self.shared.options);
+        let cost = records.iter().map(NewRecord::cost).sum();
+        self.check_size("a batch", cost)?;
+        let topic = shared.client.topic(topic, options.create_topics).await?;
+        let memory = self.reserve(&topic, partition, cost).await?;
+        let delivery =
+            lane::lock(&shared.lanes).append_atomic(&topic, partition, records, memory, options)?;
+        shared.wake.notify_one();
+        delivery.wait().await
     }
 }
