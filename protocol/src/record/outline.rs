@@ -132,7 +132,10 @@ impl<'a> Outlines<'a> {
 
     /// Consumes the next record of a validated batch, and calls `visit` with the first `max_bytes`
     /// of the value of each header called `name`. A null value is passed as empty.
-    pub(super) fn visit_header(
+    ///
+    /// # Errors
+    /// Fails if the record cannot be decompressed or parsed.
+    pub fn visit_header(
         &mut self,
         name: &str,
         max_bytes: usize,

@@ -6,15 +6,20 @@ use milena_protocol::ids::Offset;
 use milena_protocol::record::Batch;
 use milena_protocol::record::batch::TimestampType;
 use milena_protocol::record::expansion::estimate_plain_bytes;
+use milena_protocol::record::outline::Scratch;
+use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::Partition;
 use milena_storage::{AbortedTransaction, ReadError, ReadSlice, StorageError};
 
+use super::sent_back::is_sent_back;
 use crate::services::tiering::TieredSlice;
 
 pub(super) struct LogBatches {
     records: Bytes,
     batches: Vec<LogBatch>,
     is_remote: bool,
+    /// Where the batches end early, at sent-back dead letters whose transaction may be open.
+    pub(super) undecided: Option<Offset>,
 }
 
 impl LogBatches {
@@ -29,26 +34,36 @@ impl LogBatches {
         is_committed_only: bool,
     ) -> Result<Self, ReadError> {
         let is_remote = aborted.is_some();
+        // Read first, so that `aborted` has every aborted transaction below it.
+        let (stable, mut undecided) = (partition.last_stable_offset(), None);
+        let is_transactional = |batch: Batch<'_>| batch.attributes().is_transactional();
         let aborted = match aborted {
-            _ if !is_committed_only || slice.records.is_empty() => Vec::new(),
+            _ if !Batches::new(&slice.records).any(is_transactional) => Vec::new(),
             Some(aborted) => aborted,
             None => {
                 let aborted = aborted_in(partition, &slice, upper).await?;
                 if partition.is_only_remote(slice.first_offset) {
                     // The segment has left the disk meanwhile, and its index with it.
-                    return Ok(Self { records: Bytes::new(), batches: Vec::new(), is_remote });
+                    let (records, batches) = (Bytes::new(), Vec::new());
+                    return Ok(Self { records, batches, is_remote, undecided });
                 }
                 aborted
             }
         };
         let records = slice.records;
-        let mut batches = Vec::new();
+        let (mut batches, mut scratch) = (Vec::new(), Scratch::default());
         let mut rest: &[u8] = &records;
         while let Ok((batch, next)) = Batch::parse(rest)
             && batch.base_offset() < upper
         {
+            if batch.base_offset() >= stable && is_sent_back(&batch, &mut scratch) {
+                undecided = Some(batch.base_offset());
+                break;
+            }
+            let is_hidden = is_aborted(&batch, &aborted)
+                && (is_committed_only || is_sent_back(&batch, &mut scratch));
             let is_stamped = batch.attributes().timestamp_type() == TimestampType::LogAppendTime;
-            let is_data = !batch.attributes().is_control() && !is_aborted(&batch, &aborted);
+            let is_data = !batch.attributes().is_control() && !is_hidden;
             let is_emptied = is_data && batch.record_count() <= 0;
             batches.push(LogBatch {
                 first: if is_emptied { batch.next_offset() } else { batch.base_offset() },
@@ -59,7 +74,7 @@ impl LogBatches {
             });
             rest = next;
         }
-        Ok(Self { records, batches, is_remote })
+        Ok(Self { records, batches, is_remote, undecided })
     }
 
     /// Whether there is no whole batch.

@@ -23,6 +23,7 @@ mod schedule_copier;
 mod schedule_group;
 mod schedule_writer;
 mod selection;
+mod sent_back;
 pub mod sessions;
 mod state;
 pub mod state_changes;

@@ -71,6 +71,8 @@ struct LiveState {
     settings_at: Offset,
     /// The log end offset that the state machine knows, if the group has a delivery delay.
     log_end: Offset,
+    /// The last sent-back dead letters that were read before their transaction had ended.
+    undecided: Option<Offset>,
     /// Requests that wait until their acknowledgements are stored.
     replies: OrdMap<AcknowledgeId, oneshot::Sender<Result<(), ErrorCode>>>,
     next_id: u64,
@@ -132,6 +134,7 @@ impl LiveSharePartition {
                 settings,
                 settings_at: Offset::NONE,
                 log_end: Offset::NONE,
+                undecided: None,
                 replies: OrdMap::new(),
                 next_id: 0,
                 ended: None,
@@ -259,6 +262,9 @@ impl LiveSharePartition {
                 return Err(code);
             }
         };
+        if batches.undecided.is_some() {
+            self.state.lock().undecided = batches.undecided;
+        }
         if batches.is_empty() || !batches.is_intact() {
             return Ok(None);
         }
@@ -418,10 +424,14 @@ impl LiveSharePartition {
 
     /// The offset before which the group may read.
     pub(super) fn upper(&self) -> Offset {
-        match self.is_committed_only() {
-            true => self.partition.last_stable_offset(),
-            false => self.partition.reader().offsets().high_watermark,
+        let state = self.state.lock();
+        let (is_committed_only, undecided) = (state.settings.is_committed_only, state.undecided);
+        drop(state);
+        if is_committed_only {
+            return self.partition.last_stable_offset();
         }
+        let undecided = undecided.filter(|offset| *offset >= self.partition.last_stable_offset());
+        undecided.unwrap_or_else(|| self.partition.reader().offsets().high_watermark)
     }
 
     pub(super) fn log_start(&self) -> Offset {
