@@ -9,6 +9,7 @@ mod cuts;
 mod fence;
 mod group_reading;
 mod groups;
+mod letter_notes;
 mod offsets;
 mod promotion;
 mod round;

@@ -18,6 +18,7 @@ use super::super::source::{self, EndReading, LinkageReading};
 use super::super::view::{LinkView, LinkedTopic};
 use super::group_reading::{GroupReading, TopicsByName, mirrors, read_selected};
 use super::groups::{self, CommitOutcome, CommittedOffset, ListedGroup, Offsets, Position};
+use super::letter_notes::{self, LetterNotes};
 use super::round::{LinkProgress, Round};
 use super::share_states;
 
@@ -43,11 +44,20 @@ pub(super) struct OffsetReading {
     /// Why it may lack offsets.
     failure: Option<String>,
     groups: OrdMap<String, DueGroup>,
+    letter_notes: LetterNotes,
 }
 
 impl OffsetReading {
     pub(super) fn is_empty(&self) -> bool {
-        self.groups.is_empty()
+        self.groups.is_empty() && self.letter_notes.is_empty()
+    }
+
+    /// Adds the notes of dead letters, or why they are missing.
+    pub(super) fn add_letter_notes(&mut self, notes: Result<LetterNotes, String>) {
+        match notes {
+            Ok(notes) => self.letter_notes = notes,
+            Err(why) => self.failure = self.failure.take().or(Some(why)),
+        }
     }
 }
 
@@ -154,7 +164,8 @@ impl OffsetCopier {
             report.differing_groups = differing;
             failure = self.awaited_members(view);
         }
-        OffsetReading { round: round.number, read_at: groups.read_at, failure, groups: due }
+        let (read_at, letter_notes) = (groups.read_at, LetterNotes::new());
+        OffsetReading { round: round.number, read_at, failure, groups: due, letter_notes }
     }
 
     fn select_group(
@@ -291,7 +302,8 @@ impl OffsetCopier {
         // A failover may have come since the round began.
         let current = LinkView::of(&round.mirrors.metadata.image_owned(), &round.view.name);
         let view = current.as_ref().ok_or("the link is deleted")?;
-        let (groups, mut failure) = (reading.groups.iter().collect::<Vec<_>>(), None);
+        let noted = letter_notes::write(Round { view, ..round }, &reading.letter_notes, progress);
+        let (groups, mut failure) = (reading.groups.iter().collect::<Vec<_>>(), noted.await.err());
         for groups in groups.chunks(COMMITTED_TOGETHER) {
             let mut commits = Vec::new();
             for (id, due) in groups {

@@ -23,6 +23,7 @@ use super::super::state::{LinkState, Mirrors};
 use super::super::view::{LinkView, LinkedTopic};
 use super::cuts::{self, CutKeeper};
 use super::group_reading::{GroupReading, KnownRanges};
+use super::letter_notes::NoteCopier;
 use super::offsets::OffsetCopier;
 use super::promotion::{Promoter, SwitchEvidence};
 use super::round::{Round, Schedule};
@@ -56,6 +57,7 @@ struct Coordinator {
     offsets: OffsetCopier,
     known_ranges: KnownRanges,
     share_settings: ShareSettingsCopier,
+    letter_notes: NoteCopier,
     cuts: CutKeeper,
     promoter: Promoter,
     read_source: Schedule,
@@ -194,6 +196,7 @@ impl Coordinator {
         let is_milena = source::is_milena(&*admin.client().any().await.map_err(sentence)?);
         self.starts_until = (!is_milena).then(|| Instant::now() + STARTUP_GRACE);
         self.source = Some((admin.clone(), link.settings.clone()));
+        self.letter_notes = NoteCopier::default();
         self.make_all_due();
         if was_unreachable && !is_milena {
             // An outdated retention would delete records here.
@@ -261,8 +264,10 @@ impl Coordinator {
         let has_all_partitions =
             self.topics.sync(round, source.client(), &metadata, &mut self.report).await?;
         self.share_settings.sync(round, &source, &groups, &mut self.report).await?;
-        let offsets =
+        let mut offsets =
             self.offsets.select(round, groups, (&metadata, &linkage), &mut self.report).await;
+        let notes = self.letter_notes.select(round, (source.client(), &metadata), &mut self.report);
+        offsets.add_letter_notes(notes.await);
         let mut ends = EndReading::default();
         if has_all_partitions && (!offsets.is_empty() || is_promoting(view)) {
             let topics: Vec<&LinkedTopic> =
