@@ -4,8 +4,7 @@ use std::sync::OnceLock;
 
 use clap::ArgMatches;
 use milena_client::{ClientError, Refused};
-use milena_cluster::configs::queues::SCHEDULE_GROUP;
-use milena_cluster::configs::topic_keys::MILENA_SCHEDULE_TARGET;
+use milena_cluster::configs::queues::{SCHEDULE_GROUP, names_copy_permissions};
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_protocol::error_code::ErrorCode;
 
@@ -95,10 +94,11 @@ pub fn next_step_after(error: &ClientError) -> Option<String> {
     step_for_target(refused).or_else(|| next_step(refused.code))
 }
 
-/// Returns the next step if a `milena.schedule.target` was denied. The error names the permissions.
+/// Returns the next step if a schedule target or a dead-letter topic was denied. The error names
+/// the permissions.
 pub fn step_for_target(refused: &Refused) -> Option<String> {
-    let is_target = refused.message.as_deref()?.contains(MILENA_SCHEDULE_TARGET.name());
-    let step = "an administrator can allow both with `milena acl add`";
+    let is_target = names_copy_permissions(refused.message.as_deref()?);
+    let step = "an administrator can allow them with `milena acl add`";
     (is_target && refused.code == TOPIC).then(|| step.to_owned())
 }
 

@@ -19,7 +19,7 @@ use super::incremental_alter_configs::{
 };
 use crate::broker::Broker;
 use crate::request_steps::cordon::{CordonChange, is_this_broker};
-use crate::request_steps::forward;
+use crate::request_steps::{dead_letter_topic, forward};
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -28,6 +28,20 @@ pub async fn handle(
 ) -> AlterConfigsResponse {
     let mut rejected = Vec::new();
     let validate_only = request.validate_only;
+    for resource in std::mem::take(&mut request.resources) {
+        let (kind, name) = (resource.resource_type, &resource.resource_name);
+        let settings = resource.configs.iter().map(|it| (&*it.name, it.value.as_deref())).collect();
+        let denial = dead_letter_topic::denial(&broker, &context, (kind, name), settings).await;
+        match denial {
+            Some((error_code, message)) => rejected.push(AlterConfigsResourceResponse {
+                error_code,
+                error_message: Some(message),
+                resource_type: kind,
+                resource_name: name.detach(),
+            }),
+            None => request.resources.push(resource),
+        }
+    }
     request.resources.retain_mut(|resource| {
         let set = resource.configs.iter().map(|config| (&*config.name, config.value.as_deref()));
         let (kind, name) = (resource.resource_type, &resource.resource_name);

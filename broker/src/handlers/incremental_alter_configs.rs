@@ -29,7 +29,7 @@ use milena_runtime::telemetry::broker_loggers::{self, BROKER_LOGGER};
 use super::execute_command;
 use crate::broker::Broker;
 use crate::request_steps::cordon::{CordonChange, is_this_broker};
-use crate::request_steps::{client_change, forward, schedule_target};
+use crate::request_steps::{client_change, dead_letter_topic, forward, schedule_target};
 use crate::services::ca::certificates::reload_on_request;
 
 /// Changes configurations. If one change to a resource is rejected, that resource stays unchanged.
@@ -69,6 +69,20 @@ pub async fn handle(
             && let Some(command) = legacy::command_in_setting(&resource)
         {
             responded.push(execute(&broker, &context, &resource, command, validate_only).await);
+            continue;
+        }
+        let settings = Vec::from_iter(resource.configs.iter().map(|it| {
+            let is_deleted = Change::from_number(it.config_operation) == Some(Change::Delete);
+            (&*it.name, it.value.as_deref().filter(|_| !is_deleted))
+        }));
+        let denial = dead_letter_topic::denial(&broker, &context, (kind, name), settings).await;
+        if let Some((error_code, message)) = denial {
+            responded.push(IncrementalAlterConfigsResourceResponse {
+                error_code,
+                error_message: Some(message),
+                resource_type: kind,
+                resource_name: name.detach(),
+            });
             continue;
         }
         // An unauthorized client must get only the controller's authorization error.

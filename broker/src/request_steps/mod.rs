@@ -3,6 +3,7 @@
 
 pub mod client_change;
 pub mod cordon;
+pub mod dead_letter_topic;
 pub mod described_groups;
 pub mod forward;
 pub mod groups;

@@ -6,7 +6,7 @@ use milena_admin::OperationError;
 use milena_broker::access::audit::{self, AuditedChange};
 use milena_broker::access::{AclOperation, AclResource, RequestOrigin, RequestedApi, Visibility};
 use milena_client::{ClientError, Refused};
-use milena_cluster::configs::topic_keys::MILENA_SCHEDULE_TARGET;
+use milena_cluster::configs::queues::names_copy_permissions;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
@@ -90,7 +90,7 @@ impl HttpRequestContext {
         right: Permission<'_>,
     ) -> Failure {
         // Such a message names the further permissions that are needed.
-        let is_for_target = message.is_some_and(|it| it.contains(MILENA_SCHEDULE_TARGET.name()));
+        let is_for_target = message.is_some_and(|it| names_copy_permissions(it));
         match is_denial(code) && !is_for_target {
             true => self.missing_permission(right),
             false => Failure::from_error_code(code, message),

@@ -71,7 +71,7 @@ fn setting_a_target_needs_read_on_the_topic_and_write_on_the_target() {
         let set = |target: &str| shell.output_as("bob", &format!("{line} {TARGET}={target}"));
         assert_exit(&set("due"), 1, &["needs Read on the topic"]);
         allow(&format!("read --topic {topic}"));
-        assert_exit(&set("other"), 1, &["Write on the target", "allow both"]);
+        assert_exit(&set("other"), 1, &["Write on the target", "allow them"]);
         succeeded(set("due"));
     }
 }

@@ -16,7 +16,9 @@ The first missing one determines the error, whether or not the resource exists. 
 Delete and Alter imply Describe, and AlterConfigs implies DescribeConfigs. APIs that are not \
 listed require no permission. CallSchemaRegistry needs those of the \
 [schema registry](../develop/schema-registry.md#permissions). Setting `milena.schedule.target` \
-also needs Read on the topic and Write on the target. For the group `__milena_schedule`, Alter on \
+also needs Read on the topic and Write on the target. Setting a group's dead-letter topic, or \
+turning its copies on, also needs Read on the group and on its topics, and Write on the \
+dead-letter topic. For the group `__milena_schedule`, Alter on \
 the cluster replaces Read and Delete.
 
 | Key | API | Request | Requires any of | Result if denied |

@@ -40,6 +40,12 @@ pub fn schedule_target<'a>(image: &'a MetadataImage, topic: &str) -> Option<&'a 
     entry(image, ConfigResource::TOPIC, topic, key).filter(|target| !target.is_empty())
 }
 
+/// Whether the message of a denial names the permissions that a schedule target or a dead-letter
+/// topic needs.
+pub fn names_copy_permissions(message: &str) -> bool {
+    message.starts_with("Setting ") && message.contains(" needs Read on ")
+}
+
 /// The topics that have a `milena.schedule.target`.
 pub fn schedule_sources(image: &MetadataImage) -> Vec<Text> {
     let key = topic_keys::MILENA_SCHEDULE_TARGET.name();

@@ -1,0 +1,89 @@
+//! Authorizes the dead-letter settings of a group, with which the brokers read and write for a
+//! client.
+//!
+//! The node that receives the request decides, because a dedicated controller may be unable to
+//! query the group's coordinator.
+
+use std::time::Duration;
+
+use milena_base::collections::OrdSet;
+use milena_client::ClientError;
+use milena_client::admin::Admin;
+use milena_cluster::configs::group_keys::{
+    ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE as COPY_RECORD,
+    ERRORS_DEADLETTERQUEUE_TOPIC_NAME as TOPIC_NAME,
+    MILENA_DEADLETTERQUEUE_COPY_HEADERS_ENABLE as COPY_HEADERS,
+};
+use milena_cluster::metadata::image::{ConfigResource, ZOOKEEPER_TOPIC};
+use milena_protocol::codec::Text;
+use milena_protocol::error_code::ErrorCode;
+use milena_replication::peers::{BrokerConnector, PeerPurpose};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::AclOperation::{AlterConfigs, Read, Write};
+use milena_runtime::security::AclResource::{Group, Topic};
+use tokio::time::timeout;
+
+use crate::broker::Broker;
+
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns an error code and message if these settings of a resource turn on a group's dead letters
+/// or their copies, and the client may not copy the records itself. A deleted setting has no value.
+pub async fn denial(
+    broker: &Broker,
+    context: &RequestContext,
+    (kind, group): (i8, &str),
+    settings: Vec<(&str, Option<&str>)>,
+) -> Option<(ErrorCode, Text)> {
+    let (authorizer, requester) = (&broker.security.authorizer, &context.peer.requester);
+    if kind != ConfigResource::GROUP || context.peer.is_forwarded || !authorizer.is_enforced() {
+        return None;
+    }
+    let image = broker.metadata.image_owned();
+    let mut target = image.config_entry(kind, group, TOPIC_NAME.name()).unwrap_or("").to_owned();
+    let mut enabled = None;
+    for declaration in [COPY_HEADERS.declaration, COPY_RECORD.declaration, TOPIC_NAME.declaration] {
+        let Some((_, value)) = settings.iter().find(|it| it.0 == declaration.name) else {
+            continue;
+        };
+        // The controller stores this form, and rejects a value that has none.
+        let value = value.and_then(|it| declaration.parse(it).ok()).unwrap_or_default();
+        if !value.is_empty() && declaration.default != Some(&*value) {
+            enabled = Some(declaration.name);
+        }
+        if declaration.name == TOPIC_NAME.name() {
+            target = value.into_owned();
+        }
+    }
+    let key = enabled?;
+    if !broker.allows(context, AlterConfigs, Group(group)) {
+        let code = ErrorCode::GROUP_AUTHORIZATION_FAILED;
+        return Some((code, code.text().unwrap_or_default().into()));
+    }
+    let mut is_allowed = broker.allows(context, Read, Group(group))
+        && (target.is_empty() || broker.allows(context, Write, Topic(&target)));
+    let may_read =
+        |name: &str| name == ZOOKEEPER_TOPIC || authorizer.sees(requester, Read, Topic(name));
+    // An administrator does not depend on the group's coordinator.
+    if is_allowed && !image.topics().all(|topic| may_read(topic.name())) {
+        let Ok(Ok(topics)) = timeout(QUERY_TIMEOUT, topics_of(broker, group)).await else {
+            let why = format!("Cannot find out which topics the group reads, to authorize {key}.");
+            return Some((ErrorCode::COORDINATOR_NOT_AVAILABLE, why.into()));
+        };
+        is_allowed = topics.iter().all(|topic| broker.allows(context, Read, Topic(topic)));
+    }
+    let why = format!(
+        "Setting {key} needs Read on the group and on its topics, and Write on the dead-letter \
+         topic."
+    );
+    (!is_allowed).then(|| (ErrorCode::TOPIC_AUTHORIZATION_FAILED, why.into()))
+}
+
+async fn topics_of(broker: &Broker, group: &str) -> Result<OrdSet<String>, ClientError> {
+    let network =
+        BrokerConnector::new(PeerPurpose::DeadLetters, &broker.config, broker.metadata.clone());
+    match Admin::new(network.client().await?).share_group_partitions(group).await {
+        Err(error) if error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => Ok(OrdSet::new()),
+        found => Ok(found?.into_keys().map(|(topic, _)| topic).collect()),
+    }
+}
