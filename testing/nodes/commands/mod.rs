@@ -22,6 +22,7 @@ mod profiles;
 mod records;
 mod schedule;
 mod schemas;
+mod share_letters;
 mod shell_docs;
 mod slips;
 mod start;

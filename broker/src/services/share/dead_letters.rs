@@ -123,11 +123,9 @@ impl LiveSharePartition {
                 *end = records.get(written.count).map_or(read_to, |record| record.offset);
                 // Compaction has removed the records that were passed without a letter.
                 let lost = end.0 - at.0 - (written.count - written.without_copy) as i64;
-                if lost > 0 {
-                    let reason = DropReason::DeadLetterFailed;
-                    let dropped = DroppedRecords { reason, span: at..*end, records: lost };
-                    self.context().drops.note(from, dropped);
-                }
+                let reason = DropReason::DeadLetterFailed;
+                let dropped = DroppedRecords { reason, span: at..*end, records: lost };
+                self.context().drops.note(from, dropped);
                 result.map_err(|error| format!("topic {}: {error}", route.topic))?;
                 at = read_to;
             }

@@ -5,6 +5,7 @@ mod bad_responses;
 mod copying;
 mod coverage;
 mod damage;
+mod dead_letters;
 mod disk_space;
 mod failover;
 mod fixture;

@@ -1,0 +1,75 @@
+//! A dead letter that was sent back is not pending again after a switch.
+
+use milena_harness::command::CommandLine;
+use milena_harness::process::cluster::Cluster;
+use milena_harness::settings::AUTHORIZER;
+
+use super::fixture::start;
+use super::link::NAME;
+use crate::queue_work::send;
+
+const LIST: &str = "topic dead-letters dlq.t";
+
+/// Starts a cluster with the dead letters `one` and `two`, of which the first was sent back.
+fn source(settings: &[&str]) -> Cluster {
+    let source = start(1, settings);
+    source.run("topic create t --partitions 1");
+    source
+        .run("topic create dlq.t --partitions 1 --config errors.deadletterqueue.group.enable=true");
+    send(&source, "dlq.t -H __dlq.errors.topic=t", "one\ntwo");
+    send_back(&source, "one");
+    source
+}
+
+#[track_caller]
+fn send_back(cluster: &Cluster, value: &str) {
+    assert_eq!(
+        cluster.run(&format!("{LIST} --send-back --search {value}")),
+        "1 record sent back\n"
+    );
+}
+
+fn follow(destination: &Cluster, verb: &str, source: &Cluster) {
+    destination.run(&format!("mirror {verb} {NAME} --from {}", source.address()));
+    destination.run(&format!("mirror status {NAME} --wait"));
+}
+
+/// Sends the pending letters back, and returns all jobs.
+fn finish(cluster: &Cluster) -> String {
+    cluster.run(&format!("{LIST} --send-back"));
+    cluster.run("topic consume t --offset beginning --exit --format %s,")
+}
+
+#[test]
+fn a_promotion_waits_for_the_last_send_back() {
+    let (old, new) = (source(&[]), start(1, &[]));
+    follow(&new, "create", &old);
+    send_back(&old, "two");
+    new.run(&format!("mirror promote {NAME}"));
+    assert_eq!(finish(&new), "one,two,");
+}
+
+#[test]
+fn a_letter_whose_record_is_cut_after_a_failover_is_pending_again() {
+    let (old, new) = (source(&[]), start(1, &[]));
+    follow(&new, "create", &old);
+    new.until_outcome(LIST, |it| {
+        let listed = String::from_utf8_lossy(&it.stdout);
+        listed.contains("two") && !listed.contains("one")
+    });
+    new.run(&format!("mirror failover {NAME} --yes"));
+    send_back(&old, "two");
+    follow(&old, "reverse", &new);
+    old.run(&format!("mirror promote {NAME}"));
+    assert_eq!(finish(&old), "one,two,");
+}
+
+#[test]
+fn a_link_that_may_not_read_the_notes_reports_it_and_can_be_promoted() {
+    let old = source(&[AUTHORIZER, "allow.everyone.if.no.acl.found=true"]);
+    let new = start(1, &[]);
+    old.run("acl add alice read --topic __milena_dead_letters");
+    follow(&new, "create", &old);
+    new.until_prints(&format!("mirror status {NAME}"), "READ on the topic __milena_dead_letters");
+    new.run(&format!("mirror promote {NAME}"));
+}
