@@ -31,11 +31,8 @@ impl LiveSharePartition {
         let mut end = Offset::ZERO;
         let result = match self.usable_route().await {
             Ok(Some(route)) => self.write_all(&route, &letters, &mut end).await,
-            Ok(None) => {
-                // The group no longer uses dead letters.
-                end = Offset(i64::MAX);
-                Ok(())
-            }
+            // The state machine drops and counts them once it has the group's new settings.
+            Ok(None) => Ok(()),
             Err(why) => Err(why),
         };
         self.note_letters(result.err());
