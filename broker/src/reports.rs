@@ -213,6 +213,7 @@ reports! {
     Queue: QueueQuery {
         build: {
             let (topic, group) = name.split_once(' ')?;
+            crate::status::share_deletions::count_deletions(broker, topic, group).await;
             broker.share.queue_reports(topic, group).await
         },
         hide: report.clear(),

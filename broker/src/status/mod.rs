@@ -20,6 +20,7 @@ pub mod offset_ranges;
 mod otlp_metrics;
 mod sampler;
 mod service_check;
+pub mod share_deletions;
 pub mod share_lag;
 mod space_metrics;
 mod unreadiness;

@@ -19,6 +19,7 @@ use super::group_samples::sample_groups;
 use super::health_report::observe;
 use super::memory_pressure::MemoryPressure;
 use super::service_check::check_service;
+use super::share_deletions::find_deletions;
 use crate::broker::Broker;
 
 /// Starts to take samples.
@@ -86,6 +87,7 @@ impl Job for LagSampler {
             broker.share.refresh_reports(&|_| true).await;
             let sample = sample_groups(broker).await;
             broker.metrics.observed.history.push_groups(sample);
+            find_deletions(broker).await;
             Ok(())
         })
     }

@@ -24,6 +24,7 @@ mod new_leader;
 mod offsets;
 mod openapi;
 mod operations;
+mod queue_losses;
 mod queue_reports;
 mod queues;
 mod records;

@@ -276,6 +276,7 @@ fn offsets_that_compaction_has_removed_are_finished() {
     assert_eq!(each(&records, "offset"), [2]);
     acknowledge(node, "accept", &records);
     assert_eq!(get(node, &format!("{GROUP}/lags"))["data"][0]["start_offset"], 3);
+    assert_contains(&call(node, "GET", "/metrics", "").body, &[r#"reason="compacted"} 2"#]);
 }
 
 #[test]

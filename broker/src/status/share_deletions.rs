@@ -1,0 +1,94 @@
+//! Finds the records that are deleted while their share group has no workers.
+//!
+//! Only the group's coordinator knows its partitions, and only their leaders count and store a
+//! deletion. So the coordinator queries a leader whose log starts after the group's start offset.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use milena_base::collections::OrdSet;
+use milena_cluster::metadata::image::TopicImage;
+use milena_coordinators::group::{GroupRequest, Reply, SharePartitions};
+use milena_coordinators::share::coordinator::TOPIC;
+use milena_coordinators::share::state::SharePartitionKey;
+use milena_protocol::codec::Text;
+use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
+use milena_reports::queue::QueueQuery;
+use milena_reports::status::query_over;
+use tokio::time::timeout;
+
+use super::offset_ranges::OffsetRanges;
+use super::share_lag::summaries;
+use crate::broker::Broker;
+use crate::request_steps::groups;
+
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time limit for all groups.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Checks the share groups that this broker coordinates. The next call repeats what fails.
+pub(super) async fn find_deletions(broker: &Broker) {
+    if broker.metadata.image().topic(TOPIC).is_none() {
+        return;
+    }
+    let search = async {
+        for shard in broker.coordinators.groups.loaded() {
+            let request = GroupRequest::List { states: Vec::new(), types: vec!["share".into()] };
+            let Ok(Reply::List(listed)) = shard.call(request).await else { continue };
+            for group in listed {
+                check_group(broker, &group.group_id).await;
+            }
+        }
+    };
+    let _ = timeout(SEARCH_TIMEOUT, search).await;
+}
+
+async fn check_group(broker: &Broker, group: &Text) {
+    let request = GroupRequest::SharePartitions(group.clone());
+    let known = groups::call_group_coordinator::<SharePartitions>(broker, group, request).await;
+    let image = broker.metadata.image_owned();
+    for (topic_id, partitions) in known.unwrap_or_default().0 {
+        let Some(topic) = image.topic_by_id(topic_id) else { continue };
+        let name = topic.name().as_str();
+        for leader in overtaken_leaders(broker, group, topic, partitions).await {
+            if leader == broker.node_id {
+                count_deletions(broker, name, group).await;
+            } else if let Some(connection) = broker.peers.questions.connection(leader).await {
+                let query = QueueQuery(format!("{name} {group}"));
+                let _ = timeout(RESPONSE_TIMEOUT, query_over(&connection, leader, &query)).await;
+            }
+        }
+    }
+}
+
+async fn overtaken_leaders(
+    broker: &Broker,
+    group: &Text,
+    topic: &TopicImage,
+    mut partitions: Vec<PartitionIndex>,
+) -> OrdSet<NodeId> {
+    let named = |index: &PartitionIndex| (topic.name().to_string(), *index);
+    let all = partitions.iter().map(named).collect();
+    let ranges = OffsetRanges::of(broker, all, RESPONSE_TIMEOUT).await;
+    let log_start = |index: &PartitionIndex| ranges.get(&named(index)).map(|range| range.first);
+    partitions.retain(|index| log_start(index) > Some(Offset::ZERO));
+    let stored = summaries(broker, group, topic, &partitions).await;
+    let leaders = partitions.iter().zip(stored).filter_map(|(index, stored)| {
+        let is_overtaken = stored?.start? < log_start(index)?;
+        topic.partition(*index).filter(|_| is_overtaken).map(|it| it.leader)
+    });
+    leaders.collect()
+}
+
+/// Lets a group's share partitions on this broker count the records that were deleted.
+pub async fn count_deletions(broker: &Broker, topic: &str, group: &str) {
+    let image = broker.metadata.image_owned();
+    let Some(topic) = image.topic(topic) else { return };
+    let mut counts = Vec::new();
+    for (partition, _) in topic.partitions() {
+        let Ok(led) = broker.replicas.leading(&topic.id(), partition) else { continue };
+        let key = SharePartitionKey { group: group.into(), topic_id: topic.id(), partition };
+        counts.push(broker.share.partitions.count_deletions(key, led));
+    }
+    let _ = timeout(RESPONSE_TIMEOUT, join_all(counts)).await;
+}

@@ -1,0 +1,76 @@
+//! No job of a queue ends unnoticed, and none is lost because a worker closes.
+
+use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions, SharedRecord};
+use milena_harness::TIMEOUT;
+use milena_harness::client::connect;
+use milena_harness::command::CommandLine;
+use milena_harness::process::broker::{keyed, until};
+use milena_harness::process::cluster::Cluster;
+use milena_harness::rest_client::call;
+use milena_harness::settings::HTTP;
+
+/// Starts nodes that lead one partition of `jobs` each.
+fn start(nodes: usize, settings: &[&str]) -> Cluster {
+    let cluster = Cluster::live(nodes, &[&[HTTP], settings].concat());
+    cluster.until_created("jobs", nodes as i32, 1, &[]);
+    cluster.until_success("group seek workers --share --topic jobs --to beginning");
+    cluster
+}
+
+fn configure(cluster: &Cluster, setting: &str) {
+    cluster.run(&format!("group config workers --set {setting}"));
+    cluster.until_propagated();
+}
+
+async fn take(cluster: &Cluster) -> (ShareConsumer, Vec<SharedRecord>) {
+    let client = connect(cluster.address()).await;
+    let mut consumer = ShareConsumer::join(&client, ["jobs"], ShareOptions::new("workers"));
+    let records = consumer.poll(TIMEOUT).await.unwrap();
+    (consumer, records)
+}
+
+/// Sums the dropped records of all nodes.
+fn dropped(cluster: &Cluster, reason: &str) -> i64 {
+    let labels = format!(r#"consumergroup="workers",topic="jobs",reason="{reason}""#);
+    let series = format!("milena_share_dropped_records_total{{{labels}}} ");
+    let counts = cluster.up().filter_map(|node| {
+        let page = call(node, "GET", "/metrics", "").body;
+        page.lines().find_map(|line| line.strip_prefix(&series)?.parse::<i64>().ok())
+    });
+    counts.sum()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_jobs_are_counted_and_reported_and_a_seek_is_only_counted() {
+    let cluster = start(1, &[]);
+    configure(&cluster, "share.delivery.count.limit=2");
+    cluster.write("jobs", keyed(&["a=1", "b=2", "c=3"]));
+    let (mut worker, records) = take(&cluster).await;
+    worker.acknowledge(&records[0], Acknowledgement::Reject);
+    records[1..].iter().for_each(|record| worker.acknowledge(record, Acknowledgement::Release));
+    for record in worker.poll(TIMEOUT).await.unwrap() {
+        worker.acknowledge(&record, Acknowledgement::Release);
+    }
+    worker.close().await.unwrap();
+    cluster.write("jobs", keyed(&["d=4"; 4]));
+    cluster.until_success("group seek workers --share --topic jobs --to end");
+    let counts = ["rejected", "delivery_limit", "seek"].map(|reason| dropped(&cluster, reason));
+    assert_eq!(counts, [1, 2, 4]);
+    let finding = "jobs-0: 2 records dropped (delivery_limit), 1 record dropped (rejected)";
+    cluster.until_prints("cluster health", finding);
+    assert!(!cluster.run("cluster health").contains("(seek)"));
+}
+
+#[test]
+fn jobs_that_are_deleted_while_no_worker_runs_are_counted_once() {
+    let cluster = start(3, &[]);
+    for partition in 0..3 {
+        cluster.run_with_input(&format!("topic produce jobs --partition {partition}"), "1\n2\n");
+    }
+    cluster.run("topic trim jobs -y --before-time 4102444800000");
+    until("the deletion is counted", || dropped(&cluster, "deleted") == 6);
+    cluster.until_prints("cluster health", "workers in jobs-0: 2 records deleted while waiting");
+    cluster.run_with_input("topic produce jobs", "3\n");
+    assert_eq!(cluster.run("topic consume jobs --share workers --count 1"), "3\n");
+    assert_eq!(dropped(&cluster, "deleted"), 6);
+}
