@@ -21,7 +21,7 @@ use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 use crate::handlers::share_member::{self, AcknowledgeResults, PendingAcknowledgements};
 use crate::request_steps::leader_hint::LeaderHints;
 use crate::request_steps::throttle;
-use crate::services::share::sessions::{FINAL_EPOCH, FIRST_EPOCH, ShareSessionRequest};
+use crate::services::share::sessions::{FIRST_EPOCH, ShareSessionRequest};
 
 /// Applies the acknowledgements, and responds once they are stored.
 pub async fn handle(
@@ -63,10 +63,8 @@ async fn acknowledge(
             (TopicIdPartition::new(topic.topic_id, partition.partition_index), said(partition))
         })
     });
-    let pending = PendingAcknowledgements::begin(broker, context, &member, said.collect());
-    if request.share_session_epoch == FINAL_EPOCH {
-        broker.share.sessions.close(&member);
-    }
+    let session = (&member, request.share_session_epoch);
+    let pending = PendingAcknowledgements::begin(broker, context, session, said.collect());
     let results = pending.results().await;
     let settings = broker.share.partitions.context().settings(&member.group);
     Ok(ShareAcknowledgeResponse {

@@ -36,7 +36,7 @@ use crate::request_steps::leader_hint::LeaderHints;
 use crate::request_steps::{groups, throttle};
 use crate::services::share::partition::{AcquiredRecords, LiveSharePartition, ShareFetchLimits};
 use crate::services::share::sessions::{
-    FINAL_EPOCH, FIRST_EPOCH, SessionPartitions, ShareMember, ShareSessionRequest,
+    FIRST_EPOCH, SessionPartitions, ShareMember, ShareSessionRequest,
 };
 use crate::services::share::wait::ShareWaiterRegistration;
 
@@ -87,10 +87,7 @@ async fn fetch(
     }
     let session = session?;
     let has_acknowledged = !said.is_empty();
-    let pending = PendingAcknowledgements::begin(broker, context, &member, said);
-    if epoch == FINAL_EPOCH {
-        broker.share.sessions.close(&member);
-    }
+    let pending = PendingAcknowledgements::begin(broker, context, (&member, epoch), said);
     let acknowledged = pending.results().await;
     let quota = broker.limits.quotas().find(QuotaKind::Fetch, context);
     // Nothing is acquired that may not be sent.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use milena_base::collections::OrdMap;
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_coordinators::group::share;
-use milena_coordinators::share::partition::Acknowledgement;
+use milena_coordinators::share::partition::{AcknowledgeType, Acknowledgement};
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -20,7 +20,7 @@ use crate::broker::Broker;
 use crate::request_steps::groups;
 use crate::request_steps::leader_hint::LeaderHints;
 use crate::request_steps::resolve::{self, TopicKey};
-use crate::services::share::sessions::ShareMember;
+use crate::services::share::sessions::{FINAL_EPOCH, ShareMember};
 
 /// The result for each partition that had acknowledgements.
 pub type AcknowledgeResults = OrdMap<TopicIdPartition, Result<(), ErrorCode>>;
@@ -80,18 +80,23 @@ pub struct PendingAcknowledgements(
 );
 
 impl PendingAcknowledgements {
-    /// Applies a member's acknowledgements for several partitions.
+    /// Applies a member's acknowledgements for several partitions, and ends its session if the
+    /// request has the final epoch.
     pub fn begin(
         broker: &Broker,
         context: &RequestContext,
-        member: &ShareMember,
+        (member, epoch): (&ShareMember, i32),
         said: Vec<(TopicIdPartition, Result<Vec<Acknowledgement>, ErrorCode>)>,
     ) -> Self {
         let (mut waiting, mut rejected) = (Vec::new(), AcknowledgeResults::new());
+        // It releases the records that it has prefetched, which the close does at no cost.
+        let ignores_releases = epoch == FINAL_EPOCH && context.peer.software().is_franz_go();
         for (partition, acknowledgements) in said {
             let begun = (|| {
                 self::partition(broker, context, partition)?;
-                let acknowledgements = acknowledgements?;
+                let mut acknowledgements = acknowledgements?;
+                acknowledgements
+                    .retain(|it| !ignores_releases || it.kind != AcknowledgeType::Release);
                 // A new leader has no share partition yet: all records are available again, and the
                 // member holds none.
                 let live = broker.share.partitions.find(&key(member, partition));
@@ -102,6 +107,9 @@ impl PendingAcknowledgements {
                 Ok(result) => waiting.push((partition, result)),
                 Err(code) => _ = rejected.insert(partition, Err(code)),
             }
+        }
+        if epoch == FINAL_EPOCH {
+            broker.share.sessions.close(member);
         }
         Self(waiting, rejected)
     }

@@ -173,7 +173,8 @@ impl ShareConsumer {
         settled.and(acknowledged).and(self.take_lost())
     }
 
-    /// Sends all acknowledgements, releases the other records, and leaves the group.
+    /// Sends all acknowledgements, returns the other records, and leaves the group. On Milena,
+    /// those records get their attempt back. Dropping the consumer instead counts as a crash.
     ///
     /// # Errors
     /// As [`ShareConsumer::flush`]. The member has left in any case.

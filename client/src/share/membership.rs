@@ -23,6 +23,9 @@ use crate::error::{ClientError, Refused};
 
 /// The epoch with which a member leaves.
 const LEAVE: i32 = -1;
+/// How long a dropped consumer stays in its group. Leaders then take the end of its connections
+/// for a crash, so that a record that makes it panic reaches the delivery limit.
+const STAY_AFTER_DROP: Duration = Duration::from_secs(2);
 
 /// The state of this member in the group.
 #[derive(Clone, Debug, Default)]
@@ -92,6 +95,11 @@ impl Membership {
     }
 }
 
+/// Waits until the application closes or drops its end, and returns whether it has closed it.
+async fn ended(left: &mut watch::Receiver<bool>) -> bool {
+    left.wait_for(|leaves| *leaves).await.is_ok()
+}
+
 struct ShareMember {
     client: Client,
     group: Text,
@@ -111,10 +119,6 @@ impl ShareMember {
     async fn run(mut self, mut left: watch::Receiver<bool>) {
         let mut backoff = Backoff::default();
         loop {
-            // This also completes when the application has dropped its end.
-            let leaves = async {
-                let _ = left.wait_for(|leaves| *leaves).await;
-            };
             let next = tokio::select! {
                 response = self.beat() => match response {
                     Ok(interval) => {
@@ -133,16 +137,20 @@ impl ShareMember {
                         return;
                     }
                 },
-                () = leaves => return self.leave().await,
-            };
-            let leaves = async {
-                let _ = left.wait_for(|leaves| *leaves).await;
+                is_closed = ended(&mut left) => return self.end(is_closed).await,
             };
             tokio::select! {
                 () = sleep(next) => {}
-                () = leaves => return self.leave().await,
+                is_closed = ended(&mut left) => return self.end(is_closed).await,
             }
         }
+    }
+
+    async fn end(self, is_closed: bool) {
+        if !is_closed {
+            sleep(STAY_AFTER_DROP).await;
+        }
+        self.leave().await;
     }
 
     /// Sends a heartbeat. Returns the time until the next one.

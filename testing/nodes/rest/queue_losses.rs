@@ -74,3 +74,18 @@ fn jobs_that_are_deleted_while_no_worker_runs_are_counted_once() {
     assert_eq!(cluster.run("topic consume jobs --share workers --count 1"), "3\n");
     assert_eq!(dropped(&cluster, "deleted"), 6);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_close_uses_no_attempt_but_a_crash_does() {
+    let cluster = start(1, &[]);
+    configure(&cluster, "share.delivery.count.limit=2");
+    cluster.write("jobs", keyed(&["a=1"]));
+    for (attempt, closes) in [(1, true), (1, false), (2, true), (2, true), (2, false)] {
+        let (worker, records) = take(&cluster).await;
+        assert_eq!(records[0].delivery_count, attempt);
+        if closes {
+            worker.close().await.unwrap();
+        }
+    }
+    until("the job is dropped", || dropped(&cluster, "delivery_limit") == 1);
+}

@@ -15,6 +15,7 @@
 //! | `order` | keeps the responses in the order of their requests |
 //! | `writer` | sends finished responses, within their budgets |
 //! | `socket` | holds the stream, and the ways in which others can end it |
+//! | `share_sessions` | releases the records of share group members |
 //! | `transfer_time` | limits the duration of a transfer |
 
 use std::pin::pin;
@@ -35,6 +36,7 @@ use crate::controller::broker_liveness;
 mod driver;
 mod order;
 mod reader;
+mod share_sessions;
 mod socket;
 mod transfer_time;
 mod writer;
@@ -77,7 +79,9 @@ pub async fn serve(
         broker.metrics.connection_displaced();
     }
     if let Some(connection) = peer.share_sessions.get() {
-        broker.share.sessions.disconnected(*connection);
+        let is_sent_away =
+            matches!(closed, DisconnectReason::Displaced | DisconnectReason::Redirected);
+        tasks::spawn(share_sessions::end_sessions(broker.clone(), *connection, is_sent_away));
     }
     if let Some((node, epoch)) = peer.heartbeats_for.get().copied() {
         let (controller, metadata) = (broker.controllers.local.clone(), broker.metadata.clone());

@@ -306,7 +306,7 @@ impl LiveSharePartition {
         // Without members the offsets of the group may have been set.
         if is_wanted && !state.is_wanted && state.machine.is_stored() {
             // A link adds to the stored state of a mirror.
-            match state.settings.has_unstored_state() && !self.partition.is_mirror() {
+            match state.settings.scans() && !self.partition.is_mirror() {
                 true => self.is_resuming.store(true, Ordering::Release),
                 false => state.ended = Some(ErrorCode::NOT_LEADER_OR_FOLLOWER),
             }
@@ -330,7 +330,7 @@ impl LiveSharePartition {
     /// share partition then continues, or ends if its stored state has changed.
     pub(super) async fn linger(&self) -> bool {
         let until = Instant::now() + LINGER;
-        let is_kept = self.state.lock().settings.has_unstored_state();
+        let is_kept = self.state.lock().settings.scans();
         while is_kept
             && !QueueBug::IndexDropped.is_planted()
             && self.is_current()

@@ -3,7 +3,7 @@
 //!
 //! Epochs: 0 opens a session, replacing an old one; n ≥ 1 is the n-th request after that, wrapping
 //! from 2³¹−1 to 1; −1 ends the session. It also ends with its connection. The member's records are
-//! then released immediately, but count as failed only if the connection was lost.
+//! then released immediately, but count as failed only if the member seems to have crashed.
 
 use std::sync::Arc;
 
@@ -155,24 +155,29 @@ impl ShareSessions {
         }
     }
 
-    /// Ends a session at its member's request, and releases its records without a backoff.
+    /// Ends a session at its member's request, and gives its records their attempt back.
     pub fn close(&self, member: &ShareMember) {
-        self.end(member, ShareInput::MemberClosed);
+        self.end(&mut self.table.lock(), member, ShareInput::MemberClosed);
     }
 
-    /// Ends the sessions of a connection that was closed.
-    pub fn disconnected(&self, connection: u64) {
-        let ended: Vec<ShareMember> = {
-            let table = self.table.lock();
-            let ended = table.sessions.iter().filter(|(_, it)| it.connection == connection);
-            ended.map(|(member, _)| member.clone()).collect()
-        };
-        ended.iter().for_each(|member| self.end(member, ShareInput::MemberLeft));
+    /// The members whose sessions end with a connection.
+    pub fn members_on(&self, connection: u64) -> Vec<ShareMember> {
+        let table = self.table.lock();
+        let found = table.sessions.iter().filter(|(_, it)| it.connection == connection);
+        found.map(|(member, _)| member.clone()).collect()
+    }
+
+    /// Ends the session of a closed connection, unless the member has come back on another one.
+    pub fn disconnected(&self, member: &ShareMember, connection: u64, is_orderly: bool) {
+        let mut table = self.table.lock();
+        if table.sessions.get(member).is_some_and(|it| it.connection == connection) {
+            let input = if is_orderly { ShareInput::MemberClosed } else { ShareInput::MemberLeft };
+            self.end(&mut table, member, input);
+        }
     }
 
     /// The table stays locked, so that the member opens no new session meanwhile.
-    fn end(&self, member: &ShareMember, input: fn(Text) -> ShareInput) {
-        let mut table = self.table.lock();
+    fn end(&self, table: &mut SessionTable, member: &ShareMember, input: fn(Text) -> ShareInput) {
         if let Some(_session) = table.remove(member) {
             self.partitions.step_all(&member.group, &input(member.id.clone()));
         }

@@ -61,7 +61,7 @@ async fn the_share_consumer_says_what_became_of_each_record() {
     one.close().await.unwrap();
     let mut other = consumer(&client, "readers");
     let rest = take(&mut other).await;
-    assert_eq!(display(&rest), [(1, 3), (3, 2)]);
+    assert_eq!(display(&rest), [(1, 2), (3, 1)]);
     for record in &rest {
         other.acknowledge(record, Acknowledgement::Accept);
     }

@@ -87,6 +87,17 @@ impl Member {
         Self { connection, group, id: id.to_owned(), topic_id, epoch: 0, _client: client }
     }
 
+    /// Leaves the group, and disconnects without closing the session.
+    pub async fn leave(self) {
+        let heartbeat = ShareGroupHeartbeatRequest {
+            group_id: self.group.into(),
+            member_id: self.id.as_str().into(),
+            member_epoch: -1,
+            ..Default::default()
+        };
+        assert_eq!(self.connection.ask(&heartbeat).await.unwrap().error_code, ErrorCode::NONE);
+    }
+
     fn next_epoch(&mut self) -> i32 {
         self.epoch += 1;
         self.epoch - 1

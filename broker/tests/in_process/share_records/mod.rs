@@ -195,7 +195,7 @@ async fn records_are_free_when_a_connection_or_a_session_ends() {
     other.epoch = -1;
     let response = other.fetch_with(ShareFetchRequest::default(), &[(1, 1, &[ACCEPT])]).await;
     assert_eq!(response.acknowledge_error_code, ErrorCode::NONE);
-    assert_eq!(waiting.await.unwrap(), [(0, 0, 3), (2, 2, 3)]);
+    assert_eq!(waiting.await.unwrap(), [(0, 0, 2), (2, 2, 2)]);
 }
 
 /// A hung consumer loses its records, while a slow one can keep them.
@@ -353,7 +353,18 @@ async fn closing_a_session_starts_no_backoff_except_for_released_records() {
     assert_eq!(member.fetch().await, [(0, 3, 1)]);
     member.epoch = -1;
     assert_eq!(member.acknowledge(&[(0, 1, &[ACCEPT, RELEASE])]).await, ErrorCode::NONE);
-    assert_eq!(node.join("restarted", "other").await.fetch().await, [(2, 3, 2)]);
+    assert_eq!(node.join("restarted", "other").await.fetch().await, [(2, 3, 1)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_leaves_its_group_before_it_disconnects_uses_no_attempt() {
+    let node = QueueNode::with_group("leaving", &[]).await;
+    node.produce(1).await;
+    let mut member = node.join("leaving", "one").await;
+    let mut other = node.join("leaving", "other").await;
+    assert_eq!(member.fetch().await, [(0, 0, 1)]);
+    member.leave().await;
+    assert_eq!(other.fetch().await, [(0, 0, 1)]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

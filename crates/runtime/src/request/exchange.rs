@@ -72,6 +72,10 @@ impl ClientSoftware {
             || self.name.starts_with("confluent-kafka")
             || self.version.contains("rdkafka")
     }
+
+    pub fn is_franz_go(&self) -> bool {
+        self.name == "kgo"
+    }
 }
 
 /// A library that did not name itself.

@@ -42,7 +42,8 @@ pub enum ShareInput {
     LettersWritten(Offset),
     /// A member has lost its connection, its session or its membership.
     MemberLeft(Text),
-    /// A member has closed its session, or left the group on its own. This causes no backoff.
+    /// A member has closed its session, or left the group on its own. It may never have seen the
+    /// records that it held, so they get their attempt back, and no backoff.
     MemberClosed(Text),
     LogStart(Offset),
     /// The log has grown to this end offset. Only a delivery delay needs this input.

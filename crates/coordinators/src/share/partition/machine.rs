@@ -8,7 +8,7 @@
 //! | no record is skipped | the stored start is the first offset that is not finished |
 //! | no record ends unnoticed | it is accepted, gets a dead letter, or is reported as dropped |
 //! | an undeliverable record is not lost | it is archived once its dead letter is written, if the group has dead letters |
-//! | a record is redelivered a limited number of times | the last attempt delivers it alone, so that it cannot cause others to fail |
+//! | a record fails a limited number of times | an orderly close is no failure; the last attempt delivers it alone, so that it cannot cause others to fail |
 //! | no record is early | a backoff or a delay runs from a time by which the failure or the append had happened, and a delivery time is compared with a fresh reading of the clock |
 //! | a key's records are delivered in order | with key order, each waits until the one before it is deleted or stored as not deliverable |
 //! | the number of ranges is bounded | by the lock limit, because finished and waiting neighbours are merged |
@@ -197,7 +197,7 @@ impl<R: ShareRules> SharePartition<R> {
             ShareInput::LettersWritten(end) => self.dead_letters_written(now, end),
             ShareInput::MemberLeft(member) => self.free_records_of(now, &member, true),
             ShareInput::MemberClosed(member) => {
-                self.free_records_of(now, &member, !R::skips_backoff_after_close())
+                self.free_records_of(now, &member, !R::forgives_close())
             }
             ShareInput::LogStart(offset) => self.forget_before(offset),
             ShareInput::LogEnd(offset) => self.delay.appended(now, offset),
@@ -332,23 +332,24 @@ impl<R: ShareRules> SharePartition<R> {
         }
     }
 
-    /// Releases acquired records. Unless they have reached the delivery limit, they can be
-    /// delivered again, after the retry backoff if the delivery has failed.
+    /// Releases acquired records. After a failure, they are given up or wait for the retry backoff.
+    /// Otherwise the delivery does not count, which is safe because its count was never stored.
     pub(super) fn free(&mut self, span: Range<Offset>, has_failed: bool) {
         let (limit, given_up) = (self.settings.delivery_limit, self.given_up());
-        let has_backoff = self.settings.backoff.is_enabled();
-        let retried = match has_backoff && has_failed {
+        let retried = match self.settings.backoff.is_enabled() {
             true => DeliveryPhase::Failed(self.next_write()),
             false => DeliveryPhase::Available,
         };
-        if !self.settings.has_dead_letters {
+        if has_failed && !self.settings.has_dead_letters {
             self.note_drops_in(DropReason::DeliveryLimit, span.clone(), &|it| {
                 matches!(it.phase, DeliveryPhase::Acquired(_)) && R::is_spent(it.count, limit)
             });
         }
         self.ranges.update(span.clone(), |delivery| {
             if let DeliveryPhase::Acquired(_) = delivery.phase {
+                delivery.count -= i16::from(!has_failed);
                 delivery.phase = match R::is_spent(delivery.count, limit) {
+                    _ if !has_failed => DeliveryPhase::Available,
                     true => given_up.clone(),
                     false => retried.clone(),
                 };

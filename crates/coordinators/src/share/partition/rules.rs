@@ -85,13 +85,8 @@ pub trait ShareRules {
         true
     }
 
-    /// Whether the records of a member that closes are available at once.
-    fn skips_backoff_after_close() -> bool {
-        true
-    }
-
-    /// Whether they are also available at once for the next leader.
-    fn stores_close_as_due() -> bool {
+    /// Whether the records of a member that closes get their attempt back, without a backoff.
+    fn forgives_close() -> bool {
         true
     }
 

@@ -101,11 +101,6 @@ impl ShareSettings {
         Self { has_delivery_times: schedule_limit(resolver.image, topic).is_some(), ..self }
     }
 
-    /// Whether a leader knows more than it stores: keys, times, or which attempts ended in a close.
-    pub fn has_unstored_state(&self) -> bool {
-        self.scans() || (self.backoff.is_enabled() && !self.may_store_due)
-    }
-
     /// Whether records must be scanned for their keys or delivery times before they are delivered.
     pub fn scans(&self) -> bool {
         self.is_ordered || self.has_delivery_times

@@ -136,8 +136,7 @@ impl<R: ShareRules> SharePartition<R> {
 
     /// The state to store for records that need no backoff.
     fn available_state(&self) -> DeliveryState {
-        let is_needed = self.settings.backoff.is_enabled() && R::stores_close_as_due();
-        match is_needed && self.settings.may_store_due {
+        match self.settings.backoff.is_enabled() && self.settings.may_store_due {
             true => DeliveryState::Due,
             false => DeliveryState::Available,
         }

@@ -157,20 +157,11 @@ impl ShareRules for ForgottenDelay {
     }
 }
 
-/// An orderly close causes a backoff.
-pub enum CloseBacksOff {}
+/// An orderly close counts as a failed delivery.
+pub enum CloseFails {}
 
-impl ShareRules for CloseBacksOff {
-    fn skips_backoff_after_close() -> bool {
-        false
-    }
-}
-
-/// A new leader takes a close for a failure.
-pub enum CloseStoredAsFailure {}
-
-impl ShareRules for CloseStoredAsFailure {
-    fn stores_close_as_due() -> bool {
+impl ShareRules for CloseFails {
+    fn forgives_close() -> bool {
         false
     }
 }

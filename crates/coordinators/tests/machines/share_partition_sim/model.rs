@@ -59,13 +59,11 @@ pub struct Model {
     pub settings: ShareSettings,
     /// When each offset last failed with each delivery count, under any leader.
     failures: OrdMap<(i64, i16), u64>,
-    /// The same for orderly closes, which no leader may take for failures.
-    closes: OrdMap<(i64, i16), u64>,
 }
 
 impl Model {
     pub fn new(settings: ShareSettings) -> Self {
-        Self { entries: Vec::new(), settings, failures: OrdMap::new(), closes: OrdMap::new() }
+        Self { entries: Vec::new(), settings, failures: OrdMap::new() }
     }
 
     pub fn grow(&mut self, end: i64) {
@@ -144,16 +142,15 @@ impl Model {
 
     fn free(&mut self, now: u64, offset: i64, has_failed: bool) {
         let (settings, entry) = (self.settings, &mut self.entries[offset as usize]);
-        let has_backoff = settings.backoff.is_enabled();
-        if has_failed || !has_backoff || !settings.may_store_due {
-            self.failures.insert((offset, entry.count), now);
-        } else {
-            self.closes.insert((offset, entry.count), now);
+        if !has_failed {
+            (entry.count, entry.phase) = (entry.count - 1, Phase::Available);
+            return;
         }
+        self.failures.insert((offset, entry.count), now);
         entry.phase = match entry.count >= settings.delivery_limit {
             true if settings.has_dead_letters => Phase::GivenUp { is_written: false },
             true => Phase::Dropped { is_written: false },
-            false if has_backoff && has_failed => Phase::Failed { is_written: false },
+            false if settings.backoff.is_enabled() => Phase::Failed { is_written: false },
             false => Phase::Available,
         };
     }
@@ -279,12 +276,6 @@ impl Model {
                 Phase::Archiving => Phase::Finished,
                 other => other,
             };
-        }
-        // These settings store a close like a failure.
-        if !settings.backoff.is_enabled() || !settings.may_store_due {
-            for (attempt, at) in std::mem::take(&mut self.closes) {
-                self.failures.entry(attempt).or_insert(at);
-            }
         }
     }
 

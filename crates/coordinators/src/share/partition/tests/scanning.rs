@@ -31,7 +31,7 @@ impl Queue {
 
     fn restart_member(&mut self) {
         self.step(ShareInput::MemberClosed("m".into()));
-        if !self.machine.settings.has_unstored_state() {
+        if !self.machine.settings.scans() {
             self.fail_over();
         }
     }
@@ -54,16 +54,18 @@ fn an_orderly_close_causes_no_backoff_at_any_feature_level() {
 }
 
 #[test]
-fn a_record_that_makes_each_worker_close_reaches_the_delivery_limit() {
-    for may_store_due in [false, true] {
-        let mut queue =
-            Queue::new(ShareSettings { may_store_due, ..with_backoff(HOUR_MS, HOUR_MS, 0) });
+fn only_crashes_take_a_record_to_the_delivery_limit() {
+    for settings in [PLAIN, ORDERED] {
+        let mut queue = Queue::new(settings);
         queue.append(1);
-        for _ in 0..PLAIN.delivery_limit {
+        for _ in 0..settings.delivery_limit {
             assert_eq!(queue.fetch_offsets(), [0]);
             queue.restart_member();
+            assert_eq!(queue.fetch_offsets(), [0]);
+            queue.step(ShareInput::MemberLeft("m".into()));
         }
         assert_eq!(queue.stored_start, Offset(1));
+        assert_eq!(queue.drops, [(DropReason::DeliveryLimit, 1)]);
     }
 }
 
