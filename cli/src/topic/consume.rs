@@ -131,7 +131,7 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> CliResult {
             group: group.clone(),
             topics: arguments.names.clone(),
             exits: arguments.exit,
-            count: arguments.count.unwrap_or(u64::MAX),
+            count: arguments.count,
         };
         return share_reader::read(&client, reading, &mut manner, out).await;
     }

@@ -22,11 +22,11 @@ pub struct ShareReadOptions {
     /// Whether to stop when there is nothing left to deliver.
     pub exits: bool,
     /// The number of records after which to stop.
-    pub count: u64,
+    pub count: Option<u64>,
 }
 
-/// Acquires and prints records, accepting each after it is printed. Records that were acquired but
-/// not printed are released to other members.
+/// Acquires and prints records, accepting each after it is printed. With a count, it acquires no
+/// more than that.
 pub async fn read(
     client: &Client,
     reading: ShareReadOptions,
@@ -37,11 +37,11 @@ pub async fn read(
         // Fail on a misspelled topic instead of waiting for it silently.
         client.topic(topic, false).await?;
     }
-    let all = ShareOptions::new(&reading.group);
-    let most = usize::try_from(reading.count).unwrap_or(usize::MAX);
-    let options = ShareOptions { max_poll_records: all.max_poll_records.min(most), ..all };
     let topics = reading.topics.iter().map(String::as_str);
-    let mut consumer = ShareConsumer::join(client, topics, options);
+    let mut consumer = ShareConsumer::join(client, topics, ShareOptions::new(&reading.group));
+    if let Some(count) = reading.count {
+        consumer = consumer.limit_records(usize::try_from(count).unwrap_or(usize::MAX));
+    }
     let ended = read_on(&mut consumer, &reading, manner, out).await;
     // Close even after an error, so that other members get the remaining records.
     let left = consumer.close().await;
@@ -57,7 +57,7 @@ async fn read_on(
 ) -> CliResult {
     let stopped = stop_signal();
     tokio::pin!(stopped);
-    let mut left = reading.count;
+    let mut left = reading.count.unwrap_or(u64::MAX);
     while left > 0 {
         let records = tokio::select! {
             polled = consumer.poll(POLL) => match polled {
@@ -74,7 +74,7 @@ async fn read_on(
             break;
         }
         let taken = usize::try_from(left).unwrap_or(usize::MAX).min(records.len());
-        // Closing returns the others. A release would start their retry backoff.
+        // An old broker may exceed the limit. Closing returns the rest without using an attempt.
         let printed = &records[..taken];
         for record in printed {
             manner.write(record, None, out).await?;

@@ -57,6 +57,9 @@ pub struct ShareConsumer {
     sessions: BTreeMap<NodeId, LeaderSession>,
     tasks: JoinSet<ShareEvent>,
     ready: VecDeque<SharedRecord>,
+    /// How many more records may be acquired, besides those that fetches have reserved.
+    allowance: Option<usize>,
+    turns: u64,
     /// The first acknowledgement that failed since the last flush.
     lost: Option<ClientError>,
     /// The number of membership errors already reported to the application.
@@ -78,6 +81,9 @@ enum ShareEvent {
 
 /// The name of the operation in acknowledgement errors.
 const ACKNOWLEDGING: &str = "acknowledging records of a share group";
+
+/// The acquire mode in which a leader never exceeds the requested number of records (KIP-1206).
+const RECORD_LIMIT: i8 = 1;
 
 /// The partitions of each leader.
 type PartitionsByLeader = BTreeMap<NodeId, BTreeSet<TopicIdPartition>>;
@@ -103,6 +109,8 @@ impl ShareConsumer {
             sessions: BTreeMap::new(),
             tasks: JoinSet::new(),
             ready: VecDeque::new(),
+            allowance: None,
+            turns: 0,
             lost: None,
             reported_troubles: 0,
             is_stale: false,
@@ -110,6 +118,13 @@ impl ShareConsumer {
             refresh_at: Instant::now(),
             backoff: Backoff::default(),
         }
+    }
+
+    /// Makes this member acquire at most `records` in total, so that it locks none that it will not
+    /// process. Call it before the first poll. Kafka before 4.2 still delivers whole batches.
+    #[must_use]
+    pub fn limit_records(self, records: usize) -> Self {
+        Self { allowance: Some(records), ..self }
     }
 
     /// Waits up to `limit` for records; an empty result means that none came. Each of them is
@@ -251,9 +266,13 @@ impl ShareConsumer {
         }
         let (now, nothing) = (Instant::now(), BTreeSet::new());
         let mut retry_at = (self.is_stale && !self.is_refreshing).then_some(self.refresh_at);
-        for (node_id, session) in &mut self.sessions {
+        // Under a record limit, the idle leaders share what is left, and take turns at the rest.
+        let leaders = i32::try_from(self.sessions.len()).unwrap_or(i32::MAX);
+        let mut idle: Vec<_> = self.sessions.iter_mut().filter(|(_, it)| !it.is_busy).collect();
+        idle.sort_unstable_by_key(|(node_id, session)| (session.turn, **node_id));
+        for (left, (node_id, session)) in (1..=idle.len()).rev().zip(idle) {
             // Return the records of the last fetch first, because their locks are running out.
-            if session.is_busy || self.ready.iter().any(|record| record.node_id == *node_id) {
+            if self.ready.iter().any(|record| record.node_id == *node_id) {
                 continue;
             }
             if session.not_before > now {
@@ -265,7 +284,22 @@ impl ShareConsumer {
             if wanted.is_empty() && session.is_obsolete() {
                 continue;
             }
-            let request = session.fetch(&self.who, wanted, &self.options);
+            if self.allowance == Some(0) && session.noted.is_empty() {
+                continue;
+            }
+            let mut request = session.fetch(&self.who, wanted, &self.options);
+            if let Some(allowance) = &mut self.allowance {
+                let most = request.max_records.unsigned_abs() as usize;
+                session.reserved = allowance.div_ceil(left).min(most);
+                *allowance -= session.reserved;
+                if session.reserved > 0 {
+                    self.turns += 1;
+                    session.turn = self.turns;
+                }
+                request.max_records = session.reserved as i32;
+                request.share_acquire_mode = RECORD_LIMIT;
+                request.max_wait_ms /= leaders;
+            }
             session.is_busy = true;
             let (client, node_id, wait) = (self.client.clone(), *node_id, self.options.max_wait);
             self.tasks.spawn_boxed(async move {
@@ -330,7 +364,14 @@ impl ShareConsumer {
                 }
                 Ok(())
             }
-            ShareEvent::Fetched(node_id, outcome) => self.handle_fetch(node_id, outcome),
+            ShareEvent::Fetched(node_id, outcome) => {
+                let before = self.ready.len();
+                let handled = self.handle_fetch(node_id, outcome);
+                let reserved = self.sessions.get(&node_id).map_or(0, |it| it.reserved);
+                let acquired = self.ready.len() - before;
+                self.allowance = self.allowance.map(|it| (it + reserved).saturating_sub(acquired));
+                handled
+            }
         }
     }
 

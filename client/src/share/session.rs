@@ -44,6 +44,10 @@ pub(super) struct LeaderSession {
     /// The earliest time of the next fetch, after an error.
     pub not_before: Instant,
     pub backoff: Backoff,
+    /// The part of the member's record limit that the fetch in flight may use.
+    pub reserved: usize,
+    /// The member's number for the last fetch that could acquire records.
+    pub turn: u64,
 }
 
 /// The group id and member id that identify a member in requests.
@@ -65,6 +69,8 @@ impl LeaderSession {
             is_drained: false,
             not_before: Instant::now(),
             backoff: Backoff::default(),
+            reserved: 0,
+            turn: 0,
         }
     }
 

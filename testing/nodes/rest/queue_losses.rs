@@ -89,3 +89,32 @@ async fn a_close_uses_no_attempt_but_a_crash_does() {
     }
     until("the job is dropped", || dropped(&cluster, "delivery_limit") == 1);
 }
+
+#[test]
+fn a_command_that_takes_one_job_at_a_time_gets_them_all() {
+    let cluster = start(3, &[]);
+    configure(&cluster, "share.delivery.count.limit=2");
+    for partition in 0..3 {
+        let jobs = format!("{partition}a\n{partition}b\n{partition}c\n");
+        cluster.run_with_input(&format!("topic produce jobs --partition {partition}"), jobs);
+    }
+    let take = |_| cluster.run("topic consume jobs --share workers --count 1 --exit");
+    let mut printed: Vec<String> = (0..9).map(take).collect();
+    printed.sort_unstable();
+    assert_eq!(printed.concat(), "0a\n0b\n0c\n1a\n1b\n1c\n2a\n2b\n2c\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_with_a_record_limit_leaves_all_other_jobs_available() {
+    let cluster = start(3, &[]);
+    for partition in 0..3 {
+        cluster.run_with_input(&format!("topic produce jobs --partition {partition}"), "1\n2\n");
+    }
+    let client = connect(cluster.address()).await;
+    let mut worker =
+        ShareConsumer::join(&client, ["jobs"], ShareOptions::new("workers")).limit_records(1);
+    assert_eq!(worker.poll(TIMEOUT).await.unwrap().len(), 1);
+    worker.flush().await.unwrap();
+    let others = cluster.run("topic consume jobs --share workers --count 5 --exit");
+    assert_eq!(others.lines().count(), 5);
+}
