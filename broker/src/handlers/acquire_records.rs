@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::broker::Broker;
 use crate::handlers::share_fetch::{acquired_range, record_count};
 use crate::handlers::share_proxy;
-use crate::services::share::partition::{LiveSharePartition, ShareFetchLimits};
+use crate::services::share::partition::{LiveSharePartition, SEARCH_PAUSE, ShareFetchLimits};
 use crate::services::share::wait::ShareWaiterRegistration;
 
 /// The size of the batches in a response, unless the first one is larger.
@@ -96,6 +96,14 @@ pub async fn execute(
             return AcquireRecordsResponse::default();
         }
         let response = acquire(&live, request, error_code).await;
+        // A due record may lie behind many that are not.
+        if response.partitions.is_empty() && live.iter().any(|live| live.is_searching()) {
+            if Instant::now() >= deadline {
+                return empty(LOADING);
+            }
+            sleep(SEARCH_PAUSE).await;
+            continue;
+        }
         if response.error_code != LOADING || timeout_at(deadline, settled).await.is_err() {
             return response;
         }

@@ -1,8 +1,9 @@
 //! ShareFetch (78), versions 1–2: records of a share group, acquired for one member (KIP-932).
 //!
 //! Acknowledgements in the request are stored first. The member then gets the available records or
-//! waits for some; a request with acknowledgements does not wait. The response holds zero-copy
-//! views of the log: whole batches, of which only the acquired records are for the member.
+//! waits for some; a request with acknowledgements does not wait. Any other may exceed its wait
+//! while the leader does not know yet whether a record is due. The response holds zero-copy views
+//! of the log: whole batches, of which only the acquired records are for the member.
 //!
 //! Share coordinator errors are not reported, because clients do not expect them: the partition
 //! returns no records until the coordinator responds.
@@ -27,14 +28,16 @@ use milena_protocol::partition::TopicIdPartition;
 use milena_runtime::limits::quota_meters::ClientQuota;
 use milena_runtime::request::{RequestContext, ResponseAccounting};
 use milena_runtime::security::AclOperation;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 use crate::handlers::share_member::{self, AcknowledgeResults, PendingAcknowledgements};
 use crate::request_steps::leader_hint::LeaderHints;
 use crate::request_steps::{groups, throttle};
-use crate::services::share::partition::{AcquiredRecords, LiveSharePartition, ShareFetchLimits};
+use crate::services::share::partition::{
+    AcquiredRecords, LiveSharePartition, SEARCH_PAUSE, ShareFetchLimits,
+};
 use crate::services::share::sessions::{
     FIRST_EPOCH, SessionPartitions, ShareMember, ShareSessionRequest,
 };
@@ -42,6 +45,10 @@ use crate::services::share::wait::ShareWaiterRegistration;
 
 /// The backoff before retrying a share partition whose state could not be read.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// How long a search may delay an empty response. franz-go gives up after 10 s.
+const MAX_SEARCH: Duration = Duration::from_secs(5);
+/// How often a fetch that is delayed by a loading partition checks the others.
+const LOAD_PAUSE: Duration = Duration::from_millis(50);
 
 /// The acquired records or the error of each partition that has something to report.
 type FoundRecords = OrdMap<TopicIdPartition, Result<AcquiredRecords, ErrorCode>>;
@@ -113,8 +120,11 @@ async fn fetch(
     let found = match wants_none || session.all.is_empty() {
         true => FoundRecords::new(),
         false => {
-            let until = if has_acknowledged { Instant::now() } else { deadline };
-            operation.acquire_or_wait(&session.all, until).await?
+            let (until, search) = match has_acknowledged {
+                true => (Instant::now(), Duration::ZERO),
+                false => (deadline, MAX_SEARCH),
+            };
+            operation.acquire_or_wait(&session.all, until, search).await?
         }
     };
     if let Some(quota) = quota {
@@ -194,14 +204,17 @@ struct OpenedPartitions {
     refused: FoundRecords,
     /// Whether a state could not be read and must be retried.
     has_failed: bool,
+    is_loading: bool,
 }
 
 impl ShareFetchOperation<'_> {
-    /// Acquires records. If there are none, waits for them until the deadline.
+    /// Acquires records. If there are none, waits for them until the deadline, and for up to
+    /// `search` longer while there may be some.
     async fn acquire_or_wait(
         &self,
         partitions: &[TopicIdPartition],
         deadline: Instant,
+        search: Duration,
     ) -> Result<FoundRecords, ErrorCode> {
         let mut waiting = ShareWaiterRegistration::default();
         loop {
@@ -213,14 +226,23 @@ impl ShareFetchOperation<'_> {
             // is missed.
             let mut settled = pin!(self.broker.share.partitions.settled());
             settled.as_mut().enable();
-            let OpenedPartitions { live, refused, has_failed } = self.open(partitions);
+            let OpenedPartitions { live, refused, has_failed, is_loading } = self.open(partitions);
             let is_late = Instant::now() >= deadline;
             let mut found = refused;
             if is_late || self.has_enough(&live) {
                 self.acquire(&live, &mut found).await;
             }
-            if !found.is_empty() || is_late {
+            if !found.is_empty() || (is_late && Instant::now() >= deadline + search) {
                 return Ok(found);
+            }
+            if is_late {
+                let pause = match live.iter().any(|live| live.is_searching()) {
+                    true => SEARCH_PAUSE,
+                    false if is_loading => LOAD_PAUSE,
+                    false => return Ok(found),
+                };
+                let _ = timeout(pause, settled).await;
+                continue;
             }
             if waiting.join(&live) {
                 continue;
@@ -251,7 +273,8 @@ impl ShareFetchOperation<'_> {
                 }
             };
             match found {
-                Ok(live) => opened.live.extend(live),
+                Ok(Some(live)) => opened.live.push(live),
+                Ok(None) => opened.is_loading = true,
                 Err(code) => match fetch_code(code) {
                     Some(code) => _ = opened.refused.insert(*partition, Err(code)),
                     None => opened.has_failed = true,

@@ -382,6 +382,8 @@ impl ShareConsumer {
     ) -> Result<(), ClientError> {
         let Some(session) = self.sessions.get_mut(&node_id) else { return Ok(()) };
         (session.is_busy, session.is_drained) = (false, false);
+        // A leader responds to acknowledgements without searching for records.
+        let has_searched = !session.carries;
         let response = match outcome {
             Ok(response) => {
                 session.settle();
@@ -423,7 +425,7 @@ impl ShareConsumer {
         }
         self.is_stale |= is_rejected;
         if let Some(session) = self.sessions.get_mut(&node_id) {
-            session.is_drained = !has_records && !is_rejected && trouble.is_none();
+            session.is_drained = has_searched && !has_records && !is_rejected && trouble.is_none();
             if is_rejected || trouble.is_some() {
                 session.not_before = Instant::now() + session.backoff.next_delay();
             } else {

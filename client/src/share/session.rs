@@ -36,7 +36,7 @@ pub(super) struct LeaderSession {
     /// Whether a request is in flight.
     pub is_busy: bool,
     /// Whether the request in flight has acknowledgements.
-    carries: bool,
+    pub carries: bool,
     /// Whether acknowledgements were lost with a session. Their records are delivered again.
     pub has_lost: bool,
     /// Whether the leader had nothing to deliver in its last response.

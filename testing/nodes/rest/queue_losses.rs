@@ -1,13 +1,18 @@
 //! No job of a queue ends unnoticed, and none is lost because a worker closes.
 
+use std::time::Duration;
+
 use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions, SharedRecord};
 use milena_harness::TIMEOUT;
 use milena_harness::client::connect;
 use milena_harness::command::CommandLine;
-use milena_harness::process::broker::{keyed, until};
+use milena_harness::process::broker::{keyed, until, until_some};
 use milena_harness::process::cluster::Cluster;
 use milena_harness::rest_client::call;
 use milena_harness::settings::HTTP;
+use serde_json::json;
+
+use crate::rest::fixture::{each, request};
 
 /// Starts nodes that lead one partition of `jobs` each.
 fn start(nodes: usize, settings: &[&str]) -> Cluster {
@@ -117,4 +122,27 @@ async fn a_member_with_a_record_limit_leaves_all_other_jobs_available() {
     worker.flush().await.unwrap();
     let others = cluster.run("topic consume jobs --share workers --count 5 --exit");
     assert_eq!(others.lines().count(), 5);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_poll_without_a_wait_finds_the_due_job_behind_many_scheduled_ones() {
+    let cluster = start(1, &[]);
+    cluster.run("topic alter jobs --set milena.schedule.max.ms=86400000");
+    cluster.run("group seek http --share --topic jobs --to beginning");
+    cluster.run_with_input("topic produce jobs --delay 1h", "later\n".repeat(50_000));
+    cluster.run_with_input("topic produce jobs", "due\n");
+
+    let poll = json!({"topic_name": "jobs", "max_wait_ms": 0});
+    let response = until_some("the leader is available", || {
+        let path = "/share-groups/http/records:receive";
+        Some(request(cluster.leader("jobs"), "POST", path, &poll)).filter(|it| it.status != 503)
+    });
+    assert_eq!(each(&response.json()["data"], "offset"), [50_000]);
+
+    let client = connect(cluster.address()).await;
+    let options = ShareOptions { max_wait: Duration::ZERO, ..ShareOptions::new("workers") };
+    let mut worker = ShareConsumer::join(&client, ["jobs"], options);
+    while worker.poll(Duration::from_millis(1)).await.unwrap().is_empty() {
+        assert!(!worker.is_drained(), "the leader has reported an empty queue");
+    }
 }

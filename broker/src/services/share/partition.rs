@@ -42,6 +42,9 @@ const LINGER: Duration = Duration::from_secs(300);
 /// change of the wall clock, the log start, the settings or the node's budget.
 const RECHECK: Duration = Duration::from_secs(1);
 
+/// The pause between two attempts of a fetch that must not respond before a search is complete.
+pub const SEARCH_PAUSE: Duration = Duration::from_millis(1);
+
 pub struct LiveSharePartition {
     key: SharePartitionKey,
     pub(super) partition: Arc<Partition>,
@@ -391,6 +394,14 @@ impl LiveSharePartition {
     pub fn has_records(&self) -> bool {
         let is_loading = |offset| self.context.tiering.is_loading(&self.partition, offset);
         self.next_offset(self.upper()).is_some_and(|offset| !is_loading(offset))
+    }
+
+    /// Whether a fetch that got nothing cannot conclude that nothing is due, because records have
+    /// yet to be scanned, or loaded from the remote tier.
+    pub fn is_searching(&self) -> bool {
+        let upper = self.upper();
+        let is_loading = |offset| self.context.tiering.is_loading(&self.partition, offset);
+        self.next_scan(upper, 0).is_some() || self.next_offset(upper).is_some_and(is_loading)
     }
 
     /// The number of offsets from the first deliverable record on.
