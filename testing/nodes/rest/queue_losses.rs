@@ -1,5 +1,7 @@
 //! No job of a queue ends unnoticed, and none is lost because a worker closes.
 
+use std::io::Read as _;
+use std::net::TcpStream;
 use std::time::Duration;
 
 use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions, SharedRecord};
@@ -145,4 +147,21 @@ async fn a_poll_without_a_wait_finds_the_due_job_behind_many_scheduled_ones() {
     while worker.poll(Duration::from_millis(1)).await.unwrap().is_empty() {
         assert!(!worker.is_drained(), "the leader has reported an empty queue");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_keeps_a_long_lock_beyond_the_idle_timeout_of_its_connection() {
+    let cluster = start(1, &["connections.max.idle.ms=3000"]);
+    configure(&cluster, "share.record.lock.duration.ms=1200000");
+    cluster.write("jobs", keyed(&["a=1"]));
+    let (mut worker, records) = take(&cluster).await;
+    worker.flush().await.unwrap();
+    // These fall silent later than the worker's connection.
+    for _ in 0..2 {
+        let mut silent = TcpStream::connect(cluster.address()).unwrap();
+        silent.set_read_timeout(Some(TIMEOUT)).unwrap();
+        assert_eq!(silent.read(&mut [0]).unwrap(), 0);
+    }
+    worker.acknowledge(&records[0], Acknowledgement::Accept);
+    worker.close().await.unwrap();
 }

@@ -163,7 +163,10 @@ impl<'a> ClientConnection<'a> {
                     rarely(|| self.reader.receive_rest(&mut self.socket)).await?
                 }
                 ConnectionEvent::Silence => {
-                    let time_limit = self.limits.idle_timeout();
+                    // Closing the connection would take a worker's records during a long job.
+                    let lock = self.peer.share_sessions.get();
+                    let lock = lock.map(|it| self.broker.share.sessions.longest_lock(*it));
+                    let time_limit = self.limits.idle_timeout().max(lock.unwrap_or_default());
                     rarely(|| self.reader.wait_while_idle(&mut self.socket, time_limit)).await?;
                 }
             }

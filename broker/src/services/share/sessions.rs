@@ -6,6 +6,7 @@
 //! then released immediately, but count as failed only if the member seems to have crashed.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use milena_base::collections::OrdMap;
 use milena_coordinators::share::partition::ShareInput;
@@ -165,6 +166,12 @@ impl ShareSessions {
         let table = self.table.lock();
         let found = table.sessions.iter().filter(|(_, it)| it.connection == connection);
         found.map(|(member, _)| member.clone()).collect()
+    }
+
+    /// How long the members on a connection may work without a request.
+    pub fn longest_lock(&self, connection: u64) -> Duration {
+        let lock = |it: ShareMember| self.partitions.context().settings(&it.group).lock_duration;
+        self.members_on(connection).into_iter().map(lock).max().unwrap_or_default()
     }
 
     /// Ends the session of a closed connection, unless the member has come back on another one.

@@ -44,9 +44,11 @@ keys! { SHARE_GROUPS_KEYS =>
     /// The largest share.partition.max.record.locks that a group may set.
     GROUP_SHARE_MAX_PARTITION_MAX_RECORD_LOCKS: i32 =
         int("group.share.max.partition.max.record.locks").default("4000").between(2_000, 10_000);
-    /// The largest share.record.lock.duration.ms that a group may set.
+    /// The largest share.record.lock.duration.ms that a group may set. Apache Kafka's default is
+    /// 60000.
     GROUP_SHARE_MAX_RECORD_LOCK_DURATION_MS: Duration =
-        int("group.share.max.record.lock.duration.ms").default("60000").between(30_000, 3_600_000);
+        int("group.share.max.record.lock.duration.ms").default("3600000")
+            .between(30_000, 3_600_000);
     /// The largest share.session.timeout.ms that a group may set.
     GROUP_SHARE_MAX_SESSION_TIMEOUT_MS: Duration = int("group.share.max.session.timeout.ms")
         .default("60000").at_least(1);
