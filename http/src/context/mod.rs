@@ -8,6 +8,7 @@ pub mod error;
 pub mod forwarding;
 pub mod handler;
 pub mod known_nodes;
+pub mod misplaced_options;
 pub mod node_identity;
 pub mod path;
 pub mod permissions;

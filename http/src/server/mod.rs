@@ -6,7 +6,6 @@ pub mod dev_control;
 mod documented_route;
 mod host;
 pub mod listener;
-mod misplaced_options;
 mod passwords;
 mod revocation;
 mod routes;

@@ -11,7 +11,7 @@ use crate::context::error::{self, ErrorBody};
 use crate::context::handler::erased;
 use crate::context::known_nodes::KnownNodes;
 use crate::context::schema_cache::SchemaCache;
-use crate::context::{request_context, request_limits};
+use crate::context::{misplaced_options, request_context, request_limits};
 use crate::monitoring::{cluster_health, probes, stop_check};
 use crate::queues::{acknowledge, receive};
 use crate::records::{batch, page, stream, watch};
@@ -25,7 +25,7 @@ use crate::rest::{
 };
 use crate::server::authentication::{self, Logins};
 use crate::server::documented_route::{DocumentedRoute, router_of, routes};
-use crate::server::{host, misplaced_options};
+use crate::server::host;
 use crate::{console, registry};
 use milena_broker::api::Broker;
 
