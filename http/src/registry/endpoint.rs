@@ -14,14 +14,16 @@ use milena_broker::admission::MemoryReservation;
 use milena_broker::api::Broker;
 use milena_protocol::release;
 use milena_runtime::system::blocking::run_in_place_if;
-use milena_schemas::registry::{HttpRequest, MAX_BODY_BYTES, RegistryError};
+use milena_schemas::registry::{
+    HttpRequest, MAX_BODY_BYTES, RegistryError, Request as RegistryRequest,
+};
 
 use super::media_types;
-use crate::context::body;
 use crate::context::connection::Caller;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::request_limits::{counted, metered};
+use crate::context::{body, misplaced_options};
 
 /// A larger body is parsed while other threads take over the connections.
 const INLINE_BYTES: usize = 64 << 10;
@@ -61,6 +63,8 @@ async fn serve(broker: &Arc<Broker>, head: &Parts, body: Body) -> Result<Bytes, 
         }
         let collected = body::collect(body, MAX_BODY_BYTES, &mut reservation).await;
         bytes = collected.map_err(registry_error)?;
+    } else if head.method == Method::DELETE {
+        misplaced_options::receive_unused_body(body).await.map_err(registry_error)?;
     }
     if !broker.readiness.is_ready() {
         let ready = tokio::time::timeout(START_TIMEOUT, broker.readiness.ready()).await;
@@ -70,7 +74,12 @@ async fn serve(broker: &Arc<Broker>, head: &Parts, body: Body) -> Result<Bytes, 
         let request = run_in_place_if(bytes.len() > INLINE_BYTES, || {
             let (method, path) = (head.method.as_str(), head.uri.path());
             let (query, body) = (head.uri.query().unwrap_or_default(), &*body::in_utf8(&bytes));
-            HttpRequest { method, path, query, body }.parse(&broker.cluster_id, release::VERSION)
+            let request = HttpRequest { method, path, query, body }
+                .parse(&broker.cluster_id, release::VERSION)?;
+            if matches!(request, RegistryRequest::Change(_)) {
+                misplaced_options::reject_dry_run(head, body).map_err(registry_error)?;
+            }
+            Ok::<_, RegistryError>(request)
         })?;
         let response = broker.started_registry().call(caller.requester(), request).await?;
         Ok::<_, RegistryError>(run_in_place_if(response.is_large(), || response.body()))

@@ -25,6 +25,7 @@ use crate::console::{faults, is_from_own_page};
 use crate::context::body;
 use crate::context::dev_cluster::{DevControl, act_on_node, add_rule, find_rule, remove_rule};
 use crate::context::error::Failure;
+use crate::context::misplaced_options::reject_dry_run;
 
 const MAX_BODY_BYTES: usize = 64 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -64,6 +65,9 @@ async fn respond(control: Arc<dyn DevControl>, request: Request) -> Result<Respo
         let message = format!("the body is incomplete, or has more than {MAX_BODY_BYTES} bytes");
         return Err(Failure::bad_request(message));
     };
+    if !head.method.is_safe() {
+        reject_dry_run(&head, &content)?;
+    }
     let path: Vec<&str> = head.uri.path().split('/').skip(1).collect();
     Ok(match (head.method.as_str(), path.as_slice()) {
         ("GET", ["cluster"]) => Json(control.describe()).into_response(),

@@ -10,9 +10,9 @@ use crate::rest::fixture::start;
 const METHODS: [&str; 5] = ["get", "post", "put", "patch", "delete"];
 
 /// A method, a path and their description in the document.
-type RestOperation<'a> = (String, &'a str, &'a Value);
+pub type RestOperation<'a> = (String, &'a str, &'a Value);
 
-fn operations(document: &Value) -> Vec<RestOperation<'_>> {
+pub fn operations(document: &Value) -> Vec<RestOperation<'_>> {
     let paths = document["paths"].as_object().expect("paths");
     let operation = |path, item: &'static str, found| (item.to_uppercase(), path, found);
     paths
