@@ -6,10 +6,11 @@ use milena_client::ClientError;
 use milena_client::admin::{
     Acl, AclFilter, Admin, ConfigChange, ConfigResource, NewTopic, QuotaEntity, Resource,
 };
+use milena_cluster::configs::topic_keys;
 
 use super::subjects::change::{Registration, SchemaChange};
 use crate::outage::await_controller;
-use crate::output::{CliResult, counted};
+use crate::output::{CliError, CliResult, counted};
 use crate::schema::config::format_setting;
 use crate::schema::registry::{Registry, kind, scope_name};
 use crate::schema::warnings::warn_of_validation;
@@ -142,6 +143,7 @@ impl Change {
             // The plan has validated it.
             Self::Schemas(..) if validate_only => Ok(()),
             Self::Schemas(registry, change) => change.make(registry).await,
+            Self::DeleteTopic(topic) if validate_only => check_unprotected(admin, topic).await,
             _ => {
                 await_controller(admin, self.send(admin, validate_only)).await?;
                 if !validate_only {
@@ -214,6 +216,20 @@ impl Change {
         }
         Ok(())
     }
+}
+
+/// Fails as the deletion of a protected topic would. A caller who may not read the settings learns
+/// of the protection only from the deletion.
+async fn check_unprotected(admin: &Admin, topic: &str) -> CliResult {
+    let key = topic_keys::MILENA_DELETION_PROTECTION.name();
+    let settings = admin.describe_configs(&Resource::Topic(topic.to_owned()), false).await;
+    let mut values = settings.iter().flatten().filter(|it| it.name == key);
+    if values.any(|it| it.value.as_deref().is_some_and(|it| it.eq_ignore_ascii_case("true"))) {
+        return Err(CliError::Cannot(format!(
+            "topic {topic} is protected from deletion; add it to the file, or unset {key}"
+        )));
+    }
+    Ok(())
 }
 
 fn describe_schema_change(change: &SchemaChange) -> Vec<(Action, String)> {

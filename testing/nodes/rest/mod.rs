@@ -11,6 +11,7 @@ mod console_locks;
 mod console_records;
 mod console_schemas;
 mod console_topics;
+mod deletion_protection;
 mod dry_runs;
 mod errors;
 mod fixture;

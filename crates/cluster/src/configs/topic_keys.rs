@@ -113,6 +113,10 @@ keys! { ALL =>
     /// required, every record needs the header.
     MILENA_CONDITIONAL_APPEND: ConditionalAppend = string("milena.conditional.append")
         .default("off").one_of(&["off", "optional", "required"]).at_run_time().unlisted();
+    /// Whether every request to delete the topic is rejected. Retention, compaction and trimming
+    /// still delete its records.
+    MILENA_DELETION_PROTECTION: bool = boolean("milena.deletion.protection").default("false")
+        .at_run_time().unlisted();
     /// With id, a key that is not null must carry a schema id that is registered for its subject.
     /// With full, it must also decode with that schema.
     MILENA_KEY_SCHEMA_VALIDATION: SchemaValidationLevel = string("milena.key.schema.validation")

@@ -22,7 +22,9 @@ use crate::configs::{
     TopicTiering, broken_group_rules, broken_rules, client_metrics_keys, elements, topic_keys,
 };
 use crate::metadata::batch::CORDONED;
-use crate::metadata::image::{ConfigOverrides, ConfigResource, OWN_FORMATS_LEVEL, TopicImage};
+use crate::metadata::image::{
+    ConfigOverrides, ConfigResource, DELETION_PROTECTION_LEVEL, OWN_FORMATS_LEVEL, TopicImage,
+};
 use crate::metadata::topic_names::check_name;
 use crate::request_limits::{MAX_BROKER_RESOURCES, MAX_CHANGES, MAX_METRICS_RESOURCES};
 
@@ -157,13 +159,17 @@ impl Controller {
                 lags.0, lags.1
             )));
         }
-        // A leader of an earlier release would ignore expected offsets.
-        let conditional = topic_keys::MILENA_CONDITIONAL_APPEND.name();
-        if own(conditional).is_some() && self.image.milena_version() < OWN_FORMATS_LEVEL {
-            return Err(invalid_config(format!(
-                "{conditional} needs a higher feature level; run `milena cluster features upgrade \
-                 milena.version={OWN_FORMATS_LEVEL}`"
-            )));
+        // A node of an earlier release would ignore these.
+        for (key, level) in [
+            (topic_keys::MILENA_CONDITIONAL_APPEND.name(), OWN_FORMATS_LEVEL),
+            (topic_keys::MILENA_DELETION_PROTECTION.name(), DELETION_PROTECTION_LEVEL),
+        ] {
+            if own(key).is_some() && self.image.milena_version() < level {
+                return Err(invalid_config(format!(
+                    "{key} needs a higher feature level; run `milena cluster features upgrade \
+                     milena.version={level}`"
+                )));
+            }
         }
         queues::check_level(&self.image, overrides).map_err(invalid_config)?;
         // A conflict with a default from a node's file must not prevent unrelated changes.

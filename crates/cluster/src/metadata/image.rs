@@ -38,6 +38,9 @@ pub const EVIDENCE_LEVEL: i16 = 6;
 /// The level of `milena.version` from which dead letters may keep their records' headers, or get a
 /// generated key. Earlier releases would drop the headers.
 pub const LETTER_HEADERS_LEVEL: i16 = 6;
+/// The level of `milena.version` from which a topic may be protected from deletion. A controller
+/// of an earlier release would delete it.
+pub const DELETION_PROTECTION_LEVEL: i16 = 6;
 /// The highest level of `milena.version` that this release supports.
 pub const NEWEST_LEVEL: i16 = EVIDENCE_LEVEL;
 

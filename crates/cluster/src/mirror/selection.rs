@@ -29,8 +29,9 @@ const ALWAYS_COPIED: [(&str, &str); 11] = [
 /// The starts of the settings that depend on a cluster's brokers, disks and bucket.
 const NEVER_COPIED: [&str; 4] =
     ["local.retention.", "min.insync.replicas", "remote.", "unclean.leader.election.enable"];
-/// The starts of those that mean nothing in another cluster.
-const NEVER_COMPARED: [&str; 3] = ["follower.replication.", "internal.", "leader.replication."];
+/// The starts of those that mean nothing in another cluster, or that each operator decides alone.
+const NEVER_COMPARED: [&str; 4] =
+    ["follower.replication.", "internal.", "leader.replication.", "milena.deletion.protection"];
 /// The settings that a link with [`LinkSettings::keeps_history`] leaves to the operator.
 pub const RETENTION_SETTINGS: [&str; 2] = ["retention.bytes", "retention.ms"];
 

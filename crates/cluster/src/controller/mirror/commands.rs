@@ -216,7 +216,9 @@ impl LedgerEdit<'_> {
         }
         let mirrors = entries.iter().filter(|(_, entry)| entry.is_mirror());
         let mirrors: Vec<TopicRef> = mirrors.map(|(topic, _)| TopicRef::Id(topic.id())).collect();
-        self.records.extend(self.controller.delete_topics(&mirrors).records);
+        let deletion = self.controller.delete_topics(&mirrors);
+        deletion.response.into_iter().try_for_each(|deleted| deleted.map(drop))?;
+        self.records.extend(deletion.records);
         // A later link of this name must not take the promoted topics for its own.
         for (topic, entry) in entries.into_iter().filter(|(_, entry)| !entry.is_mirror()) {
             let detached = MirroredTopic { link: String::new(), ..entry };

@@ -16,7 +16,9 @@ use super::machine::{Controller, ControllerDecision, ControllerError};
 use super::mutation_quota::MutationQuota;
 use crate::balance::ledger;
 use crate::configs::queues::ScheduleTargets;
-use crate::configs::{ConfigDescription, TopicTiering, broker_keys, describe_topic_with};
+use crate::configs::{
+    ConfigDescription, TopicTiering, broker_keys, describe_topic_with, topic_keys,
+};
 use crate::eligibility::{Duty, choose_leader};
 use crate::metadata::image::{ConfigOverrides, ConfigResource, INTERNAL_TOPICS, TopicImage};
 use crate::metadata::topic_names::{METADATA_TOPIC, ambiguous_metric_name};
@@ -231,6 +233,7 @@ impl Controller {
                 if counts.get(&topic.id()).is_some_and(|count| *count > 1) {
                     return Err(named_twice());
                 }
+                self.check_unprotected(topic.name())?;
                 quota.spend(topic.partitions().len())?;
                 let record = RemoveTopicRecord { topic_id: topic.id() };
                 records.push(MetadataRecord::RemoveTopic(record));
@@ -239,6 +242,19 @@ impl Controller {
             })
             .collect();
         ControllerDecision { records, response }
+    }
+
+    fn check_unprotected(&self, topic: &str) -> Result<(), ControllerError> {
+        let key = topic_keys::MILENA_DELETION_PROTECTION;
+        if !self.resolver().topic(topic, key) {
+            return Ok(());
+        }
+        let message = format!(
+            "Topic {topic} is protected from deletion. To allow it, run `milena topic alter \
+             {topic} --unset {}`.",
+            key.name()
+        );
+        Err(ControllerError::new(ErrorCode::POLICY_VIOLATION, message))
     }
 
     pub fn create_partitions(
