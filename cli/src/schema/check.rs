@@ -27,7 +27,8 @@ pub struct Check {
     /// Checks against this version, instead of those that the compatibility level names.
     #[arg(long, value_parser = version())]
     version: Option<i32>,
-    /// Fails if the subject has no versions, as with a misspelled name.
+    /// Fails if the subject has no versions, as with a misspelled name, or if an Avro default is
+    /// not a value of its field's type.
     #[arg(long)]
     strict: bool,
     #[command(flatten)]
@@ -39,7 +40,7 @@ pub struct Check {
 pub fn run(arguments: &Check, out: &mut impl Write) -> CliResult {
     let Check { subject, file, version, strict, options, target } = arguments;
     let mut schema = options.read(file)?;
-    let (Verdict { is_compatible, messages }, hint, warnings) = block_on(async {
+    let (Verdict { is_compatible, messages }, hint, warnings, unusable) = block_on(async {
         let registry = target.open().await?;
         let is_new = registry.numbers(subject).await?.iter().all(|(_, is_deleted)| *is_deleted);
         if is_new && (*strict || version.is_some()) {
@@ -56,9 +57,16 @@ pub fn run(arguments: &Check, out: &mut impl Write) -> CliResult {
             Verdict { is_compatible: found.is_empty(), messages: Some(found) }
         };
         let hint = if is_new { Some(registry.did_you_mean(subject).await) } else { None };
-        Ok((verdict, hint, warn_of_schema(&registry, subject, &schema, &pending).await))
+        let warnings = warn_of_schema(&registry, subject, &schema, &pending).await;
+        // Registries accept such defaults, so they are checked here.
+        let parsed =
+            if *strict { registry.parse(subject, &schema, &pending).await?.ok() } else { None };
+        let unusable = parsed.map(|it| it.invalid_defaults()).unwrap_or_default();
+        Ok((verdict, hint, warnings, unusable))
     })?;
-    let messages = messages.unwrap_or_default();
+    let mut messages = messages.unwrap_or_default();
+    messages.extend(unusable.iter().map(|it| format!("{} has an invalid default.", it.path)));
+    let (is_accepted, is_compatible) = (is_compatible, is_compatible && unusable.is_empty());
     let printed = if target.json {
         let report = json!({ "subject": subject, "is_compatible": is_compatible,
             "is_new_subject": hint.is_some(), "messages": messages, "warnings": warnings });
@@ -69,6 +77,7 @@ pub fn run(arguments: &Check, out: &mut impl Write) -> CliResult {
                 format!("{subject} has no versions, so the schema would be its first{hint}")
             }
             (true, None) => format!("the schema is compatible with {subject}"),
+            (false, _) if is_accepted => "the schema fails the strict check:".to_owned(),
             (false, _) => format!("the schema cannot be registered under {subject}:"),
         };
         let lines = messages.into_iter().map(|message| format!("  {message}"));

@@ -87,6 +87,15 @@ impl Definition {
         warnings
     }
 
+    /// Returns those of the [`Self::warnings`] that make readers fail: the Avro defaults that are
+    /// not values of their fields' types.
+    pub fn invalid_defaults(&self) -> Vec<SchemaWarning> {
+        match &self.0 {
+            Language::Avro(schema) => schema.invalid_defaults(),
+            Language::Protobuf(_) | Language::Json(_) => Vec::new(),
+        }
+    }
+
     /// Returns the text that a registry stores. It is the same for texts that differ only in
     /// layout, and parsing and printing it again does not change it.
     pub fn text(&self) -> String {

@@ -193,3 +193,26 @@ fn an_unenforced_rule_is_reported_at_registration_and_when_validation_is_enabled
     }
     until("the node logs it", || shell.log().contains("is not enforced"));
 }
+
+#[test]
+fn an_invalid_default_gets_a_warning_and_fails_a_strict_check() {
+    let shell = start();
+    shell.run("schema register s order.avsc");
+    let check = |options: &str, kind: &str, default: &str| {
+        let field = format!(r#"}}, {{"name": "n", "type": {kind}, "default": {default}}}]"#);
+        shell.output_with_input(&format!("schema check s {options}"), ORDER.replace("}]", &field))
+    };
+    for (kind, invalid, valid) in [
+        (r#""int""#, "null", "0"),
+        (r#"["null", "int"]"#, r#""null""#, "null"),
+        (r#"{"type": "array", "items": "int"}"#, r#"["1"]"#, "[]"),
+        (r#"{"type": "enum", "name": "E", "symbols": ["A"]}"#, r#""a""#, r#""A""#),
+        (r#"{"type": "fixed", "name": "F", "size": 2}"#, r#""a""#, r#""aÿ""#),
+        (r#""bytes""#, r#""€""#, r#""""#),
+    ] {
+        for (options, code) in [("--strict", 1), ("", 0)] {
+            assert_exit(&check(options, kind, invalid), code, &["Order.n: The default is not"]);
+        }
+        assert_exit(&check("--strict", kind, valid), 0, &[]);
+    }
+}

@@ -3,7 +3,7 @@
 use super::normalize::normalize;
 use super::printer::{References, print};
 use super::report::find_incompatibilities;
-use super::warnings::find_warnings;
+use super::warnings::{find_invalid_defaults, find_warnings};
 use crate::avro::syntax::name::validate_name;
 use crate::avro::syntax::parser::Parser;
 use crate::avro::syntax::tree::{Declaration, Shape, Tree};
@@ -88,7 +88,11 @@ impl AvroDefinition {
     }
 
     pub fn warnings(&self) -> Vec<SchemaWarning> {
-        find_warnings(&self.tree)
+        [self.invalid_defaults(), find_warnings(&self.tree)].concat()
+    }
+
+    pub fn invalid_defaults(&self) -> Vec<SchemaWarning> {
+        find_invalid_defaults(&self.tree)
     }
 
     pub fn text(&self) -> String {

@@ -1,11 +1,13 @@
 //! Finds the logical types that fall back to their underlying type, as Avro requires of one that is
-//! not valid.
+//! not valid, and the defaults that readers cannot use.
 
 use milena_base::spelling::nearest;
 
 use crate::avro::schema::{self, MAX_SCALE, logical_type};
-use crate::avro::syntax::tree::{Shape, Tree, Type, TypeIndex};
-use crate::language::{MAX_INCOMPATIBILITIES, SchemaWarning};
+use crate::avro::syntax::defaults::has_usable_default;
+use crate::avro::syntax::tree::{Primitive, Shape, Tree, Type, TypeIndex};
+use crate::avro::syntax::value::Value;
+use crate::language::{MAX_INCOMPATIBILITIES, SchemaWarning, TooComplex, WorkBudget};
 
 /// The logical types of the specification, and the underlying types that they need.
 const LOGICAL_TYPES: [(&str, &str); 13] = [
@@ -60,6 +62,52 @@ pub fn find_warnings(tree: &Tree) -> Vec<SchemaWarning> {
         }
     }
     found
+}
+
+/// Covers the references too. The path of a warning is the record and its field.
+pub fn find_invalid_defaults(tree: &Tree) -> Vec<SchemaWarning> {
+    let (mut found, mut budget) = (Vec::new(), WorkBudget::default());
+    let fields = tree
+        .types
+        .iter()
+        .flat_map(|kind| kind.shape.fields().iter().map(move |field| (kind, field)));
+    for (record, field) in fields {
+        let is_usable = has_usable_default(&tree.types, field, &mut budget);
+        let kind = &tree.types[field.kind];
+        let (problem, remedy) = match is_usable {
+            Ok(true) => continue,
+            Ok(false) => (
+                format!(
+                    "The default is not a value of the type {}, so readers reject the schema or \
+                     fail on records that lack the field.",
+                    kind.describe()
+                ),
+                explain_default(&kind.shape, field.default.as_ref()),
+            ),
+            Err(TooComplex) => (
+                "The default contains itself or is too complex to check.".to_owned(),
+                "Use a simpler default.",
+            ),
+        };
+        let path = format!("{}.{}", record.name().map_or("", |it| it.simple()), field.name);
+        found.push(SchemaWarning { path, problem, remedy: remedy.to_owned() });
+        if is_usable.is_err() || found.len() == MAX_INCOMPATIBILITIES {
+            break;
+        }
+    }
+    found
+}
+
+/// Returns the remedy for a default that does not fit.
+fn explain_default(shape: &Shape, default: Option<&Value>) -> &'static str {
+    match (shape, default) {
+        (_, Some(Value::Null)) => r#"To allow null, use a union: "type": ["null", …]."#,
+        (Shape::Enum(_), _) => "Use one of the enum's symbols.",
+        (Shape::Fixed(_) | Shape::Primitive(Primitive::Bytes), _) => {
+            r"Write a string with one character from \u0000 to \u00ff for each byte."
+        }
+        _ => "Change the default or the type.",
+    }
 }
 
 /// Returns the problem and the remedy.

@@ -9,13 +9,14 @@ use crate::language::{TooComplex, WorkBudget};
 /// that it leaves out, and so may never end.
 const MAX_DEPTH: usize = 256;
 
+/// Applies the rules of Avro's Java library.
 pub fn validate_default(
     types: &[Type],
     field: &Field,
     budget: &mut WorkBudget,
 ) -> Result<(), DecodeFailure> {
     let Some(default) = &field.default else { return Ok(()) };
-    match (DefaultCheck { types, budget }).fits(field.kind, default, 0) {
+    match (DefaultCheck { types, budget, is_exact: false }).fits(field.kind, default, 0) {
         Ok(true) => Ok(()),
         Ok(false) => {
             let kind = types[field.kind].describe();
@@ -25,8 +26,20 @@ pub fn validate_default(
     }
 }
 
+/// Returns whether a reader can use a field's default, if it has one. Beyond [`validate_default`],
+/// symbols must exist, and the characters of a binary value must be bytes, as many as it holds.
+pub fn has_usable_default(
+    types: &[Type],
+    field: &Field,
+    budget: &mut WorkBudget,
+) -> Result<bool, TooComplex> {
+    let Some(default) = &field.default else { return Ok(true) };
+    DefaultCheck { types, budget, is_exact: true }.fits(field.kind, default, 0)
+}
+
 struct DefaultCheck<'a> {
     types: &'a [Type],
+    is_exact: bool,
     budget: &'a mut WorkBudget,
 }
 
@@ -38,6 +51,13 @@ impl DefaultCheck<'_> {
         }
         let depth = depth + 1;
         Ok(match (&self.types[index].shape, value) {
+            (Shape::Enum(it), Value::Text(text)) if self.is_exact => it.symbol_set.contains(text),
+            (Shape::Fixed(size), Value::Text(text)) if self.is_exact => {
+                self.byte_count(text)? == Some(*size)
+            }
+            (Shape::Primitive(Primitive::Bytes), Value::Text(text)) if self.is_exact => {
+                self.byte_count(text)?.is_some()
+            }
             (Shape::Primitive(primitive), _) => fits_primitive(*primitive, value),
             // Java checks neither symbols nor sizes, and takes an unresolved name for a record.
             (Shape::Enum(_) | Shape::Fixed(_), Value::Text(_))
@@ -65,6 +85,12 @@ impl DefaultCheck<'_> {
             }
             _ => false,
         })
+    }
+
+    /// Returns `None` if a character is not a byte.
+    fn byte_count(&mut self, text: &str) -> Result<Option<u64>, TooComplex> {
+        self.budget.spend(text.len() / 16)?;
+        Ok(text.chars().try_fold(0, |count, it| (it <= '\u{ff}').then_some(count + 1)))
     }
 
     fn all_fit<'v>(

@@ -6,10 +6,9 @@
 //! | `name`, `tree` | the types of a schema and of its references |
 //! | `parser`, `defaults` | builds and validates that tree |
 
+pub mod defaults;
 pub mod name;
 pub mod number;
 pub mod parser;
 pub mod tree;
 pub mod value;
-
-mod defaults;
