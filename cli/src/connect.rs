@@ -20,6 +20,7 @@ use crate::address::bootstrap;
 use crate::local_node;
 use crate::near_names;
 use crate::output::{CliError, CliResult};
+use crate::table::printable;
 use crate::time::timeout_seconds;
 use crate::wait_notice::await_first_response;
 
@@ -82,6 +83,9 @@ pub struct Connect {
     /// [env: MILENA_PROFILE]
     #[arg(long, global = true, value_name = "NAME")]
     profile: Option<ProfileName>,
+    /// Fails unless the cluster has this id, which `milena cluster info` shows.
+    #[arg(long, global = true, value_name = "ID", allow_hyphen_values = true)]
+    cluster_id: Option<String>,
 }
 
 impl From<SettingsError> for CliError {
@@ -93,12 +97,26 @@ impl From<SettingsError> for CliError {
 impl Connect {
     /// Options that name only this file of client properties.
     pub fn with_file(file: PathBuf) -> Self {
-        Self { bootstrap: None, timeout: None, command_config: Some(file), profile: None }
+        Self {
+            bootstrap: None,
+            timeout: None,
+            command_config: Some(file),
+            profile: None,
+            cluster_id: None,
+        }
     }
 
     /// Returns whether an option selects the cluster.
     pub fn is_named(&self) -> bool {
-        self.bootstrap.is_some() || self.command_config.is_some() || self.profile.is_some()
+        self.bootstrap.is_some()
+            || self.command_config.is_some()
+            || self.profile.is_some()
+            || self.requires_cluster_id()
+    }
+
+    /// Returns whether the command may run only against the cluster of `--cluster-id`.
+    pub fn requires_cluster_id(&self) -> bool {
+        self.cluster_id.is_some()
     }
 
     /// Returns the same options with different bootstrap brokers.
@@ -110,9 +128,18 @@ impl Connect {
     ///
     /// # Errors
     /// When no broker responds, or the one that does cannot join its cluster because no controller
-    /// is active.
+    /// is active, or the cluster is not that of `--cluster-id`.
     pub async fn client(&self) -> CliResult<Client> {
-        self.client_with(self.settings()?).await
+        let client = self.client_with(self.settings()?).await?;
+        let found = client.metadata().cluster_id.clone().unwrap_or_default();
+        match &self.cluster_id {
+            Some(expected) if *expected != found => Err(CliError::Usage(printable(format!(
+                "nothing was done: this command is for cluster {expected}, but {} is cluster \
+                 {found}; select the right one with --profile NAME or --bootstrap HOST:PORT",
+                self.cluster_name()?
+            )))),
+            _ => Ok(client),
+        }
     }
 
     /// As [`Self::client`], for the cluster of other settings. Only the timeouts apply.

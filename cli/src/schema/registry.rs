@@ -57,6 +57,10 @@ impl Registry {
         client: Option<&Client>,
     ) -> CliResult<Self> {
         if let Some(named) = Self::named(option, connect)? {
+            // The registry of another cluster's profile is the wrong one too.
+            if client.is_none() && connect.requires_cluster_id() {
+                connect.client().await?;
+            }
             return Ok(named);
         }
         let found = match client {

@@ -19,6 +19,10 @@ const OTHER_BROKER_TIMEOUT: Duration = Duration::from_secs(1);
 /// # Errors
 /// If one would. The message says what to do.
 pub async fn check_address(connect: &Connect) -> CliResult {
+    if connect.requires_cluster_id() {
+        let message = "`milena watch` checks only its own broker, so omit --cluster-id";
+        return Err(CliError::Usage(message.to_owned()));
+    }
     // A secure node's files do not exist until its first start.
     let Ok(servers) = servers(connect) else { return Ok(()) };
     let advice = "specify only the address of the broker to watch with --bootstrap";

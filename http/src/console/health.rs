@@ -7,7 +7,7 @@ use milena_reports::health::{Cause, Diagnosis, Finding};
 
 use super::cluster::header::node_link;
 use super::ui::format::decimal;
-use super::ui::{Section, Tone, alert, escape, path_of, prose, sentence, user_link};
+use super::ui::{Section, Tone, alert, command, escape, path_of, prose, sentence, user_link};
 use crate::context::request_context::HttpRequestContext;
 
 /// The maximum number of groups among the anomalies.
@@ -47,7 +47,7 @@ fn cause(tone: Tone, cause: &Cause) -> Markup {
             dt { "Next step" }
             dd {
                 p { (sentence(&cause.next_step)) }
-                @if let Some(command) = command { p { code { (escape(command)) } } }
+                @if let Some(command) = command { p { code { (command::text(&escape(command))) } } }
                 @if !cause.node_ids.is_empty() {
                     p.inline { @for node in &cause.node_ids { (node_link(NodeId(*node))) } }
                 }

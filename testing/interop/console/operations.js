@@ -26,7 +26,7 @@ async function checkPages(user, cluster) {
   await check("a node's page offers no command that changes something", async () => {
     await user.visit("/nodes/2");
     const commands = await user.page.locator("main > .equivalent code").allInnerTexts();
-    assert.deepEqual(commands, ["milena cluster info"]);
+    assert.match(commands.join("\n"), /^milena cluster info( --(bootstrap|cluster-id)=\S+)+$/);
   });
 
   await check("a throttled reassignment shows its progress, and finishes", async () => {

@@ -107,6 +107,21 @@ fn commands_on_pages_work() {
 }
 
 #[test]
+fn a_copied_command_changes_no_other_cluster() {
+    let (shown, default) = (start("orders", 1), start("orders", 1));
+    let page = shown.page("/console/topics/orders");
+    let commands = between(&page, "<span class=\"command\"><code>", "</code>");
+    let delete = commands.iter().find(|line| line.contains("topic delete")).expect("a command");
+    // As through a tunnel, where the same address is that of another cluster.
+    let misled = delete.replace(&shown.process.address, &default.process.address);
+    let error = run(&default, &format!("{misled} 2>&1; true"));
+    assert!(error.contains(&format!("is for cluster {}", shown.cluster)), "{error}");
+    run(&default, delete);
+    let statuses = [&shown, &default].map(|rest| rest.get(&rest.at("/topics/orders")).0);
+    assert_eq!(statuses, [404, 200]);
+}
+
+#[test]
 fn the_command_of_a_search_finds_the_same() {
     let rest = start("orders", 2);
     for (partition, value) in [(0, "tea"), (1, "50% of it's"), (1, "more")] {

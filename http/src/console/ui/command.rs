@@ -1,8 +1,31 @@
 //! The command-line equivalents of pages and forms, with a copy button.
+//!
+//! A shell may have another cluster as its default, so each command names this one. Forms are built
+//! without the request, so they only mark the place for that, and the page fills it in.
 
-use maud::{Markup, html};
+use maud::{Markup, PreEscaped, html};
 
 use super::text::is_invisible;
+use crate::context::request_context::HttpRequestContext;
+
+/// The place of the options that name the cluster. Escaped text cannot contain it.
+const CLUSTER_MARK: &str = "<!--cluster-->";
+/// The starts of the commands that connect to no cluster.
+const LOCAL_COMMANDS: [&str; 11] = [
+    "debug",
+    "dev",
+    "fault",
+    "lock",
+    "log",
+    "mirror export",
+    "quorum",
+    "restore",
+    "serve",
+    "tier verify",
+    "zookeeper",
+];
+/// The number of the security protocol PLAINTEXT.
+const PLAINTEXT: i16 = 0;
 
 /// Quotes a word for a POSIX shell, if necessary. Invisible characters are spelled out, so that the
 /// command does what it appears to do.
@@ -39,11 +62,50 @@ pub fn line(command: &str, name: &str, options: &[(&str, &str)]) -> String {
     if name.is_empty() { line } else { format!("{line}{dashes} {}", quoted(name)) }
 }
 
+/// Renders the text of a command, with the place for the options that name the cluster.
+pub fn text(command: &str) -> Markup {
+    let Some(position) = cluster_position(command) else { return html! { (command) } };
+    let (start, end) = command.split_at(position);
+    html! { (start) (PreEscaped(CLUSTER_MARK)) (end) }
+}
+
+/// Returns where further options fit into a command or into the first part of a template.
+fn cluster_position(command: &str) -> Option<usize> {
+    let words = command.strip_prefix("milena ")?;
+    if LOCAL_COMMANDS.iter().any(|it| words.starts_with(it)) || words.ends_with(" --help") {
+        return None;
+    }
+    // A line break after a quote may be part of a name, and no option may follow `--`.
+    let first_part = command.split('\n').next()?;
+    if first_part.contains(" -- ") || first_part.len() < command.len() && first_part.contains('\'')
+    {
+        return [" -", " '"].into_iter().filter_map(|start| first_part.find(start)).min();
+    }
+    Some(first_part.len())
+}
+
+/// Makes all commands on a page name the cluster.
+pub fn name_cluster(page: &str, context: Option<&HttpRequestContext>) -> String {
+    let options = context.map(cluster_options).unwrap_or_default();
+    page.replace(CLUSTER_MARK, &html! { (options) }.into_string())
+}
+
+/// The id stops a command that reaches another cluster, as the same address does through a tunnel.
+/// An address would disable the shell's profile, so it is left out where clients need credentials.
+fn cluster_options(context: &HttpRequestContext) -> String {
+    let image = context.broker.metadata.image_owned();
+    let listener = image.broker(context.broker.node_id).and_then(|node| node.endpoints.first());
+    let is_open = listener.is_some_and(|it| it.security_protocol == PLAINTEXT);
+    let address = context.kafka_address().filter(|_| is_open).unwrap_or_default();
+    let id = context.broker.cluster_id.to_string();
+    line("", "", &[("--bootstrap", &address), ("--cluster-id", &id)])
+}
+
 /// Renders a command with its copy button. The button appears only if the console's script runs.
 pub fn shown(command: &str) -> Markup {
     html! {
         span.command {
-            code { (command) }
+            code { (text(command)) }
             button.copy.needs-script type="button" aria-label="Copy the command" { "Copy" }
         }
     }
@@ -53,7 +115,7 @@ pub fn shown(command: &str) -> Markup {
 /// Parts after the first are omitted while any of their fields is empty. The script fills in the
 /// values as the user types; without it, the field names are shown.
 pub fn of_form(parts: &[&str]) -> Markup {
-    let template = parts.join("\n");
+    let template = text(&parts.join("\n"));
     html! {
         div.equivalent data-template=(template) {
             span { "Command line" } (shown(&parts.join(" ")))
@@ -76,5 +138,19 @@ mod tests {
         let options = [("--key", ""), ("--search", "-a $b")];
         assert_eq!(line("milena do", "x", &options), "milena do --search='-a $b' x");
         assert_eq!(line("milena do", "-x", &[]), "milena do -- -x");
+    }
+
+    #[test]
+    fn the_cluster_is_named_where_options_fit() {
+        for expected in [
+            "milena topic delete a@",
+            "milena group delete@ -- -a",
+            "milena group delete@ 'a\nb'",
+            "milena topic create@\n--partitions={partitions}\n{name}",
+            "milena log dump --help",
+            "curl http://a",
+        ] {
+            assert_eq!(text(&expected.replace('@', "")).0.replace(CLUSTER_MARK, "@"), expected);
+        }
     }
 }

@@ -141,7 +141,7 @@ impl Page {
             (REFERRER_POLICY, "same-origin"),
             (CACHE_CONTROL, "no-store"),
         ];
-        (self.status, headers, page.into_string()).into_response()
+        (self.status, headers, command::name_cluster(&page.0, context)).into_response()
     }
 
     fn head(&self, may_have_charts: bool) -> Markup {
