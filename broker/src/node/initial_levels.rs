@@ -2,7 +2,8 @@
 
 use milena_cluster::configs::{BalanceMode, broker_keys};
 use milena_cluster::metadata::image::{
-    MILENA_VERSION, NEWEST_LEVEL, OWN_FORMATS_LEVEL, STORAGE_VERSION,
+    MILENA_VERSION, MIRROR_LEVEL, MetadataImage, NEWEST_LEVEL, OWN_FORMATS_LEVEL, QUEUES_LEVEL,
+    STORAGE_VERSION,
 };
 use milena_cluster::trust::NODE_IDENTITY_LEVEL;
 use milena_protocol::metadata_record::{FeatureLevelRecord, MetadataRecord};
@@ -22,6 +23,22 @@ pub(super) fn initial_levels(config: &Config, is_id_given: bool) -> Vec<Metadata
         .filter(|(_, level)| *level > 0)
         .map(|(name, feature_level)| FeatureLevelRecord { name: name.into(), feature_level }.into())
         .collect()
+}
+
+/// Names the main features that a cluster's levels leave off, unless a setting has chosen that.
+pub(super) fn disabled_features(config: &Config, image: &MetadataImage) -> Vec<&'static str> {
+    if config.get(broker_keys::MILENA_INITIAL_VERSION).is_some() {
+        return Vec::new();
+    }
+    let wants_fast_writes = config.get(broker_keys::MILENA_LOG_FAST_WRITES_ENABLE);
+    let level = image.milena_version();
+    let features = [
+        ("fast writes", wants_fast_writes && image.feature(STORAGE_VERSION) == 0),
+        ("ordered queues", level < QUEUES_LEVEL),
+        ("mirroring", level < MIRROR_LEVEL),
+        ("tiered storage", level < OWN_FORMATS_LEVEL),
+    ];
+    features.into_iter().filter(|(_, is_off)| *is_off).map(|(name, _)| name).collect()
 }
 
 /// A cluster that is restored, or that serves ZooKeeper's clients, keeps the way back to release

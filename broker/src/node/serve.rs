@@ -27,6 +27,7 @@ use super::controller_settings;
 use super::debug;
 use super::debug::socket::DebugSocket;
 use super::error::ServeError;
+use super::initial_levels::disabled_features;
 use super::log_export::LogSenders;
 use super::metadata_check::check_metadata;
 use super::orphaned_tokens;
@@ -218,6 +219,8 @@ impl Node {
                 waiting: broker.replicas.waiting_count(),
             };
         }
+        banner.disabled_features =
+            disabled_features(&broker.config, &broker.metadata.image_owned());
         banner.took = self.began.elapsed();
         banner.log_ready();
         on_ready(&banner);
@@ -279,6 +282,7 @@ impl Node {
             login: secure::login_options(&broker.config),
             program: std::env::args().next().unwrap_or_else(|| "milena".to_owned()),
             is_optimized: !cfg!(debug_assertions),
+            disabled_features: Vec::new(),
         }
     }
 }

@@ -57,6 +57,8 @@ pub struct StartupBanner {
     pub program: String,
     /// Whether the compiler has optimized this binary.
     pub is_optimized: bool,
+    /// What users expect of a new cluster, and this one's feature levels leave off.
+    pub disabled_features: Vec<&'static str>,
 }
 
 impl fmt::Display for StartupBanner {
@@ -99,22 +101,33 @@ impl fmt::Display for StartupBanner {
         if !self.is_optimized {
             writeln!(f, "  build    unoptimized; use `cargo run --release` for real loads")?;
         }
+        if self.serves_clients && !self.disabled_features.is_empty() {
+            let (program, options) = (&self.program, self.connect_options());
+            writeln!(f, "  off      {}", self.disabled_features.join(", "))?;
+            writeln!(f, "           If no Apache Kafka node or earlier release will join, run:")?;
+            writeln!(f, "           {program} cluster features upgrade --all{options}")?;
+        }
         self.next_steps(f)?;
         writeln!(f, "  stop     Ctrl-C; kill -9 is safe too")
     }
 }
 
 impl StartupBanner {
+    /// The options with which a command on this machine reaches the node, each after a space.
+    fn connect_options(&self) -> String {
+        match (&self.login, self.listeners.first()) {
+            (Some(login), _) => login.milena.clone(),
+            (None, Some((_, endpoint))) => format!(" -b {}", near(endpoint)),
+            (None, None) => String::new(),
+        }
+    }
+
     /// Writes the suggested commands to run on this machine.
     fn next_steps(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some((_, endpoint)) = self.listeners.first() else {
+        if self.listeners.is_empty() {
             return Ok(());
-        };
-        let program = &self.program;
-        let options = match &self.login {
-            Some(login) => login.milena.clone(),
-            None => format!(" -b {}", near(endpoint)),
-        };
+        }
+        let (program, options) = (&self.program, self.connect_options());
         let cluster = &self.cluster_id;
         if !self.serves_clients {
             let Some(http) = self.http.first().map(|listener| self.curl(listener)) else {
@@ -197,6 +210,7 @@ mod tests {
             login: None,
             program: "milena".to_owned(),
             is_optimized: true,
+            disabled_features: Vec::new(),
         }
     }
 

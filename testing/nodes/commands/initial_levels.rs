@@ -3,10 +3,11 @@
 use milena_cluster::metadata::delta::MetadataDelta;
 use milena_cluster::metadata::snapshot;
 use milena_cluster::quorum::QuorumMembership;
-use milena_harness::command::CommandLine;
+use milena_harness::background::Background;
+use milena_harness::command::{CommandLine, milena_line, stdout_of};
 use milena_harness::process::broker::until;
 use milena_harness::process::shell::Shell;
-use milena_harness::process::{Process, failed_start};
+use milena_harness::process::{Process, failed_start, serve};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::metadata_record::FeatureLevelRecord;
 
@@ -54,6 +55,23 @@ fn a_cluster_with_a_given_id_starts_as_high_as_its_settings_need() {
     for setting in [&tiering, "milena.balance.mode=on", "milena.zookeeper.listeners=127.0.0.1:0"] {
         assert_eq!(levels(&Shell::start_with(&[GIVEN_ID, setting])), [3, 0], "{setting}");
     }
+}
+
+#[test]
+fn the_banner_names_what_a_given_id_leaves_off_and_the_command_for_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let start = || {
+        let node = Background::spawn(&mut serve(directory.path(), &[GIVEN_ID]));
+        until("the banner is printed", || node.stdout().contains("  stop "));
+        (node.stdout(), node)
+    };
+    let (banner, mut node) = start();
+    assert!(banner.contains("  off      fast writes, ordered queues"), "{banner}");
+    let line = banner.lines().find_map(|it| Some(&it[it.find("cluster features")?..]));
+    stdout_of(&mut milena_line(line.expect("a command")));
+    node.kill();
+    let (banner, _node) = start();
+    assert!(!banner.contains("  off      "), "{banner}");
 }
 
 #[test]
