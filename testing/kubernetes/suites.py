@@ -62,6 +62,7 @@ def values(helm: Helm) -> None:
     check_image(helm)
     check_job_pods(helm)
     check_registry(helm)
+    check_feature_level(helm)
     schema = json.loads((CHART_SOURCES / "values.schema.json").read_text())
     described = set(re.findall(r"(\w+):", (CHART_SOURCES / "values.yaml").read_text()))
     # Helm passes `global` to every subchart.
@@ -88,6 +89,21 @@ def check_job_pods(helm: Helm) -> None:
     assert each("annotations") == [{"c": "d"}] * 3
     assert each("affinity") == [on_machines] * 3
     print("ok: the pods of jobs have the labels, annotations and affinity of the values")
+
+
+def check_feature_level(helm: Helm) -> None:
+    def levels(values: Json) -> tuple[list[str], set[str]]:
+        rendered = helm.run("template", NAME, CHART, values=values)
+        initial = re.findall(r"milena\.initial\.version=(\d+)", rendered)
+        return initial, set(re.findall(r'name: FEATURE_LEVEL, value: "(\d+)"', rendered))
+
+    manual = (REPOSITORY / "docs/reference/configuration.md").read_text()
+    newest = re.findall(r"^\| `milena\.initial\.version` .* from 0 to (\d+)", manual, re.MULTILINE)
+    assert levels({}) == levels({"config": {"cluster.id": "a"}}) == (newest, {"0"})
+    assert levels({"image": {"tag": "0.4.0"}}) == levels(RESTORE) == ([], {"0"})
+    for level in ["0", "4"]:
+        assert levels({"featureLevel": int(level)}) == ([level], {level})
+    print("ok: a new cluster starts at the newest level, and only featureLevel raises one")
 
 
 def check_registry(helm: Helm) -> None:

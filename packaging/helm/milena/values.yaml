@@ -44,11 +44,10 @@ controllers:
 # Secrets belong in extraEnv.
 config: {}
 
-# The milena.version at which the cluster starts, or to which it is raised. The balancer and tiered
-# storage need 3. Mirroring, and share groups with very many waiting retries, need 4. Key order,
-# delivery times and queues over HTTP need 5. Reports of acks=1 records that a crash has lost
-# need 6. It cannot be lowered.
-featureLevel: 3
+# Without a value, a new cluster starts at the newest milena.version, and an upgrade keeps the level
+# that the cluster has. With one, the cluster starts at that level, or is raised to it. It cannot be
+# lowered, and a higher level prevents a rollback to releases that lack it.
+featureLevel: null
 
 balancer:
   # "on", "advise" or "off", in quotes.

@@ -17,10 +17,14 @@
 {{- if ge (int .Values.replicas) 3 }}
 {{- $defaults = dict "default.replication.factor" 3 "min.insync.replicas" 2 }}
 {{- end }}
-{{- /* With a cluster.id, a cluster starts at 3 or lower anyway. */}}
-{{- $defaultLevel := ternary 3 6 (hasKey (default dict .Values.config) "cluster.id") }}
-{{- if and (lt (int .Values.featureLevel) $defaultLevel) (not (get .Values.config "milena.zookeeper.listeners")) }}
-{{- $_ := set $defaults "milena.initial.version" (int .Values.featureLevel) }}
+{{- /* Only a new cluster reads milena.initial.version, so no upgrade raises a level through it. */}}
+{{- $newestLevel := 6 }}
+{{- if not (kindIs "invalid" .Values.featureLevel) }}
+{{- $lowestLevel := ternary 3 0 (not (empty (get .Values.config "milena.zookeeper.listeners"))) }}
+{{- $_ := set $defaults "milena.initial.version" (max $lowestLevel (int .Values.featureLevel)) }}
+{{- else if and (eq (.Values.image.tag | default .Chart.AppVersion | toString) .Chart.AppVersion) (not (.Values.restore).clusterId) }}
+{{- /* The image of another release may not know this level, and chooses its own. */}}
+{{- $_ := set $defaults "milena.initial.version" $newestLevel }}
 {{- end }}
 {{- if .Values.tls.secretName }}
 {{- $_ := set $own "http.listeners" "https://:9644" }}
