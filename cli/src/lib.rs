@@ -27,6 +27,7 @@ mod mirror;
 mod near_names;
 mod outage;
 mod output;
+mod producer_options;
 mod profile;
 mod quorum;
 mod quota;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use clap::Args;
 use milena_client::ClientError;
 use milena_client::client::Client;
-use milena_client::producer::{Acks, Delivery, NewRecord, Producer, ProducerOptions};
+use milena_client::producer::{Delivery, NewRecord, Producer, ProducerOptions};
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::record::Compression;
 use milena_runtime::system::tasks::spawn;
@@ -18,9 +18,10 @@ use tokio::time::Instant;
 use super::meter::{BenchMeter, ProgressLine, on_own_thread, wait_until};
 use super::prepared::{BatchShape, PreparedProduce};
 use super::report::BenchReport;
-use super::target::{Target, codec, count, rate};
+use super::target::{Target, count, rate};
 use super::usage::ProcessUsage;
 use crate::output::{CliError, CliResult};
+use crate::producer_options::{AcksArgument, codec};
 
 /// The maximum number of unacknowledged records.
 pub const MAX_PENDING: usize = 100_000;
@@ -50,10 +51,10 @@ pub struct Produce {
     /// The compression codec: none, gzip, snappy, lz4 or zstd.
     #[arg(short = 'z', long, default_value = "none", value_parser = codec)]
     compression: Compression,
-    /// The acknowledgements to wait for: 0 for none, 1 for the leader, -1 for all in-sync replicas.
-    #[arg(short, long, default_value_t = -1, allow_hyphen_values = true,
-        value_parser = clap::value_parser!(i16).range(-1..=1))]
-    acks: i16,
+    /// Which replicas must have a record before it counts as written.
+    #[arg(short, long, value_enum, default_value_t = AcksArgument::All)]
+    #[arg(allow_negative_numbers = true)]
+    acks: AcksArgument,
     /// Sends prebuilt batches of this many records, one at a time on each producer's connection, to
     /// measure the broker alone. Counts requests instead of records.
     #[arg(long, value_name = "RECORDS", conflicts_with_all = ["linger", "batch_bytes"],
@@ -111,7 +112,7 @@ async fn produce(
     let producer = Producer::new(
         client,
         ProducerOptions {
-            acks: acks(arguments.acks),
+            acks: arguments.acks.into(),
             linger: Duration::from_millis(arguments.linger),
             batch_bytes: arguments.batch_bytes,
             compression: arguments.compression,
@@ -172,14 +173,6 @@ async fn collect(
     trouble
 }
 
-fn acks(number: i16) -> Acks {
-    match number {
-        0 => Acks::None,
-        1 => Acks::Leader,
-        _ => Acks::All,
-    }
-}
-
 /// Sends prebuilt requests, one at a time. With a rate, latency counts from when each is due.
 async fn prepared(
     arguments: &Produce,
@@ -195,7 +188,8 @@ async fn prepared(
     let shape =
         BatchShape { records, value_bytes: arguments.size, compression: arguments.compression };
     let produce =
-        PreparedProduce::new(&client, (&topic.name, partition), shape, arguments.acks).await?;
+        PreparedProduce::new(&client, (&topic.name, partition), shape, arguments.acks.number())
+            .await?;
     let rate = arguments.rate.map(|rate| rate / (arguments.producers * records) as f64);
     let began = Instant::now();
     for sent in 0_u64.. {

@@ -6,7 +6,6 @@ use clap::Args;
 use milena_client::admin::{Admin, NewTopic};
 use milena_client::client::Client;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::record::Compression;
 
 use crate::connect::Connect;
 use crate::outage::await_controller;
@@ -62,11 +61,6 @@ pub fn count<const LEAST: usize, const MOST: usize>(text: &str) -> Result<usize,
 fn within(text: &str, least: f64, most: f64) -> Result<f64, String> {
     let number = text.parse::<f64>().ok().filter(|number| (least..=most).contains(number));
     number.ok_or_else(|| format!("write a number from {least} to {most}"))
-}
-
-/// Parses the name of a codec.
-pub fn codec(text: &str) -> Result<Compression, String> {
-    Compression::from_name(text).ok_or_else(|| "write none, gzip, snappy, lz4 or zstd".to_owned())
 }
 
 impl Target {

@@ -15,7 +15,7 @@ use milena_base::collections::OrdSet;
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_client::client::Client;
-use milena_client::producer::{Acks, Delivery, NewRecord, Producer, ProducerOptions};
+use milena_client::producer::{Delivery, NewRecord, Producer, ProducerOptions};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::record::Compression;
@@ -36,6 +36,7 @@ use super::tombstones::{self, KeyIndex};
 use crate::connect::{Connect, block_on};
 use crate::denial;
 use crate::output::{CliError, CliResult, counted, print_failure, print_stderr};
+use crate::producer_options::{AcksArgument, codec};
 use crate::setting::setting;
 use crate::wait_notice::await_replicas;
 
@@ -81,7 +82,7 @@ pub struct Produce {
     #[arg(short = 'z', long, value_name = "CODEC", default_value = "none", value_parser = codec)]
     compression: Compression,
     /// Which replicas must have a record before it counts as written.
-    #[arg(long, value_enum, default_value_t = AcksArgument::All)]
+    #[arg(long, value_enum, default_value_t = AcksArgument::All, allow_negative_numbers = true)]
     acks: AcksArgument,
     /// Writes the whole input as one atomic batch, only if its first record gets this offset.
     /// Otherwise writes nothing and exits with 3. The topic needs milena.conditional.append.
@@ -162,35 +163,6 @@ pub struct RecordSeparator(Vec<u8>);
 
 fn one_separator(text: &str) -> Result<RecordSeparator, String> {
     separator(text).map(RecordSeparator)
-}
-
-/// Which replicas must have a record.
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub enum AcksArgument {
-    /// No acknowledgement; losses go unnoticed.
-    #[value(alias("0"))]
-    None,
-    /// The leader.
-    #[value(alias("1"))]
-    Leader,
-    /// Every in-sync replica.
-    #[value(alias("-1"))]
-    All,
-}
-
-impl From<AcksArgument> for Acks {
-    fn from(argument: AcksArgument) -> Self {
-        match argument {
-            AcksArgument::None => Self::None,
-            AcksArgument::Leader => Self::Leader,
-            AcksArgument::All => Self::All,
-        }
-    }
-}
-
-fn codec(text: &str) -> Result<Compression, String> {
-    Compression::from_name(text)
-        .ok_or_else(|| format!("unknown codec {text:?}; use none, gzip, snappy, lz4 or zstd"))
 }
 
 pub fn run(arguments: &Produce, out: &mut impl Write) -> CliResult {

@@ -119,3 +119,14 @@ fn an_unknown_option_is_not_suggested_as_a_name() {
     let error = failed(milena_line("topic delete t --dry-run").output().unwrap());
     assert!(error.contains("unexpected") && !error.contains("-- --dry-run"), "{error}");
 }
+
+#[test]
+fn every_command_with_acks_takes_its_names_and_its_numbers() {
+    let mut parser = command().no_binary_name(true);
+    for start in ["topic produce t", "bench produce"] {
+        for acks in ["all", "-1", "leader", "1", "none", "0"] {
+            let line = format!("{start} --acks {acks}");
+            assert!(parser.try_get_matches_from_mut(line.split(' ')).is_ok(), "{line}");
+        }
+    }
+}
