@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::meter::{BenchMeter, ProgressLine};
 use super::report::BenchReport;
 use super::target::{Target, count};
+use super::topic;
 use super::usage::ProcessUsage;
 use crate::output::CliResult;
 
@@ -39,11 +40,16 @@ pub struct Consume {
 pub async fn run(arguments: &Consume) -> CliResult<(BenchReport, bool)> {
     let target = &arguments.target;
     let client = target.connect.client().await?;
-    client.topic(&target.topic, false).await?;
+    let mut workload = topic::inspect(&client, target).await?;
+    // A consumer without a partition would do nothing.
+    let count = arguments.consumers.min(workload.partitions);
+    workload.add("consumers", count);
+    workload.add("partition_bytes", arguments.partition_bytes);
+    workload.add("verified", !arguments.unverified);
+    workload.add("bytes_counted", "uncompressed");
     let meter = BenchMeter::new();
-    let count = arguments.consumers.max(1);
     let mut tasks: JoinSet<CliResult> = JoinSet::new();
-    let before = target.pid.and_then(ProcessUsage::read);
+    let before = target.broker_usage()?;
     let began = Instant::now();
     let progress = ProgressLine::show(&meter, target.json);
     for index in 0..count {
@@ -56,7 +62,7 @@ pub async fn run(arguments: &Consume) -> CliResult<(BenchReport, bool)> {
     drop(progress);
     let after = target.pid.and_then(ProcessUsage::read);
     let titles = ("records", "waited for an answer");
-    Ok((BenchReport::new(titles, &meter, began.elapsed(), (before, after)), target.json))
+    Ok((BenchReport::new(workload, titles, &meter, began.elapsed(), (before, after)), target.json))
 }
 
 async fn consume(
@@ -76,9 +82,6 @@ async fn consume(
     let topic = client.topic(&target.topic, false).await?;
     let mine = topic.partitions.iter().map(|one| one.index).skip(index).step_by(count);
     let mine: Vec<_> = mine.collect();
-    if mine.is_empty() {
-        return Ok(());
-    }
     let assign = |consumer: &mut Consumer| {
         for partition in &mine {
             consumer.assign(Arc::clone(&topic.name), *partition, Start::Beginning);

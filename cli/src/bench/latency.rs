@@ -14,9 +14,11 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::meter::{BenchMeter, ProgressLine, on_own_thread, wait_until};
-use super::produce::{MAX_BYTES, MAX_PENDING};
+use super::payloads::Payloads;
+use super::produce::{MAX_BYTES, MAX_PENDING, MIN_PERIOD_BYTES};
 use super::report::BenchReport;
 use super::target::{Target, count, rate};
+use super::topic;
 use super::usage::ProcessUsage;
 use crate::output::CliResult;
 
@@ -43,7 +45,13 @@ pub struct Latency {
 
 pub async fn run(arguments: &Latency) -> CliResult<(BenchReport, bool)> {
     let target = &arguments.target;
-    let client = target.prepare().await?;
+    let (client, mut workload) = topic::prepare(target).await?;
+    let size = arguments.size.max(STAMP_BYTES);
+    workload.add("rate", arguments.rate);
+    workload.add("size", size);
+    workload.add("acks", -1);
+    workload.add("linger_ms", arguments.linger);
+    let payloads = Payloads::new(size - STAMP_BYTES, MIN_PERIOD_BYTES);
     let topic = client.topic(&target.topic, true).await?;
     let mut consumer = Consumer::new(&client, ConsumerOptions::default());
     for partition in &topic.partitions {
@@ -52,7 +60,7 @@ pub async fn run(arguments: &Latency) -> CliResult<(BenchReport, bool)> {
     // The end offsets are looked up before the first record is sent, so that none is missed.
     consumer.poll(Duration::from_millis(100)).await?;
     let meter = BenchMeter::new();
-    let before = target.pid.and_then(ProcessUsage::read);
+    let before = target.broker_usage()?;
     let began = Instant::now();
     let progress = ProgressLine::show(&meter, target.json);
     let count = (arguments.rate * target.seconds) as u64;
@@ -66,7 +74,7 @@ pub async fn run(arguments: &Latency) -> CliResult<(BenchReport, bool)> {
         (producer, sent),
         Arc::clone(&topic.name),
         topic.partitions.len() as u64,
-        arguments.clone(),
+        (arguments.clone(), payloads),
         began,
         count,
     )));
@@ -88,7 +96,7 @@ pub async fn run(arguments: &Latency) -> CliResult<(BenchReport, bool)> {
     let after = target.pid.and_then(ProcessUsage::read);
     meter.failed(count.saturating_sub(meter.count()));
     let titles = ("records", "end to end");
-    Ok((BenchReport::new(titles, &meter, began.elapsed(), (before, after)), target.json))
+    Ok((BenchReport::new(workload, titles, &meter, began.elapsed(), (before, after)), target.json))
 }
 
 /// Returns the first failure, or success once all records are acknowledged.
@@ -104,7 +112,7 @@ async fn send(
     (producer, sent): (Producer, mpsc::Sender<Delivery>),
     topic: Arc<str>,
     partitions: u64,
-    arguments: Latency,
+    (arguments, mut payloads): (Latency, Payloads),
     began: Instant,
     count: u64,
 ) -> CliResult {
@@ -116,7 +124,7 @@ async fn send(
         let due = Duration::from_secs_f64(index as f64 / arguments.rate);
         wait_until(began + due);
         let mut value = (due.as_nanos() as u64).to_be_bytes().to_vec();
-        value.resize(arguments.size.max(STAMP_BYTES), b'x');
+        value.extend_from_slice(&payloads.next_value());
         let mut record = NewRecord::new(Arc::clone(&topic));
         record.partition = Some(PartitionIndex((index % partitions.max(1)) as i32));
         record.value = Some(Bytes::from(value));

@@ -10,12 +10,15 @@ mod compare;
 mod consume;
 mod latency;
 mod meter;
+mod payloads;
 mod plan;
 mod prepared;
 mod produce;
 mod report;
 mod target;
+mod topic;
 mod usage;
+mod workload;
 
 use std::io::{IsTerminal as _, Write};
 use std::mem::ManuallyDrop;

@@ -14,6 +14,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Timestamp};
 use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
 
+use super::payloads::Payloads;
+
 /// The contents of a prebuilt batch.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchShape {
@@ -45,9 +47,10 @@ impl PreparedProduce {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now = Timestamp(now.map_or(0, |since| since.as_millis() as i64));
         let options = BatchOptions { compression: shape.compression, ..Default::default() };
-        let (mut builder, value) = (BatchBuilder::new(options), vec![b'x'; shape.value_bytes]);
+        let mut builder = BatchBuilder::new(options);
+        let mut payloads = Payloads::new(shape.value_bytes, shape.records * shape.value_bytes);
         for _ in 0..shape.records {
-            builder.append(now, None, Some(&value), &[]);
+            builder.append(now, None, Some(&payloads.next_value()[..]), &[]);
         }
         let batch = builder.build().expect("every codec accepts its default level");
         let bytes = batch.len();

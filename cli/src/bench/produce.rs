@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use clap::Args;
 use milena_client::ClientError;
 use milena_client::client::Client;
@@ -16,10 +15,13 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::meter::{BenchMeter, ProgressLine, on_own_thread, wait_until};
+use super::payloads::Payloads;
 use super::prepared::{BatchShape, PreparedProduce};
 use super::report::BenchReport;
 use super::target::{Target, count, rate};
+use super::topic;
 use super::usage::ProcessUsage;
+use super::workload::Workload;
 use crate::output::{CliError, CliResult};
 use crate::producer_options::{AcksArgument, codec};
 
@@ -27,6 +29,8 @@ use crate::producer_options::{AcksArgument, codec};
 pub const MAX_PENDING: usize = 100_000;
 /// The largest record, batch or request that the options allow, in bytes.
 pub const MAX_BYTES: usize = 100 << 20;
+/// How many bytes of values a producer sends before they repeat, at least.
+pub const MIN_PERIOD_BYTES: usize = 1 << 20;
 
 /// The arguments of `milena bench produce`.
 #[derive(Args, Clone, Debug)]
@@ -62,6 +66,26 @@ pub struct Produce {
     prepared: Option<usize>,
 }
 
+impl Produce {
+    fn describe(&self, workload: &mut Workload) {
+        workload.add("producers", self.producers);
+        workload.add("rate", self.rate);
+        workload.add("size", self.size);
+        workload.add("acks", self.acks.number());
+        workload.add("compression", self.compression.name());
+        if let Some(records) = self.prepared {
+            workload.add("prepared", records);
+            // Each producer keeps to one partition.
+            workload.add("partitions_written", self.producers.min(workload.partitions));
+            workload.add("bytes_counted", "sent");
+        } else {
+            workload.add("linger_ms", self.linger);
+            workload.add("batch_bytes", self.batch_bytes);
+            workload.add("bytes_counted", "uncompressed");
+        }
+    }
+}
+
 pub async fn run(arguments: &Produce) -> CliResult<(BenchReport, bool)> {
     let target = &arguments.target;
     if let Some(records) = arguments.prepared
@@ -73,19 +97,24 @@ pub async fn run(arguments: &Produce) -> CliResult<(BenchReport, bool)> {
              less of one or the other"
         )));
     }
-    let client = target.prepare().await?;
+    let (client, mut workload) = topic::prepare(target).await?;
+    arguments.describe(&mut workload);
+    let payloads = Payloads::new(arguments.size, arguments.batch_bytes.max(MIN_PERIOD_BYTES));
     let meter = BenchMeter::new();
     let (count, span) = (arguments.producers.max(1), target.span());
     let mut tasks: JoinSet<CliResult> = JoinSet::new();
-    let before = target.pid.and_then(ProcessUsage::read);
+    let before = target.broker_usage()?;
     let began = Instant::now();
     let progress = ProgressLine::show(&meter, target.json);
     for index in 0..count {
         let (client, meter, arguments) = (client.clone(), Arc::clone(&meter), arguments.clone());
+        let payloads = payloads.clone();
         tasks.spawn(async move {
             match arguments.prepared {
                 Some(records) => prepared(&arguments, &client, &meter, index, records, span).await,
-                None => on_own_thread(produce(arguments, client, meter, index, span)).await?,
+                None => {
+                    on_own_thread(produce(arguments, client, meter, payloads, index, span)).await?
+                }
             }
         });
     }
@@ -96,7 +125,7 @@ pub async fn run(arguments: &Produce) -> CliResult<(BenchReport, bool)> {
     let after = target.pid.and_then(ProcessUsage::read);
     let what = if arguments.prepared.is_some() { "requests" } else { "records" };
     let titles = (what, "acknowledged after");
-    Ok((BenchReport::new(titles, &meter, began.elapsed(), (before, after)), target.json))
+    Ok((BenchReport::new(workload, titles, &meter, began.elapsed(), (before, after)), target.json))
 }
 
 /// Runs a regular producer at its share of the rate.
@@ -104,10 +133,10 @@ async fn produce(
     arguments: Produce,
     client: Client,
     meter: Arc<BenchMeter>,
+    mut payloads: Payloads,
     index: usize,
     span: Duration,
 ) -> CliResult {
-    // An existing topic keeps its number of partitions.
     let partitions = client.topic(&arguments.target.topic, true).await?.partitions.len();
     let producer = Producer::new(
         client,
@@ -121,8 +150,7 @@ async fn produce(
     );
     let (sender, deliveries) = mpsc::channel(MAX_PENDING);
     let collector = spawn(collect(deliveries, meter, arguments.size as u64));
-    let mut template = NewRecord::new(arguments.target.topic.as_str());
-    template.value = Some(Bytes::from(vec![b'x'; arguments.size]));
+    let template = NewRecord::new(arguments.target.topic.as_str());
     let rate = arguments.rate.map(|rate| rate / arguments.producers.max(1) as f64);
     let began = Instant::now();
     let mut sent = 0_u64;
@@ -136,6 +164,7 @@ async fn produce(
         }
         due.inspect(|due| wait_until(*due));
         let mut record = template.clone();
+        record.value = Some(payloads.next_value());
         if partitions > 1 && rate.is_some() {
             record.partition = Some(PartitionIndex(((sent + index as u64) % partitions) as i32));
         }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::meter::BenchMeter;
 use super::usage::ProcessUsage;
+use super::workload::Workload;
 use crate::output::{CliResult, format_bytes, format_count, json_object, write_json};
 use crate::table::Table;
 
@@ -18,6 +19,7 @@ const QUANTILES: [(&str, f64); 5] =
 /// The results of a benchmark.
 #[derive(Debug)]
 pub struct BenchReport {
+    workload: Workload,
     /// The counted unit: records or requests.
     what: &'static str,
     /// A label that says which latency was measured.
@@ -40,6 +42,7 @@ struct BrokerUsage {
 impl BenchReport {
     /// Creates a report from a meter and the broker's resource usage before and after the run.
     pub fn new(
+        workload: Workload,
         (what, wait): (&'static str, &'static str),
         meter: &BenchMeter,
         elapsed: Duration,
@@ -50,6 +53,7 @@ impl BenchReport {
             rss_bytes: after.rss_bytes,
         });
         Self {
+            workload,
             what,
             wait,
             count: meter.count(),
@@ -75,6 +79,7 @@ impl BenchReport {
 
     /// Prints the report as text.
     pub fn write(&self, out: &mut impl Write) -> CliResult {
+        self.workload.write(out)?;
         let rate = format_count(self.per_second(self.count) as i64);
         let bytes = format_bytes(self.per_second(self.bytes) as i64);
         writeln!(
@@ -115,6 +120,7 @@ impl BenchReport {
     /// Prints the report as JSON.
     pub fn write_json(&self, out: &mut impl Write) -> CliResult {
         let mut told = json!({
+            "workload": self.workload.to_json(),
             "counted": self.what,
             "count": self.count,
             "bytes": self.bytes,

@@ -3,28 +3,28 @@
 use std::time::Duration;
 
 use clap::Args;
-use milena_client::admin::{Admin, NewTopic};
-use milena_client::client::Client;
-use milena_protocol::error_code::ErrorCode;
 
+use super::usage::ProcessUsage;
 use crate::connect::Connect;
-use crate::outage::await_controller;
-use crate::output::CliResult;
-use crate::setting::setting;
+use crate::output::{CliError, CliResult};
+use crate::setting::log_setting;
 use crate::time::span;
+
+/// The default topic. A benchmark may delete it.
+pub const OWN_TOPIC: &str = "milena-bench";
 
 /// The target and the duration of a benchmark.
 #[derive(Args, Clone, Debug)]
 pub struct Target {
-    /// The topic. It is created if it does not exist.
-    #[arg(short, long, default_value = "milena-bench")]
+    /// The topic. It is created if it does not exist. If it differs from --partitions and --config,
+    /// the default topic is recreated, and another is an error.
+    #[arg(short, long, default_value = OWN_TOPIC)]
     pub topic: String,
-    /// The number of partitions, if the topic is created.
-    #[arg(short, long, default_value_t = 1,
-        value_parser = clap::value_parser!(i32).range(1..=100_000))]
-    pub partitions: i32,
-    /// A setting to apply if the topic is created, such as flush.messages=1.
-    #[arg(short = 'c', long = "config", value_name = "KEY=VALUE", value_parser = setting)]
+    /// The number of partitions; 1 for a new topic by default.
+    #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..=100_000))]
+    pub partitions: Option<i32>,
+    /// A setting of the topic, such as flush.messages=1.
+    #[arg(short = 'c', long = "config", value_name = "KEY=VALUE", value_parser = log_setting)]
     pub configs: Vec<(String, String)>,
     /// The duration, in seconds or as a value such as 2m.
     #[arg(short, long, default_value_t = 10.0, value_parser = seconds)]
@@ -68,25 +68,24 @@ impl Target {
         Duration::from_secs_f64(self.seconds)
     }
 
-    /// Connects, and creates the topic if it does not exist.
-    pub async fn prepare(&self) -> CliResult<Client> {
-        let client = self.connect.client().await?;
-        let topic = NewTopic {
-            partitions: self.partitions,
-            configs: self.configs.clone(),
-            ..NewTopic::new(&self.topic)
-        };
-        let admin = Admin::new(client.clone());
-        for (_, result) in await_controller(&admin, admin.create_topics(&[topic], false)).await? {
-            match result {
-                Err(refused) if refused.code != ErrorCode::TOPIC_ALREADY_EXISTS => {
-                    return Err(refused.of(format!("topic {}", self.topic)).into());
-                }
-                _ => {}
-            }
-        }
-        client.topic(&self.topic, true).await?;
-        Ok(client)
+    /// Returns whether an option requests partitions or settings.
+    pub fn describes_topic(&self) -> bool {
+        self.partitions.is_some() || !self.configs.is_empty()
+    }
+
+    /// Returns the number of partitions of a topic that is created.
+    pub fn new_partitions(&self) -> i32 {
+        self.partitions.unwrap_or(1)
+    }
+
+    /// Reads what the process of `--pid` has used so far.
+    ///
+    /// # Errors
+    /// If there is no such process on this machine.
+    pub fn broker_usage(&self) -> CliResult<Option<ProcessUsage>> {
+        let missing =
+            |pid| CliError::Usage(format!("--pid {pid} is no process that can be measured here"));
+        self.pid.map(|pid| ProcessUsage::read(pid).ok_or_else(|| missing(pid))).transpose()
     }
 }
 

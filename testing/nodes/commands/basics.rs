@@ -514,8 +514,7 @@ fn a_file_after_serve_gets_the_option_for_it() {
     assert!(stderr(&output).contains("use --config FILE"), "{}", stderr(&output));
 }
 
-/// An invalid number must not cause a panic or an endless run. An existing topic can be measured
-/// without a matching `--partitions`.
+/// An invalid number must not cause a panic or an endless run.
 #[test]
 fn numbers_that_make_no_sense_are_rejected() {
     let shell = Broker::start(&[]);
@@ -535,7 +534,7 @@ fn numbers_that_make_no_sense_are_rejected() {
         assert!(error.contains(expected) && !error.contains("panicked"), "{line}: {error}");
     }
     shell.run("topic create narrow -p 2");
-    let output = shell.json("bench produce -t narrow -p 8 --seconds 0.1 --rate 200");
+    let output = shell.json("bench produce -t narrow --seconds 0.1 --rate 200");
     assert_eq!(output["failed"], 0);
     // The second record is due long after the end.
     let output = shell.json("bench produce -t narrow --seconds 0.1 --rate 0.001");

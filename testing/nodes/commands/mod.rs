@@ -1,6 +1,7 @@
 //! The command line against real nodes.
 
 mod basics;
+mod bench;
 mod conditional_append;
 mod confirmation;
 mod consuming;
