@@ -19,6 +19,7 @@ mod denial;
 mod dev;
 mod fault;
 mod group;
+mod help_groups;
 mod local_node;
 mod lock;
 mod log_dump;
@@ -108,7 +109,8 @@ pub mod parsers {
 
     /// Returns the definition of the command line.
     pub fn command() -> clap::Command {
-        crate::vocabulary::synonyms::add(<super::Line as clap::CommandFactory>::command())
+        let root = <super::Line as clap::CommandFactory>::command();
+        crate::help_groups::apply(crate::vocabulary::synonyms::add(root))
     }
 }
 
@@ -184,6 +186,7 @@ impl Line {
     fn parse_command() -> Result<Self, clap::Error> {
         let matches = parsers::command().try_get_matches()?;
         denial::remember_command(&matches);
+        usage_error::check_broker_options(&matches)?;
         Self::from_arg_matches(&matches)
     }
 }

@@ -1,6 +1,6 @@
 //! Settings and headers on the command line, and values of settings as text.
 
-use milena_base::spelling::did_you_mean;
+use milena_base::spelling::did_you_mean_setting;
 use milena_client::admin::{ConfigEntry, ConfigSource};
 use milena_cluster::configs::ConfigDeclaration;
 use milena_reports::format::setting::{missing_unit_warning, remove_unit};
@@ -27,6 +27,13 @@ pub fn setting_with_unit(text: &str) -> Result<(String, String), String> {
 /// be missing.
 pub fn log_setting(text: &str) -> Result<(String, String), String> {
     let (name, value) = setting(text)?;
+    match name.replace(['-', '_'], ".").as_str() {
+        "partitions" => return Err("a topic takes this as --partitions COUNT".to_owned()),
+        "replicas" | "replication.factor" => {
+            return Err("a topic takes this as --replicas COUNT".to_owned());
+        }
+        _ => {}
+    }
     if let Some(warning) = missing_unit_warning(&name, &value) {
         print_stderr(format_args!("warning: {warning}"));
     }
@@ -43,7 +50,7 @@ pub fn warn_of_unknown_keys(
     for key in keys.iter().filter(|key| declaration(key).is_none()) {
         // What follows an equals sign may be a secret.
         let key = key.split('=').next().unwrap_or_default();
-        let suggestion = did_you_mean(key, known.iter().map(|it| it.name));
+        let suggestion = did_you_mean_setting(key, known.iter().map(|it| it.name));
         print_stderr(format_args!("warning: {key} is not a known setting here{suggestion}"));
     }
 }

@@ -1,12 +1,36 @@
 //! Reports errors in the command line without repeating secrets that it may contain.
 
+use clap::ArgMatches;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::parser::ValueSource;
 use milena_auth::redact;
 
 use crate::vocabulary::tips;
 
 /// Commands next to which people type passwords and tokens.
 const COMMANDS_WITH_SECRETS: [&str; 5] = ["--set", "--join", "serve", "token", "user"];
+
+/// Rejects an option of the broker before a command that would ignore it.
+pub fn check_broker_options(matches: &ArgMatches) -> Result<(), clap::Error> {
+    // These use the options, or reject them with their own advice.
+    if matches!(matches.subcommand_name(), None | Some("serve" | "config" | "dev" | "watch")) {
+        return Ok(());
+    }
+    let is_given = |id: &&str| matches.value_source(id) == Some(ValueSource::CommandLine);
+    let Some(option) = ["config", "set", "join", "secure"].into_iter().find(is_given) else {
+        return Ok(());
+    };
+    let advice = if option == "config" {
+        ", and for client properties use --command-config FILE"
+    } else {
+        ""
+    };
+    let message = format!(
+        "--{option} before a command is an option of the broker; put options after the \
+         command{advice}\n"
+    );
+    Err(clap::Error::raw(ErrorKind::ArgumentConflict, message))
+}
 
 /// Prints the error, help or version, and ends the process.
 pub fn exit(mut error: clap::Error, parser: &clap::Command) -> ! {

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use milena_admin::brokers::BrokerResponses;
 use milena_admin::record_loss::deleting_changes;
 use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::spelling::did_you_mean;
+use milena_base::spelling::did_you_mean_setting;
 use milena_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigSource, Resource};
 use milena_cluster::configs;
 use milena_protocol::error_code::ErrorCode;
@@ -88,7 +88,8 @@ pub fn run(arguments: &Configs, out: &mut impl Write) -> CliResult {
             if count > 0 {
                 return Ok(());
             }
-            let suggestion = did_you_mean(key, configs::of_brokers().iter().map(|it| it.name));
+            let suggestion =
+                did_you_mean_setting(key, configs::of_brokers().iter().map(|it| it.name));
             Err(CliError::Cannot(format!(
                 "no broker has a setting {key}{suggestion}\n        `milena cluster config list \
                  --all` lists the broker settings, and `milena topic describe` the topic settings"

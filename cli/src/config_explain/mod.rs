@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::spelling::nearest;
+use milena_base::spelling::nearest_setting;
 use milena_cluster::configs::{
     ConfigDeclaration, ConfigEffect, ConfigUpdateMode, broker, client_metrics, group, of_brokers,
     of_client_metrics, of_groups, of_topics, topic,
@@ -179,7 +179,7 @@ fn explanations<'a>(
     .collect();
     if found.is_empty() {
         let known = [of_brokers(), of_topics(), of_groups(), of_client_metrics()].concat();
-        let nearest = nearest(key, known.iter().map(|it| it.name));
+        let nearest = nearest_setting(key, known.iter().map(|it| it.name));
         return Err(ExplainError::UnknownKey { key: key.to_owned(), nearest });
     }
     Ok(found)

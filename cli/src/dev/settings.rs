@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
-use milena_base::spelling::did_you_mean;
+use milena_base::spelling::did_you_mean_setting;
 use milena_cluster::configs;
 use milena_cluster::metadata::image::NEWEST_LEVEL;
 use milena_reports::dev::cluster::{DevNode, NodeState};
@@ -77,7 +77,8 @@ pub fn check_overrides(overrides: &[String]) -> CliResult {
         }
         // A node would only warn, and test runners hide the output of tests that pass.
         if configs::broker(key).is_none() && !key.starts_with("config.providers") {
-            let suggestion = did_you_mean(key, configs::of_brokers().iter().map(|it| it.name));
+            let suggestion =
+                did_you_mean_setting(key, configs::of_brokers().iter().map(|it| it.name));
             return Err(CliError::Usage(format!(
                 "{key} is not a broker setting (topic settings need --apply){suggestion}"
             )));

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::failure::print_topic_failure;
 use crate::connect::Connect;
 use crate::outage::await_controller;
-use crate::output::{CliError, CliResult, counted, write_json};
+use crate::output::{CliError, CliResult, counted, print_stderr, write_json};
 use crate::schema::warnings::warn_of_validation;
 use crate::setting::log_setting;
 
@@ -44,6 +44,14 @@ pub struct Create {
 }
 
 pub fn run(arguments: &Create, out: &mut impl Write) -> CliResult {
+    if let [_, count] = arguments.names.as_slice()
+        && arguments.partitions.is_none()
+        && count.parse::<u16>().is_ok()
+    {
+        print_stderr(format_args!(
+            "warning: {count} names a second topic; for partitions, use --partitions {count}"
+        ));
+    }
     let topic = |name: &String| NewTopic {
         partitions: arguments.partitions.unwrap_or(-1),
         replication_factor: arguments.replication_factor.unwrap_or(-1),

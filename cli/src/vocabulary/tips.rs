@@ -2,10 +2,18 @@
 
 use clap::Command;
 use clap::error::{ContextKind, ContextValue};
-use milena_base::spelling::nearest;
+use milena_base::spelling::{nearest, nearest_setting};
+use milena_cluster::configs;
+
+const STANDARD_INPUT: &str = "standard input: echo VALUE | milena topic produce NAME";
 
 /// The start of a command, words of other tools, and what to use instead. The first match applies.
 const TIPS: &[(&str, &str, &str)] = &[
+    ("serve", "--port -p --host --bind --listen", "--set listeners=PLAINTEXT://HOST:PORT"),
+    ("serve", "--http-port --http", "--set http.listeners=http://HOST:PORT"),
+    ("serve", "--data --data-dir --dir --log-dir", "--set log.dirs=DIRECTORY"),
+    ("serve", "--override", "--set KEY=VALUE"),
+    ("topic produce", "--value --message -m --data --file", STANDARD_INPUT),
     ("topic consume", "--from-beginning", "--offset beginning, which is the default"),
     ("topic consume", "--isolation-level", "--committed"),
     ("topic consume", "--property --formatter --formatter-property", "--format or --json"),
@@ -54,6 +62,9 @@ const TIPS: &[(&str, &str, &str)] = &[
     ("", "--zookeeper", "--bootstrap HOST:PORT"),
     ("", "--brokers --bootstrap --bootstrap-server -b", "--server HOST:PORT"),
     ("", "-X --consumer-property --producer-property", "--command-config FILE, or --bootstrap"),
+    ("", "--host --port --server --address", "--bootstrap HOST:PORT"),
+    ("", "--host --port", "--server HOST:PORT"),
+    ("", "start run server broker up", "milena serve"),
     ("", "security", "milena acl, or milena user"),
     ("", "produce", "milena topic produce"),
     ("", "consume", "milena topic consume"),
@@ -65,6 +76,7 @@ pub fn add(error: &mut clap::Error, root: &Command, arguments: &[String]) {
     let rejected = error.get(ContextKind::InvalidSubcommand).or(error.get(ContextKind::InvalidArg));
     let Some(ContextValue::String(rejected)) = rejected else { return };
     let word = rejected.split([' ', '=']).next().unwrap_or_default().to_owned();
+    let rejected = rejected.clone();
     let (mut command, mut path) = (root, String::new());
     for argument in arguments.iter().take_while(|it| it.split('=').next() != Some(&word)) {
         if let Some(inner) = command.find_subcommand(argument) {
@@ -77,7 +89,8 @@ pub fn add(error: &mut clap::Error, root: &Command, arguments: &[String]) {
         error.remove(ContextKind::Suggested);
     }
     let similar = error.remove(ContextKind::SuggestedSubcommand);
-    if let Some(tip) = find_tip(command, &path, &word) {
+    let tip = find_tip(command, &path, &word).or_else(|| tip_for_value(command, &path, &rejected));
+    if let Some(tip) = tip.or_else(|| tip_for_setting(command, &path, &word)) {
         error.remove(ContextKind::SuggestedArg);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     } else if similar.is_some() {
@@ -96,10 +109,15 @@ fn find_tip(command: &Command, path: &str, word: &str) -> Option<String> {
     };
     let row = TIPS.iter().find(|(start, words, ours)| {
         let fits = !start.is_empty() || !has(word) && (!ours.starts_with("--") || has(ours));
-        fits && path.starts_with(start) && words.split(' ').any(|it| it == word)
+        // Without a command, the binary serves.
+        let is_for_command = path.starts_with(start) || path.is_empty() && *start == "serve";
+        fits && is_for_command && words.split(' ').any(|it| it == word)
     });
     if let Some((.., ours)) = row {
         return Some(format!("use {ours}"));
+    }
+    if matches!(word, "--dry-run" | "--dry" | "--validate-only") && !command.has_subcommands() {
+        return Some("this command has no dry run; nothing was changed".to_owned());
     }
     if path == "dev " && !word.starts_with('-') {
         return Some("use milena dev -- COMMAND".to_owned());
@@ -116,4 +134,41 @@ fn find_tip(command: &Command, path: &str, word: &str) -> Option<String> {
     let takes_name = path.starts_with(name) || !matches!(name, "topic" | "group");
     (is_name && takes_name && !has(word) && command.get_positionals().next().is_some())
         .then(|| format!("pass the value without {word}"))
+}
+
+/// Names the option for a value that was given without one. The value may be a secret.
+fn tip_for_value(command: &Command, path: &str, value: &str) -> Option<String> {
+    let is_address = value.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    let has_bootstrap = command.get_arguments().any(|it| it.get_long() == Some("bootstrap"));
+    let remedy = match value {
+        _ if value.starts_with('-') => return None,
+        _ if is_address && has_bootstrap => "--bootstrap HOST:PORT",
+        _ if path == "topic produce " => STANDARD_INPUT,
+        _ if value.contains('=') && takes_settings(command) => "--set KEY=VALUE",
+        _ => return None,
+    };
+    Some(format!("use {remedy}"))
+}
+
+/// Names the setting for an option such as `--retention-ms`, unless it is a misspelled option.
+fn tip_for_setting(command: &Command, path: &str, word: &str) -> Option<String> {
+    let name = word.strip_prefix("--").filter(|_| takes_settings(command))?;
+    let options = || command.get_arguments().filter_map(clap::Arg::get_long);
+    if nearest(name, options()).is_some() || options().any(|it| it.starts_with(name)) {
+        return None;
+    }
+    let known = match path.split(' ').next() {
+        Some("" | "serve" | "dev") => configs::of_brokers(),
+        Some("topic" | "bench") => configs::of_topics(),
+        Some("group") => configs::of_groups(),
+        _ => return None,
+    };
+    let key = nearest_setting(&name.replace('-', "."), known.iter().map(|it| it.name))?;
+    Some(format!("use --set {key}=VALUE"))
+}
+
+fn takes_settings(command: &Command) -> bool {
+    let mut options =
+        command.get_arguments().filter(|it| matches!(it.get_long(), Some("set" | "config")));
+    options.any(|it| it.get_value_names().is_some_and(|names| names == ["KEY=VALUE"]))
 }

@@ -16,6 +16,32 @@ pub fn did_you_mean<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str
     near.map_or_else(String::new, |near| format!("; did you mean {}?", near.escape_debug()))
 }
 
+/// Returns the setting that `name` probably means: the [`nearest`], or else the shortest
+/// that has all its words in a row, as `log.retention.ms` has `retention`.
+pub fn nearest_setting<'a>(
+    name: &str,
+    candidates: impl IntoIterator<Item = &'a str>,
+) -> Option<&'a str> {
+    let candidates = Vec::from_iter(candidates);
+    nearest(name, candidates.iter().copied()).or_else(|| {
+        if name.len() > MAX_NAME_BYTES {
+            return None;
+        }
+        let words = format!(".{}.", name.to_ascii_lowercase().replace(['-', '_'], "."));
+        let longer = candidates.into_iter().filter(|it| format!(".{it}.").contains(&words));
+        longer.min_by_key(|it| (it.len(), *it))
+    })
+}
+
+/// As [`did_you_mean`], with [`nearest_setting`].
+pub fn did_you_mean_setting<'a>(
+    name: &str,
+    candidates: impl IntoIterator<Item = &'a str>,
+) -> String {
+    let near = nearest_setting(name, candidates).filter(|near| *near != name);
+    near.map_or_else(String::new, |near| format!("; did you mean {near}?"))
+}
+
 fn nearest_of<'a>(name: &str, candidates: &mut dyn Iterator<Item = &'a str>) -> Option<&'a str> {
     if name.len() > MAX_NAME_BYTES {
         return None;
@@ -80,6 +106,15 @@ mod tests {
     #[test]
     fn a_suggestion_has_no_control_characters() {
         assert_eq!(did_you_mean("line break", NAMES), "; did you mean line\\nbreak?");
+    }
+
+    #[test]
+    fn a_part_of_a_setting_leads_to_the_shortest_that_has_it() {
+        let names = ["log.retention.bytes", "log.retention.ms", "num.partitions"];
+        for typed in ["retention", "retention.ms", "RETENTION_MS", "log.retension.ms"] {
+            assert_eq!(nearest_setting(typed, names), Some("log.retention.ms"), "{typed}");
+        }
+        assert_eq!(["", "tent"].map(|typed| nearest_setting(typed, names)), [None; 2]);
     }
 
     #[test]

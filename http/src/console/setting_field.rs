@@ -1,6 +1,6 @@
 //! Form fields for the settings of topics and groups, with units and presets.
 
-use milena_base::spelling::did_you_mean;
+use milena_base::spelling::did_you_mean_setting;
 use milena_cluster::configs::{self, ConfigType, ValueConstraint};
 use milena_reports::format::setting::{missing_unit_warning, remove_unit, with_unit};
 
@@ -66,7 +66,8 @@ pub fn read_setting(
 ) -> Result<String, FormError> {
     let invalid = |message: String| FormError::invalid(field, message);
     let declaration = configs::topic(setting).ok_or_else(|| {
-        let suggestion = did_you_mean(setting, configs::of_topics().iter().map(|it| it.name));
+        let suggestion =
+            did_you_mean_setting(setting, configs::of_topics().iter().map(|it| it.name));
         invalid(format!("there is no topic setting named `{setting}`{suggestion}"))
     })?;
     let value = remove_unit(setting, typed).map_err(invalid)?;

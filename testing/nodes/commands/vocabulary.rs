@@ -2,7 +2,8 @@
 
 use clap::{Arg, Command};
 use milena::parsers::command;
-use milena_harness::command::{failed, milena_line};
+use milena_harness::command::{CommandLine, assert_exit, failed, milena_line, stdout_of};
+use milena_harness::process::shell::Shell;
 
 fn visit(command: &Command, check: &mut dyn FnMut(&Command)) {
     check(command);
@@ -102,6 +103,19 @@ fn other_words_point_to_ours() {
         ("registry subject list", "use milena schema list"),
         ("cluster health --brokers a:1", "use --bootstrap"),
         ("group descibe g", "'describe'"),
+        ("serve --port 9093", "use --set listeners="),
+        ("--data-dir d", "use --set log.dirs="),
+        ("serve --num-partitions 3", "use --set num.partitions="),
+        ("serve node.id=2", "use --set KEY=VALUE"),
+        ("start", "use milena serve"),
+        ("topic produce t hello", "echo VALUE | milena topic produce"),
+        ("topic produce t --value hello", "echo VALUE | milena topic produce"),
+        ("topic create t --retention 7d", "use --set retention.ms="),
+        ("topic create t --set partitions=3", "--partitions COUNT"),
+        ("topic list localhost:9093", "use --bootstrap"),
+        ("topic list --port 9093", "use --bootstrap"),
+        ("topic delete t --dry-run", "has no dry run"),
+        ("config explain retention", "did you mean retention.ms?"),
     ] {
         let error = failed(milena_line(line).output().unwrap());
         assert!(error.contains(tip), "{line}: {error}");
@@ -128,5 +142,26 @@ fn every_command_with_acks_takes_its_names_and_its_numbers() {
             let line = format!("{start} --acks {acks}");
             assert!(parser.try_get_matches_from_mut(line.split(' ')).is_ok(), "{line}");
         }
+    }
+}
+
+#[test]
+fn mistakes_that_parse_get_a_hint() {
+    let shell = Shell::with_topic("t");
+    shell.assert_fails("topic alter t --set retention=7d", &["did you mean retention.ms?"]);
+    shell.assert_fails("cluster config set retention.ms=7d", &["did you mean log.retention.ms?"]);
+    assert_exit(&shell.output("topic create u 3"), 0, &["use --partitions 3"]);
+    // The file may be meant to select another cluster.
+    shell.assert_fails("--config other.properties topic delete t", &["use --command-config"]);
+    shell.run("topic describe t");
+}
+
+#[test]
+fn the_help_lists_each_command_once_under_a_heading() {
+    let help = stdout_of(&mut milena_line("--help"));
+    assert!(help.contains("\nRun a cluster:\n  serve "), "{help}");
+    for inner in command().get_subcommands().filter(|it| !it.is_hide_set()) {
+        let name = inner.get_name();
+        assert_eq!(help.matches(&format!("\n  {name}  ")).count(), 1, "{name}: {help}");
     }
 }

@@ -6,7 +6,7 @@
 //! configuration is checked as a whole.
 
 use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::spelling::did_you_mean;
+use milena_base::spelling::did_you_mean_setting;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
@@ -516,7 +516,8 @@ fn invalid_config(message: String) -> ControllerError {
 }
 
 fn declared(kind: i8, name: &str) -> Result<&'static ConfigDeclaration, ControllerError> {
-    let near = |known: &[&ConfigDeclaration]| did_you_mean(name, known.iter().map(|it| it.name));
+    let near =
+        |known: &[&ConfigDeclaration]| did_you_mean_setting(name, known.iter().map(|it| it.name));
     let (what, found, known) = match kind {
         ConfigResource::CLIENT_METRICS => {
             let message = || {

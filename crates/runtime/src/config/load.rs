@@ -426,7 +426,8 @@ fn unknown(key: &str, source: &SettingSource) -> ConfigWarning {
     if is_removed {
         return ConfigWarning::Removed { key, source };
     }
-    let nearest = nearest(&key);
+    let known = configs::of_brokers().iter().map(|known| known.name);
+    let nearest = milena_base::spelling::nearest_setting(&key, known);
     ConfigWarning::Unknown { key, source, nearest }
 }
 

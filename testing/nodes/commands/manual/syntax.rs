@@ -79,16 +79,12 @@ fn documented_invocations(page: &Page) -> BTreeSet<Vec<String>> {
 /// A command and all that are listed below it, each with its help.
 fn help_pages(parser: &mut Command, command: Vec<String>) -> BTreeMap<Vec<String>, String> {
     let help = parse(parser, &command).to_string();
-    let list = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let names = list
-        .take_while(|line| !line.is_empty())
-        // Continuation lines are indented further.
-        .filter(|line| !line.starts_with("   "))
-        .filter_map(|line| line.split_whitespace().next())
-        .filter(|name| *name != "help");
+    let family = command.iter().fold(&*parser, |outer, name| outer.find_subcommand(name).unwrap());
+    let listed = family.get_subcommands().filter(|it| !it.is_hide_set() && it.get_name() != "help");
+    let names: Vec<String> = listed.map(|it| it.get_name().to_owned()).collect();
     let mut pages = BTreeMap::new();
     for name in names {
-        pages.extend(help_pages(parser, [&command[..], &[name.to_owned()]].concat()));
+        pages.extend(help_pages(parser, [&command[..], &[name]].concat()));
     }
     pages.insert(command, help);
     pages
@@ -122,7 +118,7 @@ fn every_command_line_in_the_manual_parses() {
 fn the_command_line_page_lists_every_command() {
     let documented = documented_invocations(&Page::read("docs/reference/command-line.md"));
     let mut pages = help_pages(&mut milena::parsers::command(), Vec::new());
-    pages.retain(|_, help| !help.contains("\nCommands:"));
+    pages.retain(|words, help| !words.is_empty() && !help.contains("\nCommands:"));
     let mut commands = Vec::from_iter(pages.into_keys());
     assert!(commands.len() > 50, "found only {commands:?}");
     commands.retain(|command| !documented.contains(command));
