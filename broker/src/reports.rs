@@ -8,7 +8,7 @@ use milena_reports::balance::BalanceQuery;
 use milena_reports::health::{BrokerReport, ControllerQuery, HealthQuery, ObservationsQuery};
 use milena_reports::history::{GroupHistoryQuery, NodeHistoryQuery, TopicHistoryQuery};
 use milena_reports::mirror::{MirrorProgressQuery, MirrorsQuery, SourceCheckQuery};
-use milena_reports::queue::QueueQuery;
+use milena_reports::queue::{BacklogQuery, QueueQuery};
 use milena_reports::status::{StatusKind, StatusQuery, query_over};
 use milena_reports::tier::{FlushQuery, TierQuery, UploadQuery};
 use milena_reports::zookeeper_status::ZooKeeperQuery;
@@ -27,7 +27,7 @@ use crate::services::ca::{CaStatus, CaStatusQuery};
 use crate::services::mirror;
 use crate::services::tiering;
 use crate::services::zookeeper;
-use crate::status::{controller_problems, health_report, observations, visibility};
+use crate::status::{controller_problems, health_report, observations, share_backlog, visibility};
 
 /// Returns the operation on the cluster that a requester needs for a report.
 pub fn required_operation(
@@ -41,6 +41,7 @@ pub fn required_operation(
         StatusKind::DiskCheck
         | StatusKind::PathProbe
         | StatusKind::Queue
+        | StatusKind::Backlog
         | StatusKind::TierUpload => of_nodes,
         // Nodes compare their clocks by this one.
         StatusKind::Observations if authorizer.sees(requester, of_nodes, AclResource::Cluster) => {
@@ -215,6 +216,13 @@ reports! {
             let (topic, group) = name.split_once(' ')?;
             crate::status::share_deletions::count_deletions(broker, topic, group).await;
             broker.share.queue_reports(topic, group).await
+        },
+        hide: report.clear(),
+    }
+    Backlog: BacklogQuery {
+        build: {
+            let (topic, group) = name.split_once(' ')?;
+            share_backlog::backlogs(broker, topic, group).await
         },
         hide: report.clear(),
     }

@@ -22,15 +22,16 @@ use milena_storage::FailureScope;
 use milena_storage::disk::DiskSpace;
 
 use super::disk_latency::LatencyMetrics;
-use super::group_scrape;
 use super::network_metrics::NetworkMetrics;
 use super::space_metrics::SpaceMetrics;
+use super::{group_scrape, share_scrape};
 use crate::broker::Broker;
 
 /// Collects the current state. `address` is the node's client-facing address, if known.
 pub fn of_node(broker: &Arc<Broker>, address: Option<String>) -> BoxFuture<'_, NodeState> {
     Box::pin(async move {
-        let groups = group_scrape::groups(broker).await;
+        let mut groups = group_scrape::groups(broker).await;
+        share_scrape::add_queues(broker, &mut groups).await;
         let mut state = NodeState { groups, ..without_groups(broker, address) };
         if state.is_active_controller {
             state.quorum.replicas = quorum_replicas(broker).await;

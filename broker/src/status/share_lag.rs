@@ -122,13 +122,13 @@ pub async fn lags(
 }
 
 /// Returns the offset that the group would have reached if its completed records had no gaps.
-fn done_offset(summary: ShareStateSummary) -> Option<Offset> {
+pub(super) fn done_offset(summary: ShareStateSummary) -> Option<Offset> {
     let (start, count) = summary.start.zip(summary.delivery_complete_count)?;
     Some(start.plus(i64::from(count)))
 }
 
 /// The stored state moves past deleted records only when a member fetches, so they are subtracted
 /// here. A new leader may not know the end offset yet, which must not make the lag negative.
-fn lag(done: Offset, range: OffsetRange) -> i64 {
+pub(super) fn lag(done: Offset, range: OffsetRange) -> i64 {
     range.end.0.saturating_sub(done.max(range.first).0).max(0)
 }

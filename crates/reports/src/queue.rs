@@ -21,6 +21,30 @@ impl StatusQuery for QueueQuery {
     }
 }
 
+/// Requests a leader's backlogs of one topic and group, named as `TOPIC GROUP`.
+pub struct BacklogQuery(pub String);
+
+impl StatusQuery for BacklogQuery {
+    const KIND: StatusKind = StatusKind::Backlog;
+    json_report!(Vec<PartitionBacklog>);
+
+    fn name(&self) -> &str {
+        &self.0
+    }
+}
+
+/// The unfinished records of a share group in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionBacklog {
+    pub partition: i32,
+    /// Those that are neither in flight nor scheduled.
+    pub waiting: i64,
+    pub in_flight: i64,
+    pub scheduled: i64,
+    /// How long the first waiting record has been due: 0 if none is, and `None` if it is unknown.
+    pub oldest_due_ms: Option<i64>,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueReport {
     pub group: String,

@@ -64,11 +64,13 @@ pub enum StatusKind {
     Controller = 22,
     /// Tests the network with a large request and response, and names brokers to probe in turn.
     PathProbe = 23,
+    /// The unfinished records of a share group in the partitions that the broker leads.
+    Backlog = 24,
 }
 
 impl StatusKind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 25] = [
         Self::Health,
         Self::Observations,
         Self::TopicRates,
@@ -93,6 +95,7 @@ impl StatusKind {
         Self::TierUpload,
         Self::Controller,
         Self::PathProbe,
+        Self::Backlog,
     ];
 
     /// Whether it makes the broker write, or send requests to another system, and so needs ALTER on
@@ -141,6 +144,7 @@ impl StatusKind {
             | Self::DiskCheck
             | Self::PathProbe
             | Self::Queue
+            | Self::Backlog
             | Self::ZooKeeper
             | Self::NodeHistory
             | Self::TopicHistory

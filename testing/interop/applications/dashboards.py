@@ -25,6 +25,11 @@ from launcher import scratch_directory
 ALERTS = re.findall(r"^\| `(.+?)`", section("operate/monitoring.md", "Alerts"), re.MULTILINE)
 # These have series only with a share group, or during a fault.
 ABSENT_METRICS = {
+    "milena_share_waiting_records",
+    "milena_share_in_flight_records",
+    "milena_share_oldest_due_seconds",
+    "milena_share_dead_letters",
+    "milena_share_dropped_records_total",
     "milena_share_removed_records",
     "milena_share_failing_copies",
     "milena_network_path_fault",

@@ -27,6 +27,7 @@ mod offsets;
 mod openapi;
 mod operations;
 mod queue_losses;
+mod queue_metrics;
 mod queue_reports;
 mod queues;
 mod records;

@@ -67,7 +67,7 @@ impl ShareContext {
     }
 
     /// The settings of a group, with those that depend on the topic.
-    pub(super) fn partition_settings(&self, key: &SharePartitionKey) -> ShareSettings {
+    pub fn partition_settings(&self, key: &SharePartitionKey) -> ShareSettings {
         let image = self.metadata.image();
         let resolver = self.resolver(&image);
         let settings = ShareSettings::of(&resolver, &key.group);

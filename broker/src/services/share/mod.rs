@@ -1,6 +1,7 @@
 //! Share groups (KIP-932) on this broker: the share partitions that it leads, the sessions of their
 //! members, and the states that share coordinators keep.
 
+mod backlog;
 pub mod context;
 mod coordinators;
 mod dead_letter_records;

@@ -58,6 +58,8 @@ pub struct LiveSharePartition {
     pub(super) scan_failure: Mutex<Option<ScanFailure>>,
     /// Whether members have returned, and the stored state has yet to be compared with the mark.
     is_resuming: AtomicBool,
+    /// Whether metrics have needed its index since it last began to linger.
+    pub(super) is_measured: AtomicBool,
     /// The size of a record in the log, as it was in the last read.
     record_bytes: AtomicUsize,
     /// Why dead letters cannot be written, if they cannot.
@@ -150,6 +152,7 @@ impl LiveSharePartition {
             turn: tokio::sync::Mutex::default(),
             scan_failure: Mutex::default(),
             is_resuming: AtomicBool::new(false),
+            is_measured: AtomicBool::new(false),
             record_bytes: AtomicUsize::new(0),
             letters_held_by: Mutex::default(),
             changed: Notify::new(),
@@ -332,14 +335,16 @@ impl LiveSharePartition {
     /// Keeps an index for a while after [`Self::run`], and returns whether a member has come. The
     /// share partition then continues, or ends if its stored state has changed.
     pub(super) async fn linger(&self) -> bool {
-        let until = Instant::now() + LINGER;
+        let mut until = Instant::now() + LINGER;
         let is_kept = self.state.lock().settings.scans();
-        while is_kept
-            && !QueueBug::IndexDropped.is_planted()
-            && self.is_current()
-            && self.is_over()
-            && timeout_at(until, self.changed.notified()).await.is_ok()
-        {}
+        while is_kept && !QueueBug::IndexDropped.is_planted() && self.is_current() && self.is_over()
+        {
+            match timeout_at(until, self.changed.notified()).await {
+                Ok(()) => {}
+                Err(_) if self.is_measured.swap(false, Ordering::Relaxed) => until += LINGER,
+                Err(_) => break,
+            }
+        }
         if !self.is_resuming() {
             return false;
         }

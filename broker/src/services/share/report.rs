@@ -176,8 +176,6 @@ impl FeatureMetrics for QueueMetrics {
         };
         let help = "Records that wait for an earlier one with the same key";
         gauge("milena_share_blocked_records", help, |it| it.blocked)?;
-        let help = "Records whose delivery time is in the future";
-        gauge("milena_share_scheduled_records", help, |it| it.scheduled)?;
         let help = "Waiting records that were deleted or compacted, until a day after the last";
         gauge("milena_share_removed_records", help, |it| it.removed)?;
         let help = "Partitions whose look-ahead is full or has reached an unreadable batch";

@@ -4,6 +4,7 @@
 mod acknowledge;
 mod acknowledgement;
 mod acquire;
+mod backlog;
 mod dead_letters;
 mod delay;
 mod drops;
@@ -28,6 +29,7 @@ mod waiting_lists;
 mod write;
 
 pub use acknowledgement::{AcknowledgeType, Acknowledgement, acknowledgements};
+pub use backlog::ShareBacklog;
 pub use delay::AppendTimes;
 pub use drops::{DropReason, DroppedRecords};
 pub use held::{BlockerState, HeldRecords, KeyBlocker};

@@ -4,10 +4,11 @@ use std::borrow::Cow;
 use std::fmt;
 
 use milena_base::collections::OrdMap;
+use milena_reports::queue::PartitionBacklog;
 use prometheus_client::metrics::MetricType;
 
 use super::page::Labels;
-use super::state::{DeadLetterCounts, GroupPartitionState, GroupState};
+use super::state::{DeadLetterCounts, GroupPartitionState, GroupState, QueueState};
 use super::{MetricsCollector, MetricsPage};
 
 impl MetricsCollector {
@@ -21,7 +22,8 @@ impl MetricsCollector {
             let help = "Maximum consumer lag of a group, as the age of the oldest unread record";
             let rows = state.groups.iter().filter_map(|group| {
                 let seconds = group.committed().filter_map(|one| one.lag_seconds);
-                Some((GroupLabels::of(group), seconds.reduce(f64::max)?))
+                let due = group.queues.iter().filter_map(QueueState::oldest_due_seconds);
+                Some((GroupLabels::of(group), seconds.chain(due).reduce(f64::max)?))
             });
             page.rows(name, help, rows)
         };
@@ -35,6 +37,7 @@ impl MetricsCollector {
             held.map(|(group, held)| (labels(group), held.records)),
         )?;
         self.dead_letters(page)?;
+        self.queues(page)?;
         self.sums_of_groups(page)?;
         self.partitions_of_groups(page)?;
         for (name, help, value) in [
@@ -78,6 +81,35 @@ impl MetricsCollector {
             }
         }
         Ok(())
+    }
+
+    fn queues(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
+        type Count = fn(&PartitionBacklog) -> i64;
+        let groups = &self.state.groups.groups;
+        let queues = || {
+            groups.iter().flat_map(|group| {
+                let known = group.queues.iter().filter(|it| !it.partitions.is_empty());
+                known.map(move |it| (GroupLabels::of(group).topic(&it.topic), it))
+            })
+        };
+        let counts: [(&str, &str, Count); 3] = [
+            ("waiting", "Unfinished records that are not in flight or scheduled", |it| it.waiting),
+            ("in_flight", "Records that workers hold", |it| it.in_flight),
+            ("scheduled", "Records whose delivery time is in the future", |it| it.scheduled),
+        ];
+        for (name, help, count) in counts {
+            let sum = |queue: &QueueState| queue.partitions.iter().map(count).sum::<i64>();
+            let rows = queues().map(|(labels, queue)| (labels, sum(queue)));
+            page.rows(&format!("milena_share_{name}_records"), help, rows)?;
+        }
+        let rows = queues().filter_map(|(labels, it)| Some((labels, it.oldest_due_seconds()?)));
+        let help = "How long the oldest waiting record has been due";
+        page.rows("milena_share_oldest_due_seconds", help, rows)?;
+        let rows = groups.iter().filter_map(|group| {
+            let (topic, records) = group.dead_letters.as_ref()?;
+            Some((GroupLabels::of(group).topic(topic), *records))
+        });
+        page.rows("milena_share_dead_letters", "Records in a share group's dead-letter topic", rows)
     }
 
     fn sums_of_groups(&self, page: &mut MetricsPage<'_>) -> fmt::Result {

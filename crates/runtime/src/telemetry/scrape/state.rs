@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use milena_reports::health::{PartitionHealth, ReplicaLosses};
+use milena_reports::queue::PartitionBacklog;
 
 use super::page::FeatureMetrics;
 
@@ -278,6 +279,24 @@ pub struct GroupState {
     pub generation: i32,
     /// The partitions with a committed offset or a consumer.
     pub partitions: Vec<GroupPartitionState>,
+    /// The topics of a share group.
+    pub queues: Vec<QueueState>,
+    /// Its dead-letter topic, with the number of offsets in it.
+    pub dead_letters: Option<(String, i64)>,
+}
+
+/// The backlog of a share group in a topic.
+#[derive(Clone, Debug)]
+pub struct QueueState {
+    pub topic: String,
+    /// The partitions whose leaders have responded.
+    pub partitions: Vec<PartitionBacklog>,
+}
+
+impl QueueState {
+    pub(super) fn oldest_due_seconds(&self) -> Option<f64> {
+        Some(self.partitions.iter().filter_map(|it| it.oldest_due_ms).max()? as f64 / 1e3)
+    }
 }
 
 impl GroupState {

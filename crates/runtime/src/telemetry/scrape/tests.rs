@@ -102,6 +102,7 @@ fn node() -> NodeState {
                     members: 2,
                     generation: 1,
                     partitions: progress(),
+                    ..GroupState::default()
                 },
                 GroupState { group: "idle".to_owned(), ..GroupState::default() },
             ],
