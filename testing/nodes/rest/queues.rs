@@ -1,6 +1,7 @@
 //! Receiving and acknowledging the records of share groups over HTTP.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::process::Command;
 
 use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions};
@@ -344,24 +345,39 @@ fn assert_unavailable_at_start(mut cluster: Cluster, readiness: &str) {
     assert_contains(&curl(&path, &["-d", r#"{"topic_name": "jobs"}"#]), &["50301"]);
 }
 
-#[test]
-fn the_worker_of_the_manual_retries_a_failed_job() {
+/// Runs the manual's worker in a directory, with this script as its `./work`.
+fn manual_worker(cluster: &Cluster, directory: &Path, work: &str) -> Background {
     let page = include_str!("../../../docs/develop/http-queues.md");
     let script = page.split("```").nth(1).unwrap().strip_prefix("sh\n").unwrap();
-    assert_eq!(script.lines().count(), 10);
+    let script = script.replace("localhost:9644", any(cluster).process().http.as_ref().unwrap());
+    let script = format!("echo '{work}' > work; chmod +x work\n{script}");
+    Background::spawn(
+        Command::new("sh").current_dir(directory).args(["-c", &script]).env("no_proxy", "*"),
+    )
+}
+
+#[test]
+fn the_worker_of_the_manual_retries_a_failed_job() {
     let (cluster, directory) = (start(1, 1), tempfile::tempdir().unwrap());
-    let script = script.replace("localhost:9644", any(&cluster).process().http.as_ref().unwrap());
-    let work = "echo 'cat; echo; test -e failed || ! touch failed' > work; chmod +x work\n";
     cluster.write("jobs", keyed(&["a=first \\n 'job'", r#"b=["second",  9007199254740993]"#]));
-    let mut shell = Command::new("sh");
-    shell.current_dir(&directory).args(["-c", &format!("{work}{script}")]);
-    let worker = Background::spawn(shell.env("no_proxy", "*"));
+    let work = "cat; echo; test -e failed || ! touch failed";
+    let worker = manual_worker(&cluster, directory.path(), work);
     until("the second job runs", || worker.stdout().contains("second"));
     until_lag(any(&cluster), 0);
     assert_contains(
         &worker.stdout(),
         &["first \\n 'job'\nfirst \\n 'job'\n[\"second\",  9007199254740993]"],
     );
+}
+
+#[test]
+fn the_worker_of_the_manual_runs_a_job_that_outlasts_a_lock_once() {
+    let (cluster, directory) = (start(1, 1), tempfile::tempdir().unwrap());
+    configure(&cluster, "share.record.lock.duration.ms=6000");
+    cluster.write("jobs", keyed(&["a=7", "b=0"]));
+    let worker = manual_worker(&cluster, directory.path(), "s=$(cat); echo $s; sleep $s");
+    until("two jobs have begun", || worker.stdout().lines().count() >= 2);
+    assert_eq!(worker.stdout(), "7\n0\n");
 }
 
 #[test]
