@@ -2,6 +2,7 @@
 
 Both servers keep one replica in files, and sync neither records nor acknowledgements before they
 respond. Each worker has its own connection, and waits until its acknowledgements are confirmed.
+Over HTTP they go with the next receive, so a round is one call. In NATS it is two round trips.
 """
 
 import socket

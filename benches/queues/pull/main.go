@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
-	"io"
 	"log"
 	"net/http"
 	"slices"
@@ -61,7 +60,7 @@ func main() {
 		rounds[index]()
 	}
 	// No worker waits for records at the end of the backlog.
-	enough := int64(*records - 2**workers**batch)
+	enough := int64(*records - 3**workers**batch)
 	times := make([][]float64, *workers)
 	var running sync.WaitGroup
 	began := time.Now()
@@ -81,34 +80,39 @@ func main() {
 	fmt.Println(count.Load(), seconds, all[len(all)/2], all[len(all)*99/100])
 }
 
+// Each call acknowledges the records of the previous one, and those are what it counts.
 func httpWorker() round {
 	client := http.Client{Transport: &http.Transport{DisableCompression: true}}
-	post := func(verb string, request map[string]any) []byte {
-		address := *url + "/share-groups/" + *group + "/records:" + verb
-		content := bytes.NewReader(must(json.Marshal(request)))
-		response := must(client.Post(address, "application/json", content))
-		defer response.Body.Close()
-		body := must(io.ReadAll(response.Body))
-		if response.StatusCode != http.StatusOK {
-			log.Fatalf("%s: %s", verb, body)
-		}
-		return body
-	}
+	address := *url + "/share-groups/" + *group + "/records:receive"
+	var body bytes.Buffer
+	receipts := []string{}
 	return func() int {
+		acknowledged := len(receipts)
+		content := must(json.Marshal(map[string]any{
+			"topic_name":  topic,
+			"max_records": *batch,
+			"acknowledge": map[string]any{"receipts": receipts},
+		}))
+		response := must(client.Post(address, "application/json", bytes.NewReader(content)))
+		defer response.Body.Close()
+		body.Reset()
+		must(body.ReadFrom(response.Body))
 		var list struct {
-			Data []struct {
+			Unacknowledged []struct{}
+			Data           []struct {
 				Receipt string
 				Value   struct{ Data string }
 			}
 		}
-		request := map[string]any{"topic_name": topic, "max_records": *batch}
-		check(json.Unmarshal(post("receive", request), &list))
-		var receipts []string
+		check(json.Unmarshal(body.Bytes(), &list))
+		if response.StatusCode != http.StatusOK || len(list.Unacknowledged) > 0 {
+			log.Fatal(body.String())
+		}
+		receipts = receipts[:0]
 		for _, record := range list.Data {
 			receipts = append(receipts, record.Receipt)
 		}
-		post("acknowledge", map[string]any{"receipts": receipts})
-		return len(receipts)
+		return acknowledged
 	}
 }
 

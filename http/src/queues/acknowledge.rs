@@ -58,6 +58,14 @@ struct ReceiptResult {
     message: Option<String>,
 }
 
+/// A receipt that has not taken effect, or may not have.
+#[derive(Serialize, ToSchema)]
+pub struct FailedReceipt {
+    receipt: String,
+    #[serde(flatten)]
+    result: ReceiptResult,
+}
+
 impl ReceiptResult {
     /// `code` is `None` if this node does not know the partition.
     fn of(code: Option<ErrorCode>) -> Self {
@@ -88,6 +96,29 @@ pub async fn acknowledge(
     JsonBody(body): JsonBody<ShareAcknowledgement>,
 ) -> Result<(StatusCode, Json<ReceiptResults>), Failure> {
     let worker = Worker::new(&at, ApiKey::ShareAcknowledge, &at.path.share_group_id)?;
+    let codes = apply(&worker, &body).await?;
+    let failed = codes.iter().copied().find(|code| *code != Some(ErrorCode::NONE));
+    let overall = ReceiptResult::of(failed.unwrap_or(Some(ErrorCode::NONE)));
+    let status = StatusCode::from_u16(overall.error_code).unwrap_or_default();
+    let data = codes.into_iter().map(ReceiptResult::of).collect();
+    Ok((status, Json(ReceiptResults { overall, data })))
+}
+
+/// Acknowledges as the route does, and returns only the failures.
+pub(super) async fn failed_receipts(
+    worker: &Worker,
+    body: ShareAcknowledgement,
+) -> Result<Vec<FailedReceipt>, Failure> {
+    let codes = apply(worker, &body).await?;
+    let failed = body.receipts.into_iter().zip(codes).filter(|it| it.1 != Some(ErrorCode::NONE));
+    let describe = |(receipt, code)| FailedReceipt { receipt, result: ReceiptResult::of(code) };
+    Ok(failed.map(describe).collect())
+}
+
+async fn apply(
+    worker: &Worker,
+    body: &ShareAcknowledgement,
+) -> Result<Vec<Option<ErrorCode>>, Failure> {
     if body.receipts.len() > MAX_RECORDS {
         return Err(Failure::bad_request(format!("send at most {MAX_RECORDS} receipts at a time")));
     }
@@ -100,12 +131,7 @@ pub async fn acknowledge(
             return Err(Failure::bad_request("the group has share.renew.acknowledge.enable=false"));
         }
     };
-    let codes = send_to_leaders(&worker, kind, &body.receipts).await?;
-    let failed = codes.iter().copied().find(|code| *code != Some(ErrorCode::NONE));
-    let overall = ReceiptResult::of(failed.unwrap_or(Some(ErrorCode::NONE)));
-    let status = StatusCode::from_u16(overall.error_code).unwrap_or_default();
-    let data = codes.into_iter().map(ReceiptResult::of).collect();
-    Ok((status, Json(ReceiptResults { overall, data })))
+    send_to_leaders(worker, kind, &body.receipts).await
 }
 
 /// Sends nothing unless every receipt is valid and authorized.

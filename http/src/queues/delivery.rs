@@ -15,6 +15,7 @@ use serde::Serialize;
 use tokio::sync::SemaphorePermit;
 use utoipa::ToSchema;
 
+use super::acknowledge::FailedReceipt;
 use super::poll::QueuePoll;
 use super::unpack::Unpacker;
 use crate::context::error::Failure;
@@ -30,6 +31,8 @@ pub struct ShareRecordList {
     kind: &'static str,
     /// How long a lock lasts after a delivery or a renewal, in milliseconds.
     lock_duration_ms: u64,
+    /// The receipts of `acknowledge` that have failed. All others have taken effect.
+    unacknowledged: Vec<FailedReceipt>,
     data: Vec<ShareRecord>,
     /// Locked records whose content cannot be returned.
     unreadable: Vec<UnreadableRecord>,
@@ -77,12 +80,16 @@ impl Delivery {
     pub fn new(
         poll: QueuePoll,
         (leader, mut acquired): (NodeId, AcquireRecordsResponse),
+        failed: &[FailedReceipt],
         decodes: bool,
         is_binary: bool,
     ) -> Self {
         let lock_ms = poll.worker.settings().lock_duration.as_millis();
-        let json =
-            format!(r#"{{"kind":"KafkaShareRecordList","lock_duration_ms":{lock_ms},"data":["#);
+        let head = format!(r#"{{"kind":"KafkaShareRecordList","lock_duration_ms":{lock_ms}"#);
+        let mut json = head.into_bytes();
+        json.extend(br#","unacknowledged":"#);
+        serde_json::to_writer(&mut json, failed).expect("plain data");
+        json.extend(br#","data":["#);
         for partition in &mut acquired.partitions {
             partition.records = counted(&poll.worker.call, std::mem::take(&mut partition.records));
         }
@@ -95,7 +102,7 @@ impl Delivery {
             current: AcquireRecordsPartition::default(),
             unpacker: Unpacker::default(),
             unreadable: Vec::new(),
-            json: json.into_bytes(),
+            json,
             has_data: false,
             is_complete: false,
         }

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
+use super::acknowledge::{FailedReceipt, ShareAcknowledgement, failed_receipts};
 use super::delivery::{Delivery, ShareRecordList};
 use super::poll::QueuePoll;
 use super::worker::{MAX_RECORDS, Worker};
@@ -38,6 +39,9 @@ pub struct ShareReceiveRequest {
     /// Whether to return all keys and values as `BINARY`, which keeps their exact bytes.
     #[serde(default)]
     binary: bool,
+    /// Earlier records to acknowledge first, which saves a call. If a receipt fails, the call does
+    /// not wait for records.
+    acknowledge: Option<ShareAcknowledgement>,
 }
 
 /// Receives records of a share group, and locks them for the caller.
@@ -54,7 +58,7 @@ pub async fn receive(
     JsonBody(body): JsonBody<ShareReceiveRequest>,
 ) -> Result<Response, Failure> {
     let worker = Worker::new(&at, ApiKey::ShareFetch, &at.path.share_group_id)?;
-    let ShareReceiveRequest { topic_name: topic, max_records, max_wait_ms, decode, binary } = body;
+    let ShareReceiveRequest { topic_name: topic, max_records, max_wait_ms, .. } = body;
     let (max_records, wait_ms) = (max_records.unwrap_or(1), max_wait_ms.unwrap_or(DEFAULT_WAIT_MS));
     if !(1..=MAX_RECORDS).contains(&max_records) || wait_ms > MAX_WAIT_MS {
         return Err(Failure::bad_request(format!(
@@ -67,19 +71,32 @@ pub async fn receive(
         Some(id) => id,
         None => at.topic(&topic).boxed().await?.topic_id,
     };
-    let (now, wait) = (Instant::now(), Duration::from_millis(wait_ms));
+    // The outcomes are stored first, because they may unblock the next records of their keys.
+    let failed = match body.acknowledge {
+        Some(earlier) => failed_receipts(&worker, earlier).await?,
+        None => Vec::new(),
+    };
+    // The caller must be able to send a receipt again before its lock expires.
+    let wait = Duration::from_millis(if failed.is_empty() { wait_ms } else { 0 });
+    let now = Instant::now();
     let (deadline, retry_deadline) = (now + wait, now + wait.max(RETRY_TIMEOUT));
     let max_records = max_records as i32;
     let poll = QueuePoll { worker, topic, topic_id, max_records, deadline, retry_deadline };
-    Ok(([(CONTENT_TYPE, "application/json")], deliver(poll, decode, binary).await?).into_response())
+    let records = deliver(poll, &failed, body.decode, body.binary).await?;
+    Ok(([(CONTENT_TYPE, "application/json")], records).into_response())
 }
 
-async fn deliver(poll: QueuePoll, decodes: bool, is_binary: bool) -> Result<Body, Failure> {
+async fn deliver(
+    poll: QueuePoll,
+    failed: &[FailedReceipt],
+    decodes: bool,
+    is_binary: bool,
+) -> Result<Body, Failure> {
     loop {
         let acquired = poll.run().await?;
         let is_last = acquired.is_none() || Instant::now() >= poll.retry_deadline;
         let mut delivery =
-            Delivery::new(poll.clone(), acquired.unwrap_or_default(), decodes, is_binary);
+            Delivery::new(poll.clone(), acquired.unwrap_or_default(), failed, decodes, is_binary);
         let first = delivery.next_part().await?;
         if !delivery.is_complete {
             let rest = stream::try_unfold(delivery, |mut delivery| async move {

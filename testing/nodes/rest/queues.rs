@@ -117,6 +117,54 @@ fn a_stale_receipt_fails_alone() {
     assert_response(&acknowledge(node, "accept", &again), 200, "");
 }
 
+fn next(node: &Node, done: &Value, max_wait_ms: u64) -> Reply {
+    let acknowledge = json!({"receipts": each(done, "receipt")});
+    let body =
+        json!({"topic_name": "jobs", "max_wait_ms": max_wait_ms, "acknowledge": acknowledge});
+    request(node, "POST", RECEIVE, &body)
+}
+
+#[test]
+fn one_call_acknowledges_a_record_and_receives_the_next_of_its_key() {
+    let mut cluster = start(3, 1);
+    configure(&cluster, "milena.share.ordering=key");
+    cluster.write("jobs", keyed(&["a=1", "a=2"]));
+    let follower = followers(&cluster)[0];
+    let node = &*cluster.node(follower);
+    let response = next(node, &receive(node, 1), 0).json();
+    assert_eq!(each(&response["data"], "offset"), [1]);
+    assert_eq!(response["unacknowledged"], json!([]));
+    assert_eq!(next(node, &response["data"], 0).json()["data"], json!([]));
+    until_lag(node, 0);
+}
+
+#[test]
+fn a_receive_returns_at_once_with_the_receipts_that_have_failed() {
+    let cluster = start(1, 1);
+    let node = any(&cluster);
+    cluster.write("jobs", keyed(&["a=1", "b=2"]));
+    let records = receive(node, 2);
+    acknowledge(node, "accept", &json!([records[1]]));
+    // A wait would outlast the test's request.
+    let response = next(node, &records, 60_000).json();
+    assert_eq!(each(&response["unacknowledged"], "receipt"), [records[1]["receipt"].clone()]);
+    assert_eq!(each(&response["unacknowledged"], "error_code"), [409]);
+    until_lag(node, 0);
+}
+
+#[test]
+fn an_invalid_receive_neither_acknowledges_nor_acquires() {
+    let cluster = start(1, 1);
+    let node = any(&cluster);
+    cluster.write("jobs", keyed(&["a=1", "b=2"]));
+    let records = receive(node, 1);
+    assert_response(&next(node, &records, 60_001), 400, "at most 60000");
+    assert_response(&next(node, &json!([{"receipt": "x"}]), 0), 400, "receipts[0] is altered");
+    let response = next(node, &records, 0).json();
+    assert_eq!(each(&response["data"], "delivery_count"), [1]);
+    assert_eq!(response["unacknowledged"], json!([]));
+}
+
 #[test]
 fn an_altered_or_foreign_receipt_changes_nothing() {
     let cluster = start(1, 1);
