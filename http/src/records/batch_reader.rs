@@ -4,7 +4,7 @@
 //! one. Unwanted records, and those larger than the caller's limit, are skipped as they are
 //! decompressed.
 
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader};
 
 use milena_protocol::record::compression::Decoder;
 use milena_protocol::record::record::{Record, RecordError, Records, offset_delta};
@@ -17,7 +17,7 @@ const WINDOW_BYTES: usize = 64 << 10;
 const FRONT_BYTES: usize = 1 + 10 + 5;
 
 pub struct BatchRecordReader<'a> {
-    input: BufReader<Decoder<'a>>,
+    input: Box<dyn BufRead + 'a>,
     codec: Compression,
     remaining: i32,
     /// The current record, including its length prefix.
@@ -36,9 +36,13 @@ impl<'a> BatchRecordReader<'a> {
     pub fn of(batch: &Batch<'a>) -> Result<Self, String> {
         batch.verify_crc().map_err(|error| error.to_string())?;
         let codec = batch.attributes().codec().ok_or("it has an unknown codec")?;
-        let decoder = Decoder::begin(codec, batch.records_bytes(), MAX_PLAIN_BYTES);
-        let decoder = decoder.map_err(|error| error.to_string())?;
-        let input = BufReader::with_capacity(WINDOW_BYTES, decoder);
+        let input: Box<dyn BufRead + 'a> = if codec == Compression::None {
+            Box::new(batch.records_bytes())
+        } else {
+            let decoder = Decoder::begin(codec, batch.records_bytes(), MAX_PLAIN_BYTES);
+            let decoder = decoder.map_err(|error| error.to_string())?;
+            Box::new(BufReader::with_capacity(WINDOW_BYTES, decoder))
+        };
         Ok(Self { input, codec, remaining: batch.record_count(), record: Vec::new() })
     }
 
@@ -50,19 +54,19 @@ impl<'a> BatchRecordReader<'a> {
             self.record.clear();
             let length = self.length()?;
             let prefix_bytes = self.record.len();
-            self.read(length.min(FRONT_BYTES))?;
+            self.advance(length.min(FRONT_BYTES), true)?;
             let front = self.record.get(prefix_bytes..).unwrap_or_default();
             let delta = offset_delta(front).map_err(|error| error.to_string())?;
             let rest = length.saturating_sub(FRONT_BYTES);
             if i64::from(delta) < from {
-                self.skip(rest)?;
+                self.advance(rest, false)?;
                 continue;
             }
             if length > room {
                 self.remaining = 0;
                 return Ok(Some(SizedRecord::Large(length, delta)));
             }
-            self.read(rest)?;
+            self.advance(rest, true)?;
             let record = Records::new(&self.record, 1).next();
             let record = record.unwrap_or(Err(RecordError::Truncated));
             return Ok(Some(SizedRecord::Record(record.map_err(|error| error.to_string())?)));
@@ -77,7 +81,7 @@ impl<'a> BatchRecordReader<'a> {
     fn length(&mut self) -> Result<usize, String> {
         let mut bits = 0_u64;
         for shift in (0..35).step_by(7) {
-            self.read(1)?;
+            self.advance(1, true)?;
             let byte = self.record.last().copied().unwrap_or_default();
             bits |= u64::from(byte & 0x7f) << shift;
             if byte < 0x80 {
@@ -89,29 +93,24 @@ impl<'a> BatchRecordReader<'a> {
         Err(RecordError::BadVarint.to_string())
     }
 
-    fn read(&mut self, bytes: usize) -> Result<(), String> {
-        let got = (&mut self.input).take(bytes as u64).read_to_end(&mut self.record);
-        if got.map_err(|error| self.fault(&error))? < bytes {
-            return Err(RecordError::Truncated.to_string());
-        }
-        Ok(())
-    }
-
-    fn skip(&mut self, mut bytes: usize) -> Result<(), String> {
+    /// Passes some bytes, and appends them to the current record if they are wanted.
+    fn advance(&mut self, mut bytes: usize, are_wanted: bool) -> Result<(), String> {
         while bytes > 0 {
-            let there = match self.input.fill_buf() {
+            let part = match self.input.fill_buf() {
                 Ok([]) => return Err(RecordError::Truncated.to_string()),
-                Ok(there) => there.len().min(bytes),
-                Err(error) => return Err(self.fault(&error)),
+                Ok(window) => &window[..window.len().min(bytes)],
+                Err(error) => {
+                    return Err(Decoder::fault(self.codec, MAX_PLAIN_BYTES, &error).to_string());
+                }
             };
-            self.input.consume(there);
-            bytes -= there;
+            if are_wanted {
+                self.record.extend_from_slice(part);
+            }
+            let passed = part.len();
+            self.input.consume(passed);
+            bytes -= passed;
         }
         Ok(())
-    }
-
-    fn fault(&self, error: &io::Error) -> String {
-        Decoder::fault(self.codec, MAX_PLAIN_BYTES, error).to_string()
     }
 }
 
