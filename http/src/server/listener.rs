@@ -37,8 +37,8 @@ use tokio::time::timeout;
 use crate::context::connection::{ClientConnection, LISTENER, SocketEndpoints};
 use crate::context::error::Failure;
 use crate::server::authentication::Logins;
-use crate::server::routes;
 use crate::server::tls::{self, HttpStream, OpenError, OpenStream};
+use crate::server::{own_wakes, routes};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for receiving a request head, counted from the end of the previous response.
@@ -118,7 +118,8 @@ async fn accept(
                     .get_or_insert_with(|| routes(broker.clone(), logins.clone(), &shared))
                     .clone();
                 let context = context.clone();
-                tasks::spawn(async move { context.serve(router, stream, place).await });
+                let served = Box::pin(async move { context.serve(router, stream, place).await });
+                tasks::spawn(own_wakes::absorb(served));
             }
             Err(error) => {
                 if failures.is_news() {

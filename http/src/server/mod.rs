@@ -6,6 +6,7 @@ pub mod dev_control;
 mod documented_route;
 mod host;
 pub mod listener;
+mod own_wakes;
 mod passwords;
 mod revocation;
 mod routes;

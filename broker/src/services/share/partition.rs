@@ -81,6 +81,8 @@ struct LiveState {
     /// Requests that wait until their acknowledgements are stored.
     replies: OrdMap<AcknowledgeId, oneshot::Sender<Result<(), ErrorCode>>>,
     next_id: u64,
+    /// When [`LiveSharePartition::run`] wakes up without a signal.
+    wakes_at: Option<MonotonicTime>,
     /// Why it serves no more requests.
     ended: Option<ErrorCode>,
     /// Whether the group has members here.
@@ -142,6 +144,7 @@ impl LiveSharePartition {
                 undecided: None,
                 replies: OrdMap::new(),
                 next_id: 0,
+                wakes_at: None,
                 ended: None,
                 is_wanted,
                 mark,
@@ -513,7 +516,6 @@ impl LiveSharePartition {
         let mut replies = Vec::new();
         {
             let mut state = self.state.lock();
-            let deadline = state.machine.deadline();
             if state.ended.is_none() {
                 let now = self.prepare(&mut state, &mut outputs);
                 state.machine.step(now, input, &mut outputs);
@@ -534,7 +536,7 @@ impl LiveSharePartition {
                 replies.extend(all.map(|reply| (reply, Err(code))));
             }
             let next = state.machine.deadline();
-            let is_earlier = next.is_some_and(|next| deadline.is_none_or(|before| next < before));
+            let is_earlier = next.is_some_and(|next| state.wakes_at.is_none_or(|at| next < at));
             if is_earlier || !state.is_wanted || state.ended.is_some() {
                 self.changed.notify_one();
             }
@@ -638,10 +640,11 @@ impl LiveSharePartition {
         let mut ticked_at = self.context.clock.now();
         loop {
             let (deadline, has_delay) = {
-                let state = self.state.lock();
+                let mut state = self.state.lock();
                 let rechecks = state.settings.scans() && !self.waiters.is_empty();
                 let recheck_at = rechecks.then(|| ticked_at.plus(RECHECK));
                 let deadline = state.machine.deadline().into_iter().chain(recheck_at).min();
+                state.wakes_at = deadline;
                 (deadline, !state.settings.delay.is_zero())
             };
             let timeout = async {
