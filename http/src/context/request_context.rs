@@ -46,6 +46,9 @@ pub struct HttpRequestContext {
 
 impl HttpRequestContext {
     pub fn of(parts: &Parts, broker: &Arc<Broker>) -> Result<Self, Failure> {
+        if let Some(known) = parts.extensions.get::<Self>() {
+            return Ok(known.clone());
+        }
         // The HTTP server and the authentication layer add these to every request.
         let (client, caller) = (parts.extensions.get(), parts.extensions.get());
         let client: &Arc<ClientConnection> = client.ok_or_else(Failure::without_connection)?;

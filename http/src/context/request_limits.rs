@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use axum::body::{Body, HttpBody as _};
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -39,7 +39,7 @@ pub async fn acquire(
 }
 
 /// Runs a request within the limits.
-pub async fn apply(State(broker): State<Arc<Broker>>, request: Request, next: Next) -> Response {
+pub async fn apply(broker: &Arc<Broker>, request: Request, next: Next) -> Response {
     let path = request.uri().path();
     let is_api = ["/v3/", "/kafka/", "/console"].iter().any(|prefix| path.starts_with(prefix));
     // A supervisor would restart a node whose probes are throttled.
@@ -48,11 +48,12 @@ pub async fn apply(State(broker): State<Arc<Broker>>, request: Request, next: Ne
     }
     let is_listing =
         is_api && matches!(*request.method(), Method::GET | Method::HEAD) && !is_for_records(path);
-    let (parts, body) = request.into_parts();
-    let caller = match HttpRequestContext::of(&parts, &broker) {
+    let (mut parts, body) = request.into_parts();
+    let caller = match HttpRequestContext::of(&parts, broker) {
         Ok(caller) => caller,
         Err(failure) => return failure.into_response(),
     };
+    parts.extensions.insert(caller.clone());
     let handled = metered(&caller, async {
         let _permit = match is_listing {
             true => Some(acquire(&LISTINGS, "listings").await?),

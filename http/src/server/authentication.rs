@@ -8,10 +8,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::header::{AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use milena_auth::basic::BasicLogin;
 use milena_auth::sasl::SaslError;
@@ -145,10 +144,10 @@ impl Logins {
 }
 
 /// Adds the [`Caller`] to a request, or rejects the request.
-pub async fn check(
-    State(logins): State<Arc<Logins>>,
+pub async fn check<F: Future<Output = Response>>(
+    logins: &Logins,
     mut request: Request,
-    next: Next,
+    next: impl FnOnce(Request) -> F,
 ) -> Response {
     let began_at = Instant::now();
     let Some(client) = request.extensions().get::<Arc<ClientConnection>>().cloned() else {
@@ -156,7 +155,7 @@ pub async fn check(
     };
     if request.uri().path() == LIVENESS {
         request.headers_mut().remove(AUTHORIZATION);
-        return next.run(request).await;
+        return next(request).await;
     }
     // Python's `AvroProducer` sends an empty user and password if it has no credentials.
     let is_empty = |header: &HeaderValue| {
@@ -203,6 +202,6 @@ pub async fn check(
     let RequestUser { principal, credential } =
         user.unwrap_or_else(|| Principal::anonymous().into());
     request.extensions_mut().insert(Caller { principal, is_admitted });
-    let response = revocation::while_valid(logins.sessions.open(credential), next.run(request));
+    let response = revocation::while_valid(logins.sessions.open(credential), next(request));
     response.await.unwrap_or_else(|end| logins.authentication_challenge(end.to_string()))
 }

@@ -5,11 +5,9 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::header::HOST;
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
 
 use crate::context::connection::ClientConnection;
 use crate::context::error::Failure;
@@ -26,25 +24,18 @@ const PRIVATE_DOMAINS: [&str; 4] = ["internal", "local", "localhost", "svc"];
 /// Any name is accepted with TLS, because the browser has matched it against this node's
 /// certificate, and when authentication is required, because the browser has no password for the
 /// page's host name.
-pub async fn check(State(broker): State<Arc<Broker>>, request: Request, next: Next) -> Response {
-    match rejection(&request, &|name| is_own(&broker, name), Failure::foreign_host) {
-        Some(failure) => failure.into_response(),
-        None => next.run(request).await,
-    }
+pub fn check(broker: &Broker, request: &Request) -> Option<Failure> {
+    rejection(request, &|name| is_own(broker, name), Failure::foreign_host)
 }
 
 /// As [`check`], but also accepts the configured names, and those that public DNS cannot have,
 /// such as the name of a container.
-pub async fn check_for_registry(
-    State(broker): State<Arc<Broker>>,
-    request: Request,
-    next: Next,
-) -> Response {
+pub fn check_for_registry(broker: &Broker, request: &Request) -> Option<Failure> {
     let is_listed = |name: &str| {
         let names = broker.config.get(broker_keys::MILENA_SCHEMA_REGISTRY_HOST_NAMES);
         names.iter().any(|listed| listed.eq_ignore_ascii_case(name))
     };
-    let is_accepted = |name: &str| is_own(&broker, name) || is_private(name) || is_listed(name);
+    let is_accepted = |name: &str| is_own(broker, name) || is_private(name) || is_listed(name);
     let unlisted = |name: &str| {
         let message = format!(
             "this node does not accept the host name {name}; add it to \
@@ -52,10 +43,7 @@ pub async fn check_for_registry(
         );
         Failure::plain(StatusCode::MISDIRECTED_REQUEST, message)
     };
-    match rejection(&request, &is_accepted, unlisted) {
-        Some(failure) => failure.into_response(),
-        None => next.run(request).await,
-    }
+    rejection(request, &is_accepted, unlisted)
 }
 
 /// Accepts only the names of a server that listens on 127.0.0.1.

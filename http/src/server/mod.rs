@@ -1,5 +1,6 @@
 //! The HTTP listener: connections, TLS, authentication and routing.
 
+mod admission;
 mod authentication;
 mod claimed_identity;
 pub mod dev_control;

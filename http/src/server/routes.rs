@@ -10,8 +10,7 @@ use utoipa::{Modify, OpenApi};
 use crate::context::error::{self, ErrorBody};
 use crate::context::handler::erased;
 use crate::context::known_nodes::KnownNodes;
-use crate::context::schema_cache::SchemaCache;
-use crate::context::{misplaced_options, request_context, request_limits};
+use crate::context::{misplaced_options, request_context};
 use crate::monitoring::{cluster_health, probes, stop_check};
 use crate::queues::{acknowledge, receive};
 use crate::records::{batch, page, stream, watch};
@@ -23,9 +22,9 @@ use crate::rest::{
     access, acls, balance, brokers, clients, clusters, partitions, quorum, quotas, reassignments,
     tier, topics, trim, users,
 };
-use crate::server::authentication::{self, Logins};
+use crate::server::admission::{Admission, admit, admit_to_registry};
+use crate::server::authentication::Logins;
 use crate::server::documented_route::{DocumentedRoute, router_of, routes};
-use crate::server::host;
 use crate::{console, registry};
 use milena_broker::api::Broker;
 
@@ -87,22 +86,16 @@ pub fn router(node: Arc<Broker>, logins: Arc<Logins>, shared: &SharedState) -> R
         .fallback(error::no_such_route)
         .method_not_allowed_fallback(error::no_such_method)
         .layer(middleware::from_fn(misplaced_options::check))
-        .layer(middleware::from_fn_with_state(node.clone(), request_limits::apply))
-        .layer(Extension(shared.nodes.clone()))
-        .layer(Extension(Arc::new(SchemaCache::default())))
-        .layer(middleware::from_fn_with_state(logins, authentication::check))
-        .layer(middleware::from_fn_with_state(node.clone(), host::check))
+        .layer(middleware::from_fn_with_state(Admission::new(&node, logins, &shared.nodes), admit))
         .with_state(node)
 }
 
 /// Returns the router of the schema registry's listeners.
 pub fn registry_router(node: Arc<Broker>, logins: Arc<Logins>, shared: &SharedState) -> Router {
+    let admission = Admission::new(&node, logins, &shared.nodes);
     Router::new()
         .fallback(registry::respond)
-        .layer(Extension(shared.nodes.clone()))
-        .layer(Extension(Arc::new(SchemaCache::default())))
-        .layer(middleware::from_fn_with_state(logins, authentication::check))
-        .layer(middleware::from_fn_with_state(node.clone(), host::check_for_registry))
+        .layer(middleware::from_fn_with_state(admission, admit_to_registry))
         .with_state(node)
 }
 

@@ -1,0 +1,56 @@
+//! What every request passes before its route. The steps are one layer, because each layer clones
+//! all those below it for every request.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use milena_broker::api::Broker;
+
+use crate::context::known_nodes::KnownNodes;
+use crate::context::request_limits;
+use crate::context::schema_cache::SchemaCache;
+use crate::server::authentication::{self, Logins};
+use crate::server::host;
+
+pub struct Admission {
+    broker: Arc<Broker>,
+    logins: Arc<Logins>,
+    nodes: Arc<KnownNodes>,
+    schemas: Arc<SchemaCache>,
+}
+
+impl Admission {
+    pub fn new(broker: &Arc<Broker>, logins: Arc<Logins>, nodes: &Arc<KnownNodes>) -> Arc<Self> {
+        let (broker, nodes) = (broker.clone(), nodes.clone());
+        Arc::new(Self { broker, logins, nodes, schemas: Arc::default() })
+    }
+
+    fn add_caches(&self, mut request: Request) -> Request {
+        request.extensions_mut().insert(self.nodes.clone());
+        request.extensions_mut().insert(self.schemas.clone());
+        request
+    }
+}
+
+/// Checks the host name, authenticates the caller, and applies its limits.
+pub async fn admit(State(it): State<Arc<Admission>>, request: Request, next: Next) -> Response {
+    if let Some(failure) = host::check(&it.broker, &request) {
+        return failure.into_response();
+    }
+    let limited = |request| request_limits::apply(&it.broker, request, next);
+    authentication::check(&it.logins, it.add_caches(request), limited).await
+}
+
+/// As [`admit`], for the schema registry, which has its own limits.
+pub async fn admit_to_registry(
+    State(it): State<Arc<Admission>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if let Some(failure) = host::check_for_registry(&it.broker, &request) {
+        return failure.into_response();
+    }
+    authentication::check(&it.logins, it.add_caches(request), |request| next.run(request)).await
+}
