@@ -24,12 +24,12 @@ use milena_protocol::release;
 use socket2::SockRef;
 use tokio::time::{Instant, timeout};
 
-use crate::error::{BoxedResult, ClientError, Refused};
+use crate::error::{BoxedResult, CLOSED_AFTER_HANDSHAKE, ClientError, Refused};
 use crate::interceptor::SharedInterceptor;
-use crate::retirement::Retirement;
-use crate::security::{CLOSED_AFTER_HANDSHAKE, Security};
+use crate::security::Security;
 use crate::tcp::{self, TcpStream};
 use crate::throttle::Throttle;
+use crate::tls::{Retirement, Tls};
 use crate::wire::{FramedTransport, ResponseReceiver};
 
 /// The version of ApiVersions to try first. Version 5 only adds the node that the client means to
@@ -159,8 +159,9 @@ impl Connection {
         if let Some(socket) = tcp::of_system(&stream) {
             configure(socket);
         }
-        let retirement = transport.security.identity().map(Retirement::new);
-        let trust = transport.security.server_trust();
+        let retirement = transport.security.tls().and_then(Tls::retirement);
+        let has_certificate = retirement.is_some();
+        let trust = transport.security.tls().map(Tls::server_trust);
         let secured = transport.security.encrypt(address, stream);
         let (read, write, chain) = match timeout(options.connect_timeout, secured).await {
             Ok(secured) => secured.map_err(unreachable)?,
@@ -176,7 +177,7 @@ impl Connection {
         connection.negotiate_versions().await.map_err(|error| match error {
             // A TLS alert has its own reason.
             ClientError::Disconnected { address, why }
-                if transport.security.identity().is_some() && !why.contains("alert") =>
+                if has_certificate && !why.contains("alert") =>
             {
                 ClientError::Disconnected { address, why: CLOSED_AFTER_HANDSHAKE.to_owned() }
             }

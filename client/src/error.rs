@@ -9,7 +9,14 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::message::Versions;
 
-use crate::security::{CLOSED_AFTER_HANDSHAKE, HANDSHAKE_FAILED};
+/// How the description of a failed TLS handshake begins.
+pub(crate) const HANDSHAKE_FAILED: &str = "the TLS handshake failed";
+
+/// Describes a connection with a client certificate that ends before its first response. Brokers
+/// send no reason.
+pub(crate) const CLOSED_AFTER_HANDSHAKE: &str = "the broker closed it after the TLS handshake, as \
+    it does if the client certificate matches none of its ssl.principal.mapping.rules; its log \
+    has the reason";
 
 /// A future that is compiled in this crate. That of an `async fn` is compiled again in every crate
 /// that awaits it.

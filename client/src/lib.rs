@@ -44,6 +44,8 @@
 //! # Ok(())
 //! # }
 //! ```
+// The unit tests run in `milena-client`.
+#![cfg(not(all(plain, test)))]
 #![warn(missing_docs)]
 #![forbid(unsafe_code)]
 
@@ -54,6 +56,7 @@ macro_rules! select {
     ($($branch:tt)*) => { ::tokio::select! { $($branch)* } };
 }
 
+#[cfg(not(plain))]
 pub mod access_tokens;
 pub mod admin;
 pub mod client;
@@ -65,7 +68,9 @@ pub mod error;
 #[doc(hidden)]
 pub mod exclusive;
 pub mod group;
+#[cfg(not(plain))]
 pub mod http_client;
+#[cfg(not(plain))]
 pub mod https;
 mod identity;
 pub mod interceptor;
@@ -74,11 +79,10 @@ pub mod metadata;
 mod offsets;
 pub mod producer;
 mod response_buffer;
-mod retirement;
+#[cfg(not(plain))]
 pub mod schema_registry;
 pub mod security;
 mod security_keys;
-mod server_trust;
 pub mod settings;
 pub mod share;
 #[doc(hidden)]
@@ -87,6 +91,8 @@ mod stream;
 mod tasks;
 pub mod tcp;
 mod throttle;
+#[cfg_attr(plain, path = "no_tls.rs")]
+mod tls;
 mod wire;
 
 pub use error::{ClientError, Refused};

@@ -7,6 +7,7 @@ use milena_auth::jaas::{JaasConfig, LoginModule};
 use milena_auth::sasl::scram::{ScramClient, ScramMechanism};
 use milena_auth::sasl::{self, SaslError, oauthbearer, plain};
 
+#[cfg(not(plain))]
 use crate::access_tokens::AccessTokens;
 
 /// A client's SASL mechanism and credentials.
@@ -23,7 +24,20 @@ enum LoginSecret {
         is_token: bool,
     },
     /// The token source for OAUTHBEARER.
+    #[cfg(not(plain))]
     Tokens(Box<AccessTokens>),
+}
+
+impl LoginSecret {
+    #[cfg(not(plain))]
+    fn tokens(properties: &BTreeMap<String, String>, jaas: &JaasConfig) -> Result<Self, String> {
+        Ok(Self::Tokens(Box::new(AccessTokens::from_properties(properties, jaas)?)))
+    }
+
+    #[cfg(plain)]
+    fn tokens(_: &BTreeMap<String, String>, _: &JaasConfig) -> Result<Self, String> {
+        Err("milena-client-plain has no OAUTHBEARER; depend on milena-client instead".to_owned())
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +52,7 @@ pub(crate) enum LoginExchange {
     /// PLAIN: the response is empty.
     Plain,
     /// OAUTHBEARER: the response is empty, or rejects the token.
+    #[cfg_attr(plain, expect(dead_code))]
     Token,
     /// SCRAM: the broker's challenge comes next.
     Challenge(ScramClient),
@@ -80,7 +95,7 @@ impl Login {
             return Err(wrong(&format!("its login module does not match {name}")));
         }
         let secret = if mechanism == Mechanism::OAuthBearer {
-            LoginSecret::Tokens(Box::new(AccessTokens::from_properties(properties, &jaas)?))
+            LoginSecret::tokens(properties, &jaas)?
         } else {
             let (user, password) =
                 jaas.login().ok_or_else(|| wrong(&"it needs a username and a password"))?;
@@ -109,6 +124,7 @@ impl Login {
     pub(crate) async fn begin(&self) -> Result<(LoginExchange, Vec<u8>), String> {
         let failed = |error: SaslError| error.to_string();
         match (&self.secret, self.mechanism) {
+            #[cfg(not(plain))]
             (LoginSecret::Tokens(tokens), _) => {
                 let token = tokens.token().await?;
                 let message = oauthbearer::login(&token, tokens.extensions()).map_err(failed)?;

@@ -4,17 +4,23 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use tokio::io::{AsyncRead, AsyncWrite, BufReader, Join, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+#[cfg(not(plain))]
+use tokio::io::{BufReader, Join};
+#[cfg(not(plain))]
 use tokio_rustls::client::TlsStream;
 
 use crate::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 /// The encrypted bytes that one system call reads; `rustls` itself reads 4 KiB at a time.
+#[cfg(not(plain))]
 const TLS_READ_BYTES: usize = 64 * 1024;
 
+#[cfg(not(plain))]
 type TcpHalves = Join<BufReader<OwnedReadHalf>, OwnedWriteHalf>;
 
 /// Joins the halves of a socket for use with TLS.
+#[cfg(not(plain))]
 pub(crate) fn join_for_tls(read: OwnedReadHalf, write: OwnedWriteHalf) -> TcpHalves {
     tokio::io::join(BufReader::with_capacity(TLS_READ_BYTES, read), write)
 }
@@ -23,6 +29,7 @@ pub(crate) fn join_for_tls(read: OwnedReadHalf, write: OwnedWriteHalf) -> TcpHal
 #[derive(Debug)]
 pub(crate) enum ReadHalf {
     Plain(OwnedReadHalf),
+    #[cfg(not(plain))]
     Tls(tokio::io::ReadHalf<TlsStream<TcpHalves>>),
 }
 
@@ -30,6 +37,7 @@ pub(crate) enum ReadHalf {
 #[derive(Debug)]
 pub(crate) enum WriteHalf {
     Plain(OwnedWriteHalf),
+    #[cfg(not(plain))]
     Tls(tokio::io::WriteHalf<TlsStream<TcpHalves>>),
 }
 
@@ -41,6 +49,7 @@ impl AsyncRead for ReadHalf {
     ) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(half) => Pin::new(half).poll_read(context, buffer),
+            #[cfg(not(plain))]
             Self::Tls(half) => Pin::new(half).poll_read(context, buffer),
         }
     }
@@ -54,6 +63,7 @@ impl AsyncWrite for WriteHalf {
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Plain(half) => Pin::new(half).poll_write(context, bytes),
+            #[cfg(not(plain))]
             Self::Tls(half) => Pin::new(half).poll_write(context, bytes),
         }
     }
@@ -65,6 +75,7 @@ impl AsyncWrite for WriteHalf {
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Plain(half) => Pin::new(half).poll_write_vectored(context, slices),
+            #[cfg(not(plain))]
             Self::Tls(half) => Pin::new(half).poll_write_vectored(context, slices),
         }
     }
@@ -76,6 +87,7 @@ impl AsyncWrite for WriteHalf {
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(half) => Pin::new(half).poll_flush(context),
+            #[cfg(not(plain))]
             Self::Tls(half) => Pin::new(half).poll_flush(context),
         }
     }
@@ -83,6 +95,7 @@ impl AsyncWrite for WriteHalf {
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(half) => Pin::new(half).poll_shutdown(context),
+            #[cfg(not(plain))]
             Self::Tls(half) => Pin::new(half).poll_shutdown(context),
         }
     }

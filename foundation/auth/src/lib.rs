@@ -5,20 +5,30 @@
 
 #![forbid(unsafe_code)]
 
+#[cfg(feature = "tls")]
 pub use rustls;
 
+#[cfg(feature = "tls")]
 pub mod authority;
 pub mod basic;
+#[cfg(feature = "tls")]
 pub mod client_properties;
+#[cfg(feature = "tls")]
 mod fingerprint;
 pub mod http;
 pub mod jaas;
+#[cfg(feature = "tls")]
 mod java_regex;
+#[cfg(feature = "tls")]
 pub mod join_token;
+#[cfg(feature = "tls")]
 pub mod node_certificate;
 pub mod properties;
 pub mod redact;
 pub mod sasl;
 pub mod text;
+#[cfg(feature = "tls")]
 pub mod tls;
+#[cfg(feature = "tls")]
 pub mod token;
+mod token_error;

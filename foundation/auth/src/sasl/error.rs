@@ -1,6 +1,6 @@
 //! Authentication errors, with messages for the log and for the client.
 
-use crate::token::TokenError;
+use crate::token_error::TokenError;
 
 /// The response to a client whose token is rejected, as in Kafka.
 pub(super) const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;

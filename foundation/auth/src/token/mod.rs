@@ -13,8 +13,10 @@ mod web_key;
 pub use access_token::{AccessToken, ClientCredentials, TokenRequestError};
 pub use key_set::{KeySet, KeySetError};
 pub use key_set_schedule::KeySetSchedule;
-pub use rules::{TokenError, TokenOwner, TokenRules, UnsafeUnsignedTokens};
+pub use rules::{TokenOwner, TokenRules, UnsafeUnsignedTokens};
 pub use signature::SigningKeyId;
+
+pub use crate::token_error::TokenError;
 
 #[cfg(test)]
 mod tests;
