@@ -137,7 +137,14 @@ impl Connection {
         transport: &'a Transport,
         configure: fn(&tokio::net::TcpStream),
     ) -> BoxedResult<'a, Self> {
-        Box::pin(Self::establish(address, options, transport, configure))
+        Box::pin(async move {
+            let opened = Self::establish(address, options, transport, configure).await;
+            match &opened {
+                Ok(_) => tracing::debug!(address, "connected"),
+                Err(error) => tracing::debug!(address, %error, "connecting failed"),
+            }
+            opened
+        })
     }
 
     async fn establish(
@@ -387,6 +394,7 @@ impl Connection {
         write_body: &dyn Fn(&mut Writer),
     ) -> Result<PendingResponse, ClientError> {
         let RequestHead { api, version, .. } = head;
+        tracing::trace!(address = self.address(), ?api, version, "sending a request");
         let encode = |correlation_id| {
             let mut writer = Writer::with_capacity(256);
             writer.plain().extend_from_slice(&[0; 4]);

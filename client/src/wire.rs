@@ -306,9 +306,13 @@ impl TransportShared {
     /// Marks the connection as lost and fails all pending requests. Only the first reason is kept.
     fn disconnect(&self, why: ClientError) {
         let mut state = self.state();
+        let is_first = state.lost.is_none();
         let why = state.lost.get_or_insert(why).clone();
         let waiting = std::mem::take(&mut state.waiting);
         drop(state);
+        if is_first {
+            tracing::debug!(address = self.address, error = %why, "disconnected");
+        }
         self.closed.notify_waiters();
         for (_, sender) in waiting {
             // The caller may have dropped its receiver.

@@ -14,7 +14,8 @@
 //! With a `transactional_id`, records are written in transactions: all or nothing, together with
 //! the committed offsets of a group. Call `init_transactions` once. Then, for each transaction,
 //! call `begin_transaction`, send records, call `send_offsets` if needed, and end with
-//! `commit_transaction` or `abort_transaction`.
+//! `commit_transaction` or `abort_transaction`. To consume, transform and produce, use
+//! [`pipeline`](crate::pipeline).
 
 mod conditional;
 mod delivery;
@@ -25,14 +26,16 @@ mod record;
 mod send;
 mod sender;
 mod shared;
+mod statistics;
 mod transact;
 mod transaction;
 mod transactions;
 
 pub use conditional::AppendAtError;
-pub use delivery::{Delivered, Delivery};
+pub use delivery::{Delivered, Delivery, DeliveryFuture};
 pub use milena_protocol::record::expected_offset::OffsetConflict;
 pub use options::{Acks, ProducerOptions};
 pub use partitioner::{murmur2, partition_of_key};
 pub use record::NewRecord;
 pub use send::Producer;
+pub use statistics::ProducerStatistics;

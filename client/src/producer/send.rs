@@ -12,13 +12,14 @@ use super::options::{Acks, ProducerOptions};
 use super::partitioner::{self, StickyPartitioner, partition_of_key};
 use super::record::NewRecord;
 use super::shared::ProducerShared;
+use super::statistics::ProducerStatistics;
 use super::{lane, sender};
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::metadata::Topic;
 
-/// Writes records. Dropping it discards records that are not acknowledged yet; [`Producer::close`]
-/// waits for them.
+/// Writes records. Dropping it discards records that are not acknowledged yet;
+/// [`Producer::close_checked`] waits for them.
 ///
 /// # Examples
 ///
@@ -29,7 +30,13 @@ use crate::metadata::Topic;
 /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let producer = Producer::new(client.clone(), ProducerOptions::default());
 /// let delivery = producer.send(NewRecord::new("orders").key("ann").value("tea")).await?;
-/// println!("written at offset {}", delivery.wait().await?.offset);
+/// println!("written at offset {}", delivery.await?.offset);
+///
+/// // For many records, check once at the end.
+/// for drink in ["coffee", "juice"] {
+///     producer.send(NewRecord::new("orders").value(drink)).await?;
+/// }
+/// producer.close_checked().await?;
 ///
 /// // With a transactional id, a producer can write to several topics atomically.
 /// let transactional_id = Some("checkout-1".to_owned());
@@ -86,7 +93,8 @@ impl Producer {
     }
 
     /// Queues a record. Waits while the topic's metadata is missing or the producer's memory is
-    /// full, but not for the acknowledgement: that is [`Delivery::wait`].
+    /// full, but not for the acknowledgement. For that, await the [`Delivery`] or call
+    /// [`Producer::flush_checked`].
     ///
     /// # Errors
     /// When the topic does not appear or lacks the partition, the record is too large, or a
@@ -145,21 +153,58 @@ impl Producer {
     }
 
     /// Sends all queued records now, and waits until each record queued before this call is
-    /// acknowledged or given up. Dropping the future loses no records: batches linger again from
-    /// then on.
+    /// acknowledged or given up. It does not report which: [`Producer::flush_checked`] does.
+    /// Dropping the future loses no records: batches linger again from then on.
     pub async fn flush(&self) {
-        let waiting = lane::lock(&self.shared.lanes).begin_flush();
-        let flushing = FlushGuard(&self.shared);
-        self.shared.wake.notify_one();
-        for outcome in waiting {
-            outcome.wait_settled().await;
-        }
-        drop(flushing);
+        self.settle_queued().await;
     }
 
-    /// Flushes and closes the producer.
+    /// As [`Producer::flush`], and checks that no record has failed. Cancel-safe.
+    ///
+    /// # Errors
+    /// The error of a record that was given up since the last checked flush or the end of the last
+    /// transaction, whether or not its delivery was awaited. Later calls do not repeat it, so tasks
+    /// that share a producer should await their own deliveries instead.
+    pub async fn flush_checked(&self) -> Result<(), ClientError> {
+        let earlier_reports = lane::lock(&self.shared.lanes).reports();
+        // The queues do not learn of a batch whose task was cancelled with its runtime.
+        let awaited = self.settle_queued().await;
+        let failure = lane::lock(&self.shared.lanes).report_failure(earlier_reports);
+        failure.or(awaited).map_or(Ok(()), Err)
+    }
+
+    /// Flushes, and returns the error of a record that failed meanwhile.
+    async fn settle_queued(&self) -> Option<ClientError> {
+        let waiting = lane::lock(&self.shared.lanes).begin_flush();
+        let _flushing = FlushGuard(&self.shared);
+        self.shared.wake.notify_one();
+        let mut failure = None;
+        for outcome in waiting {
+            failure = failure.or(outcome.wait_settled().await);
+        }
+        failure
+    }
+
+    /// Flushes and closes the producer, without reporting failed records:
+    /// [`Producer::close_checked`] does.
     pub async fn close(self) {
         self.flush().await;
+    }
+
+    /// Flushes and closes the producer, and checks that no record has failed. It does not commit an
+    /// open transaction.
+    ///
+    /// # Errors
+    /// As [`Producer::flush_checked`].
+    pub async fn close_checked(self) -> Result<(), ClientError> {
+        self.flush_checked().await
+    }
+
+    /// Returns the counters of this producer.
+    pub fn statistics(&self) -> ProducerStatistics {
+        let free_bytes = self.shared.memory.available_permits();
+        let buffered_bytes = self.shared.options.buffer_bytes.saturating_sub(free_bytes);
+        ProducerStatistics { buffered_bytes, ..lane::lock(&self.shared.lanes).statistics() }
     }
 }
 

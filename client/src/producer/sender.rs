@@ -355,6 +355,7 @@ impl BatchSender {
 
     /// Records an error for the partitions that it keeps from being sent.
     fn hinder(&self, error: &ClientError, is_meant: impl Fn(&Key, &lane::PartitionQueue) -> bool) {
+        tracing::warn!(%error, "records cannot be sent");
         lane::lock(&self.shared.lanes).hinder(error, is_meant);
     }
 

@@ -41,6 +41,10 @@ impl Producer {
     /// Commits a group's offsets as part of the transaction. An offset is that of the next record
     /// to read.
     ///
+    /// The consumer must not commit automatically, and must seek back after an abort. Take its
+    /// metadata right after the poll, and abort if the epoch is −1: the coordinator does not fence
+    /// a commit that names no member. [`Pipeline`](crate::pipeline::Pipeline) does all of this.
+    ///
     /// # Errors
     /// When no transaction is open, or a coordinator does not respond or rejects the request, for
     /// example because the consumer is no longer a member. The transaction can then only be
@@ -137,6 +141,7 @@ impl Producer {
                     transaction.initialised(next, is_implicit);
                 }
                 transaction.ended(next);
+                tracing::debug!(transactional_id = coordinator.id, ?end, "transaction ended");
                 Ok(())
             }
             Err(error) => {

@@ -35,6 +35,7 @@ use tokio::time::Instant;
 use super::delivery::{BatchOutcome, Delivered, Delivery};
 use super::options::ProducerOptions;
 use super::record::NewRecord;
+use super::statistics::ProducerStatistics;
 use crate::consumer::Key;
 use crate::error::{ClientError, Refused};
 use crate::metadata::Topic;
@@ -54,11 +55,16 @@ pub struct RecordAccumulator {
     active: VecDeque<Key>,
     flushing: usize,
     closed: bool,
+    /// The number of failures that flushes have reported, and the last of them.
+    reports: u64,
+    last_report: Option<ClientError>,
 }
 
 /// The queue of one partition.
 #[derive(Debug, Default)]
 pub struct PartitionQueue {
+    /// The partition, for log lines; `None` in tests.
+    key: Option<Key>,
     queue: VecDeque<ProducerBatch>,
     is_active: bool,
     /// The outcomes of all batches that are queued or in flight, by order.
@@ -82,6 +88,9 @@ pub struct PartitionQueue {
     trouble: Option<ClientError>,
     /// The error of the first batch that was given up since the last transaction.
     lost: Option<ClientError>,
+    /// The same since the last transaction or checked flush.
+    unreported: Option<ClientError>,
+    counters: ProducerStatistics,
 }
 
 /// Records that are sent together.
@@ -158,9 +167,10 @@ impl RecordAccumulator {
             return Err(ClientError::Closed);
         }
         let key = (Arc::clone(&topic.name), partition);
-        let lane = self.lanes.entry(key.clone()).or_default();
+        let lane = self.lanes.entry(key).or_default();
         if !lane.is_active {
-            lane.is_active = true;
+            let key = (Arc::clone(&topic.name), partition);
+            (lane.is_active, lane.key) = (true, Some(key.clone()));
             self.active.push_back(key);
         }
         Ok(lane)
@@ -175,6 +185,28 @@ impl RecordAccumulator {
     /// Ends a flush, because it is complete or its future was dropped.
     pub fn end_flush(&mut self) {
         self.flushing = self.flushing.saturating_sub(1);
+    }
+
+    /// Returns the number of failures that [`Self::report_failure`] has taken.
+    pub fn reports(&self) -> u64 {
+        self.reports
+    }
+
+    /// Takes the failures that no flush has reported, and returns one. A flush that began after
+    /// `earlier_reports` also gets one that a concurrent flush has taken.
+    pub fn report_failure(&mut self, earlier_reports: u64) -> Option<ClientError> {
+        for error in self.lanes.values_mut().filter_map(|lane| lane.unreported.take()) {
+            self.reports += 1;
+            self.last_report = Some(error);
+        }
+        self.last_report.clone().filter(|_| self.reports > earlier_reports)
+    }
+
+    /// Sums the counters of all partitions.
+    pub fn statistics(&self) -> ProducerStatistics {
+        let mut total = ProducerStatistics::default();
+        self.lanes.values().for_each(|lane| total.add(&lane.counters, lane.next_order));
+        total
     }
 
     /// Returns whether a flush is in progress.
@@ -212,7 +244,7 @@ impl RecordAccumulator {
     /// sequences begin at 0.
     pub fn reset_after_transaction(&mut self, is_renamed: bool) {
         for lane in self.lanes.values_mut() {
-            lane.lost = None;
+            (lane.lost, lane.unreported) = (None, None);
             if is_renamed {
                 (lane.identity, lane.retired) = (None, None);
                 lane.needs_renewal = false;
@@ -305,7 +337,9 @@ impl PartitionQueue {
             last.is_full = true;
         }
         let order = self.next_order;
-        let outcome = Arc::new(BatchOutcome::default());
+        // The commit reports the failures of a transaction.
+        let logged_as = self.key.clone().filter(|_| options.transactional_id.is_none());
+        let outcome = BatchOutcome::new(logged_as);
         self.unsettled.insert(order, Arc::clone(&outcome));
         self.queue.push_back(ProducerBatch {
             order,
@@ -436,7 +470,11 @@ impl PartitionQueue {
         self.is_known |=
             batch.sequenced.is_some_and(|(identity, _)| self.identity == Some(identity));
         self.unsettled.remove(&batch.order);
-        batch.outcome.settle(Ok(delivered));
+        self.counters.acknowledged_records += batch.record_count();
+        self.counters.acknowledged_batches += 1;
+        self.counters.acknowledged_bytes += batch.encoded.as_ref().map_or(0, Bytes::len) as u64;
+        self.counters.total_latency += batch.began.elapsed();
+        batch.outcome.acknowledge(delivered);
         self.renew_identity();
     }
 
@@ -450,12 +488,18 @@ impl PartitionQueue {
             && (self.needs_renewal || self.unsettled.keys().any(|order| *order < batch.order));
         let is_too_large = error.code() == Some(ErrorCode::MESSAGE_TOO_LARGE);
         if is_too_large && !batch.is_atomic && self.split_batch(&mut batch, &error) {
+            self.counters.retries += 1;
             return true;
         }
         let again = error.is_retriable() || is_behind;
         if again {
             self.is_recovering = true;
+            self.counters.retries += 1;
             if !is_behind {
+                if let Some((topic, partition)) = &self.key {
+                    let attempts = batch.attempts;
+                    tracing::warn!(%topic, %partition, attempts, %error, "retrying a batch");
+                }
                 self.retry_at = Some(now + self.backoff.next_delay_after(&error));
             }
             batch.last = Some(error);
@@ -522,7 +566,9 @@ impl PartitionQueue {
         self.is_recovering |= self.needs_renewal;
         self.unsettled.remove(&batch.order);
         self.lost.get_or_insert_with(|| error.clone());
-        batch.outcome.settle(Err(error));
+        self.unreported.get_or_insert_with(|| error.clone());
+        self.counters.failed_records += batch.record_count();
+        batch.outcome.fail(error, batch.builder.record_count());
     }
 
     /// Restarts sequences after a loss, once nothing is in flight and no queued batch may have been
@@ -542,6 +588,10 @@ impl PartitionQueue {
 }
 
 impl ProducerBatch {
+    fn record_count(&self) -> u64 {
+        u64::from(self.builder.record_count().unsigned_abs())
+    }
+
     fn append(&mut self, record: &NewRecord) -> i32 {
         let index = self.builder.record_count();
         let headers: Vec<NewHeader<'_>> =
@@ -578,8 +628,7 @@ impl ProducerBatch {
 
 impl Drop for ProducerBatch {
     fn drop(&mut self) {
-        // Has no effect if the outcome is already set.
-        self.outcome.settle(Err(ClientError::Closed));
+        self.outcome.fail(ClientError::Closed, self.builder.record_count());
     }
 }
 

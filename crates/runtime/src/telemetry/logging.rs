@@ -146,8 +146,9 @@ pub fn subscriber(
     changeable(format, filter, colours, writer).map(|(subscriber, _)| subscriber)
 }
 
-/// `object_store` logs each retry of each request. Tiering reports an outage once.
-const QUIET_LIBRARIES: &str = "object_store=error";
+/// `object_store` logs each retry of each request. Tiering reports an outage once. The node
+/// likewise reports the failures of its own clients where it handles them.
+const QUIET_LIBRARIES: &str = "object_store=error,milena_client=off";
 
 /// A subscriber that writes log lines.
 pub type LogSubscriber = Box<dyn tracing::Subscriber + Send + Sync>;
