@@ -18,7 +18,7 @@
 //! All methods are `async` on tokio; their futures may be dropped at any await. Each request uses
 //! the highest version that client and broker have in common. An error from the broker is returned
 //! as [`Refused`], with the protocol's error code and the broker's message; every other error is a
-//! [`ClientError`].
+//! [`ClientError`]. Events go to `tracing`, with targets that begin with `milena_client`.
 //!
 //! ```no_run
 //! use milena_client::admin::{Admin, NewTopic};
@@ -34,7 +34,7 @@
 //!
 //! let producer = Producer::new(client.clone(), ProducerOptions::default());
 //! let delivery = producer.send(NewRecord::new("greetings").key("who").value("world")).await?;
-//! println!("at offset {}", delivery.wait().await?.offset);
+//! println!("at offset {}", delivery.await?.offset);
 //!
 //! let mut consumer = Consumer::new(&client, ConsumerOptions::default());
 //! consumer.assign("greetings", 0.into(), Start::Beginning);
@@ -78,6 +78,7 @@ mod login;
 pub mod metadata;
 mod offsets;
 pub mod producer;
+mod record_stream;
 mod response_buffer;
 #[cfg(not(plain))]
 pub mod schema_registry;
@@ -95,7 +96,13 @@ mod throttle;
 mod tls;
 mod wire;
 
+pub use bytes::Bytes;
 pub use error::{ClientError, Refused};
 // A released path.
 #[doc(hidden)]
 pub use milena_base::backoff;
+/// The ids, messages and record batches of the wire protocol.
+pub use milena_protocol as protocol;
+pub use milena_protocol::error_code::ErrorCode;
+pub use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp};
+pub use milena_protocol::record::Compression;

@@ -13,11 +13,14 @@ mod place;
 mod poll;
 mod record;
 mod start;
+mod statistics;
 
 pub use options::{ConsumerOptions, Reset, Start};
 pub use place::{Ends, Key};
 pub use poll::Consumer;
+pub(crate) use poll::RECV_TURN;
 pub(crate) use record::{AbortedProducers, read_records};
 pub use record::{ConsumedRecord, TimestampKind};
+pub use statistics::ConsumerStatistics;
 
 pub use crate::offsets::Isolation;

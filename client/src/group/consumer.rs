@@ -16,7 +16,7 @@ use super::options::{GroupOptions, Subscription};
 use super::step::{MemberIdentity, MemberInput, MembershipNotice};
 use crate::client::Client;
 use crate::consumer::{
-    ConsumedRecord, Consumer, ConsumerOptions, Ends, Isolation, Key, Reset, Start,
+    ConsumedRecord, Consumer, ConsumerOptions, ConsumerStatistics, Ends, Isolation, Key, RECV_TURN, Reset, Start,
 };
 use crate::error::ClientError;
 use crate::tasks::SpawnBoxed;
@@ -162,6 +162,39 @@ impl GroupConsumer {
     /// When a partition cannot be read, a partition has no committed offset and there is no reset
     /// policy, or the group rejects the member. After the first two, the next poll continues.
     pub async fn poll(&mut self, limit: Duration) -> Result<GroupEvent, ClientError> {
+        let event = self.wait_for_event(limit).await?;
+        Ok(event.unwrap_or_else(|| GroupEvent::Records(self.consumer.drain_ready())))
+    }
+
+    /// Waits for the next record. It counts as a poll that returns one record, so a commit covers
+    /// only the records that were returned. Cancel-safe.
+    ///
+    /// Changes of the assignment are handled without notice. An application that commits manually
+    /// and must do so before it loses a partition needs [`GroupConsumer::poll`].
+    ///
+    /// # Errors
+    /// As [`GroupConsumer::poll`].
+    pub async fn recv(&mut self) -> Result<ConsumedRecord, ClientError> {
+        loop {
+            self.confirm_revocation();
+            while let Some(done) = self.tasks.try_join_next() {
+                if let Ok(done) = done {
+                    self.handle_task(done);
+                }
+            }
+            if self.events.is_empty() && self.notices.is_empty() {
+                self.commit_when_due();
+                self.report_poll();
+                if let Some(record) = self.consumer.take_ready() {
+                    return Ok(record);
+                }
+            }
+            self.wait_for_event(RECV_TURN).await?;
+        }
+    }
+
+    /// Waits up to `limit` for an event; `None` means that records are ready.
+    async fn wait_for_event(&mut self, limit: Duration) -> Result<Option<GroupEvent>, ClientError> {
         let deadline = Instant::now() + limit;
         self.confirm_revocation();
         self.commit_when_due();
@@ -171,7 +204,7 @@ impl GroupConsumer {
                 if matches!(event, Ok(GroupEvent::Revoking(_))) {
                     self.release = self.revoking.take();
                 }
-                return event;
+                return event.map(Some);
             }
             let left =
                 deadline.saturating_duration_since(Instant::now()).min(self.poll_report_interval());
@@ -187,13 +220,12 @@ impl GroupConsumer {
                         self.handle_task(done);
                     }
                 }
-                records = self.consumer.poll(left) => {
-                    let records = records?;
-                    if !records.is_empty() {
-                        return Ok(GroupEvent::Records(records));
+                has_records = self.consumer.fill(left) => {
+                    if has_records? {
+                        return Ok(None);
                     }
                     if Instant::now() >= deadline {
-                        return Ok(GroupEvent::Nothing);
+                        return Ok(Some(GroupEvent::Nothing));
                     }
                 }
             }
@@ -267,6 +299,11 @@ impl GroupConsumer {
     /// Returns the offsets that bound the partition's log, as of the leader's last response.
     pub fn ends(&self, topic: &str, partition: PartitionIndex) -> Option<Ends> {
         self.consumer.ends(topic, partition)
+    }
+
+    /// As [`Consumer::statistics`].
+    pub fn statistics(&self) -> ConsumerStatistics {
+        self.consumer.statistics()
     }
 
     /// As [`Consumer::is_transactional`].
@@ -415,6 +452,7 @@ impl GroupConsumer {
             MembershipNotice::Assigned(keys) => self.begin(keys),
             MembershipNotice::Revoking(number, keys) => self.revoke_partitions(number, keys),
             MembershipNotice::Lost(keys) => {
+                tracing::warn!(group = self.options.group, partitions = ?keys, "partitions lost");
                 self.forget(&keys);
                 self.revoking = None;
                 self.events.push_back(Ok(GroupEvent::Lost(keys)));
@@ -427,6 +465,7 @@ impl GroupConsumer {
 
     /// Looks up the starting offsets of newly assigned partitions.
     fn begin(&mut self, keys: BTreeSet<Key>) {
+        tracing::info!(group = self.options.group, partitions = ?keys, "partitions assigned");
         self.assignments += 1;
         let number = self.assignments;
         let sought: BTreeMap<Key, u64> = keys.into_iter().map(|key| (key, number)).collect_btree();
@@ -446,6 +485,7 @@ impl GroupConsumer {
 
     /// Stops reading revoked partitions and commits their positions.
     fn revoke_partitions(&mut self, number: u64, keys: BTreeSet<Key>) {
+        tracing::info!(group = self.options.group, partitions = ?keys, "partitions revoked");
         let positions = keys.iter().filter(|key| self.placed.contains(*key));
         let positions: Offsets = positions.filter_map(|key| self.position_of(key)).collect_btree();
         let reported: BTreeSet<Key> = keys.intersection(&self.placed).cloned().collect_btree();
@@ -467,7 +507,9 @@ impl GroupConsumer {
         let committer = self.committer();
         self.tasks.spawn_boxed(async move {
             // If the commit fails, the new owner reads the records again.
-            let _ = committer.commit(offsets).await;
+            if let Err(error) = committer.commit(offsets).await {
+                tracing::warn!(%error, "the offsets of revoked partitions were not committed");
+            }
             OffsetTaskResult::Settled(number, reported)
         });
     }

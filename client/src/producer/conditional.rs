@@ -58,7 +58,7 @@ impl Producer {
     ///
     /// ```no_run
     /// # use milena_client::producer::{AppendAtError, NewRecord, Producer};
-    /// # use milena_protocol::ids::{Offset, PartitionIndex};
+    /// # use milena_client::{Offset, PartitionIndex};
     /// # async fn example(producer: Producer) -> Result<(), AppendAtError> {
     /// let events = vec![NewRecord::new("ledger").value("withdraw 30")];
     /// match producer.append_at(PartitionIndex(0), Offset(7), events).await {

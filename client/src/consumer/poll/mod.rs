@@ -17,11 +17,15 @@ use super::options::{ConsumerOptions, Reset, Start};
 use super::place::{Ends, Key};
 use super::record::{ConsumedRecord, FetchedPartition};
 use super::start::{self, ResolvedStarts, StartLookup};
+use super::statistics::ConsumerStatistics;
 use crate::client::{Client, Topics};
 use crate::error::{ClientError, Refused};
 use crate::metadata::Metadata;
 use crate::offsets::{Isolation, OffsetSpec, look_up_offset};
 use crate::tasks::SpawnBoxed;
+
+/// How long one turn of [`Consumer::recv`] waits. Timeouts are checked between turns.
+pub(crate) const RECV_TURN: Duration = Duration::from_secs(1);
 
 /// A consumer of manually assigned partitions. It uses its own connections.
 ///
@@ -57,6 +61,7 @@ pub struct Consumer {
     /// The earliest time for the next metadata request.
     refresh_at: Instant,
     backoff: Backoff,
+    counters: ConsumerStatistics,
 }
 
 /// The result of a background task.
@@ -131,6 +136,15 @@ impl AssignedPartition {
         }
     }
 
+    /// Returns the number of offsets between the position and the end, if both are known.
+    fn lag(&self, isolation: Isolation) -> Option<u64> {
+        let end = match isolation {
+            Isolation::ReadUncommitted => self.ends?.high_watermark,
+            Isolation::ReadCommitted => self.ends?.last_stable_offset,
+        };
+        Some(u64::try_from(end.0.saturating_sub(self.position?.0)).unwrap_or(0))
+    }
+
     fn is_complete(&self) -> bool {
         self.confirmed_end.is_some() && self.position >= self.confirmed_end
     }
@@ -155,6 +169,7 @@ impl Consumer {
             is_refreshing: false,
             refresh_at: Instant::now(),
             backoff: Backoff::default(),
+            counters: ConsumerStatistics::default(),
         }
     }
 
@@ -261,15 +276,22 @@ impl Consumer {
     /// response.
     pub fn is_at_end(&self) -> bool {
         self.ready.is_empty()
-            && self.partitions.values().all(|assigned| {
-                let (Some(position), Some(ends)) = (assigned.position, assigned.ends) else {
-                    return false;
-                };
-                match self.options.isolation {
-                    Isolation::ReadUncommitted => position >= ends.high_watermark,
-                    Isolation::ReadCommitted => position >= ends.last_stable_offset,
-                }
-            })
+            && self
+                .partitions
+                .values()
+                .all(|assigned| assigned.lag(self.options.isolation) == Some(0))
+    }
+
+    /// Returns the counters of this consumer, and its lag.
+    pub fn statistics(&self) -> ConsumerStatistics {
+        let mut statistics = self.counters.clone();
+        statistics.buffered_records = self.ready.len();
+        for (key, assigned) in &self.partitions {
+            if let Some(lag) = assigned.lag(self.options.isolation) {
+                statistics.lag.insert(key.clone(), lag);
+            }
+        }
+        statistics
     }
 
     /// As [`Consumer::is_at_end`], but also looks up the end offsets, because the fetch responses
@@ -341,6 +363,25 @@ impl Consumer {
     /// When a partition cannot be read and a retry will not help. The next poll continues with the
     /// others.
     pub async fn poll(&mut self, limit: Duration) -> Result<Vec<ConsumedRecord>, ClientError> {
+        self.fill(limit).await?;
+        Ok(self.drain_ready())
+    }
+
+    /// Waits for the next record, and advances the position past that record only. Cancel-safe.
+    ///
+    /// # Errors
+    /// As [`Consumer::poll`].
+    pub async fn recv(&mut self) -> Result<ConsumedRecord, ClientError> {
+        loop {
+            if let Some(record) = self.take_ready() {
+                return Ok(record);
+            }
+            self.fill(RECV_TURN).await?;
+        }
+    }
+
+    /// Waits up to `limit` until records are ready, and returns whether they are.
+    pub(crate) async fn fill(&mut self, limit: Duration) -> Result<bool, ClientError> {
         let deadline = Instant::now() + limit;
         loop {
             self.send_requests();
@@ -348,7 +389,7 @@ impl Consumer {
                 return Err(error);
             }
             if !self.ready.is_empty() {
-                return Ok(self.drain_ready());
+                return Ok(true);
             }
             // Wakes when the next metadata request is allowed, if a partition needs one.
             let waits = !self.is_refreshing && self.partitions.values().any(|one| one.is_stale);
@@ -362,31 +403,41 @@ impl Consumer {
                 }
                 () = sleep_until(until) => {
                     if Instant::now() >= deadline {
-                        return Ok(Vec::new());
+                        return Ok(false);
                     }
                 }
             }
         }
     }
 
-    fn drain_ready(&mut self) -> Vec<ConsumedRecord> {
+    pub(crate) fn drain_ready(&mut self) -> Vec<ConsumedRecord> {
         let count = self.options.max_poll_records.max(1).min(self.ready.len());
         let records: Vec<ConsumedRecord> = self.ready.drain(..count).collect();
         let is_same = |a: &ConsumedRecord, b: &ConsumedRecord| {
             a.partition == b.partition && a.topic == b.topic
         };
-        for run in records.chunk_by(is_same) {
-            let Some(last) = run.last() else { continue };
-            let key = (Arc::clone(&last.topic), last.partition);
-            if let Some(assigned) = self.partitions.get_mut(&key) {
-                assigned.waiting = assigned.waiting.saturating_sub(run.len());
-                assigned.position = Some(last.offset.plus(1));
-                assigned.position_epoch = last.leader_epoch;
-                assigned.read_epoch = last.leader_epoch;
-                assigned.catch_up();
-            }
-        }
+        records.chunk_by(is_same).for_each(|run| self.advance_past(run));
         records
+    }
+
+    pub(crate) fn take_ready(&mut self) -> Option<ConsumedRecord> {
+        let record = self.ready.pop_front()?;
+        self.advance_past(std::slice::from_ref(&record));
+        Some(record)
+    }
+
+    /// Advances the position past records of one partition that are being returned.
+    fn advance_past(&mut self, run: &[ConsumedRecord]) {
+        let Some(last) = run.last() else { return };
+        self.counters.count_returned(run);
+        let key = (Arc::clone(&last.topic), last.partition);
+        if let Some(assigned) = self.partitions.get_mut(&key) {
+            assigned.waiting = assigned.waiting.saturating_sub(run.len());
+            assigned.position = Some(last.offset.plus(1));
+            assigned.position_epoch = last.leader_epoch;
+            assigned.read_epoch = last.leader_epoch;
+            assigned.catch_up();
+        }
     }
 
     /// Sends a request to every idle leader: for starting offsets, and for records if the buffer
@@ -553,6 +604,8 @@ impl Consumer {
     /// Applies a fetch response.
     fn handle_fetch(&mut self, fetched: FetchOutcome) -> Result<(), ClientError> {
         self.leaders_in_flight.remove(&fetched.node_id);
+        self.counters.fetches += 1;
+        self.counters.failed_fetches += u64::from(fetched.outcome.is_err());
         let partitions = match fetched.outcome {
             Ok(partitions) => partitions,
             Err(error) if error.is_retriable() => {
@@ -602,6 +655,7 @@ impl Consumer {
         let key = &wanted.key;
         let assigned = self.partitions.get_mut(key)?;
         let is_past_end = assigned.position > Some(end);
+        tracing::warn!(topic = %key.0, partition = %key.1, %end, "the log was truncated");
         self.ready.retain(|record| !record.is_of(key) || record.offset < end);
         assigned.waiting = self.ready.iter().filter(|record| record.is_of(key)).count();
         assigned.transactional.retain(|batch| batch.start < end);
@@ -616,6 +670,7 @@ impl Consumer {
 
     /// Handles a leader that did not respond.
     fn handle_disconnect(&mut self, node_id: NodeId, error: &ClientError) {
+        tracing::warn!(%node_id, %error, "retrying a fetch");
         let metadata = self.client.metadata();
         for (key, assigned) in &mut self.partitions {
             if metadata.leader(&key.0, key.1).is_none_or(|leader| leader.0 == node_id) {
@@ -641,6 +696,7 @@ impl Consumer {
             }
             Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
                 let Some(start) = self.reset_start() else { return Some(error) };
+                tracing::warn!(offset = %wanted.offset, ?start, %error, "resetting the position");
                 if let Some(assigned) = self.partitions.get_mut(&wanted.key) {
                     assigned.reset_to(start);
                 }
@@ -680,6 +736,7 @@ impl Consumer {
             let rejected = Refused { code: ErrorCode::OFFSET_OUT_OF_RANGE, message };
             return Some(rejected.of(format!("reading {topic} {partition}")));
         };
+        tracing::warn!(%topic, %partition, ?start, "the topic was recreated");
         let is_paused = self.partitions.get(&wanted.key).is_some_and(|it| it.is_paused);
         self.seek(topic, *partition, start);
         self.set_paused(topic, *partition, is_paused);
