@@ -6,6 +6,7 @@
 //! | [`producer`] | writing records: batches, compression, idempotence, retries, transactions |
 //! | [`consumer`] | reading partitions that the caller assigns |
 //! | [`group`] | reading topics as a member of a group, and committing offsets |
+//! | [`pipeline`] | consuming, transforming and producing exactly once |
 //! | [`share`] | taking records from a share group, and acknowledging them |
 //! | [`admin`] | topics, configurations, groups, transactions, the cluster |
 //! | [`connection`] | one connection: any request of the protocol, pipelined |
@@ -77,6 +78,7 @@ pub mod interceptor;
 mod login;
 pub mod metadata;
 mod offsets;
+pub mod pipeline;
 pub mod producer;
 mod record_stream;
 mod response_buffer;

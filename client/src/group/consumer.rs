@@ -16,7 +16,8 @@ use super::options::{GroupOptions, Subscription};
 use super::step::{MemberIdentity, MemberInput, MembershipNotice};
 use crate::client::Client;
 use crate::consumer::{
-    ConsumedRecord, Consumer, ConsumerOptions, ConsumerStatistics, Ends, Isolation, Key, RECV_TURN, Reset, Start,
+    ConsumedRecord, Consumer, ConsumerOptions, ConsumerStatistics, Ends, Isolation, Key, RECV_TURN,
+    Reset, Start,
 };
 use crate::error::ClientError;
 use crate::tasks::SpawnBoxed;
@@ -372,6 +373,18 @@ impl GroupConsumer {
         // If the coordinator is gone, the session expires without it.
         let _ = timeout(self.client.options().patience, over).await;
         outcome
+    }
+
+    /// Returns an identity, and the positions that a transaction may commit under it; `None` if
+    /// this is not a member. The coordinator would accept a commit that names no member, and one
+    /// for a lost partition under the identity of a later membership.
+    pub(crate) fn owned_positions(&mut self) -> Option<(GroupMetadata, Offsets)> {
+        // In this order: a loss is notified before the identity of the next membership is set.
+        let metadata = self.metadata();
+        while let Ok(notice) = self.notices.try_recv() {
+            self.handle_notice(notice);
+        }
+        (metadata.epoch >= 0).then(|| (metadata, self.positions()))
     }
 
     fn committer(&self) -> OffsetCommitter {

@@ -3,5 +3,6 @@
 mod cleanup;
 mod control;
 mod fixture;
+mod pipeline;
 mod rules;
 mod start;
