@@ -2,8 +2,10 @@
 
 mod broker_configs;
 mod client;
+mod client_deliveries;
 mod client_groups;
 mod client_metrics;
+mod client_streams;
 mod client_transactions;
 mod compaction;
 mod conditional_append;
