@@ -1,36 +1,26 @@
-//! Embeds a broker in an application: starts it, produces and consumes a record, and stops it.
+//! A test with a broker of its own, in the test's process.
 //!
-//! `cargo run -p milena-broker --example embedded`
+//! `cargo test -p milena-broker --example embedded`
 
+#![cfg(test)]
 #![expect(clippy::disallowed_methods, reason = "a client of the node, not one of its own")]
-
-use std::error::Error;
-use std::time::{Duration, Instant};
 
 use milena_broker::embedded::EmbeddedNode;
 use milena_client::client::{Client, ClientOptions};
 use milena_client::consumer::{Consumer, ConsumerOptions, Start};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 
-#[tokio::main]
-async fn main() -> Result<(), Box<dyn Error>> {
-    let directory = std::env::temp_dir().join(format!("milena-example-{}", std::process::id()));
-    let began = Instant::now();
-    let node = EmbeddedNode::start(&directory, &[])?;
-    println!("{} serves after {:?}", node.bootstrap_servers(), began.elapsed());
-
+#[tokio::test]
+async fn an_order_can_be_read_back() -> Result<(), Box<dyn std::error::Error>> {
+    let directory = tempfile::tempdir()?;
+    let node = EmbeddedNode::start(directory.path(), &[])?;
     let client = Client::connect(ClientOptions::new(node.bootstrap_servers())).await?;
-    let producer = Producer::new(client.clone(), ProducerOptions::default());
-    producer.send(NewRecord::new("greetings").value("hello")).await?.wait().await?;
-    let mut consumer = Consumer::new(&client, ConsumerOptions::default());
-    consumer.assign("greetings", 0.into(), Start::Beginning);
-    for record in consumer.poll(Duration::from_secs(5)).await? {
-        println!("{:?}", record.value);
-    }
 
-    let began = Instant::now();
-    node.stop()?;
-    println!("stopped after {:?}", began.elapsed());
-    std::fs::remove_dir_all(&directory)?;
-    Ok(())
+    let producer = Producer::new(client.clone(), ProducerOptions::default());
+    let delivered = producer.send(NewRecord::new("orders").value("tea")).await?.await?;
+
+    let mut consumer = Consumer::new(&client, ConsumerOptions::default());
+    consumer.assign("orders", delivered.partition, Start::Beginning);
+    assert_eq!(consumer.recv().await?.value, Some("tea".into()));
+    Ok(node.stop()?)
 }

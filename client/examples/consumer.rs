@@ -1,12 +1,13 @@
-//! Consumes ten records from the topic `greetings` as a member of a consumer group.
+//! Prints the topic `greetings` as a member of a consumer group, until Ctrl-C.
 //!
 //! `cargo run -p milena-client --example consumer -- [HOST:PORT]`
 
-use std::time::Duration;
+use std::pin::pin;
 
+use futures_util::{StreamExt, TryStreamExt};
 use milena_client::client::{Client, ClientOptions};
 use milena_client::consumer::{ConsumerOptions, Reset};
-use milena_client::group::{GroupConsumer, GroupEvent, GroupOptions, Subscription};
+use milena_client::group::{GroupConsumer, GroupOptions, Subscription};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -16,15 +17,12 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let options = ConsumerOptions { reset: Reset::Beginning, ..ConsumerOptions::default() };
     let mut consumer = GroupConsumer::join(&client, topics, GroupOptions::new("greeters"), options);
 
-    let mut count = 0;
-    while count < 10 {
-        if let GroupEvent::Records(records) = consumer.poll(Duration::from_secs(1)).await? {
-            count += records.len();
-            for record in records {
-                println!("{}", String::from_utf8_lossy(&record.value.unwrap_or_default()));
-            }
-        }
+    let interrupt = pin!(tokio::signal::ctrl_c());
+    let mut records = consumer.stream().take_until(interrupt);
+    while let Some(record) = records.try_next().await? {
+        println!("{}", String::from_utf8_lossy(&record.value.unwrap_or_default()));
     }
+    drop(records);
     // Closing commits the offsets and leaves the group.
     Ok(consumer.close().await?)
 }
