@@ -1,7 +1,7 @@
 //! Prints what a broker or controller reports of its settings (DescribeConfigs), one `KEY=VALUE`
 //! per line. `cargo xtask interop configurations` compares them with how the node was started.
 //!
-//! `cargo run -p milena-client --example broker_settings -- HOST:PORT NODE_ID`
+//! `cargo run -p milena-interop --example broker_settings -- HOST:PORT NODE_ID`
 
 use milena_client::connection::{Connection, ConnectionOptions};
 use milena_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};

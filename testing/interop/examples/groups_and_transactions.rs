@@ -2,7 +2,7 @@
 //! Prints one line per check and exits with 1 at the first failure. `cargo xtask interop
 //! client-groups` runs it against Milena, and with `--on kafka` against Apache Kafka.
 //!
-//! `cargo run -p milena-client --example groups_and_transactions -- HOST:PORT`
+//! `cargo run -p milena-interop --example groups_and_transactions -- HOST:PORT`
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
