@@ -44,6 +44,14 @@ pub fn finish_work(cluster: &impl CommandLine, topic: &str) {
     accept(cluster, topic, &["scheduled", "blocked"]);
 }
 
+/// Has `workers` finish a record of `t`, which then gets a second partition with another one.
+pub fn add_partition_without_workers(cluster: &impl CommandLine) {
+    cluster.run("group seek workers --share --topic t --to 0");
+    continue_work(cluster, "t");
+    cluster.run("topic alter t --partitions 2");
+    send(cluster, "t --partition 1", "added");
+}
+
 #[track_caller]
 pub fn assert_has_settings(cluster: &impl CommandLine) {
     let exported = cluster.run("export --only groups");

@@ -7,7 +7,8 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use milena_cluster::controller::features::FeatureUpdate;
-use milena_cluster::metadata::image::MILENA_VERSION;
+use milena_cluster::finished_ranges::FinishedRanges;
+use milena_cluster::metadata::image::{MILENA_VERSION, MetadataImage};
 use milena_cluster::tier::{BucketOwner, SavedOffset, SavedTopic};
 use milena_coordinators::group::{GroupRequest, GroupRequestContext, OffsetCommitResults};
 use milena_coordinators::share::state::SharePartitionKey;
@@ -20,6 +21,7 @@ use milena_protocol::api::offset_commit::{
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_runtime::system::blocking_calls::check_may_block;
 use milena_runtime::system::private_file;
 use milena_tier::backup::{RestorePlan, delete_stale_offsets, load_cluster};
@@ -73,7 +75,8 @@ pub async fn finish_restore(broker: &Broker) -> Result<(), String> {
     let end = controller.committed().await.map_err(describe)?.offset();
     broker.metadata.until(|image| image.offset() >= end).await;
     restore_tree(broker, &*store, owner).await?;
-    let kinds = [(GroupKind::Consumer, &plan.offsets), (GroupKind::Share, &plan.share_offsets)];
+    let share_offsets = with_added_partitions(&plan.share_offsets, &broker.metadata.image());
+    let kinds = [(GroupKind::Consumer, &plan.offsets), (GroupKind::Share, &share_offsets)];
     for (kind, all) in kinds {
         let by_group: Vec<_> = all.chunk_by(|left, right| left.group == right.group).collect();
         for of_group in by_group {
@@ -151,6 +154,24 @@ fn batches(topics: &[SavedTopic]) -> Vec<Vec<SavedTopic>> {
         }
     }
     batches
+}
+
+/// Lets share groups start at the beginning of the partitions after their last saved one. These
+/// may have been added since, which the coordinator of a restored group cannot know.
+fn with_added_partitions(saved: &[SavedOffset], image: &MetadataImage) -> Vec<SavedOffset> {
+    let mut all = Vec::new();
+    for of_topic in saved.chunk_by(|a, b| a.group == b.group && a.topic_id == b.topic_id) {
+        all.extend_from_slice(of_topic);
+        let Some(last) = of_topic.last() else { continue };
+        let count = image.topic_by_id(last.topic_id).map_or(0, |topic| topic.partition_count());
+        all.extend((last.partition.0..count).skip(1).map(|index| SavedOffset {
+            partition: PartitionIndex(index),
+            offset: Offset::ZERO,
+            finished: FinishedRanges::default(),
+            ..last.clone()
+        }));
+    }
+    all
 }
 
 async fn commit_when_loaded(

@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use super::fixture::start;
 use super::link::{Link, NAME};
 use crate::queue_work::{
-    SCHEDULED, accept, assert_has_settings, begin_work, continue_work, finish_work, pass_through,
-    send,
+    SCHEDULED, accept, add_partition_without_workers, assert_has_settings, begin_work,
+    continue_work, finish_work, pass_through, send,
 };
 
 const OPEN_ACLS: [&str; 2] = [AUTHORIZER, "allow.everyone.if.no.acl.found=true"];
@@ -66,6 +66,16 @@ fn after_a_failover_no_record_is_repeated_early_or_out_of_order() {
     fail_over(&new);
     assert_has_settings(&new);
     finish_work(&new, "t");
+}
+
+#[test]
+fn a_promoted_group_starts_at_the_beginning_of_an_added_partition() {
+    let (old, new) = (start(1, &[]), start(1, &[]));
+    old.run("topic create t --partitions 1");
+    add_partition_without_workers(&old);
+    follow(&new, "create", &old, "");
+    promote(&new);
+    accept(&new, "t", &["added"]);
 }
 
 #[test]

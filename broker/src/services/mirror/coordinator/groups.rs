@@ -22,7 +22,7 @@ use milena_protocol::api::offset_commit::{
 use milena_protocol::api::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use milena_protocol::partition::TopicPartition;
 
 use super::super::source::sentence;
@@ -68,8 +68,9 @@ pub struct ListedGroup {
     pub offsets: Offsets,
     /// The topics with offsets that are pending in a transaction, or unavailable.
     pub(super) unstable: Vec<Text>,
-    /// The topics of a share group, including those in which it has no offset yet.
-    pub(super) share_topics: Vec<Text>,
+    /// The topics of a share group, including those in which it has no offset yet. Each has the
+    /// last partition that the group lists.
+    pub(super) share_topics: OrdMap<Text, PartitionIndex>,
     pub(super) has_key_order: bool,
     /// Whether its cluster reports no finished ranges.
     pub(super) lacks_ranges: bool,
@@ -330,7 +331,9 @@ impl ListedGroup {
         for group in connection.ask(&request).await?.groups {
             Refused::check(group.error_code, None).map_err(|rejected| rejected.of(id))?;
             for topic in group.topics {
+                let last = self.share_topics.entry(topic.topic_name.clone()).or_default();
                 for it in topic.partitions {
+                    *last = it.partition_index.max(*last);
                     self.has_key_order |= it.has_key_order;
                     if !it.error_code.is_none() {
                         self.unstable.push(topic.topic_name.clone());
@@ -344,7 +347,6 @@ impl ListedGroup {
                         self.offsets.insert(at, found);
                     }
                 }
-                self.share_topics.push(topic.topic_name);
             }
         }
         Ok(())

@@ -128,7 +128,8 @@ impl OffsetCopier {
         for id in ids {
             let source = groups.source.groups.remove(&id).unwrap_or_default();
             let local = groups.local.remove(&id).unwrap_or_default();
-            let (theirs, mut ours) = (by_key(&source, &followed), by_key(&local, &mirrors));
+            let (mut theirs, mut ours) = (by_key(&source, &followed), by_key(&local, &mirrors));
+            start_added_partitions(&mut theirs, &source, &followed);
             // Health reports old offsets only if there are groups, which a failure may hide.
             let is_noted = |key: &TopicIdPartition| groups.is_noted(key.topic_id, &id);
             if !theirs.is_empty() || (failure.is_some() && ours.keys().any(is_noted)) {
@@ -423,6 +424,22 @@ fn by_key(group: &ListedGroup, topics: &TopicsByName<'_>) -> KeyedOffsets {
         Some((TopicIdPartition::new(topic.id(), at.partition), committed.clone()))
     });
     keyed.collect()
+}
+
+/// Lets a share group start at the beginning of the partitions that the source does not list for
+/// it. They were added to the topic, which the coordinator of a new group here cannot know.
+fn start_added_partitions(
+    offsets: &mut KeyedOffsets,
+    group: &ListedGroup,
+    topics: &TopicsByName<'_>,
+) {
+    for (name, last) in &group.share_topics {
+        let Some(topic) = topics.get(name.as_str()).filter(|it| it.entry.is_mirror()) else {
+            continue;
+        };
+        let added = topic.keys().filter(|key| key.partition > *last);
+        offsets.extend(added.map(|key| (key, CommittedOffset::bare(Offset::ZERO))));
+    }
 }
 
 /// Where a group here is behind the source's, or may be ahead of it by records that were cut.

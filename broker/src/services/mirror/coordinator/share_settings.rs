@@ -55,7 +55,7 @@ impl ShareSettingsCopier {
         let mut groups = Vec::from_iter(&reading.source.groups);
         groups.retain(|(id, group)| {
             *id != SCHEDULE_GROUP
-                && group.share_topics.iter().any(|it| copying.contains(it.as_str()))
+                && group.share_topics.keys().any(|it| copying.contains(it.as_str()))
         });
         let seen = Vec::from_iter(groups.iter().map(|(id, it)| ((*id).clone(), it.has_key_order)));
         if !reading.has_local || (seen == self.groups && !self.copied.is_due(INTERVAL)) {
@@ -84,7 +84,7 @@ impl ShareSettingsCopier {
             }
             // Otherwise two links could undo each other's changes, or those of a local application.
             let is_owned = reading.local.get(id).is_none_or(|local| {
-                local.share_topics.iter().all(|it| mirrors.contains_key(it.as_str()))
+                local.share_topics.keys().all(|it| mirrors.contains_key(it.as_str()))
             });
             apply(round, id, wanted, is_owned, &mut lacks).await?;
             let image = round.mirrors.metadata.image_owned();

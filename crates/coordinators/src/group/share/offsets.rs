@@ -130,8 +130,8 @@ impl ShareGroup {
         step
     }
 
-    /// Adds the partitions of the altered topics that have no state. Otherwise they would look as
-    /// if they had been added to the topic later, and be read from their first record.
+    /// Adds the partitions of the altered topics that have no state. Those of a new topic would
+    /// otherwise look as if they had been added later, and be read from their first record.
     fn add_other_partitions(
         &self,
         altered: &mut StatesByTopic,
@@ -142,8 +142,9 @@ impl ShareGroup {
         let states = self.states.as_ref().unwrap_or(&nothing);
         let names: Vec<Text> = altered.values().map(|topic| topic.name.clone()).collect();
         for (topic, missing) in states.missing(names.iter(), topics) {
+            let start = states.default_start(topic);
             for index in missing.partitions {
-                starts.entry(TopicIdPartition::new(topic, index)).or_insert(None);
+                starts.entry(TopicIdPartition::new(topic, index)).or_insert(start);
                 altered.entry(topic).or_default().partitions.insert(index);
             }
         }

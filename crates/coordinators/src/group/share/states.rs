@@ -11,7 +11,7 @@ use milena_protocol::coordinator_record::share_group::{
     ShareGroupStatePartitionMetadataDeletingTopic, ShareGroupStatePartitionMetadataTopicPartitions,
     ShareGroupStatePartitionMetadataValue,
 };
-use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicStates {
@@ -56,6 +56,18 @@ impl PartitionStates {
             }
         }
         missing
+    }
+
+    /// The partitions without a state that were added to topics with one.
+    pub fn added(&self, topics: &MetadataImage) -> StatesByTopic {
+        let known = self.initialized.keys().filter_map(|id| topics.topic_by_id(*id));
+        self.missing(known.map(|topic| topic.name()), topics)
+    }
+
+    /// Where a partition of this topic starts if it has no state. One that was added starts with
+    /// its first record. In a new topic, the leader applies the group's settings.
+    pub(super) fn default_start(&self, topic: Uuid) -> Option<Offset> {
+        self.initialized.contains_key(&topic).then_some(Offset::ZERO)
     }
 
     pub(super) fn begin(&mut self, created: &StatesByTopic) {

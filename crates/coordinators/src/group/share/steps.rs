@@ -187,28 +187,33 @@ impl ShareGroup {
         step.records.extend(records);
     }
 
+    /// Requests states for added partitions, so that their records count as lag without members.
+    pub fn start_added_partitions(
+        &mut self,
+        now: ClockReading,
+        topics: &MetadataImage,
+    ) -> ShareGroupStep {
+        self.discard_unrecorded_change();
+        let mut step = ShareGroupStep::default();
+        let added = self.states.as_ref().map(|states| states.added(topics)).unwrap_or_default();
+        if !added.is_empty() && !self.is_pausing(now.instant) {
+            self.create_states(added, &mut step);
+        }
+        step
+    }
+
     /// Requests the creation of partition states, unless another change is in progress.
-    ///
-    /// New partitions of a topic that the group reads start with their first record. Where a new
-    /// topic starts is up to the group's settings, which the leaders of its partitions apply.
     fn create_states(&mut self, missing: StatesByTopic, step: &mut ShareGroupStep) {
         if self.volatile_state.pending.is_some() {
             return;
         }
-        let is_known = |topic: &Uuid| {
-            self.states.as_ref().is_some_and(|states| states.initialized.contains_key(topic))
-        };
-        let mut starts: OrdMap<TopicIdPartition, Option<Offset>> = OrdMap::new();
-        for (topic, states) in &missing {
-            let start = is_known(topic).then_some(Offset(0));
-            starts.extend(
-                states
-                    .partitions
-                    .iter()
-                    .map(|index| (TopicIdPartition::new(*topic, *index), start)),
-            );
-        }
         let mut states = self.states.clone().unwrap_or_default();
+        let mut starts: OrdMap<TopicIdPartition, Option<Offset>> = OrdMap::new();
+        for (topic, new) in &missing {
+            let start = states.default_start(*topic);
+            let each = new.partitions.iter();
+            starts.extend(each.map(|index| (TopicIdPartition::new(*topic, *index), start)));
+        }
         states.begin(&missing);
         step.records.extend(self.states_record(&states));
         let change =
