@@ -19,6 +19,9 @@ use serde_json::Value;
 const NOT_DECLARED: &[&str] =
     &["RequestHeader", "ResponseHeader", "ControlRecordTypeSchema", "QuorumStateData"];
 
+/// Kafka does not know the tagged fields from this one on.
+const FIRST_OWN_TAG: u32 = 10_000;
+
 /// Versions that Kafka has not finished; it serves them only if unstable versions are enabled.
 const UNFINISHED: &[(&str, i16)] = &[("InitProducerIdRequest", 6), ("InitProducerIdResponse", 6)];
 /// Versions that Kafka 4.4.0 has added.
@@ -137,8 +140,9 @@ impl Compared<'_> {
 
     fn fields(&self, path: &str, ours: &Schema, theirs: &Value, faults: &mut Vec<String>) {
         let theirs = self.live_fields(theirs);
-        let ours: Vec<&Field> =
+        let mut ours: Vec<&Field> =
             ours.fields.iter().filter(|field| self.within(field.versions).is_some()).collect();
+        ours.retain(|field| field.tag.is_none_or(|tag| tag < FIRST_OWN_TAG));
         let names = |names: Vec<String>| names.join(" ");
         let our_names = names(ours.iter().map(|field| plain(field.name)).collect());
         let their_names = names(theirs.iter().map(|field| plain(text(&field["name"]))).collect());

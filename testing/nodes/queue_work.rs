@@ -52,6 +52,15 @@ pub fn add_partition_without_workers(cluster: &impl CommandLine) {
     send(cluster, "t --partition 1", "added");
 }
 
+/// Checks that the record of the added partition counts as lag, and is delivered.
+#[track_caller]
+pub fn finish_added_partition(cluster: &impl CommandLine) {
+    until("the lag of the added partition", || {
+        cluster.json("group describe workers")["partitions"][1]["lag"] == 1
+    });
+    accept(cluster, "t", &["added"]);
+}
+
 #[track_caller]
 pub fn assert_has_settings(cluster: &impl CommandLine) {
     let exported = cluster.run("export --only groups");

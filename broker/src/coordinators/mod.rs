@@ -3,6 +3,7 @@
 //! uses the same driver for its own. The rules are in `milena_cluster`.
 
 mod append_error;
+mod epoch_ends;
 mod groups;
 mod internal_topic;
 mod key_migration;
@@ -10,8 +11,10 @@ mod leadership;
 mod load;
 pub mod lost_markers;
 mod offset_cleanup;
+mod position_checks;
 pub mod producer_ids;
 mod resources;
+mod setbacks;
 mod shard;
 mod shards;
 mod state;
@@ -24,6 +27,7 @@ pub use internal_topic::InternalTopic;
 pub use leadership::follow_leadership;
 pub use load::each_entry;
 pub use resources::CoordinatorResources;
+pub use setbacks::Setbacks;
 pub use shard::CoordinatorShard;
 pub use shards::{CoordinatorShards, LoadedShards};
 pub use state::Coordinators;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use milena_replication::replicas::ReplicaManager;
 use milena_runtime::metadata::MetadataCache;
 
+use super::setbacks::Setbacks;
 use crate::controller::active_controller::ActiveController;
 
 #[derive(Clone)]
@@ -12,4 +13,5 @@ pub struct CoordinatorResources {
     pub metadata: Arc<MetadataCache>,
     pub replicas: Arc<ReplicaManager>,
     pub controller: Arc<ActiveController>,
+    pub setbacks: Arc<Setbacks>,
 }

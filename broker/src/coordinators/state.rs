@@ -6,19 +6,24 @@ use milena_coordinators::group::{GroupCoordinator, ShareStatesEffect};
 use milena_coordinators::transaction::TransactionCoordinator;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::NodeId;
-use milena_replication::peers::{BatchingClient, BrokerConnector, PeerPurpose};
+use milena_replication::peers::{
+    BatchingClient, BrokerConnectionPool, BrokerConnector, PeerPurpose,
+};
 use milena_replication::replicas::ReplicaManager;
 use milena_runtime::config::Config;
 use milena_runtime::jobs::JobBoard;
 use milena_runtime::request::tracer::Tracer;
 use tokio::sync::mpsc::UnboundedReceiver;
 
+use super::epoch_ends::EpochEnds;
 use super::groups::group_coordinators;
 use super::leadership::follow_leadership;
 use super::lost_markers::LostMarkers;
 use super::offset_cleanup;
+use super::position_checks::PositionChecks;
 use super::producer_ids::ProducerIds;
 use super::resources::CoordinatorResources;
+use super::setbacks::Setbacks;
 use super::shard::CoordinatorShard;
 use super::shards::CoordinatorShards;
 use super::transactions::transaction_coordinators;
@@ -31,6 +36,8 @@ pub struct Coordinators {
     pub producer_ids: ProducerIds,
     /// Adds partitions to transactions whose coordinator is on another broker.
     pub txn_partitions: BatchingClient<TxnPartitionBatch>,
+    pub positions: Arc<PositionChecks>,
+    pub setbacks: Arc<Setbacks>,
     lost_markers: Arc<LostMarkers>,
 }
 
@@ -49,6 +56,10 @@ impl Coordinators {
     ) -> Self {
         let connector = |purpose| BrokerConnector::new(purpose, config, resources.metadata.clone());
         let groups = Arc::new(group_coordinators(config, resources.clone(), change_share_states));
+        let leaders = BrokerConnectionPool::new(connector(PeerPurpose::HttpRequests));
+        let ends = EpochEnds { node: node_id, resources: resources.clone(), leaders };
+        let positions = Arc::new(PositionChecks { groups: groups.clone(), ends });
+        let setbacks = resources.setbacks.clone();
         let txn_partitions = BatchingClient::new(connector(PeerPurpose::TxnPartitions));
         let markers = txn_markers::writer(Arc::new(MarkerContext {
             node_id,
@@ -69,11 +80,19 @@ impl Coordinators {
             connector,
         });
         let producer_ids = ProducerIds::default();
-        Self { groups, transactions, producer_ids, txn_partitions, lost_markers }
+        Self {
+            groups,
+            transactions,
+            producer_ids,
+            txn_partitions,
+            positions,
+            setbacks,
+            lost_markers,
+        }
     }
 
-    /// Starts the jobs that load coordinators, restore lost markers, and remove the offsets of
-    /// deleted topics.
+    /// Starts the jobs that load coordinators, restore lost markers, check the positions of groups,
+    /// and remove the offsets of deleted topics.
     pub fn spawn_jobs(
         &self,
         replicas: &Arc<ReplicaManager>,
@@ -84,6 +103,7 @@ impl Coordinators {
         follow_leadership("transaction coordinators", transactions, replicas, jobs);
         self.lost_markers.clone().spawn_job(jobs);
         follow_leadership("group coordinators", groups, replicas, jobs);
+        self.positions.clone().spawn_job(jobs);
         offset_cleanup::spawn_job(groups.clone(), deleted_topics, jobs);
     }
 }

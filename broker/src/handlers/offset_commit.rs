@@ -6,12 +6,14 @@
 use std::sync::Arc;
 
 use milena_cluster::request_limits::check_partitions;
-use milena_coordinators::group::{GroupRequest, OffsetCommitResults};
+use milena_coordinators::group::{GroupRequest, GroupRequestContext, OffsetCommitResults};
 use milena_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse,
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::LeaderEpoch;
+use milena_protocol::partition::TopicIdPartition;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 
@@ -46,7 +48,16 @@ pub async fn handle(
     if !known.is_empty() {
         let sent = known.iter().map(|(_, topic)| topic.clone()).collect();
         let request = OffsetCommitRequest { topics: sent, ..request };
-        let request = GroupRequest::Commit(groups::caller(&context), request);
+        let mut unverified = Vec::new();
+        for topic in &request.topics {
+            let bare =
+                topic.partitions.iter().filter(|it| it.committed_leader_epoch == LeaderEpoch::NONE);
+            let key = |index| TopicIdPartition::new(topic.topic_id, index);
+            unverified.extend(bare.map(|it| (key(it.partition_index), it.committed_offset)));
+        }
+        let log_ends = broker.coordinators.positions.ends.for_commit(unverified).await;
+        let caller = GroupRequestContext { log_ends, ..groups::caller(&context) };
+        let request = GroupRequest::Commit(caller, request);
         let requested: Result<OffsetCommitResults, _> =
             groups::call_group_coordinator(&broker, &group, request).await;
         for (index, (topic_at, sent)) in known.iter().enumerate() {

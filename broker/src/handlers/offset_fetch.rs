@@ -8,7 +8,6 @@
 use std::sync::Arc;
 
 use milena_cluster::request_limits::check_partitions;
-use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
@@ -107,10 +106,7 @@ async fn fetch(
             }
         });
     }
-    let request = GroupRequest::Fetch(requested, is_stable);
-    let response: Result<OffsetFetchResponseGroup, ErrorCode> =
-        groups::call_group_coordinator(broker, &group_id, request).await;
-    match response {
+    match broker.coordinators.positions.fetch(requested, is_stable).await {
         Ok(mut group) => {
             if asks_for_all {
                 group.topics.retain(|topic| resolve::is_visible(broker, context, &topic.name));

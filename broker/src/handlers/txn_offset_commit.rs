@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use milena_cluster::request_limits::check_partitions;
-use milena_coordinators::group::{GroupRequest, OffsetCommitResults};
+use milena_coordinators::group::{GroupRequest, GroupRequestContext, OffsetCommitResults};
 use milena_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
@@ -17,7 +17,8 @@ use milena_protocol::api::txn_offset_commit::{
     TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::PartitionIndex;
+use milena_protocol::ids::{LeaderEpoch, PartitionIndex};
+use milena_protocol::partition::TopicIdPartition;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
@@ -155,13 +156,23 @@ async fn store(
         .map_err(|_| ErrorCode::INVALID_COMMIT_OFFSET_SIZE)?;
     let count = broker.coordinators.groups.ensure_topic().await?;
     let partition = broker.coordinators.groups.partition_of(&request.group_id, count);
+    // Before the verification, so that the transaction cannot end during this wait.
+    let mut unverified = Vec::new();
+    for topic in &request.topics {
+        let bare =
+            topic.partitions.iter().filter(|it| it.committed_leader_epoch == LeaderEpoch::NONE);
+        let key = |index| TopicIdPartition::new(topic.topic_id, index);
+        unverified.extend(bare.map(|it| (key(it.partition_index), it.committed_offset)));
+    }
+    let log_ends = broker.coordinators.positions.ends.for_commit(unverified).await;
     join_transaction(broker, context, &request, partition).await?;
     let coordinator = broker.coordinators.groups.of_key(&request.group_id).await?;
     if coordinator.partition().index() != partition {
         // The group has just moved to a partition that would get no marker.
         return Err(ErrorCode::NOT_COORDINATOR);
     }
-    let requested = GroupRequest::CommitInTransaction(groups::caller(context), request);
+    let caller = GroupRequestContext { log_ends, ..groups::caller(context) };
+    let requested = GroupRequest::CommitInTransaction(caller, request);
     let topics = OffsetCommitResults::try_from(coordinator.call(requested).await?)
         .expect("a coordinator responds to the request that it got");
     let codes = topics.into_iter().map(|(_, codes)| codes.into_iter().map(|(_, code)| code));

@@ -27,7 +27,7 @@ use crate::controller::active_controller::ActiveController;
 use crate::controller::metadata_publisher::PublishTargets;
 use crate::controller::status_client::ControllerStatusClient;
 use crate::controller::{ControllerHandle, Controllers};
-use crate::coordinators::{CoordinatorResources, Coordinators};
+use crate::coordinators::{CoordinatorResources, Coordinators, Setbacks};
 use crate::diagnostics::Diagnostics;
 use crate::services::balancer::Balancer;
 use crate::services::mirror::Mirrors;
@@ -82,6 +82,7 @@ pub(super) fn new_broker(
         metadata: metadata.clone(),
         replicas: replicas.clone(),
         controller: Arc::new(to_controller()),
+        setbacks: Arc::new(Setbacks::new(&metrics.observed.problems)),
     };
     let has_topic = config.get(broker_keys::MILENA_AUDIT_TOPIC).is_some();
     let audit = if has_topic {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
-use milena_coordinators::group::{GroupRequest, GroupRequestContext, Reply, TopicFilter};
+use milena_coordinators::group::{GroupRequest, GroupRequestContext, LogEnds, Reply, TopicFilter};
 use milena_protocol::error_code::ErrorCode;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
@@ -22,6 +22,7 @@ pub fn caller(context: &RequestContext) -> GroupRequestContext {
         fresh_id: new_uuid(),
         visible_topics: TopicFilter::default(),
         is_librdkafka: context.peer.software().is_librdkafka(),
+        log_ends: LogEnds::new(),
     }
 }
 

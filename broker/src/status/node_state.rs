@@ -130,6 +130,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
             broker.zookeeper.clone(),
             broker.registry.clone(),
             broker.tiering.clone(),
+            broker.coordinators.setbacks.clone(),
             broker.mirrors.metrics(),
             broker.share.metrics(),
             Arc::new(SpaceMetrics::of(broker)),

@@ -63,6 +63,7 @@ impl Job for NodeSampler {
             broker.metadata.clock().check();
             self.memory.sample(broker.limits.requests());
             self.blocked.sample(broker);
+            broker.coordinators.setbacks.report();
             observed.publish(observe(broker, &self.blocked));
             Ok(())
         })

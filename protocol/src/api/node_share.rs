@@ -33,6 +33,8 @@ read_summary! {
     finished_digest: i64 [0.., tag 10030, default -1],
     /// Empty if they exceed `max_ranges_bytes`.
     finished_ranges: Bytes [0.., tag 10031],
+    /// Whether the log had reached the start offset in the leader epoch.
+    is_start_reached: bool [0.., tag 10050],
 }
 
 describe_offsets! {

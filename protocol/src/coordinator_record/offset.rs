@@ -46,6 +46,9 @@ message! {
         /// When the offset expires, or −1 if the broker's retention applies.
         expire_timestamp: Timestamp [1..=1, default Timestamp::NONE],
         topic_id: Uuid [4.., tag 0],
+        /// A leader epoch in which the log had reached the offset; −1 if that is unknown, or the
+        /// client has committed an epoch. Only Milena knows this field.
+        reached_in: LeaderEpoch [4.., tag 10000, default LeaderEpoch::NONE],
     }
 
     /// Key of a classic group (2).

@@ -28,6 +28,8 @@ message! {
         write_timestamp: Timestamp [0..],
         /// The states of ranges of records.
         state_batches: Vec<ShareSnapshotStateBatch> [0..],
+        /// Whether a leader has stored the start offset. Only Milena knows this field.
+        is_start_reached: bool [0.., tag 10000],
     }
 
     /// The state of a range of records.

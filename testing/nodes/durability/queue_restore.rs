@@ -2,12 +2,11 @@
 
 use milena_harness::command::CommandLine;
 use milena_harness::process::Process;
-use milena_harness::process::broker::until;
 
 use super::bucket_restore::Site;
 use crate::queue_work::{
     SCHEDULED, accept, add_partition_without_workers, assert_has_settings, begin_work,
-    continue_work, finish_work, pass_through, send,
+    continue_work, finish_added_partition, finish_work, pass_through, send,
 };
 
 const SETTINGS: [&str; 1] = ["share.coordinator.state.topic.num.partitions=2"];
@@ -68,7 +67,7 @@ fn a_seek_in_a_later_leader_epoch_is_not_taken_for_lost_records() {
 fn a_restored_group_starts_at_the_beginning_of_an_added_partition() {
     let (site, old) = start();
     add_partition_without_workers(&old);
-    accept(&restore(&site, old, "new"), "t", &["added"]);
+    finish_added_partition(&restore(&site, old, "new"));
 }
 
 #[test]
@@ -76,14 +75,14 @@ fn a_seek_in_another_partition_does_not_skip_an_added_one() {
     let (_site, node) = start();
     add_partition_without_workers(&node);
     node.run("group seek workers --topic t --partition 0 --to end");
-    accept(&node, "t", &["added"]);
+    finish_added_partition(&node);
 }
 
 #[test]
 fn the_records_of_an_added_partition_count_as_lag_without_workers() {
     let (_site, node) = start();
     add_partition_without_workers(&node);
-    until("the lag", || node.json("group describe workers")["partitions"][1]["lag"] == 1);
+    finish_added_partition(&node);
 }
 
 #[test]

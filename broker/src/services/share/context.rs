@@ -18,6 +18,7 @@ use super::dead_letter_writer::DeadLetterWriter;
 use super::drops::DropCounts;
 use super::excerpts::ExcerptCache;
 use super::persister::SharePersister;
+use crate::coordinators::Setbacks;
 use crate::services::tiering::Tiering;
 
 pub struct ShareContext {
@@ -31,6 +32,7 @@ pub struct ShareContext {
     /// Reads and writes the states.
     pub states: Arc<SharePersister>,
     pub letters: DeadLetterWriter,
+    pub(super) setbacks: Arc<Setbacks>,
     /// The clock of the state machines.
     pub clock: SteadyClock,
     /// The clock of the log's timestamps.

@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_cluster::configs::{ShareOffsetReset, group_keys};
+use milena_cluster::metadata::image::EVIDENCE_LEVEL;
 use milena_coordinators::share::partition::{AppendTimes, SharePartition, SharePartitionStart};
 use milena_coordinators::share::state::{SharePartitionKey, ShareState, ShareStateChange};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::partition::TopicPartition;
 use milena_replication::replicas::error_codes::read_code;
 use milena_replication::replicas::partition::Partition;
 use milena_replication::replicas::partition_waiters::WaiterRegistration;
@@ -61,32 +63,52 @@ async fn read_state(
     epoch: LeaderEpoch,
 ) -> Result<ShareState, ErrorCode> {
     let states = &context.states;
-    // Other groups may have been reset by 0.4.0, which keeps the old epoch, as after a loss.
-    let scans = context.partition_settings(key).scans();
-    // The read replaces the stored epoch.
-    let written_in = match scans {
-        true => states.summary(key, epoch).await?.leader_epoch,
-        false => epoch,
-    };
-    let state = states.read(key, epoch).await?;
-    let log_end = partition.reader().offsets().log_end_offset;
-    let end = partition.reader().end_offset_for_epoch(written_in).map_or(log_end, |it| it.1);
-    let has_passed =
-        (scans && state.start > Some(end)) || state.batches.last().is_some_and(|it| it.last >= end);
     // A mirror gets the same records again.
-    if partition.is_mirror() || !has_passed {
-        return Ok(state);
+    if partition.is_mirror() {
+        return states.read(key, epoch).await;
     }
-    if !partition.is_leading() || partition.leader_epoch() != epoch {
-        return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    let stored = states.summary(key, epoch).await?;
+    let written_in = stored.leader_epoch.max(LeaderEpoch(0)).min(epoch);
+    // Any release that has key order and delivery times stores the epoch of a reset too.
+    let is_reached =
+        stored.is_start_reached || (written_in < epoch && context.partition_settings(key).scans());
+    // A read replaces the stored epoch, which is the evidence. So that of this leader comes last.
+    let (mut read_in, mut is_start_reached) = (written_in, stored.is_start_reached);
+    let state = loop {
+        let state = ShareState { leader_epoch: epoch, ..states.read(key, read_in).await? };
+        let log_end = partition.reader().offsets().log_end_offset;
+        let end = partition.reader().end_offset_for_epoch(written_in).map_or(log_end, |it| it.1);
+        // A reset may have come since the summary.
+        let start = state.start.filter(|_| is_reached && state.state_epoch == stored.state_epoch);
+        let passed = start.max(state.batches.last().map(|it| it.span().end));
+        if let Some(passed) = passed.filter(|passed| *passed > end) {
+            if !partition.is_leading() || partition.leader_epoch() != epoch {
+                return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+            }
+            // Only a reset removes batches. A failure after it repeats records, and skips none.
+            let start = state.start.unwrap_or_default().min(end);
+            states.initialize(key, state.state_epoch, Some(start)).await?;
+            let name = TopicPartition::new(partition.topic().clone(), key.partition);
+            context.setbacks.note(&key.group, name, end..passed);
+            for change in state.changes_below(end) {
+                states.write(key, change).await?;
+            }
+            is_start_reached = false;
+        } else if read_in == epoch {
+            break state;
+        }
+        read_in = epoch;
+    };
+    // Records that a seek has passed can be lost too.
+    let log = Offset(1)..=partition.reader().offsets().log_end_offset;
+    if !is_start_reached
+        && state.start.is_some_and(|start| log.contains(&start))
+        && context.metadata.image().milena_version() >= EVIDENCE_LEVEL
+    {
+        let change = ShareStateChange { start: state.start, ..state.change_of(Vec::new()) };
+        context.store(key, partition, change).await?;
     }
-    warn!(share_partition = %key, %end, "the log has lost delivered records; the group goes back");
-    // Only a reset removes batches. A failure after it repeats records, and skips none.
-    states.initialize(key, state.state_epoch, state.start.min(Some(end))).await?;
-    for change in state.changes_below(end) {
-        states.write(key, change).await?;
-    }
-    states.read(key, epoch).await
+    Ok(state)
 }
 
 /// Chooses a new group's start offset. It is stored immediately, so that a later leader does not

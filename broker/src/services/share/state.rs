@@ -56,6 +56,7 @@ impl ShareGroups {
                 resources.controller.clone(),
                 BrokerConnector::new(PeerPurpose::DeadLetters, config, metadata.clone()),
             ),
+            setbacks: resources.setbacks.clone(),
             clock: SteadyClock::default(),
             wall_clock: WallClock,
             drops: Default::default(),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_base::collections::OrdSet;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::{
     AtomicAppend, CoordinatorMachine, CoordinatorOutput, CoordinatorRecord, OnFailure,
     ProducerIdentity, ReplayedRecord, RequestTicket,
@@ -19,6 +19,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::offset::GroupMetadataValue;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, Timestamp};
+use milena_protocol::partition::TopicIdPartition;
 
 use super::consumer::{ConsumerGroup, ConsumerGroupSettings};
 use super::decision::GroupError;
@@ -26,7 +27,7 @@ use super::membership::GroupProtocol;
 use super::offsets::GroupOffsets;
 use super::record::{self, ClassicGroupRecord, ClassicRecordReader};
 use super::registry::{GroupRegistry, HostedGroup};
-use super::request::{GroupRequest, Reply};
+use super::request::{GroupRequest, OffsetCheck, Reply};
 use super::request_context::GroupRequestContext;
 use super::settings::GroupSettings;
 use super::states_change::GroupEffect;
@@ -45,6 +46,8 @@ pub struct GroupCoordinator {
     pub(super) settings: Arc<GroupSettings>,
     pub(super) groups: GroupRegistry,
     pub(super) offsets: GroupOffsets,
+    /// The checks of offsets that a commit has replaced meanwhile, by group and partition.
+    pub(super) overwritten: OrdMap<(Text, TopicIdPartition), OffsetCheck>,
     pub(super) topics: Arc<MetadataImage>,
     record_reader: ClassicRecordReader,
     /// When offsets are checked for expiry next; none until everything is loaded.
@@ -59,6 +62,7 @@ impl GroupCoordinator {
             groups: GroupRegistry::new(settings.heartbeat_budget.clone()),
             settings,
             offsets: GroupOffsets::default(),
+            overwritten: OrdMap::new(),
             topics: Arc::default(),
             record_reader: ClassicRecordReader::default(),
             expires_at: None,
@@ -373,6 +377,15 @@ impl CoordinatorMachine for GroupCoordinator {
                 return self.commit_in_transaction(now, ticket, &caller, request, outputs);
             }
             GroupRequest::Fetch(request, waits) => Reply::Fetch(self.fetch(request, waits)),
+            GroupRequest::FetchChecked(request, waits) => self.fetch_checked(request, waits),
+            GroupRequest::ListUnchecked => Reply::Unchecked(self.unchecked_positions()),
+            GroupRequest::FinishChecks(ends) => Reply::Lost(self.finish_checks(ends, outputs)),
+            GroupRequest::StartAddedPartitions(id) => {
+                self.step_share(&id, outputs, |it, topics, _| {
+                    it.start_added_partitions(now, topics)
+                });
+                Reply::AddedPartitionsStarted
+            }
             GroupRequest::DeleteOffsets(request) => {
                 return self.delete_offsets(ticket, request, outputs);
             }

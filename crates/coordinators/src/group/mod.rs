@@ -15,6 +15,7 @@ mod migration;
 mod offset_requests;
 pub(crate) mod offsets;
 mod overview;
+mod position_checks;
 mod progress;
 pub mod record;
 mod registry;
@@ -32,10 +33,10 @@ pub use coordinator::GroupCoordinator;
 pub use decision::{GroupDecision, GroupError};
 pub use membership::{HeartbeatBudget, MemberState, MembershipSettings, OffsetCommitter};
 pub use request::{
-    CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest, OffsetCommitResults, Reply,
-    SharePartitions,
+    CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest, OffsetCheck,
+    OffsetCommitResults, Reply, SharePartitions, UncheckedPositions,
 };
-pub use request_context::GroupRequestContext;
+pub use request_context::{GroupRequestContext, LogEnds};
 pub use settings::GroupSettings;
 pub use states_change::{GroupEffect, ShareStatesChange, ShareStatesEffect, ShareStatesReport};
 pub use topic_filter::TopicFilter;

@@ -18,7 +18,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::offset::OffsetCommitValue;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
-use milena_protocol::partition::TopicPartition;
+use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 
 use super::classic::ClassicOffsetCommitter;
 use super::coordinator::{GroupCoordinator, GroupOutputs, append};
@@ -27,7 +27,7 @@ use super::offsets::StoredOffset;
 use super::record::{self, OffsetRecordWriter};
 use super::registry::HostedGroup;
 use super::request::{OffsetCommitResults, Reply};
-use super::request_context::GroupRequestContext;
+use super::request_context::{GroupRequestContext, LogEnds};
 
 /// The first version of OffsetCommit with its own error for a missing group.
 const NAMES_MISSING_GROUPS: i16 = 9;
@@ -41,11 +41,12 @@ struct PartitionCommit {
     metadata: Text,
 }
 
-struct OffsetCommitBatch {
+struct OffsetCommitBatch<'a> {
     group: Text,
     topics: Vec<(Text, Uuid, Vec<PartitionCommit>)>,
     expires_at: Timestamp,
     transaction: Option<ProducerIdentity>,
+    log_ends: &'a LogEnds,
 }
 
 impl GroupCoordinator {
@@ -81,6 +82,7 @@ impl GroupCoordinator {
             topics: topics.collect(),
             expires_at,
             transaction: None,
+            log_ends: &caller.log_ends,
         };
         let admitted = self.admit(now, &commits, committer, caller.version);
         self.store(now, ticket, commits, admitted, outputs);
@@ -117,6 +119,7 @@ impl GroupCoordinator {
                 id: request.producer_id,
                 epoch: request.producer_epoch,
             }),
+            log_ends: &caller.log_ends,
         };
         let has_same_errors = caller.version >= SAME_ERRORS;
         let version = if has_same_errors { NAMES_MISSING_GROUPS } else { 0 };
@@ -132,7 +135,7 @@ impl GroupCoordinator {
     fn admit(
         &mut self,
         now: ClockReading,
-        commits: &OffsetCommitBatch,
+        commits: &OffsetCommitBatch<'_>,
         committer: ClassicOffsetCommitter<'_>,
         version: i16,
     ) -> Result<(), ErrorCode> {
@@ -214,7 +217,7 @@ impl GroupCoordinator {
         &mut self,
         now: ClockReading,
         ticket: RequestTicket,
-        commits: OffsetCommitBatch,
+        commits: OffsetCommitBatch<'_>,
         admitted: Result<(), ErrorCode>,
         outputs: &mut GroupOutputs,
     ) {
@@ -236,6 +239,10 @@ impl GroupCoordinator {
                 (commit.partition, code.unwrap_or(ErrorCode::NONE))
             };
             responses.push((topic.clone(), partitions.iter().map(decide).collect()));
+            for commit in partitions.iter().filter(|it| it.leader_epoch == LeaderEpoch::NONE) {
+                let place = TopicPartition::new(topic.clone(), commit.partition);
+                self.note_overwritten(&commits.group, &place);
+            }
         }
         if !records.is_empty() {
             let (transaction, on_failure) = (commits.transaction, OnFailure::Reject);
@@ -251,14 +258,17 @@ impl GroupCoordinator {
     fn stored(
         &self,
         now: ClockReading,
-        commits: &OffsetCommitBatch,
+        commits: &OffsetCommitBatch<'_>,
         topic_id: Uuid,
         commit: &PartitionCommit,
     ) -> Result<OffsetCommitValue, ErrorCode> {
         if self.is_too_large(commit) {
             return Err(ErrorCode::OFFSET_METADATA_TOO_LARGE);
         }
+        let log_end = commits.log_ends.get(&TopicIdPartition::new(topic_id, commit.partition));
+        let reached = log_end.filter(|(_, end)| commit.offset <= *end);
         Ok(OffsetCommitValue {
+            reached_in: reached.map_or(LeaderEpoch::NONE, |(epoch, _)| *epoch),
             offset: commit.offset,
             leader_epoch: commit.leader_epoch,
             metadata: commit.metadata.clone(),

@@ -6,7 +6,7 @@ use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::{ProducerIdentity, ReplayedRecord};
 use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::offset::{OffsetCommitKey, OffsetCommitValue};
-use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 use milena_protocol::partition::TopicPartition;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -14,6 +14,8 @@ pub struct StoredOffset {
     pub value: OffsetCommitValue,
     /// The offset of its record; of two commits the later record wins.
     pub recorded_at: Offset,
+    /// The latest leader epoch whose log was found to have the records below it. It is not stored.
+    pub checked_in: LeaderEpoch,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -27,6 +29,10 @@ pub struct GroupOffsets {
 impl GroupOffsets {
     pub fn get(&self, group: &str, place: &TopicPartition) -> Option<&StoredOffset> {
         self.groups.get(group)?.get(place)
+    }
+
+    pub fn get_mut(&mut self, group: &str, place: &TopicPartition) -> Option<&mut StoredOffset> {
+        self.groups.get_mut(group)?.get_mut(place)
     }
 
     /// The committed offset for a partition and those in open transactions.
@@ -102,7 +108,8 @@ impl GroupOffsets {
             self.forget(&key.group, &place);
             return;
         };
-        let committed = StoredOffset { value, recorded_at: record.offset };
+        let committed =
+            StoredOffset { value, recorded_at: record.offset, checked_in: LeaderEpoch::NONE };
         match record.transaction {
             Some(producer) => {
                 let undecided = self.pending_transactional_offsets.entry(producer).or_default();

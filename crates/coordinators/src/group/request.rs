@@ -32,7 +32,8 @@ use milena_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use milena_protocol::api::txn_offset_commit::TxnOffsetCommitRequest;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
+use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 
 use super::request_context::GroupRequestContext;
 use super::states_change::ShareStatesReport;
@@ -54,6 +55,14 @@ pub enum GroupRequest {
     CommitInTransaction(GroupRequestContext, TxnOffsetCommitRequest),
     /// OffsetFetch for one group. The topics are named; the flag requires stable offsets (KIP-447).
     Fetch(OffsetFetchRequestGroup, bool),
+    /// As `Fetch`, but the response is [`Reply::Unchecked`] if some of the offsets need a check.
+    FetchChecked(OffsetFetchRequestGroup, bool),
+    /// Lists what a change of partitions has left to do in all groups.
+    ListUnchecked,
+    /// Checks, each with the offset at which the leader ends its epoch `reached_in`.
+    FinishChecks(Vec<(OffsetCheck, Offset)>),
+    /// Requests states for the partitions that were added to a share group's topics.
+    StartAddedPartitions(Text),
     DeleteOffsets(OffsetDeleteRequest),
     /// DescribeGroups for one group.
     Describe(GroupRequestContext, Text),
@@ -85,6 +94,26 @@ pub enum GroupRequest {
     DeleteShareOffsets(DeleteShareGroupOffsetsRequest),
     /// The outcome of [`GroupEffect::ChangeShareStates`](super::GroupEffect::ChangeShareStates).
     ShareStatesChanged(ShareStatesReport),
+}
+
+/// A committed offset that must be compared with the log of a new leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OffsetCheck {
+    pub group: Text,
+    pub topic: Text,
+    pub partition: TopicIdPartition,
+    pub offset: Offset,
+    /// The leader epoch in which the log had reached the offset.
+    pub reached_in: LeaderEpoch,
+    /// The epoch of the new leader.
+    pub leader_epoch: LeaderEpoch,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UncheckedPositions {
+    pub offsets: Vec<OffsetCheck>,
+    /// The share groups that have no state for an added partition.
+    pub share_groups: Vec<Text>,
 }
 
 /// Partitions of a share group, by topic id.
@@ -131,6 +160,7 @@ macro_rules! replies {
             $($kind($reply),)*
             TopicsDeleted,
             ShareStatesChanged,
+            AddedPartitionsStarted,
         }
 
         $(impl TryFrom<Reply> for $reply {
@@ -155,6 +185,8 @@ replies! {
     ConsumerDescribe(ConsumerGroupDescribeGroup),
     Commit(OffsetCommitResults),
     Fetch(OffsetFetchResponseGroup),
+    Unchecked(UncheckedPositions),
+    Lost(Vec<(OffsetCheck, Offset)>),
     DeleteOffsets(OffsetDeleteResponse),
     Describe(DescribeGroupsGroup),
     List(Vec<ListGroupsGroup>),

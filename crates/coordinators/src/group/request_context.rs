@@ -1,9 +1,14 @@
 //! What the group coordinator knows about a request beside its body.
 
+use milena_base::collections::OrdMap;
 use milena_protocol::codec::Text;
-use milena_protocol::ids::Uuid;
+use milena_protocol::ids::{LeaderEpoch, Offset, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 
 use super::topic_filter::TopicFilter;
+
+/// For each partition, a leader epoch and an offset that its log has reached in that epoch.
+pub type LogEnds = OrdMap<TopicIdPartition, (LeaderEpoch, Offset)>;
 
 #[derive(Clone, Debug, Default)]
 pub struct GroupRequestContext {
@@ -16,4 +21,6 @@ pub struct GroupRequestContext {
     /// The topics that the client may describe.
     pub visible_topics: TopicFilter,
     pub is_librdkafka: bool,
+    /// What is known of the partitions in which it commits without a leader epoch.
+    pub log_ends: LogEnds,
 }

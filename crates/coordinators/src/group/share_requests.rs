@@ -178,7 +178,7 @@ impl GroupCoordinator {
         }
     }
 
-    fn step_share(
+    pub(super) fn step_share(
         &mut self,
         id: &Text,
         outputs: &mut GroupOutputs,

@@ -124,6 +124,9 @@ pub struct ShareState {
     /// The first offset whose delivery is not complete; none if no leader has decided yet where
     /// the group starts.
     pub start: Option<Offset>,
+    /// Whether a leader has stored `start`, which proves that the log had reached it in
+    /// `leader_epoch`. A reset can name any offset. Of the responses, only a summary has it.
+    pub is_start_reached: bool,
     /// The number of records at or after `start` whose delivery is complete; none if unknown.
     pub delivery_complete_count: Option<i32>,
     /// The state of the offsets from `start` on, sorted and non-overlapping. Offsets between the
@@ -141,6 +144,7 @@ impl ShareState {
         state_epoch: 0,
         leader_epoch: LeaderEpoch(0),
         start: None,
+        is_start_reached: false,
         delivery_complete_count: None,
         batches: Vec::new(),
         retries: None,
@@ -148,7 +152,7 @@ impl ShareState {
     };
 
     /// Returns a change that adds these batches, and leaves all else as it is.
-    pub(super) fn change_of(&self, batches: Vec<StateBatch>) -> ShareStateChange {
+    pub fn change_of(&self, batches: Vec<StateBatch>) -> ShareStateChange {
         ShareStateChange {
             state_epoch: self.state_epoch,
             leader_epoch: self.leader_epoch,
@@ -163,6 +167,7 @@ impl ShareState {
             state_epoch: self.state_epoch,
             leader_epoch: self.leader_epoch,
             start: self.start,
+            is_start_reached: self.is_start_reached,
             delivery_complete_count: self.delivery_complete_count,
             retries: self.retries,
         }
@@ -177,6 +182,8 @@ pub struct ShareStateSummary {
     pub leader_epoch: LeaderEpoch,
     /// As in [`ShareState`]; none also if there is no state.
     pub start: Option<Offset>,
+    /// As in [`ShareState`].
+    pub is_start_reached: bool,
     /// As in [`ShareState`].
     pub delivery_complete_count: Option<i32>,
     /// As in [`ShareState`].

@@ -191,6 +191,16 @@ pub(super) const FAULTY_PATHS: FindingKind = FindingKind {
     command: None,
 };
 
+pub(super) const GROUP_SETBACKS: FindingKind = FindingKind {
+    id: "groups that had passed lost records",
+    one: "1 partition has lost records that a group had passed",
+    many: "partitions have lost records that a group had passed",
+    advice: "New records reuse those offsets, so the groups were set back. The node's log names \
+             them. A consumer that kept running may still have skipped records: stop its group, \
+             and seek to the first lost offset.",
+    command: Some("milena group seek GROUP --topic TOPIC --partition PARTITION --to OFFSET"),
+};
+
 pub(super) const MEMORY_PRESSURE: FindingKind = FindingKind {
     id: "nodes that are short of memory",
     one: "1 node is short of memory",

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::catalog::{
     BLOCKED_WRITES, CONNECTION_LIMITS, FAILING_AUXILIARY_JOBS, FAILING_JOBS, FAULTY_PATHS,
-    FindingKind, MEMORY_PRESSURE, OTHER_PROBLEMS, UNCHECKED_CONTROLLERS, UNREADABLE_METADATA,
-    UNREADY_NODES,
+    FindingKind, GROUP_SETBACKS, MEMORY_PRESSURE, OTHER_PROBLEMS, UNCHECKED_CONTROLLERS,
+    UNREADABLE_METADATA, UNREADY_NODES,
 };
 use super::finding::Finding;
 
@@ -37,6 +37,8 @@ pub enum ProblemKind {
     ConnectionLimit,
     /// Requests keep waiting for memory. This is only a warning.
     MemoryPressure,
+    /// A group had passed records that the log has lost. This is only a warning.
+    GroupSetback,
     /// A kind of a later release.
     #[serde(other)]
     Other,
@@ -54,6 +56,7 @@ impl ProblemKind {
             Self::FaultyPath => &FAULTY_PATHS,
             Self::ConnectionLimit => &CONNECTION_LIMITS,
             Self::MemoryPressure => &MEMORY_PRESSURE,
+            Self::GroupSetback => &GROUP_SETBACKS,
             Self::Other => &OTHER_PROBLEMS,
         }
     }
@@ -65,6 +68,7 @@ impl ProblemKind {
                 | Self::UncheckedController
                 | Self::MemoryPressure
                 | Self::ConnectionLimit
+                | Self::GroupSetback
         )
     }
 }

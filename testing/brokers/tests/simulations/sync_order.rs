@@ -17,7 +17,7 @@ use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Start};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions};
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
-use milena_cluster::metadata::image::{MILENA_VERSION, MIRROR_LEVEL, QUEUES_LEVEL};
+use milena_cluster::metadata::image::{EVIDENCE_LEVEL, MILENA_VERSION, MIRROR_LEVEL, QUEUES_LEVEL};
 use milena_cluster::mirror::commands::{MirrorCommand, StoppedPartition};
 use milena_cluster::mirror::ledger::{FenceMethod, LINKAGE_SETTING};
 use milena_cluster::mirror::settings::LinkSettings;
@@ -198,6 +198,25 @@ fn a_group_that_a_cut_has_set_back_stays_there_in_a_power_cut() {
         let is_cut = |it: &NodeTopic| it.entry.cuts.values().any(|cut| !cut.is_pending);
         until("the cut", async || find_mirror(&destination, is_cut).await).await;
         assert_eq!(committed(&machines.power_cycle(DESTINATION).await).await, Some(1));
+    });
+}
+
+#[test]
+fn a_power_cut_leaves_no_consumer_group_ahead_of_its_records() {
+    Machines::simulate(&[SOURCE], async |machines| {
+        let admin = connect(0..1).await;
+        upgrade(&admin, MILENA_VERSION, EVIDENCE_LEVEL).await;
+        create(&admin, NewTopic::new(TOPIC)).await;
+        produce(&admin, TOPIC).await;
+        commit(&admin, 1).await;
+        sync_every_record(&admin, "__consumer_offsets").await;
+        machines.await_periodic_sync(0).await;
+        produce(&admin, TOPIC).await;
+        commit(&admin, 2).await;
+        let admin = machines.power_cycle(0..1).await;
+        assert_eq!(end_of(&admin, TOPIC).await, 1, "the power cut has taken no record");
+        produce(&admin, TOPIC).await;
+        assert_eq!(committed(&admin).await, Some(1));
     });
 }
 

@@ -14,7 +14,7 @@ use super::fixture::start;
 use super::link::{Link, NAME};
 use crate::queue_work::{
     SCHEDULED, accept, add_partition_without_workers, assert_has_settings, begin_work,
-    continue_work, finish_work, pass_through, send,
+    continue_work, finish_added_partition, finish_work, pass_through, send,
 };
 
 const OPEN_ACLS: [&str; 2] = [AUTHORIZER, "allow.everyone.if.no.acl.found=true"];
@@ -75,7 +75,7 @@ fn a_promoted_group_starts_at_the_beginning_of_an_added_partition() {
     add_partition_without_workers(&old);
     follow(&new, "create", &old, "");
     promote(&new);
-    accept(&new, "t", &["added"]);
+    finish_added_partition(&new);
 }
 
 #[test]

@@ -5,5 +5,6 @@ mod damaged_voters;
 mod links;
 mod new_mounts;
 mod partitions;
+mod positions;
 mod support;
 mod voters;

@@ -148,7 +148,7 @@ impl ShareCoordinator {
             changed.head.state.state_epoch = change.state_epoch;
             changed.apply(change.clone(), None);
             if self.may_snapshot(&changed) {
-                append_snapshot(changed.snapshot(key, now), outputs);
+                append_snapshot(changed.snapshot(key, now, &self.metadata), outputs);
                 return Ok(());
             }
         }
@@ -194,7 +194,7 @@ impl ShareCoordinator {
         for (key, stored) in self.states.iter().filter(|(_, it)| it.first_record < pinned_from) {
             let is_old = is_long && stored.first_record < first.plus(records / 2);
             if is_old || stored.has_large_updates() {
-                append_snapshot(stored.snapshot(key, now), outputs);
+                append_snapshot(stored.snapshot(key, now, &self.metadata), outputs);
             }
         }
     }

@@ -49,6 +49,7 @@ pub fn snapshot(
         create_timestamp: *created_at,
         write_timestamp: written_at,
         state_batches: state.batches.iter().map(Into::into).collect(),
+        is_start_reached: state.is_start_reached,
     };
     let value = record::value(VALUE_VERSION, &value).expect(WRITABLE);
     CoordinatorRecord { key: snapshot_key(key), value: Some(value) }
@@ -110,6 +111,7 @@ impl From<ShareSnapshotValue> for ShareSnapshot {
             state_epoch: value.state_epoch,
             leader_epoch: value.leader_epoch,
             start: offset(value.start_offset),
+            is_start_reached: value.is_start_reached,
             delivery_complete_count: count(value.delivery_complete_count),
             batches: readable(value.state_batches),
             retries: None,

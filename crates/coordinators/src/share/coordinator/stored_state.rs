@@ -12,6 +12,7 @@ use std::sync::OnceLock;
 
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_cluster::finished_ranges::FinishedRanges;
+use milena_cluster::metadata::image::{EVIDENCE_LEVEL, MetadataImage};
 use milena_protocol::api::node_share::WaitingRecords;
 use milena_protocol::ids::{Offset, Timestamp};
 
@@ -122,15 +123,18 @@ impl StoredState {
         &self,
         key: &SharePartitionKey,
         now: Timestamp,
+        metadata: &MetadataImage,
     ) -> Vec<CoordinatorRecord> {
         let (epoch, state) = (self.next_epoch(), &self.head.state);
+        let is_start_reached =
+            state.is_start_reached && metadata.milena_version() >= EVIDENCE_LEVEL;
         let mut all = without_times(self.batches.iter());
         let mut records = Vec::new();
         loop {
             let batches: Vec<StateBatch> = all.by_ref().take(PART_BATCHES).collect();
             let is_last = batches.len() < PART_BATCHES;
             records.push(if records.is_empty() {
-                let state = ShareState { batches, ..state.clone() };
+                let state = ShareState { batches, is_start_reached, ..state.clone() };
                 record::snapshot(key, &ShareSnapshot { epoch, state, ..self.head }, now)
             } else {
                 record::update(key, epoch, &state.change_of(batches))
@@ -184,6 +188,7 @@ impl StoredState {
         let state = &mut self.head.state;
         state.leader_epoch = state.leader_epoch.max(change.leader_epoch);
         state.start = change.start.or(state.start);
+        state.is_start_reached |= change.start.is_some();
         state.delivery_complete_count = change.delivery_complete_count;
         self.merge(change.batches, written_at);
     }

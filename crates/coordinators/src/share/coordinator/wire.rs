@@ -185,6 +185,7 @@ share_state_api!(
             // The reader is the leader, and knows its epoch.
             leader_epoch: LeaderEpoch::NONE,
             start: offset(wire.start_offset)?,
+            is_start_reached: false,
             delivery_complete_count: complete_count(&batches),
             batches,
             retries: None,
@@ -258,6 +259,7 @@ share_state_api!(
             leader_epoch: summary.leader_epoch,
             start_offset: summary.start.unwrap_or(Offset::NONE),
             delivery_complete_count: summary.delivery_complete_count.unwrap_or(-1),
+            is_start_reached: summary.is_start_reached,
             retry_records: retries.records,
             first_retry_at: retries.first_due_at,
             last_retry_at: retries.last_due_at,
@@ -271,6 +273,7 @@ share_state_api!(
         leader_epoch: wire.leader_epoch,
         start: offset(wire.start_offset)?,
         delivery_complete_count: count(wire.delivery_complete_count),
+        is_start_reached: wire.is_start_reached,
         retries: WaitingRecords::new(wire.retry_records, wire.first_retry_at, wire.last_retry_at),
         batches: Vec::new(),
         finished: FinishedRanges::from_wire(wire.finished_digest, wire.finished_ranges),

@@ -10,6 +10,7 @@ mod migration;
 mod migration_sim;
 mod offsets;
 mod overview;
+mod position_checks;
 mod progress;
 mod requests;
 mod share;

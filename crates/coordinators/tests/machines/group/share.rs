@@ -370,6 +370,34 @@ fn states_are_retried_for_a_member_that_joins_during_the_backoff() {
     assert_eq!(starts(&world.effect()), OrdMap::from([(place, None)]));
 }
 
+/// Returns an empty group that has read `t`, and the partition that `t` has got since.
+fn group_with_added_partition() -> (CoordinatorFixture, TopicIdPartition) {
+    let mut world = group(&[("t", 1)]);
+    world.share_joined("a", &["t"]);
+    world.share(share_heartbeat("a", -1));
+    let mut topics = Topics::new(&[("t", 1)]);
+    topics.grow("t", 2);
+    world.topics = Arc::new(topics.image);
+    (world, TopicIdPartition::new(incarnation("t", 0), PartitionIndex(1)))
+}
+
+#[test]
+fn a_seek_starts_an_added_partition_at_its_first_record() {
+    let (mut world, added) = group_with_added_partition();
+    world.alter("t", &[(0, 5)]);
+    assert_eq!(starts(&world.effect()).get(&added), Some(&Some(Offset(0))));
+}
+
+#[test]
+fn an_added_partition_gets_its_state_without_members() {
+    let (mut world, added) = group_with_added_partition();
+    assert_eq!(world.unchecked().share_groups, [Text::from(GROUP)]);
+    world.ask(GroupRequest::StartAddedPartitions(GROUP.into()));
+    assert_eq!(starts(&world.effect()), OrdMap::from([(added, Some(Offset(0)))]));
+    world.report(&[]);
+    assert!(world.unchecked().share_groups.is_empty());
+}
+
 #[test]
 fn states_are_retried_if_their_completion_is_not_written() {
     let mut world = group(&[("t", 1)]);

@@ -1,6 +1,7 @@
 //! Simulates the members of a share group with lost messages, silence, changing subscriptions and
 //! topics, a coordinator that dies, and share coordinators that are slow or fail. No member is
-//! assigned a partition without a state, and at the end every partition has its readers.
+//! assigned a partition without a state, an added partition starts at its first record, and at the
+//! end every partition has its readers.
 //!
 //! A seed determines the whole run: `SHARE_GROUP_SEEDS=N` runs that many, `SHARE_GROUP_SEED=S`
 //! shows one.
@@ -14,7 +15,7 @@ use milena_coordinators::group::{
 };
 use milena_protocol::api::share_group_heartbeat::ShareGroupHeartbeatResponse;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::Uuid;
+use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_seeds::Rng;
 use milena_seeds::simulation::{self, Outcome, Report, quietly};
@@ -50,6 +51,8 @@ struct ShareGroupSimulation {
     consumers: Vec<ShareConsumer>,
     born: usize,
     states: OrdSet<(Uuid, i32)>,
+    /// The topics of which a member has been assigned a partition.
+    begun: OrdSet<Uuid>,
     /// State changes in progress, with their completion times.
     under_way: Vec<(u64, ShareStatesEffect)>,
     /// A planted bug: the share coordinators report states that they did not create.
@@ -72,6 +75,7 @@ impl ShareGroupSimulation {
             consumers: Vec::new(),
             born: 0,
             states: OrdSet::new(),
+            begun: OrdSet::new(),
             under_way: Vec::new(),
             are_lying,
             is_bad: true,
@@ -179,12 +183,22 @@ impl ShareGroupSimulation {
                     self.meet("fell silent");
                 }
             }
+            10 | 11 => {
+                for group in self.world.unchecked().share_groups {
+                    self.world.ask(GroupRequest::StartAddedPartitions(group));
+                    self.collect();
+                }
+            }
             _ => {}
         }
     }
 
     fn collect(&mut self) {
         for effect in std::mem::take(&mut self.world.effects) {
+            if let ShareStatesChange::Create { starts, .. } = &effect.change {
+                let mut added = starts.iter().filter(|(key, _)| self.begun.contains(&key.topic_id));
+                assert!(added.all(|(_, start)| *start == Some(Offset::ZERO)), "{starts:?}");
+            }
             let takes = if self.goes_wrong(100) { 15_000 } else { 200 };
             let done_at = self.now() + self.rng.below(takes);
             self.under_way.push((done_at, effect));
@@ -323,6 +337,7 @@ impl ShareGroupSimulation {
         consumer.next_at = now + u64::try_from(response.heartbeat_interval_ms).unwrap_or(0).max(1);
         if let Some(read) = reported(response) {
             consumer.read = read.into_iter().collect();
+            self.begun.extend(consumer.read.iter().map(|(topic, _)| *topic));
             if !consumer.read.is_subset(&self.states) {
                 return Err(format!("{} reads a partition without a state", consumer.id));
             }

@@ -82,6 +82,7 @@ impl StateStore {
             state_epoch: 1,
             leader_epoch: LeaderEpoch(self.leader_epoch),
             start: Some(Offset(self.start)),
+            is_start_reached: true,
             delivery_complete_count: None,
             batches,
             retries: None,

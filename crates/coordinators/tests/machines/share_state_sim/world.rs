@@ -50,6 +50,7 @@ struct Expected {
     state_epoch: i32,
     leader_epoch: LeaderEpoch,
     start: Option<Offset>,
+    is_start_reached: bool,
     offsets: Model,
 }
 
@@ -202,7 +203,8 @@ impl ShareStateSimulation {
                 }
                 let leader_epoch = before.map_or(LeaderEpoch(0), |before| before.leader_epoch);
                 let offsets = Model::default();
-                let expected = Expected { state_epoch, leader_epoch, start, offsets };
+                let expected =
+                    Expected { state_epoch, leader_epoch, start, is_start_reached: false, offsets };
                 self.expected.insert(key.clone(), expected);
             }
             ShareStateOperation::Delete => {
@@ -219,6 +221,7 @@ impl ShareStateSimulation {
                 expected.state_epoch = change.state_epoch;
                 expected.leader_epoch = change.leader_epoch;
                 expected.start = change.start.or(expected.start);
+                expected.is_start_reached |= change.start.is_some();
                 expected.offsets.merge(&change.batches);
                 expected.offsets.start_at(expected.start);
             }
@@ -237,6 +240,7 @@ impl ShareStateSimulation {
             let head = (state.state_epoch, state.leader_epoch, state.start);
             let offsets = Model::of(&state.batches);
             let is_same = head == (expected.state_epoch, expected.leader_epoch, expected.start)
+                && (expected.is_start_reached || !state.is_start_reached)
                 && offsets == expected.offsets;
             if !is_same {
                 return Err(format!("{key}: {state:?} instead of {expected:?}"));

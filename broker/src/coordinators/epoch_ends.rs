@@ -1,0 +1,119 @@
+//! Finds out where leader epochs end, in this broker's logs or at their leaders.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use milena_base::collections::{OrdMap, OrdSet};
+use milena_cluster::metadata::image::{EVIDENCE_LEVEL, MetadataImage};
+use milena_coordinators::group::LogEnds;
+use milena_protocol::api::offset_for_leader_epoch::{
+    OffsetForLeaderEpochPartition, OffsetForLeaderEpochRequest, OffsetForLeaderEpochTopic,
+};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
+use milena_protocol::partition::TopicIdPartition;
+use milena_replication::peers::BrokerConnectionPool;
+use tokio::time::timeout;
+
+use super::resources::CoordinatorResources;
+
+/// The longest time for which a leader that hangs delays a commit or a fetch of offsets.
+const TIMEOUT: Duration = Duration::from_secs(1);
+const VERSION: i16 = 4;
+
+/// An epoch of a partition's log, and the epoch of the leader that is queried for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct EpochQuery {
+    pub partition: TopicIdPartition,
+    pub epoch: LeaderEpoch,
+    pub leader_epoch: LeaderEpoch,
+}
+
+pub struct EpochEnds {
+    pub(super) node: NodeId,
+    pub(super) resources: CoordinatorResources,
+    pub(super) leaders: BrokerConnectionPool,
+}
+
+impl EpochEnds {
+    /// Returns how far the logs reach into which a client commits these offsets without a leader
+    /// epoch. A local replica usually saves the request to the leader.
+    pub async fn for_commit(&self, offsets: Vec<(TopicIdPartition, Offset)>) -> LogEnds {
+        let (image, mut ends) = (self.resources.metadata.image_owned(), LogEnds::new());
+        if image.milena_version() < EVIDENCE_LEVEL {
+            return ends;
+        }
+        let mut queries = OrdSet::new();
+        for (partition, offset) in offsets.into_iter().filter(|it| it.1 > Offset::ZERO) {
+            let found = image.partition(partition.topic_id, partition.partition);
+            let Some(epoch) = found.map(|it| it.leader_epoch) else { continue };
+            // A replica that has the current epoch has no record that the leader lacks.
+            let local = self.resources.replicas.find(partition).and_then(|replica| {
+                let end = replica.reader().offsets().log_end_offset;
+                (end >= offset && replica.reader().latest_epoch() == Some(epoch)).then_some(end)
+            });
+            match local {
+                Some(end) => _ = ends.insert(partition, (epoch, end)),
+                None => _ = queries.insert(EpochQuery { partition, epoch, leader_epoch: epoch }),
+            }
+        }
+        let found = self.find(queries).await.into_iter();
+        ends.extend(found.map(|(query, end)| (query.partition, (query.epoch, end))));
+        ends
+    }
+
+    /// Returns the end offsets from the leaders that respond; −1 where they do not know the epoch.
+    pub(super) async fn find(&self, queries: OrdSet<EpochQuery>) -> OrdMap<EpochQuery, Offset> {
+        let (image, mut ends) = (self.resources.metadata.image_owned(), OrdMap::new());
+        // By epoch too, because a request has one entry for each partition.
+        let mut remote: OrdMap<(NodeId, LeaderEpoch), OrdMap<_, _>> = OrdMap::new();
+        for query in queries {
+            let TopicIdPartition { topic_id, partition } = query.partition;
+            let leader = image.partition(topic_id, partition).map_or(NodeId::NONE, |it| it.leader);
+            if leader == self.node {
+                let replicas = &self.resources.replicas;
+                let led = replicas.leading_in_epoch(&topic_id, partition, query.leader_epoch).ok();
+                let end = led.map(|it| it.end_offset_for_epoch(query.epoch));
+                ends.extend(end.map(|end| (query, end.map_or(Offset::NONE, |it| it.1))));
+            } else if leader != NodeId::NONE {
+                remote.entry((leader, query.epoch)).or_default().insert(query.partition, query);
+            }
+        }
+        let mut requests = Vec::new();
+        for ((leader, _), queries) in &remote {
+            requests.push(timeout(TIMEOUT, self.request(&image, *leader, queries)));
+        }
+        ends.extend(join_all(requests).await.into_iter().flatten().flatten());
+        ends
+    }
+
+    async fn request(
+        &self,
+        image: &MetadataImage,
+        leader: NodeId,
+        queries: &OrdMap<TopicIdPartition, EpochQuery>,
+    ) -> Vec<(EpochQuery, Offset)> {
+        let mut topics: OrdMap<_, OffsetForLeaderEpochTopic> = OrdMap::new();
+        for (key, query) in queries {
+            let Some(found) = image.topic_by_id(key.topic_id) else { continue };
+            let topic = topics.entry(key.topic_id).or_default();
+            topic.topic.clone_from(found.name());
+            topic.partitions.push(OffsetForLeaderEpochPartition {
+                partition: key.partition,
+                current_leader_epoch: query.leader_epoch,
+                leader_epoch: query.epoch,
+            });
+        }
+        let topics = topics.into_values().collect();
+        let request = OffsetForLeaderEpochRequest { replica_id: NodeId::NONE, topics };
+        let response = self.leaders.send(leader, &request, VERSION).await;
+        let mut ends = Vec::new();
+        for topic in response.unwrap_or_default().topics {
+            let Some(id) = image.topic(&topic.topic).map(|it| it.id()) else { continue };
+            for found in topic.partitions.iter().filter(|it| it.error_code.is_none()) {
+                let query = queries.get(&TopicIdPartition::new(id, found.partition));
+                ends.extend(query.map(|query| (*query, found.end_offset)));
+            }
+        }
+        ends
+    }
+}
