@@ -6,6 +6,7 @@ use std::time::Duration;
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_coordinators::share::partition::{DropReason, DroppedRecords};
 use milena_coordinators::share::state::SharePartitionKey;
+use milena_replication::replicas::planted::QueueBug;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -38,6 +39,13 @@ impl DropCounts {
     pub(super) fn note(&self, key: &SharePartitionKey, mut dropped: DroppedRecords) {
         if dropped.records <= 0 {
             return;
+        }
+        match dropped.reason {
+            DropReason::DeliveryLimit if QueueBug::DropUncounted.is_planted() => return,
+            DropReason::Rejected if QueueBug::ReasonWrong.is_planted() => {
+                dropped.reason = DropReason::Deleted;
+            }
+            _ => {}
         }
         let mut all = self.0.lock();
         let history = all.entry((key.clone(), dropped.reason)).or_default();

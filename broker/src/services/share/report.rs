@@ -72,7 +72,8 @@ impl ShareGroups {
         })
     }
 
-    fn drop_totals(&self) -> DropTotals {
+    /// The series of `milena_share_dropped_records_total`.
+    pub fn drop_totals(&self) -> DropTotals {
         let (context, mut totals) = (self.partitions.context(), DropTotals::new());
         let image = context.metadata.image_owned();
         for DropCount { key, reason, total, .. } in context.drops.all() {

@@ -76,6 +76,10 @@ pub enum QueueBug {
     TimesIgnored,
     /// A response lacks its last acquired range.
     ResponseCut,
+    /// Records that reach the delivery limit are not counted.
+    DropUncounted,
+    /// Rejected records are counted as deleted.
+    ReasonWrong,
     /// Waiting fetches are not notified of records.
     WakeUpLost,
     /// The index of keys and delivery times is dropped with the last member.

@@ -15,6 +15,7 @@ use std::time::Duration;
 use milena_broker::api::Broker;
 use milena_broker::server::{NodeEnvironment, ThreadingMode};
 use milena_protocol::ids::PartitionIndex;
+use milena_runtime::config::Config;
 use milena_seeds::Rng;
 use milena_storage::Disk;
 use milena_storage::disk::{FaultDisk, OpenMode};
@@ -46,6 +47,7 @@ pub struct SimulatedHost {
     clock_offset: Rc<Cell<i64>>,
     /// The speed of the disks, and the time of the last change.
     speed: Rc<Cell<(DiskSpeed, Duration)>>,
+    config: Rc<RefCell<Config>>,
     /// Whether the process may start.
     starts: watch::Sender<bool>,
     /// Whether the process has been signalled to shut down.
@@ -105,7 +107,7 @@ impl SimulatedHost {
                 Arc::new(move || ended.store(true, Ordering::SeqCst))
             },
         };
-        let (config, status) = (config(node, &root, setup), Rc::default());
+        let (config, status) = (Rc::new(RefCell::new(config(node, &root, setup))), Rc::default());
         let registry_progress = setup.registry_progress.clone().filter(|_| node < setup.nodes);
         let clock_offset = Rc::new(Cell::new(setup.clock_skew_millis(node)));
         let node = setup.first_host + node;
@@ -115,7 +117,7 @@ impl SimulatedHost {
             has_metadata_disk: setup.has_metadata_disk,
             node,
             machine,
-            config,
+            config: Rc::clone(&config),
             may_start,
             must_stop,
             status: Rc::clone(&status),
@@ -131,6 +133,7 @@ impl SimulatedHost {
             disks,
             clock_offset,
             speed,
+            config,
             starts,
             stops,
             ended,
@@ -175,6 +178,11 @@ impl SimulatedHost {
     /// Moves the wall clock, also for later processes.
     pub(crate) fn move_clock(&self, millis: i64) {
         self.clock_offset.set(self.clock_offset.get() + millis);
+    }
+
+    /// Replaces the settings from the next start on.
+    pub(crate) fn reconfigure(&self, setup: &ClusterSetup) {
+        self.config.replace(config(self.node - setup.first_host, self.root(), setup));
     }
 
     /// Returns the first data directory.

@@ -58,7 +58,8 @@ pub(super) struct BrokerProcess {
     pub(super) has_metadata_disk: bool,
     pub(super) node: usize,
     pub(super) machine: NodeEnvironment,
-    pub(super) config: Config,
+    /// The settings of the next start.
+    pub(super) config: Rc<RefCell<Config>>,
     pub(super) may_start: watch::Receiver<bool>,
     pub(super) must_stop: watch::Receiver<bool>,
     pub(super) status: Rc<RefCell<ProcessStatus>>,
@@ -87,7 +88,8 @@ impl BrokerProcess {
         let who = name(self.node);
         self.history.note(None, format_args!("{who} starts"));
         let end = Arc::clone(&self.machine.end);
-        match Node::start_on(self.machine, self.config, Instant::now()).await {
+        let config = self.config.borrow().clone();
+        match Node::start_on(self.machine, config, Instant::now()).await {
             Ok(node) => {
                 let directories = node.broker().replicas.directories();
                 self.status.replace(ProcessStatus {

@@ -1,5 +1,5 @@
 //! Simulates three brokers with queues that have key order, delivery times and a target topic. The
-//! checks see only what clients see, so they cover the code around the share partition's machine.
+//! checks see only what clients and metrics show, so they cover the code around the state machine.
 //!
 //! | Module | Purpose |
 //! | --- | --- |

@@ -1,12 +1,17 @@
 //! Runs one seed, with the faults that it has in the suite `brokers`, except those of disks.
+//! A node restarts with other limits of queues.
 
 use std::io;
 use std::path::Path;
+use std::rc::Rc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use milena_broker::api::Broker;
 use milena_broker::server::QueueBug;
 use milena_client::admin::Admin;
+use milena_nemesis::queue_clients::{QueueRecorder, draw_settings};
 use milena_seeds::Rng;
 use tokio::time::sleep;
 
@@ -36,10 +41,12 @@ pub struct PlantedQueueBug {
     pub violates: &'static str,
 }
 
-pub const BUGS: [PlantedQueueBug; 5] = [
+pub const BUGS: [PlantedQueueBug; 7] = [
     PlantedQueueBug { name: "keys-ignored", switch: QueueBug::KeysIgnored, violates: "order" },
     PlantedQueueBug { name: "times-ignored", switch: QueueBug::TimesIgnored, violates: "time" },
     PlantedQueueBug { name: "response-cut", switch: QueueBug::ResponseCut, violates: "loss" },
+    PlantedQueueBug { name: "drop-uncounted", switch: QueueBug::DropUncounted, violates: "loss" },
+    PlantedQueueBug { name: "reason-wrong", switch: QueueBug::ReasonWrong, violates: "loss" },
     PlantedQueueBug { name: "wake-up-lost", switch: QueueBug::WakeUpLost, violates: "wake-up" },
     PlantedQueueBug { name: "index-dropped", switch: QueueBug::IndexDropped, violates: "index" },
 ];
@@ -57,15 +64,20 @@ pub fn simulate(
     bug.inspect(|bug| bug.switch.plant());
     let mut sim = prepare_seed(seed, CPU_SECONDS)?.max_message_latency(COARSE_TICK).build();
     let (history, progress) = (RunHistory::default(), RunProgress::default());
-    let setup = ClusterSetup::new(NODES, SMALL_WRITES, broker_settings(NODES));
+    let mut settings = broker_settings(NODES);
+    settings.push("log.retention.check.interval.ms=2000".to_owned());
+    let setup = ClusterSetup::new(NODES, SMALL_WRITES, settings);
     // Delivery times are only as exact as the brokers' clocks.
     let shape = ClusterShape { has_own_clocks: false, ..shape };
     history.note(Some(Duration::ZERO), shape);
-    let setup = ClusterSetup { seed, shape, ..setup };
+    let mut setup = ClusterSetup { seed, shape, ..setup };
     let hosts = (0..shape.node_count(NODES))
         .map(|it| SimulatedHost::new(&mut sim, directory, it, &setup, &history));
     let mut faults = FaultInjector::new(hosts.collect::<Result<_, _>>()?, vec![CLIENTS.to_owned()]);
-    sim.client(CLIENTS, run_clients(seed, progress.clone(), history.clone()));
+    let clock = || turmoil::since_epoch().unwrap_or_default();
+    let recorder = Rc::new(QueueRecorder::new(workload::plan_of(seed), clock));
+    sim.client(CLIENTS, run_clients(seed, recorder.clone(), progress.clone(), history.clone()));
+    let (mut processes, mut rng) = (Vec::new(), Rng::new(seed));
     let (mut plan, mut began_at) = (faults_for_seed(seed, shape), None);
     let violation = loop {
         match sim.step() {
@@ -74,6 +86,7 @@ pub fn simulate(
             Ok(true) => break check_indexes(&faults.hosts).err(),
             Err(error) => break Some(error.to_string()),
         }
+        read_drops(&faults.hosts, &mut processes, &recorder);
         if progress.phase() != RunPhase::Faulty {
             continue;
         }
@@ -87,6 +100,10 @@ pub fn simulate(
         let elapsed = now - *began_at.get_or_insert(now);
         for fault in plan.extract_if(.., |it| it.0 <= elapsed).flat_map(|it| without_disk(it.1)) {
             history.note(Some(now), format_args!("{fault:?}"));
+            if let Fault::Start(node, _) = fault {
+                setup.settings.extend(draw_settings(&mut rng));
+                faults.hosts[node].reconfigure(&setup);
+            }
             faults.inflict(&mut sim, fault)?;
         }
         if elapsed >= FAULT_PERIOD {
@@ -101,6 +118,19 @@ pub fn simulate(
     seen.ended_at = ended_at;
     note_segments(directory, directory, &mut seen.transcript)?;
     Ok(SimulationOutcome { seen, violation: violation.map(InvariantViolation) })
+}
+
+/// Reads the counts after every step, so that none ends with its process.
+fn read_drops(hosts: &[SimulatedHost], seen: &mut Vec<Weak<Broker>>, recorder: &QueueRecorder) {
+    for broker in hosts.iter().filter_map(SimulatedHost::broker) {
+        let process = Arc::downgrade(&broker);
+        let index = seen.iter().position(|it| it.ptr_eq(&process)).unwrap_or(seen.len());
+        seen.extend((index == seen.len()).then_some(process));
+        for ((group, _, reason), count) in broker.share.drop_totals() {
+            let labels = (group.as_str(), reason.label());
+            recorder.note_drops(&format!("process {index}"), labels, count as usize);
+        }
+    }
 }
 
 /// Some queues end with waiting records, which the next member must not have to scan again.
@@ -125,13 +155,18 @@ fn without_disk(fault: Fault) -> Vec<Fault> {
     }
 }
 
-async fn run_clients(seed: u64, progress: RunProgress, history: RunHistory) -> turmoil::Result {
+async fn run_clients(
+    seed: u64,
+    recorder: Rc<QueueRecorder>,
+    progress: RunProgress,
+    history: RunHistory,
+) -> turmoil::Result {
     let admin = Admin::new(connect().await);
     await_health(&admin, &[]).await;
     set_features(&admin, None).await?;
     allow_queues(&admin).await?;
-    let topic = workload::run(admin.client(), &progress, &history, Rng::new(!seed)).await?;
-    await_health(&admin, &[(&topic, 1), ("__share_group_state", 2)]).await;
+    workload::run(admin.client(), &recorder, &progress, &history, Rng::new(!seed)).await?;
+    await_health(&admin, &[("__share_group_state", 2)]).await;
     let (client, mut missed) = (connect().await, Vec::new());
     // One at a time, because any change of the metadata may wake a fetch.
     for event in EVENTS {

@@ -3,11 +3,12 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use milena_client::admin::{Admin, ConfigChange, NewTopic};
+use milena_client::admin::Admin;
 use milena_client::client::Client;
 use milena_nemesis::history::queue::{GroupKind, QueueRules, check};
 use milena_nemesis::queue_clients::{
-    QueueClient, QueuePlan, QueueRecorder, audit, drain, produce, work,
+    QueueClient, QueuePlan, QueueRecorder, audit, create, disturb, drain, expire, leave_jobs,
+    produce, work,
 };
 use milena_seeds::Rng;
 use tokio::task::JoinSet;
@@ -17,21 +18,23 @@ use super::queue::CLOCK_SKEW_MS;
 use crate::history::RunHistory;
 use crate::progress::{REST, RunPhase, RunProgress};
 
-const WORKERS: usize = 4;
+/// The workers of each group.
+const WORKERS: usize = 3;
 
-/// Begins the period of faults, and returns the queue's topic once it is empty after that.
+/// Begins the period of faults, and returns once the queue is empty after that.
 pub(super) async fn run(
     client: &Client,
+    recorder: &Rc<QueueRecorder>,
     progress: &RunProgress,
     history: &RunHistory,
     mut rng: Rng,
-) -> turmoil::Result<String> {
-    let plan = draw_plan(&mut rng);
-    create(&Admin::new(client.clone()), &plan).await?;
-    let recorder = Rc::new(QueueRecorder::new(plan, || turmoil::since_epoch().unwrap_or_default()));
+) -> turmoil::Result {
+    let plan = &recorder.plan;
+    create(&Admin::new(client.clone()), plan, &[]).await?;
     let mut consumers = JoinSet::new();
-    for index in 0..=WORKERS {
-        let (client, recorder) = (client.clone(), Rc::clone(&recorder));
+    let workers = plan.groups.iter().flat_map(|group| [Some(*group); WORKERS]);
+    for (index, group) in workers.chain([None]).enumerate() {
+        let (client, recorder) = (client.clone(), Rc::clone(recorder));
         let (history, rng) = (history.clone(), rng.fork());
         consumers.spawn_local(async move {
             let queue = QueueClient {
@@ -40,39 +43,59 @@ pub(super) async fn run(
                 is_over: &|| false,
                 trace: &|line| history.note(None, format_args!("consumer {index}: {line}")),
             };
-            match index {
-                WORKERS => audit(&queue).await,
-                _ => work(&queue, GroupKind::Ordered, rng).await,
+            match group {
+                Some(group) => work(&queue, group, rng).await,
+                None => audit(&queue).await,
             }
         });
     }
     progress.advance_to(RunPhase::Faulty);
     let queue = QueueClient {
         client,
-        recorder: &recorder,
+        recorder,
         is_over: &|| progress.phase() != RunPhase::Faulty,
         trace: &|line| history.note(None, line),
     };
-    produce(&queue, rng).await;
+    tokio::join!(produce(&queue, rng.fork()), disturb(&queue, rng.fork()));
     drain(&queue, false).await;
-    history.note(None, format_args!("{:?}", recorder.counts.lock()));
-    let violations = check(&recorder.history.lock(), &recorder.plan.rules).describe();
-    if violations.is_empty() {
-        Ok(recorder.plan.topic())
-    } else {
-        Err(violations.join("; ").into())
+    judge(recorder, history)?;
+    if plan.is_trimmed {
+        history.note(None, "retention deletes jobs while no worker runs");
+        consumers.shutdown().await;
+        while leave_jobs(&queue, rng.fork()).await.is_err() {
+            sleep(REST).await;
+        }
+        while expire(&queue).await.is_err() {
+            sleep(REST).await;
+        }
+        drain(&queue, false).await;
+        judge(recorder, history)?;
     }
+    Ok(())
 }
 
-fn draw_plan(rng: &mut Rng) -> QueuePlan {
+fn judge(recorder: &QueueRecorder, history: &RunHistory) -> Result<(), String> {
+    let seen = recorder.history.lock();
+    history.note(None, format_args!("{:?} {:?}", recorder.counts.lock(), seen.drops));
+    let violations = check(&seen, &recorder.plan.rules).describe();
+    if violations.is_empty() { Ok(()) } else { Err(violations.join("; ")) }
+}
+
+/// The remainders of the seed select the groups and the upkeep, so that a few cover every kind.
+pub(super) fn plan_of(seed: u64) -> QueuePlan {
     QueuePlan {
         name: "queue".to_owned(),
         partitions: 1,
-        groups: vec![GroupKind::Ordered],
+        grows: seed % 5 != 4,
+        is_trimmed: seed % 4 >= 2,
+        groups: vec![
+            GroupKind::Ordered,
+            if seed % 3 == 1 { GroupKind::DeadLetters } else { GroupKind::Defaults },
+        ],
         rate: 22,
         has_delivery_times: true,
         has_transactions: true,
-        backoff_ms: [0, 200][rng.index(2)],
+        backoff_ms: if seed.is_multiple_of(2) { 0 } else { 200 },
         polls_per_member: 30,
         fetch_wait: REST * 2,
         produce_timeout: Duration::from_secs(5),
@@ -81,21 +104,7 @@ fn draw_plan(rng: &mut Rng) -> QueuePlan {
             clock_skew: CLOCK_SKEW_MS * 1000,
             has_deposed_leaders: true,
             forgets_counts: false,
+            has_drop_counts: true,
         },
     }
-}
-
-async fn create(admin: &Admin, plan: &QueuePlan) -> turmoil::Result {
-    for (name, configs) in plan.topics() {
-        let topic = NewTopic::new(&name).partitions(plan.partitions);
-        let topic = configs.into_iter().fold(topic, |topic, (key, value)| topic.config(key, value));
-        admin.create_topics(&[topic], false).await?.remove(0).1.map_err(|error| error.of(name))?;
-    }
-    let configs = plan.group_configs(GroupKind::Ordered).into_iter();
-    let changes: Vec<_> =
-        configs.map(|(key, value)| ConfigChange::Set(key.into(), value)).collect();
-    admin.alter_group_configs(&plan.group(GroupKind::Ordered), &changes).await?;
-    // The other nodes learn of the settings.
-    sleep(REST).await;
-    Ok(())
 }

@@ -23,6 +23,14 @@ fn no_record_leaves_both_the_disks_and_the_bucket() {
 }
 
 #[test]
+fn a_restored_queue_delivers_its_waiting_jobs_and_no_finished_one() {
+    // One node, and three.
+    for seed in [0, 7] {
+        assert_eq!(violation(&mut example(seed, "write,restore-queue")), None);
+    }
+}
+
+#[test]
 fn an_original_that_was_down_during_a_drill_keeps_the_records_on_its_disk() {
     let drill = |seed| example(seed, "write,write,drill-while-down,write,short-retention,pause");
     assert!(violation(drill(2).arg(BucketBug::SnapshotIsTrusted.name())).is_some());

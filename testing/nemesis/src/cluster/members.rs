@@ -84,6 +84,11 @@ impl NodeProcesses {
         self.own_settings.insert(id, lines);
     }
 
+    /// Adds settings that each node has from its next start on.
+    pub fn add_settings(&mut self, lines: impl IntoIterator<Item = String>) {
+        self.options.settings.extend(lines);
+    }
+
     fn write_settings(&self, node: &ClusterNode) -> io::Result<()> {
         let text = match self.own_settings.get(&node.id) {
             Some(lines) => lines.join("\n"),

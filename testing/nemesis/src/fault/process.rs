@@ -7,6 +7,7 @@ use super::contract::{ActiveFault, Fault, Hit, Victims, require_effect};
 use crate::cluster::cpu::CpuQuota;
 use crate::deployment::Deployment;
 use crate::error::RunResult;
+use crate::queue_clients::draw_settings;
 
 /// The latest point during startup at which a node is killed.
 const STARTING_MS: u64 = 40;
@@ -16,6 +17,8 @@ pub const FAULTS: &[Fault] = &[
     Fault::new("kill-start", "kill -9, and again during the next startup.", kill_during_start)
         .with(&[Restarts, Repeatable]),
     Fault::new("stop", "SIGTERM, then a restart.", stop).with(&[Restarts, Repeatable]),
+    Fault::new("reconfigure", "SIGTERM, then a restart with other limits of queues.", reconfigure)
+        .with(&[Restarts, Repeatable]),
     Fault::new("pause", "SIGSTOP, then SIGCONT.", pause).with(&[Repeatable]),
     Fault::new("kill-all", "kill -9 of all nodes.", kill_all)
         .on(Victims::SeveralNodes)
@@ -47,6 +50,13 @@ fn kill_during_start(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<Ac
 pub(super) fn stop(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
     deployment.stop(&[hit.victim])?;
     Ok(ActiveFault::default())
+}
+
+fn reconfigure(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
+    let settings = draw_settings(&mut hit.random);
+    hit.detail = settings.join(" ");
+    deployment.cluster_of(hit.victim).add_settings(settings);
+    stop(deployment, hit)
 }
 
 pub(super) fn pause(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {

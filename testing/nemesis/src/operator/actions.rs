@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use milena_client::admin::{Election, LevelChange, Move, NewTopic, Resource};
+use milena_cluster::metadata::image::{MILENA_VERSION, QUEUES_LEVEL};
 use milena_cluster::tier::TierPartition;
 use milena_protocol::ids::{NodeId, Offset};
 use milena_seeds::Rng;
@@ -15,11 +16,15 @@ use super::plan::{Action, COMPACTED, PLAIN, Plan, Step, TOPICS};
 use super::session::{ATTEMPT_TIMEOUT, PARTITION, Session, TIMEOUT, retry};
 use super::site::{CopyKind, Failure, Site, StoreFault, Transcript};
 use super::workload::Workload;
+use crate::queue_clients::RelocatedQueue;
 
 const OVERWRITE: &str = "milena.tier.overwrite.bucket";
 
 /// Longer than a snapshot waits for the token of a node that is down.
 const TAKEOVER_TIME: Duration = Duration::from_secs(5);
+
+/// Longer than the interval of uploads.
+const UPLOAD_TIME: Duration = Duration::from_secs(4);
 
 const TOPIC_SETTINGS: [(&str, &str); 5] = [
     ("remote.storage.enable", "true"),
@@ -133,6 +138,7 @@ impl<S: Site> Operator<'_, S> {
                 self.restore(is_old_running).await?;
                 self.complete_restore().await?;
             }
+            Action::RestoreQueue => Box::pin(self.restore_queue()).await?,
             Action::EmptyMount => self.restart_unmounted(),
             Action::SlowStore => {
                 let millis = [300, 1_500, 7_000][self.rng.index(3)];
@@ -384,6 +390,23 @@ impl<S: Site> Operator<'_, S> {
         self.session = Session::new(&self.site.bootstrap());
         self.site.start_restored()?;
         self.session.wait_for_brokers(1).await
+    }
+
+    async fn restore_queue(&mut self) -> Result<(), Failure> {
+        self.heal().await?;
+        let level = [(MILENA_VERSION.to_owned(), QUEUES_LEVEL)];
+        self.session.admin.update_features(&level, LevelChange::Upgrade, false).await?;
+        let (now, name) = (self.transcript.now, format!("queue-{}", self.rng.draw()));
+        let clock = move || Duration::from_millis(now().unsigned_abs());
+        let mut queue = RelocatedQueue::new(&name, clock, self.rng.fork());
+        queue.begin(self.session.admin.client(), &TOPIC_SETTINGS[..1]).await?;
+        // A flush uploads all partitions, but the session waits only for the first.
+        self.session.flush(&[&queue.topic()], TIMEOUT).await?;
+        sleep(UPLOAD_TIME).await;
+        self.flush(TIMEOUT).await?;
+        self.restore(false).await?;
+        self.complete_restore().await?;
+        queue.finish(self.session.admin.client()).await
     }
 
     /// Starts the other nodes, and repeats the changes that the bucket may have missed.

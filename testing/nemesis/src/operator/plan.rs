@@ -34,6 +34,16 @@ const SETTINGS: [&str; 20] = [
     "remote.log.manager.task.interval.ms=500",
 ];
 
+const QUEUE_SETTINGS: [&str; 7] = [
+    "offsets.topic.num.partitions=1",
+    "offsets.topic.replication.factor=1",
+    "share.coordinator.state.topic.num.partitions=1",
+    "share.coordinator.state.topic.replication.factor=1",
+    "share.coordinator.state.topic.min.isr=1",
+    "group.share.min.record.lock.duration.ms=1000",
+    "group.share.max.delivery.count.limit=25",
+];
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     /// Writes records, and begins or ends transactions.
@@ -65,6 +75,8 @@ pub(super) enum Action {
     Resolve,
     /// Replaces the cluster with one that is restored from the bucket.
     Restore,
+    /// Does so while the jobs of a new queue wait.
+    RestoreQueue,
     /// Restarts nodes before the bucket's file system is mounted.
     EmptyMount,
     SlowStore,
@@ -82,7 +94,7 @@ pub(super) enum Action {
 }
 
 /// Each action with its name and weight.
-const ACTIONS: [(Action, &str, usize); 26] = [
+const ACTIONS: [(Action, &str, usize); 27] = [
     (Action::Write, "write", 0),
     (Action::Interleave, "interleave", 2),
     (Action::Pause, "pause", 0),
@@ -99,6 +111,7 @@ const ACTIONS: [(Action, &str, usize); 26] = [
     (Action::DrillWhileDown, "drill-while-down", 0),
     (Action::Resolve, "resolve", 1),
     (Action::Restore, "restore", 3),
+    (Action::RestoreQueue, "restore-queue", 0),
     (Action::EmptyMount, "empty-mount", 1),
     (Action::SlowStore, "slow-store", 1),
     (Action::Outage, "outage", 1),
@@ -208,7 +221,9 @@ impl Plan {
             format!("milena.tier.upload.interval.ms={}", self.upload_interval_ms),
             format!("follower.fetch.last.tiered.offset.enable={}", self.skips_uploaded()),
         ];
-        own.into_iter().chain(SETTINGS.map(str::to_owned)).collect()
+        let has_queue = self.steps.iter().any(|step| step.action == Action::RestoreQueue);
+        let common = SETTINGS.into_iter().chain(QUEUE_SETTINGS.into_iter().filter(|_| has_queue));
+        own.into_iter().chain(common.map(str::to_owned)).collect()
     }
 }
 
@@ -221,6 +236,7 @@ fn random_steps(rng: &mut Rng, nodes: usize) -> Vec<Step> {
             Action::Off | Action::On => toggles,
             Action::Clone => nodes == 1 && rng.one_in(2),
             Action::Snapshot | Action::Drill | Action::DrillWhileDown => false,
+            Action::RestoreQueue => false,
             Action::AddReplicas | Action::Reassign | Action::Elect => nodes > 1 && !rng.one_in(3),
             _ => rng.one_in(2),
         };

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use milena_seeds::Rng;
+
 use crate::history::queue::{DELIVERY_LIMIT, GroupKind, LOCK_MS, QueueRules};
 
 type Configs = Vec<(&'static str, String)>;
@@ -10,7 +12,13 @@ type Configs = Vec<(&'static str, String)>;
 pub struct QueuePlan {
     /// The prefix of its topics, groups and transactional id.
     pub name: String,
+    /// The partitions of each topic at the start.
     pub partitions: i32,
+    /// Whether the topic gains partitions. Its groups then start with a seek, and keep Kafka's
+    /// default of skipping what precedes their first fetch.
+    pub grows: bool,
+    /// Whether waiting jobs are trimmed.
+    pub is_trimmed: bool,
     pub groups: Vec<GroupKind>,
     /// Jobs per second.
     pub rate: u64,
@@ -64,18 +72,20 @@ impl QueuePlan {
     }
 
     pub fn group_configs(&self, kind: GroupKind) -> Configs {
-        // Without dead letters, clients cannot tell a job that ran out of attempts from a loss.
+        // Without dead letters, only a count tells a job that ran out of attempts from a loss.
         let (limit, backoff_ms) = match kind {
-            GroupKind::Plain => (DELIVERY_LIMIT, None),
+            GroupKind::Plain | GroupKind::Defaults => (DELIVERY_LIMIT, None),
             GroupKind::DeadLetters => (5, None),
             GroupKind::Retries => (10, Some((2000, 2000))),
             GroupKind::Ordered => (DELIVERY_LIMIT, Some((self.backoff_ms, 5 * self.backoff_ms))),
         };
-        let mut configs = vec![
-            ("share.auto.offset.reset", "earliest".into()),
-            ("share.delivery.count.limit", limit.to_string()),
-            ("share.record.lock.duration.ms", LOCK_MS.to_string()),
-        ];
+        let mut configs = vec![("share.record.lock.duration.ms", LOCK_MS.to_string())];
+        if !self.grows {
+            configs.push(("share.auto.offset.reset", "earliest".into()));
+        }
+        if kind != GroupKind::Defaults {
+            configs.push(("share.delivery.count.limit", limit.to_string()));
+        }
         if self.has_transactions {
             configs.push(("share.isolation.level", "read_committed".into()));
         }
@@ -92,4 +102,14 @@ impl QueuePlan {
         }
         configs
     }
+}
+
+/// Draws settings with which a broker may restart while jobs wait.
+pub fn draw_settings(random: &mut Rng) -> [String; 3] {
+    let (locks, updates) = ([100, 300, 4000][random.index(3)], [0, 5, 500][random.index(3)]);
+    [
+        format!("group.share.delivery.count.limit={}", random.within(2, 10)),
+        format!("group.share.partition.max.record.locks={locks}"),
+        format!("share.coordinator.snapshot.update.records.per.snapshot={updates}"),
+    ]
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use milena_client::admin::Admin;
 use milena_client::error::ClientError;
 use milena_client::producer::{Producer, ProducerOptions};
 use milena_protocol::ids::PartitionIndex;
@@ -56,13 +57,20 @@ async fn write(
         if is_transactional {
             producer.begin_transaction()?;
         }
-        let partition = PartitionIndex(random.below(plan.partitions as u64) as i32);
+        let partition = PartitionIndex(random.below(queue.recorder.partitions() as u64) as i32);
         let now_ms = plan.has_delivery_times.then(|| queue.recorder.now() / 1000);
         let (mut sent, mut written) = (Vec::new(), Vec::new());
         for _ in 0..random.within(1, MAX_BURST) {
             let job = Job::draw(random, now_ms);
             let record = encode(&plan.topic(), &job).partition(partition);
-            sent.push((producer.send(record).await?, job));
+            match producer.send(record).await {
+                // The client learns of the new partition, or else at a later attempt.
+                Err(ClientError::NoSuchPartition { .. }) => {
+                    let _ = Admin::new(queue.client.clone()).describe_topic(&plan.topic()).await;
+                    break;
+                }
+                delivery => sent.push((delivery?, job)),
+            }
         }
         for (delivery, job) in sent {
             written.push(((partition.0, delivery.wait().await?.offset.0), job));

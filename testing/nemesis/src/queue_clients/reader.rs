@@ -13,7 +13,7 @@ use super::plan::QueuePlan;
 use super::record::{decode, decode_dead_letter};
 use super::recorder::{COPIES, QueueClient};
 use crate::history::queue::QueueAnomaly::{
-    LostCopy, LostWrite, Misread, Undrained, Unfinished, Vanished,
+    LostCopy, LostWrite, Misread, Uncounted, Undrained, Unfinished, Vanished,
 };
 use crate::history::queue::{QueueHistory, check};
 
@@ -62,7 +62,13 @@ fn note(plan: &QueuePlan, history: &mut QueueHistory, record: &ConsumedRecord) {
     } else if *record.topic == plan.target() {
         decode(record).map(|copy| history.copies.extend([copy]))
     } else {
-        decode_dead_letter(plan, record).map(|letter| history.dead_letters.extend([letter]))
+        decode_dead_letter(plan, record).and_then(|(origin, copy)| {
+            // The original may be deleted before it is copied.
+            let original = history.deleted_at(origin.1).and(history.log.get(&origin.1));
+            let job = copy.or(original.map(|it| it.job))?;
+            history.dead_letters.extend([(origin, job)]);
+            Some(())
+        })
     };
     if noted.is_none() {
         history.violations.note(Misread, record);
@@ -92,7 +98,7 @@ pub async fn drain(queue: &QueueClient<'_>, records_expire: bool) {
 
 fn count_remaining(queue: &QueueClient<'_>) -> usize {
     let mut found = check(&queue.recorder.history.lock(), &queue.recorder.plan.rules);
-    found.take(LostWrite) + found.take(Unfinished) + found.take(LostCopy)
+    [LostWrite, Unfinished, Uncounted, LostCopy].into_iter().map(|it| found.take(it)).sum()
 }
 
 /// Requires a lag of 0, and reads the topics again.
@@ -103,7 +109,7 @@ async fn confirm_empty(
     let (recorder, plan) = (queue.recorder, &queue.recorder.plan);
     for group in plan.groups.iter().map(|kind| plan.group(*kind)) {
         let positions = Admin::new(queue.client.clone()).share_group_offsets(&group).await?;
-        if !positions.values().map(|it| it.lag).eq((0..plan.partitions).map(|_| Some(0))) {
+        if !positions.values().map(|it| it.lag).eq((0..recorder.partitions()).map(|_| Some(0))) {
             return Err(format!("all jobs are finished, but {group} has {positions:?}").into());
         }
     }
@@ -116,11 +122,12 @@ async fn confirm_empty(
 }
 
 /// Adds the records of all topics to the history, and also returns them alone.
-async fn read_all(queue: &QueueClient<'_>) -> Result<QueueHistory, ClientError> {
+pub(super) async fn read_all(queue: &QueueClient<'_>) -> Result<QueueHistory, ClientError> {
     let (plan, mut found) = (&queue.recorder.plan, QueueHistory::default());
     let mut consumer = Consumer::new(queue.client, consumer_options());
     for (topic, _) in plan.topics() {
-        for partition in (0..plan.partitions).map(PartitionIndex) {
+        let known = Admin::new(queue.client.clone()).describe_topic(&topic).await?;
+        for partition in (0..known.partitions.len() as i32).map(PartitionIndex) {
             consumer.assign(topic.as_str(), partition, Start::Beginning);
         }
     }

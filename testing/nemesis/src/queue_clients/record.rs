@@ -31,15 +31,15 @@ pub(super) fn decode(record: &ConsumedRecord) -> Option<(Position, StoredJob)> {
     Some(((record.partition.0, record.offset.0), StoredJob { job, timestamp, digest }))
 }
 
-/// Returns the group and the position of the original, and its copy.
+/// Returns the group and the position of the original, and its copy if it has one.
 pub(super) fn decode_dead_letter(
     plan: &QueuePlan,
     record: &ConsumedRecord,
-) -> Option<((GroupKind, Position), Job)> {
+) -> Option<((GroupKind, Position), Option<Job>)> {
     let field = |name: &str| header(record, &format!("__dlq.errors.{name}"));
     let position = (field("partition")?.parse().ok()?, field("offset")?.parse().ok()?);
     let origin = (plan.kind_of(field("group")?)?, position);
-    (field("topic")? == plan.topic()).then_some((origin, decode_job(record)?))
+    (field("topic")? == plan.topic()).then_some((origin, decode_job(record)))
 }
 
 fn decode_job(record: &ConsumedRecord) -> Option<Job> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{Arguments, Debug};
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::time::Duration;
 
 use milena_client::client::Client;
@@ -9,7 +10,7 @@ use milena_client::error::ClientError;
 use parking_lot::Mutex;
 
 use super::plan::QueuePlan;
-use crate::history::queue::{Delivery, GroupKind, Micros, QueueAnomaly, QueueHistory};
+use crate::history::queue::{Delivery, DropReason, GroupKind, Micros, QueueAnomaly, QueueHistory};
 
 pub const WRITES: &str = "jobs";
 pub const COPIES: &str = "copies";
@@ -22,7 +23,11 @@ pub struct QueueRecorder {
     pub counts: Mutex<BTreeMap<&'static str, u64>>,
     /// The last error of each kind of client.
     pub errors: Mutex<BTreeMap<&'static str, String>>,
-    clock: fn() -> Duration,
+    /// The partitions that the topic has now.
+    pub(super) partitions: AtomicI32,
+    /// Whether the Rust workers must stay away.
+    pub(super) are_workers_absent: AtomicBool,
+    clock: Box<dyn Fn() -> Duration + Send + Sync>,
     last_instant: Mutex<Micros>,
 }
 
@@ -37,11 +42,23 @@ pub struct QueueClient<'a> {
 
 impl QueueRecorder {
     /// `clock` returns the time since the Unix epoch.
-    pub fn new(plan: QueuePlan, clock: fn() -> Duration) -> Self {
+    pub fn new(plan: QueuePlan, clock: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
         let deliveries = plan.groups.iter().map(|group| (*group, Vec::new())).collect();
         let history = Mutex::new(QueueHistory { deliveries, ..QueueHistory::default() });
-        let (counts, errors, last_instant) = Default::default();
-        Self { plan, history, counts, errors, clock, last_instant }
+        let (counts, errors, are_workers_absent, last_instant) = Default::default();
+        let (partitions, clock) = (AtomicI32::new(plan.partitions), Box::new(clock));
+        Self { plan, history, counts, errors, partitions, are_workers_absent, clock, last_instant }
+    }
+
+    pub fn partitions(&self) -> i32 {
+        self.partitions.load(Ordering::Relaxed)
+    }
+
+    /// Records a series of `milena_share_dropped_records_total`, unless it is of another queue.
+    pub fn note_drops(&self, process: &str, (group, reason): (&str, &str), count: usize) {
+        if let Some((group, reason)) = self.plan.kind_of(group).zip(DropReason::parse(reason)) {
+            self.history.lock().drops.entry(group).or_default().note(process, reason, count);
+        }
     }
 
     /// Never returns an instant twice, so that events keep their order in simulated time.

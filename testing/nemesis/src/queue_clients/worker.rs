@@ -1,5 +1,7 @@
 //! A worker on the Rust client. It often closes or dies while it holds records, and starts again.
+//! Some of its lives take a single job, as a script does.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_client::error::ClientError;
@@ -18,15 +20,20 @@ const MAX_WORK_MS: u64 = 40;
 pub async fn work(queue: &QueueClient<'_>, group: GroupKind, mut random: Rng) {
     let plan = &queue.recorder.plan;
     while !(queue.is_over)() {
+        if is_absent(queue) {
+            sleep(plan.fetch_wait).await;
+            continue;
+        }
+        let takes_one = random.one_in(2);
         let options = ShareOptions {
             max_wait: plan.fetch_wait,
-            max_poll_records: [1, 5, 500][random.index(3)],
+            max_poll_records: if takes_one { 1 } else { [1, 5, 500][random.index(3)] },
             max_bytes: [1, 1_500, 1 << 20][random.index(3)],
             ..ShareOptions::new(plan.group(group))
         };
         let mut member = ShareConsumer::join(queue.client, [plan.topic()], options);
-        let mut outcome = run_member(queue, group, &mut member, &mut random).await;
-        if random.one_in(2) {
+        let mut outcome = run_member(queue, (group, takes_one), &mut member, &mut random).await;
+        if takes_one || random.one_in(2) {
             outcome = outcome.and(member.close().await);
         }
         if let Err(error) = outcome {
@@ -35,15 +42,19 @@ pub async fn work(queue: &QueueClient<'_>, group: GroupKind, mut random: Rng) {
     }
 }
 
+fn is_absent(queue: &QueueClient<'_>) -> bool {
+    queue.recorder.are_workers_absent.load(Ordering::Relaxed)
+}
+
 async fn run_member(
     queue: &QueueClient<'_>,
-    group: GroupKind,
+    (group, takes_one): (GroupKind, bool),
     member: &mut ShareConsumer,
     random: &mut Rng,
 ) -> Result<(), ClientError> {
     let recorder = queue.recorder;
     // Between flushes, acknowledgements go with the next fetch.
-    let polls_per_flush = [1, 1, 10][random.index(3)];
+    let polls_per_flush = if takes_one { 1 } else { [1, 1, 10][random.index(3)] };
     // No fetch is in flight after a flush, but the next poll can return what it has buffered.
     let mut flushed_at = recorder.now();
     let mut requested_at = flushed_at;
@@ -55,7 +66,8 @@ async fn run_member(
         };
         let received_at = recorder.now();
         sleep(Duration::from_millis(random.below(MAX_WORK_MS))).await;
-        let is_last = random.one_in(recorder.plan.polls_per_member) || (queue.is_over)();
+        let is_last =
+            random.one_in(recorder.plan.polls_per_member) || (queue.is_over)() || is_absent(queue);
         for record in &records {
             let Some((position, stored)) = decode(record) else {
                 recorder.report(QueueAnomaly::Misread, record);
@@ -100,6 +112,9 @@ async fn run_member(
                 Err(error) => queue.back_off(RUST, error).await,
             }
             unconfirmed.clear();
+        }
+        if takes_one && !records.is_empty() {
+            return Ok(());
         }
     }
 }

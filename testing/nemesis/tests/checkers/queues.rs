@@ -4,7 +4,8 @@
 //! A delivery is written as its offset, its times in milliseconds (requested, received, decided,
 //! and confirmed or `?`), its delivery count and its action.
 
-use milena_nemesis::history::queue::GroupKind::{self, DeadLetters, Ordered, Plain};
+use milena_nemesis::history::queue::DropReason::{self, Deleted, DeliveryLimit, Rejected};
+use milena_nemesis::history::queue::GroupKind::{self, DeadLetters, Defaults, Ordered, Plain};
 use milena_nemesis::history::queue::QueueAnomaly::{self, *};
 use milena_nemesis::history::queue::{
     Action, DELIVERY_LIMIT, Delivery, Job, QueueHistory, QueueRules, StoredJob, check,
@@ -64,6 +65,20 @@ impl Case {
         self.with(|it| it.dead_letters.insert((DeadLetters, (0, 0)), copy))
     }
 
+    /// The counts of the only group, each from a process of its own.
+    fn with_drops(mut self, reasons: &[DropReason]) -> Self {
+        let group = *self.0.deliveries.keys().next().unwrap();
+        for (process, reason) in reasons.iter().enumerate() {
+            self.0.drops.entry(group).or_default().note(&process.to_string(), *reason, 1);
+        }
+        Self(self.0, QueueRules { has_drop_counts: true, ..self.1 })
+    }
+
+    /// The first job is deleted at this time in milliseconds.
+    fn with_deletion(self, ms: u64) -> Self {
+        self.with(|it| it.deletions.push(((0, 1), ms * 1000)))
+    }
+
     fn with_deposed_leaders(self) -> Self {
         Self(self.0, QueueRules { has_deposed_leaders: true, ..self.1 })
     }
@@ -91,6 +106,50 @@ fn a_job_must_be_accepted_or_become_a_dead_letter() {
     one("0 1 2 3 4 1 reject").with_dead_letter(JOB).shows(&[]);
     one("0 1 2 3 4 1 reject").with_dead_letter(OTHER).shows(&[AlteredCopy]);
     accepted().with_dead_letter(JOB).shows(&[AcceptedWithDeadLetter]);
+}
+
+#[test]
+fn a_dropped_job_must_be_counted_with_its_reason() {
+    let rejected = || queue(Plain, &[JOB], "0 1 2 3 4 1 reject");
+    rejected().with_drops(&[Rejected]).shows(&[]);
+    rejected().with_drops(&[]).shows(&[Uncounted]);
+    rejected().with_drops(&[DeliveryLimit, Deleted]).shows(&[Uncounted]);
+    let poison = [Job { releases: DELIVERY_LIMIT, ..JOB }];
+    queue(Plain, &poison, "0 1 2 3 4 1 release").with_drops(&[DeliveryLimit]).shows(&[]);
+    queue(Plain, &poison, "0 1 2 3 4 1 release").with_drops(&[Rejected]).shows(&[Uncounted]);
+    one("").with_deletion(1).with_drops(&[Deleted]).shows(&[]);
+    one("").with_deletion(1).with_drops(&[]).shows(&[Uncounted]);
+}
+
+#[test]
+fn each_count_covers_one_job() {
+    let unseen = || queue(Defaults, &[JOB, OTHER], "").with_deletion(1);
+    unseen().with_drops(&[DeliveryLimit, Deleted]).shows(&[]);
+    unseen().with_drops(&[DeliveryLimit, DeliveryLimit]).shows(&[]);
+    unseen().with_drops(&[DeliveryLimit]).shows(&[Uncounted]);
+    unseen().with_drops(&[Deleted, Deleted]).shows(&[Uncounted]);
+}
+
+#[test]
+fn a_count_does_not_excuse_a_job_that_had_no_reason_to_be_dropped() {
+    queue(Plain, &[JOB], "").with_drops(&DropReason::ALL).shows(&[Unfinished]);
+    one("0 1 2 3 4 1 reject").with_drops(&DropReason::ALL).shows(&[Unfinished]);
+}
+
+#[test]
+fn a_restart_excuses_only_the_counts_that_it_may_have_taken() {
+    let restarted = |from_ms: u64| {
+        let rejected = queue(Plain, &[JOB], "0 1 2 3 4 1 reject").with_drops(&[]);
+        rejected.with(|it| it.unobserved.push(from_ms * 1000..9000))
+    };
+    restarted(3).shows(&[]);
+    restarted(5).shows(&[Uncounted]);
+}
+
+#[test]
+fn a_deletion_unblocks_a_key() {
+    two("1 5 6 7 8 1 accept").with_deletion(4).shows(&[]);
+    two("1 5 6 7 8 1 accept").with_deletion(7).shows(&[Overtaken]);
 }
 
 #[test]

@@ -1,9 +1,11 @@
 //! A queue moves to the other cluster while its first record waits. It must keep its order and its
 //! delivery times, and neither the workers nor the target topic may get finished records again.
+//! A second queue moves with it, with a partition that was added while its workers were away.
 
 use std::time::Duration;
 
 use milena_client::share::Acknowledgement;
+use milena_nemesis::queue_clients::RelocatedQueue;
 
 use super::model::QUEUES;
 use super::pair::Pair;
@@ -25,6 +27,9 @@ impl Pair {
         }
         let name = format!("{QUEUES}{}", self.next_number());
         let target = format!("{name}-due");
+        let clock = || turmoil::since_epoch().unwrap_or_default();
+        let mut grown = RelocatedQueue::new(&format!("{name}-grown"), clock, self.rng.fork());
+        Box::pin(grown.begin(self.home.admin.client(), &[])).await?;
         let mut queue = Queue { client: self.home.admin.client().clone(), name };
         queue.create(Some(&target)).await?;
         let mut due_at = Some(wall_ms() + DELAY.as_millis() as u64);
@@ -42,6 +47,7 @@ impl Pair {
         }
         queue.client = self.home.admin.client().clone();
         work(&queue, &[0, 2]).await?;
+        Box::pin(grown.finish(&queue.client)).await?;
         retry("queues: copying each record once", async || {
             let copies = queue.read_all(&target).await?;
             if copies.len() == KEYS.len() { Ok(()) } else { Err(format!("{copies:?}").into()) }

@@ -1,9 +1,11 @@
-//! Checks that every group finishes each job once, on time, and in key order if it has that.
+//! Checks that in every group each job is accepted once, is a dead letter, or is counted as dropped
+//! with its reason. It must arrive on time, and in key order if the group has that.
 //!
 //! Delivery is at least once: an unconfirmed acknowledgement may or may not have been stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::drops::{DropReason, DroppedJob};
 use super::job::{Action, Job, LOCK_MS};
 use super::observations::{Delivery, GroupKind, Micros, Position, QueueHistory};
 use super::violation::{QueueAnomaly, QueueViolations};
@@ -20,6 +22,8 @@ pub struct QueueRules {
     pub has_deposed_leaders: bool,
     /// A mirror does not copy delivery counts.
     pub forgets_counts: bool,
+    /// Whether the history has the brokers' counts of dropped jobs.
+    pub has_drop_counts: bool,
 }
 
 pub fn check(history: &QueueHistory, rules: &QueueRules) -> QueueViolations {
@@ -44,6 +48,8 @@ struct Attempts<'a> {
     position: Position,
     job: Job,
     has_dead_letter: bool,
+    written_at: Micros,
+    deleted_at: Option<Micros>,
     deliveries: Vec<&'a Delivery>,
 }
 
@@ -62,7 +68,11 @@ impl Checker<'_> {
         }
         let [originals, copied] =
             [log, copies].map(|topic| topic.values().map(|it| it.job).collect::<BTreeSet<_>>());
-        originals.difference(&copied).for_each(|it| self.found.note(QueueAnomaly::LostCopy, it));
+        for (position, stored) in log.iter().filter(|it| !copied.contains(&it.1.job)) {
+            if self.history.deleted_at(*position).is_none() {
+                self.found.note(QueueAnomaly::LostCopy, stored.job);
+            }
+        }
         copied.difference(&originals).for_each(|it| self.found.note(QueueAnomaly::AlteredCopy, it));
         for copy in copies.values() {
             if self.is_early(&copy.job, copy.timestamp) {
@@ -93,14 +103,28 @@ impl Checker<'_> {
         }
         // For each key of a partition: the first arrival of a later record, and the next record.
         let mut successors: BTreeMap<(i32, u8), (Micros, Attempts)> = BTreeMap::new();
+        let mut dropped = Vec::new();
         for (&position, stored) in history.log.iter().rev() {
-            let deliveries = by_position.remove(&position).unwrap_or_default();
-            let has_dead_letter = history.dead_letters.contains_key(&(group, position));
-            let record = Attempts { group, position, job: stored.job, has_dead_letter, deliveries };
+            let record = Attempts {
+                group,
+                position,
+                job: stored.job,
+                has_dead_letter: history.dead_letters.contains_key(&(group, position)),
+                written_at: stored.timestamp,
+                deleted_at: history.deleted_at(position),
+                deliveries: by_position.remove(&position).unwrap_or_default(),
+            };
+            match record.as_dropped() {
+                Some(job) if job.reasons.is_empty() => {
+                    self.found.note(QueueAnomaly::Unfinished, &record);
+                }
+                job => dropped.extend(job),
+            }
             let key = record.ordering_key();
             let successor = key.and_then(|key| successors.remove(&key));
             let passed_at = successor.as_ref().map_or(NEVER, |(at, _)| *at);
-            self.check_record(&record, passed_at);
+            // A deletion frees a key without being stored, and a failover can undo it.
+            self.check_record(&record, record.deleted_at.map_or(passed_at, |_| NEVER));
             if let Some((_, next)) = successor
                 && next.first_arrival() < record.earliest_finish()
             {
@@ -110,6 +134,20 @@ impl Checker<'_> {
                 successors.insert(key, (passed_at.min(record.first_arrival()), record));
             }
         }
+        if self.rules.has_drop_counts {
+            self.check_counts(group, dropped);
+        }
+    }
+
+    fn check_counts(&mut self, group: GroupKind, mut dropped: Vec<DroppedJob>) {
+        for gap in &self.history.unobserved {
+            dropped.retain(|job| job.during.end < gap.start || gap.end < job.during.start);
+        }
+        let counts = self.history.drops.get(&group).cloned().unwrap_or_default();
+        let (missing, reasons) = counts.deficit(&dropped);
+        for _ in 0..missing {
+            self.found.note(QueueAnomaly::Uncounted, (group, &reasons, &counts));
+        }
     }
 
     /// Like a confirmation, the arrival of a later record of the key at `passed_at` proves that
@@ -117,16 +155,10 @@ impl Checker<'_> {
     fn check_record(&mut self, record: &Attempts, passed_at: Micros) {
         let all = || record.deliveries.iter().copied();
         let confirmed = || all().filter_map(|it| Some((it, it.confirmed_at?)));
-        // An acknowledgement below the start offset is ignored and succeeds. So it has certainly
-        // taken effect only if its lock cannot have expired.
-        let holders = || confirmed().filter(|(it, at)| *at < it.requested_at + LOCK_MS * 1000);
+        let holders = || confirmed().filter(|(it, at)| is_within_lock(it, *at));
         let may_be_stale = self.rules.has_deposed_leaders;
         let by_leader = || all().filter(|it| it.confirmed_at.is_some() || !may_be_stale);
 
-        let is_finished = match record.group.has_dead_letters() {
-            true => record.has_dead_letter || all().any(|it| it.action == Action::Accept),
-            false => record.earliest_finish() != NEVER,
-        };
         let acceptances = holders().filter(|(it, _)| it.action == Action::Accept).count();
         let finishes = confirmed().filter(|(it, _)| it.action.finishes());
         let finished_at = finishes.fold(passed_at, |first, (_, at)| first.min(at));
@@ -140,7 +172,6 @@ impl Checker<'_> {
                 && by_leader().any(|it| it.requested_at > at && it.count <= earlier.count)
         });
         for (anomaly, is_found) in [
-            (QueueAnomaly::Unfinished, !is_finished),
             (QueueAnomaly::AcceptedTwice, acceptances > 1),
             (QueueAnomaly::AcceptedWithDeadLetter, acceptances > 0 && record.has_dead_letter),
             (QueueAnomaly::Repeated, by_leader().any(|it| it.requested_at > finished_at)),
@@ -154,7 +185,41 @@ impl Checker<'_> {
     }
 }
 
+/// An acknowledgement below the start offset is ignored and succeeds. So it has certainly taken
+/// effect only if its lock cannot have expired.
+fn is_within_lock(delivery: &Delivery, confirmed_at: Micros) -> bool {
+    confirmed_at < delivery.requested_at + LOCK_MS * 1000
+}
+
 impl Attempts<'_> {
+    /// Returns `None` if it is accepted or a dead letter, and no reasons if it must still wait.
+    fn as_dropped(&self) -> Option<DroppedJob> {
+        let with = |action| self.deliveries.iter().filter(move |it| it.action == action);
+        if self.has_dead_letter || with(Action::Accept).next().is_some() {
+            return None;
+        }
+        let mut job = DroppedJob { reasons: Vec::new(), during: self.written_at..NEVER };
+        job.reasons.extend(self.deleted_at.map(|_| DropReason::Deleted));
+        if self.group.has_dead_letters() {
+            return Some(job);
+        }
+        let is_rejected = with(Action::Reject).next().is_some();
+        job.reasons.extend(is_rejected.then_some(DropReason::Rejected));
+        let certain = with(Action::Reject).find_map(|it| {
+            Some(it.decided_at..it.confirmed_at.filter(|at| is_within_lock(it, *at))?)
+        });
+        // A client spends attempts on records that its worker never sees.
+        let may_be_spent = is_rejected
+            || self.group == GroupKind::Defaults
+            || (self.job.is_poison() && !self.deliveries.is_empty());
+        match certain {
+            Some(during) if self.deleted_at.is_none() => job.during = during,
+            Some(_) => {}
+            None => job.reasons.extend(may_be_spent.then_some(DropReason::DeliveryLimit)),
+        }
+        Some(job)
+    }
+
     fn ordering_key(&self) -> Option<(i32, u8)> {
         (self.group == GroupKind::Ordered).then_some((self.position.0, self.job.key?))
     }
@@ -166,6 +231,6 @@ impl Attempts<'_> {
     /// The last attempt of a poison job may reach no worker, so any attempt counts for it.
     fn earliest_finish(&self) -> Micros {
         let last = self.deliveries.iter().filter(|it| it.action.finishes() || self.job.is_poison());
-        last.map(|it| it.decided_at).min().unwrap_or(NEVER)
+        last.map(|it| it.decided_at).chain(self.deleted_at).min().unwrap_or(NEVER)
     }
 }

@@ -1,7 +1,9 @@
 //! What the producers, workers and readers of a queue have seen.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
+use super::drops::DropCounts;
 use super::job::{Action, Job};
 use super::violation::{QueueAnomaly, QueueViolations};
 
@@ -22,6 +24,12 @@ pub struct QueueHistory {
     pub dead_letters: BTreeMap<(GroupKind, Position), Job>,
     /// The deliveries of every group, in any order.
     pub deliveries: BTreeMap<GroupKind, Vec<Delivery>>,
+    /// When the deletion of the records before each position was requested.
+    pub deletions: Vec<(Position, Micros)>,
+    /// What the brokers have counted as dropped.
+    pub drops: BTreeMap<GroupKind, DropCounts>,
+    /// The periods whose counts may have ended with a process before they were read.
+    pub unobserved: Vec<Range<Micros>>,
     /// What was wrong without regard to the rest of the history.
     pub violations: QueueViolations,
 }
@@ -30,6 +38,8 @@ pub struct QueueHistory {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupKind {
     Plain,
+    /// The brokers' delivery limit and no dead letters, so that any job may be dropped.
+    Defaults,
     DeadLetters,
     /// Dead letters, and a backoff that outlasts a restart.
     Retries,
@@ -73,14 +83,24 @@ impl QueueHistory {
         }
     }
 
+    /// Returns the earliest time at which a record may have been deleted, if any.
+    pub fn deleted_at(&self, (partition, offset): Position) -> Option<Micros> {
+        let covering = self.deletions.iter().filter(|it| it.0.0 == partition && offset < it.0.1);
+        covering.map(|it| it.1).min()
+    }
+
     /// Returns the records, copies and dead letters that a later read of all topics lacks.
     pub fn vanished_in(&self, later: &Self) -> Vec<Job> {
-        let topics = [(&self.log, &later.log), (&self.copies, &later.copies)];
+        let mut kept = self.log.clone();
+        kept.retain(|position, _| self.deleted_at(*position).is_none());
+        let topics = [(&kept, &later.log), (&self.copies, &later.copies)];
         let records = topics.into_iter().flat_map(|(before, after)| {
             let jobs = before.iter().map(|(position, it)| (it.job, after.get(position)));
             jobs.filter(|(job, now)| now.is_none_or(|now| now.job != *job)).map(|it| it.0)
         });
-        let letters = self.dead_letters.iter().filter(|it| !later.dead_letters.contains_key(it.0));
+        let letters = self.dead_letters.iter().filter(|(origin, _)| {
+            !later.dead_letters.contains_key(origin) && self.deleted_at(origin.1).is_none()
+        });
         records.chain(letters.map(|(_, job)| *job)).collect()
     }
 }
@@ -89,6 +109,7 @@ impl GroupKind {
     pub fn name(self) -> &'static str {
         match self {
             Self::Plain => "plain",
+            Self::Defaults => "defaults",
             Self::DeadLetters => "dead-letters",
             Self::Retries => "retries",
             Self::Ordered => "ordered",
@@ -96,7 +117,7 @@ impl GroupKind {
     }
 
     pub fn parse(name: &str) -> Option<Self> {
-        let all = [Self::Plain, Self::DeadLetters, Self::Retries, Self::Ordered];
+        let all = [Self::Plain, Self::Defaults, Self::DeadLetters, Self::Retries, Self::Ordered];
         all.into_iter().find(|kind| kind.name() == name)
     }
 

@@ -7,10 +7,12 @@ use milena_seeds::Rng;
 
 use super::foreign::ForeignWorker;
 use super::options::{QueueOptions, WorkerKind};
-use super::{http, setup};
+use super::{drop_counts, http, setup};
 use crate::cluster::access::ClusterAccess;
 use crate::error::RunResult;
-use crate::queue_clients::{QueueClient, QueueRecorder, audit, drain, produce, work};
+use crate::queue_clients::{
+    QueueClient, QueueRecorder, audit, disturb, drain, expire, leave_jobs, produce, work,
+};
 use crate::retry::retry;
 use crate::workload::contract::WorkloadContext;
 use crate::workload::threads::ClientThreads;
@@ -39,6 +41,8 @@ impl Queue {
         let mut fork = || (self.clone(), user.clone(), random.fork());
         let (queue, user, random) = fork();
         producers.spawn(move |end| queue.run(&user, end, async |it| produce(it, random).await));
+        let ((queue, _, random), admin) = (fork(), cluster.clone());
+        producers.spawn(move |end| queue.run(&admin, end, async |it| disturb(it, random).await));
         let (queue, user, _) = fork();
         consumers.spawn(move |end| queue.run(&user, end, async |it| audit(it).await));
         for &kind in &self.options.workers {
@@ -62,25 +66,51 @@ impl Queue {
         Ok(RunningClients { producers, consumers })
     }
 
+    /// Reads a cluster's counts of dropped jobs on these threads, if the run checks them.
+    pub fn follow_drops(&self, cluster: &ClusterAccess, threads: &mut ClientThreads) {
+        if !self.options.plan.rules.has_drop_counts {
+            return;
+        }
+        for url in cluster.http_urls().into_iter().take(cluster.broker_count()) {
+            let (queue, cluster) = (self.clone(), cluster.clone());
+            threads.spawn(move |end| {
+                drop_counts::follow((&cluster, &url), &queue.context.runtime, &queue.recorder, end);
+                Ok(())
+            });
+        }
+    }
+
+    /// The clients must be stopped.
+    pub fn leave_jobs(&self, cluster: &ClusterAccess, random: &mut Rng) -> RunResult {
+        let never = AtomicBool::new(false);
+        retry("leave jobs in a queue", || {
+            Ok(self.run(cluster, &never, async |it| leave_jobs(it, random.fork()).await)??)
+        })
+    }
+
+    pub fn expire(&self, cluster: &ClusterAccess) -> RunResult {
+        let never = AtomicBool::new(false);
+        retry("expire jobs", || Ok(self.run(cluster, &never, async |it| expire(it).await)??))
+    }
+
     pub fn drain(&self, cluster: &ClusterAccess) -> RunResult {
         let records_expire = self.context.retention.is_some();
         self.run(cluster, &AtomicBool::new(false), async |it| drain(it, records_expire).await)
     }
 
-    fn run(
+    fn run<T>(
         &self,
         access: &ClusterAccess,
         is_over: &AtomicBool,
-        role: impl AsyncFnOnce(&QueueClient),
-    ) -> RunResult {
+        role: impl AsyncFnOnce(&QueueClient) -> T,
+    ) -> RunResult<T> {
         let runtime = &self.context.runtime;
         let client = retry("connect to a queue", || Ok(runtime.block_on(access.connect())?))?;
-        runtime.block_on(role(&QueueClient {
+        Ok(runtime.block_on(role(&QueueClient {
             client: &client,
             recorder: &self.recorder,
             is_over: &|| is_over.load(Ordering::Relaxed),
             trace: &|_| {},
-        }));
-        Ok(())
+        })))
     }
 }

@@ -14,7 +14,7 @@ use super::{foreign, setup};
 use crate::cluster::needs::ClusterNeeds;
 use crate::deployment::Deployment;
 use crate::error::RunResult;
-use crate::history::queue::{Micros, QueueAnomaly, check};
+use crate::history::queue::{DropReason, Micros, QueueAnomaly, check};
 use crate::queue_clients::{COPIES, QueueRecorder, WRITES};
 use crate::report::verdict::Verdict;
 use crate::retry::retry;
@@ -110,12 +110,17 @@ impl Workload for QueueWorkload {
 
     fn finish(&mut self, _: &WorkloadContext, deployment: &mut Deployment) -> RunResult<Verdict> {
         let mut violations = std::mem::take(&mut self.violations);
-        let failure = self.regions.as_ref().and_then(|regions| regions.lock().finish().err());
+        let store = deployment.store.as_ref();
+        let failure = self.regions.as_ref().and_then(|regions| regions.lock().finish(store).err());
         violations.extend(failure.map(|error| error.to_string()));
         let (history, mut rules) = (self.recorder.history.lock(), self.options.plan.rules);
         let mut facts: Vec<String> =
             self.recorder.counts.lock().iter().map(|it| format!("{} {}", it.0, it.1)).collect();
         facts.push(format!("dead letters written {}", history.dead_letters.len()));
+        for reason in DropReason::ALL.into_iter().filter(|_| rules.has_drop_counts) {
+            let count: usize = history.drops.values().map(|it| it.total(&[reason])).sum();
+            facts.push(format!("counted as {reason:?} {count}"));
+        }
         if deployment.members.options().clock_library.is_some() {
             // The leader's clock decides which times are valid, and when they are due.
             rules.clock_skew = Micros::MAX;

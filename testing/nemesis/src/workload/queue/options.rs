@@ -15,6 +15,7 @@ pub(super) struct QueueOptions {
     pub workers: Vec<WorkerKind>,
     pub is_tiered: bool,
     pub is_control: bool,
+    pub is_restored: bool,
     /// The pause between two switches of regions.
     pub roaming: Option<Duration>,
 }
@@ -32,12 +33,15 @@ impl QueueOptions {
         let groups = take_list(spec, "groups", "dead-letters+ordered", GroupKind::parse)?;
         let workers = take_list(spec, "workers", "rust+rust", WorkerKind::parse)?;
         let is_control = spec.take("control", false)?;
+        let is_restored = spec.take("restore", false)?;
         let roaming = Some(spec.take("roaming", 0)?).filter(|it| *it > 0).map(Duration::from_secs);
         let has_delivery_times =
             spec.take("delivery-times", groups.contains(&GroupKind::Ordered))?;
         let plan = QueuePlan {
             name: spec.take("name", roaming.map_or("queue", |_| "roaming").to_owned())?,
             partitions: 3,
+            grows: spec.take("grows", false)?,
+            is_trimmed: spec.take("deletes", false)?,
             groups,
             rate: spec.take("rate", 60_u64)?.max(1),
             has_delivery_times,
@@ -50,10 +54,15 @@ impl QueueOptions {
                 has_target: has_delivery_times && !is_control,
                 clock_skew: 0,
                 has_deposed_leaders: !spec.take("strict", false)?,
-                forgets_counts: roaming.is_some(),
+                forgets_counts: roaming.is_some() || is_restored,
+                has_drop_counts: spec.take("counted", false)?,
             },
         };
-        Ok(Self { plan, workers, is_tiered: spec.take("tiered", false)?, is_control, roaming })
+        if plan.groups.contains(&GroupKind::Defaults) && !plan.rules.has_drop_counts {
+            return Err("queues: without `counted`, the group `defaults` may lose any job".into());
+        }
+        let is_tiered = spec.take("tiered", false)? || is_restored;
+        Ok(Self { plan, workers, is_tiered, is_control, is_restored, roaming })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_client::admin::{Admin, ConfigChange};
+use milena_client::admin::Admin;
 use milena_cluster::metadata::image::{OWN_FORMATS_LEVEL, QUEUES_LEVEL};
 
 use super::options::{QueueOptions, WorkerKind};
@@ -10,6 +10,7 @@ use crate::cluster::access::ClusterAccess;
 use crate::cluster::needs::ClusterNeeds;
 use crate::error::RunResult;
 use crate::history::queue::{DELIVERY_LIMIT, GroupKind};
+use crate::queue_clients::create_groups;
 use crate::retry::retry;
 use crate::workload::contract::WorkloadContext;
 use crate::workload::topics;
@@ -31,12 +32,16 @@ pub(super) fn declare(options: &QueueOptions, needs: &mut ClusterNeeds) {
         needs.store = true;
         needs.milena_version = needs.milena_version.max(OWN_FORMATS_LEVEL);
     }
+    if options.plan.is_trimmed {
+        needs.settings.push("log.retention.check.interval.ms=1000".to_owned());
+    }
     if options.roaming.is_some() {
         needs.mirror_nodes = needs.mirror_nodes.max(1);
     }
     let is_extended = options.plan.has_delivery_times
         || options.plan.groups.contains(&GroupKind::Ordered)
         || options.workers.contains(&WorkerKind::Http)
+        || options.is_restored
         || options.roaming.is_some();
     if is_extended && !options.is_control {
         needs.milena_version = needs.milena_version.max(QUEUES_LEVEL);
@@ -48,7 +53,8 @@ pub(super) fn create_queue(options: &QueueOptions, context: &WorkloadContext) ->
     let retention_ms = context.retention.map_or(-1, |it| it.as_millis() as i64);
     for (name, mut own) in plan.topics() {
         own.push(("retention.ms", retention_ms.to_string()));
-        if name == plan.topic() && (options.is_tiered || context.is_tiered) {
+        let is_tiered = name == plan.topic() && (options.is_tiered || context.is_tiered);
+        if is_tiered || options.is_restored {
             let local_ms = (retention_ms / 30).max(1000);
             own.push(("remote.storage.enable", "true".into()));
             own.push(("local.retention.ms", local_ms.to_string()));
@@ -59,19 +65,13 @@ pub(super) fn create_queue(options: &QueueOptions, context: &WorkloadContext) ->
         let context = WorkloadContext { topic_configs: Vec::from_iter(configs), ..context.clone() };
         topics::create(&context, &topics::describe(&context, &name, plan.partitions as u32))?;
     }
-    for &kind in &plan.groups {
-        let mut configs = plan.group_configs(kind);
-        configs.retain(|(key, _)| !(options.is_control && key.starts_with("milena.")));
-        let changes: Vec<_> =
-            configs.into_iter().map(|(key, value)| ConfigChange::Set(key.into(), value)).collect();
-        retry("configure a share group", || {
-            context.runtime.block_on(async {
-                let admin = Admin::new(context.cluster.connect().await?);
-                Ok(admin.alter_group_configs(&plan.group(kind), &changes).await?)
-            })
-        })?;
-    }
-    Ok(())
+    let accepts = |key: &str| !(options.is_control && key.starts_with("milena."));
+    retry("create the share groups", || {
+        context.runtime.block_on(async {
+            let admin = Admin::new(context.cluster.connect().await?);
+            Ok(create_groups(&admin, plan, accepts).await?)
+        })
+    })
 }
 
 /// Creates a user that can write only jobs, so the broker writes copies and dead letters itself.
