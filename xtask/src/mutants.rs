@@ -23,7 +23,7 @@ const SUITES: &[MutationSuite] = &[
     machine("group", &["CLASSIC_GROUP", "MIGRATION", "STREAMS_GROUP"]),
     machine("consumer_group_sim", &["CONSUMER_GROUP"]),
     machine("transaction_sim", &["TRANSACTION"]),
-    machine("share_partition_sim", &["SHARE_PARTITION"]),
+    machine("share_partition_sim", &["SHARE_PARTITION", "SHARE_OPERATOR"]),
     machine("share_sim", &["SHARE_GROUP"]),
     machine("share_state_sim", &["SHARE_STATE"]),
     machine("replica_sim", &["REPLICA"]),

@@ -100,6 +100,13 @@ const SUITES: &[SimulationSuite] = &[
         seeds: 1500,
     },
     SimulationSuite {
+        name: "share-operator",
+        target: "machines",
+        test: "share_partition_sim::an_operator_changes_only_the_records_that_a_command_names",
+        prefix: "SHARE_OPERATOR",
+        seeds: 500,
+    },
+    SimulationSuite {
         name: "share-group",
         target: "machines",
         test: "group::share_sim::every_partition_of_a_share_group_has_a_reader_in_the_end",

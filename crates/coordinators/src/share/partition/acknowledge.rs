@@ -71,7 +71,9 @@ impl<R: ShareRules> SharePartition<R> {
             DeliveryPhase::Acquired(lock) => R::is_holder(&lock.member, member),
             _ => false,
         };
-        match self.ranges.within(span.clone()).all(|(_, delivery)| is_held(delivery)) {
+        // A revoked record must not fail the other acknowledgements of its former holder.
+        let mut all = self.ranges.within(span.clone());
+        match all.all(|(span, delivery)| is_held(delivery) || self.revoked.covers(&span)) {
             true => Ok(()),
             false => Err(ErrorCode::INVALID_RECORD_STATE),
         }
@@ -87,6 +89,7 @@ impl<R: ShareRules> SharePartition<R> {
         if span.end <= self.ranges.start() {
             return false;
         }
+        let is_acquired = |it: &Delivery| matches!(it.phase, DeliveryPhase::Acquired(_));
         let outcome = match kind {
             AcknowledgeType::Renew => {
                 let until = now.plus(self.settings.lock_duration);
@@ -110,11 +113,11 @@ impl<R: ShareRules> SharePartition<R> {
             AcknowledgeType::Accept => DeliveryState::Acknowledged,
             AcknowledgeType::Reject if self.settings.has_dead_letters => DeliveryState::Archiving,
             AcknowledgeType::Reject => {
-                self.note_drops_in(DropReason::Rejected, span.clone(), &|_| true);
+                self.note_drops_in(DropReason::Rejected, span.clone(), &is_acquired);
                 DeliveryState::Archived
             }
             AcknowledgeType::Gap => {
-                self.note_drops_in(DropReason::Compacted, span.clone(), &|_| true);
+                self.note_drops_in(DropReason::Compacted, span.clone(), &is_acquired);
                 DeliveryState::Archived
             }
         };

@@ -34,6 +34,11 @@ pub enum ShareInput {
         /// The acknowledgements, ordered by offset.
         acknowledgements: Vec<Acknowledgement>,
     },
+    /// An operator's request. Its response is a [`ShareOutput::Acknowledged`].
+    Intervene {
+        id: AcknowledgeId,
+        intervention: Intervention,
+    },
     /// The last [`ShareOutput::Write`] has completed. After an error, the change may still have
     /// been stored.
     Written(Result<(), ErrorCode>),
@@ -72,6 +77,16 @@ pub enum ShareOutput {
     /// Drop this share partition and reload its state when it is needed. The stored state belongs
     /// to another leader or another group, or no longer exists.
     Retire(ErrorCode),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Intervention {
+    /// Ends a record's backoff, or its wait for its delivery time. It still waits for its key.
+    Retry(Offset),
+    /// Drops a record.
+    Skip(Offset),
+    /// Drops the records before this offset.
+    Purge(Offset),
 }
 
 /// The driver's number for a request that acknowledges records.

@@ -26,6 +26,7 @@ use super::input::{ShareInput, ShareOutput};
 use super::key_index::KeyIndex;
 use super::letter_queue::DeadLetterQueue;
 use super::letters::DeadLetterCause;
+use super::offset_spans::OffsetSpans;
 use super::progress::StoredProgress;
 use super::ranges::{DeadLetterStep, Delivery, DeliveryPhase, DeliveryRanges, count, overlap};
 use super::rules::{KafkaShareRules, ShareRules};
@@ -71,6 +72,8 @@ pub struct SharePartition<R = KafkaShareRules> {
     pub(super) scan: ScanProgress,
     /// Empty without key order.
     pub(super) keys: KeyIndex,
+    /// The records that an operator has dropped while members held them.
+    pub(super) revoked: OffsetSpans,
     /// Whether the current step must wake a fetch.
     pub(super) has_news: bool,
     /// What the current step must report.
@@ -97,6 +100,7 @@ impl<R: ShareRules> SharePartition<R> {
             waiting: WaitingLists::default(),
             scan: ScanProgress { look_ahead: MAX_LOOK_AHEAD, clock: now, ..Default::default() },
             keys: KeyIndex::default(),
+            revoked: OffsetSpans::default(),
             has_news: false,
             drops: Vec::new(),
             delay: DeliveryDelay::new(append_times),
@@ -193,6 +197,7 @@ impl<R: ShareRules> SharePartition<R> {
             ShareInput::Acknowledge { id, member, acknowledgements } => {
                 self.acknowledge(now, (id, &member), &acknowledgements, outputs);
             }
+            ShareInput::Intervene { id, intervention } => self.intervene(id, intervention, outputs),
             ShareInput::Written(result) => self.written(now, result, outputs),
             ShareInput::LettersWritten(end) => self.dead_letters_written(now, end),
             ShareInput::MemberLeft(member) => self.free_records_of(now, &member, true),

@@ -10,6 +10,7 @@ mod delay;
 mod drops;
 mod held;
 mod input;
+mod intervention;
 mod key_index;
 mod letter_queue;
 mod letters;
@@ -34,9 +35,10 @@ pub use delay::AppendTimes;
 pub use drops::{DropReason, DroppedRecords};
 pub use held::{BlockerState, HeldRecords, KeyBlocker};
 pub use input::{
-    AcknowledgeId, AcquireMode, AcquireRequest, AcquiredRange, Acquisition, LogBatch, ReadRange,
-    Scan, ScanRange, ScannedRecord, ShareInput, ShareOutput,
+    AcknowledgeId, AcquireMode, AcquireRequest, AcquiredRange, Acquisition, Intervention, LogBatch,
+    ReadRange, Scan, ScanRange, ScannedRecord, ShareInput, ShareOutput,
 };
+pub use intervention::InterventionError;
 pub use letters::{DeadLetterCause, DeadLetters};
 pub use machine::{SharePartition, SharePartitionStart};
 pub use receipts::receipt_holder;

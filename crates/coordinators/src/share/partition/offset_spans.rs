@@ -23,6 +23,10 @@ impl OffsetSpans {
         self.0.insert(start, end);
     }
 
+    pub(super) fn covers(&self, span: &Range<Offset>) -> bool {
+        self.0.range(..=span.start).next_back().is_some_and(|(_, end)| span.end <= *end)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

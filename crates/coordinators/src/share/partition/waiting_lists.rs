@@ -10,6 +10,7 @@ use milena_protocol::ids::Offset;
 
 use super::ranges::overlap;
 use crate::share::batch_list::BatchList;
+use crate::share::state::StateBatch;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct WaitingLists {
@@ -34,6 +35,13 @@ impl WaitingLists {
 
     pub(super) fn records(&self) -> i64 {
         self.all().into_iter().map(BatchList::records).fold(0, i64::saturating_add)
+    }
+
+    /// Removes the record of a span of one, from whichever list has it.
+    pub(super) fn remove(&mut self, span: &Range<Offset>) -> Option<StateBatch> {
+        let Self { retries, scheduled, blocked, unscanned } = self;
+        let mut lists = [retries, scheduled, blocked, unscanned].into_iter();
+        lists.find_map(|list| list.remove(std::slice::from_ref(span)).pop())
     }
 
     pub(super) fn forget_before(&mut self, start: Offset) {

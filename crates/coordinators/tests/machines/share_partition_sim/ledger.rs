@@ -1,7 +1,7 @@
 //! Accounts for the end of each job, from what members and operators can see.
 
 use milena_base::collections::OrdSet;
-use milena_coordinators::share::partition::{AcknowledgeType, DroppedRecords};
+use milena_coordinators::share::partition::{AcknowledgeType, DropReason, DroppedRecords};
 use milena_coordinators::share::state::DeliveryState;
 
 use crate::share_partition_sim::letters::DeadLetterTracker;
@@ -44,6 +44,8 @@ impl JobLedger {
     ) -> Result<(), String> {
         let offsets = dropped.span.start.0..dropped.span.end.0;
         let least = offsets.clone().filter(|at| self.is_open(*at, log, letters)).count() as i64;
+        // A purge spans the jobs that wait for their dead letters, and leaves them.
+        let least = if dropped.reason == DropReason::Purged { 0 } else { least };
         let most = offsets.clone().filter(|at| !self.confirmed.contains(at)).count() as i64;
         self.dropped.extend(offsets);
         match (least..=most).contains(&dropped.records) {

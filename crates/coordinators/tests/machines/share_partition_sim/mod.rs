@@ -81,6 +81,20 @@ fn every_record_is_finished_once_and_held_by_one_member() {
     simulation::holds("SHARE_PARTITION", SEEDS, run::<KafkaShareRules>, &expected);
 }
 
+#[test]
+fn an_operator_changes_only_the_records_that_a_command_names() {
+    let expected = ["purged", "retried early", "skipped"];
+    let run = |seed: u64, is_traced: bool| -> Outcome {
+        let mut world = SharePartitionSimulation::<KafkaShareRules>::new(seed, is_traced);
+        world.operator_per_mille = 80;
+        let violation = quietly(|| world.run()).err();
+        let mut report = world.report();
+        report.met.retain(|event, _| expected.contains(event));
+        (report, violation)
+    };
+    simulation::holds("SHARE_OPERATOR", SEEDS, run, &expected);
+}
+
 /// Seed 0, which the quick tests run, has key order and delivery times.
 #[test]
 fn a_group_without_key_order_delivers_in_the_order_of_the_log() {

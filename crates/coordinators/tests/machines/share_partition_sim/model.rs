@@ -155,6 +155,16 @@ impl Model {
         };
     }
 
+    /// A record that was never delivered looks to the next leader as if it had failed once.
+    pub fn retry(&mut self, now: u64, offset: i64) {
+        let entry = &mut self.entries[offset as usize];
+        if entry.count == 0 {
+            self.failures.insert((offset, 1), now);
+        }
+        (entry.count, entry.phase) = (entry.count.max(1), Phase::Available);
+        entry.returned_by = None;
+    }
+
     pub fn is_returned_by(&self, now: u64, member: usize, offset: i64) -> bool {
         self.entry(offset).returned_by.is_some_and(|(by, until)| by == member && now < until)
     }

@@ -101,7 +101,9 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             let mut open = span.start.max(self.machine.start()).0..span.end.0;
             let is_renewal_rejected =
                 *kind == AcknowledgeType::Renew && !self.model.settings.may_renew;
-            if is_renewal_rejected || !open.all(|at| self.model.holds(member, at)) {
+            let is_held =
+                |at: i64| self.model.holds(member, at) || self.leader.revoked.contains(&at);
+            if is_renewal_rejected || !open.all(is_held) {
                 return Err(ErrorCode::INVALID_RECORD_STATE);
             }
         }

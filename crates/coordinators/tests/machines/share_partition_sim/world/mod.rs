@@ -4,6 +4,7 @@ mod acknowledgements;
 mod changes;
 mod eligibility;
 mod fetches;
+mod operator;
 mod writes;
 
 use std::ops::Range;
@@ -54,6 +55,8 @@ struct Leadership {
     has_failed_write: bool,
     /// Whether the wall clock was set after its last reading.
     is_clock_unread: bool,
+    /// The records that an operator has dropped while members held them.
+    revoked: OrdSet<i64>,
     /// The results of slow reads, which arrive after other inputs.
     slow_scan: Option<Scan>,
     slow_read: Option<(usize, Acquisition)>,
@@ -74,6 +77,8 @@ pub struct SharePartitionSimulation<R: ShareRules> {
     may_scan: bool,
     /// How often a member works instead of the log growing, so that some runs have little lag.
     work_per_mille: u64,
+    /// How often an operator retries, skips or purges records.
+    pub operator_per_mille: u64,
     leader: Leadership,
     log: SimulatedLog,
     store: StateStore,
@@ -139,6 +144,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             clock_offset: FIRST_WALL_MS,
             may_scan,
             work_per_mille: if seed.is_multiple_of(2) { 700 } else { 0 },
+            operator_per_mille: 0,
             leader: Leadership::new(settings),
             log,
             store,
@@ -194,6 +200,9 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
     }
 
     fn chance(&mut self) -> Result<(), String> {
+        if self.operator_per_mille > 0 && self.rng.chance(self.operator_per_mille) {
+            return self.intervene();
+        }
         let member = self.rng.below(MEMBERS as u64) as usize;
         match self.rng.below(112) {
             0..20 if self.rng.chance(self.work_per_mille) => self.work(member),
