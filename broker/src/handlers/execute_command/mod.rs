@@ -1,6 +1,7 @@
 //! ExecuteCommand (24002), version 0: routes, authorizes and audits operators' commands. What a
 //! command does is up to its feature.
 
+mod alter_jobs;
 mod skip_damaged;
 
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 use crate::request_steps::forward::try_forward;
-use crate::request_steps::{client_change, resolve};
+use crate::request_steps::{client_change, groups, resolve};
 use crate::services::backup::restore_topic;
 use crate::services::{balancer, ca, mirror};
 
@@ -107,6 +108,10 @@ async fn run(
         }
         Command::LinkStep(step) => mirror::apply_step(&broker.controllers.local, step).await?,
         Command::SkipDamaged(command) => skip_damaged::execute(broker, &command, validate_only)?,
+        Command::AlterJobs(command) => {
+            response.records = Box::pin(alter_jobs::execute(broker, context, &command)).await?;
+            None
+        }
         Command::RestoreTopic(command) => {
             return restore_topic::execute(broker, context, command, validate_only, response).await;
         }
@@ -151,6 +156,11 @@ fn authorize(
         // As for DeleteRecords.
         Command::SkipDamaged(skip) => {
             resolve::check(broker, context, AclOperation::Delete, &skip.topic)
+        }
+        // As for DeleteShareGroupOffsets, so the permissions of a worker are not enough.
+        Command::AlterJobs(jobs) => {
+            groups::check(broker, context, AclOperation::Delete, &jobs.group)?;
+            resolve::check(broker, context, AclOperation::Read, &jobs.topic)
         }
         Command::RestoreTopic(restore) => {
             if !authorizer.sees(origin.requester, AclOperation::Create, AclResource::Cluster) {

@@ -12,6 +12,7 @@ mod drops;
 mod eligible;
 mod excerpts;
 mod index_budget;
+mod intervention;
 mod load;
 mod log_batches;
 pub mod partition;

@@ -291,6 +291,14 @@ impl LiveSharePartition {
         member: &Text,
         acknowledgements: Vec<Acknowledgement>,
     ) -> oneshot::Receiver<Result<(), ErrorCode>> {
+        self.request(|id| ShareInput::Acknowledge { id, member: member.clone(), acknowledgements })
+    }
+
+    /// Steps with an input that gets a response.
+    pub(super) fn request(
+        self: &Arc<Self>,
+        input: impl FnOnce(AcknowledgeId) -> ShareInput,
+    ) -> oneshot::Receiver<Result<(), ErrorCode>> {
         let (reply, result) = oneshot::channel();
         if let Err(code) = self.check() {
             // The member has the receiver.
@@ -304,7 +312,7 @@ impl LiveSharePartition {
             state.replies.insert(id, reply);
             id
         };
-        self.step(ShareInput::Acknowledge { id, member: member.clone(), acknowledgements });
+        self.step(input(id));
         result
     }
 

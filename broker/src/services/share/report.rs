@@ -135,16 +135,18 @@ fn describe_blocker(blocker: KeyBlocker) -> BlockingRecord {
     let (state, until, next_step) = match blocker.state {
         BlockerState::Available => ("available", None, "start or add workers"),
         BlockerState::Acquired(_, at) => {
-            ("acquired", Some(at), "if its worker hangs, restart it or let the lock expire")
+            ("acquired", Some(at), "if its worker hangs, restart it, or run `milena queue skip`")
         }
         BlockerState::Backoff(at) => (
             "backoff",
             Some(at),
-            "fix the worker, then lower milena.share.retry.backoff.ms to retry sooner",
+            "fix the worker and run `milena queue retry`, or run `milena queue skip`",
         ),
-        BlockerState::Scheduled(at) => {
-            ("scheduled", Some(at), "use another key for records that must not wait")
-        }
+        BlockerState::Scheduled(at) => (
+            "scheduled",
+            Some(at),
+            "to end the wait, run `milena queue retry` or `milena queue skip`",
+        ),
         BlockerState::Storing => ("finishing", None, "if this lasts, run `milena cluster health`"),
     };
     BlockingRecord {

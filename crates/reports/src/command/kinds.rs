@@ -17,6 +17,7 @@ pub enum Command {
     SkipDamaged(SkipDamaged),
     RestoreTopic(RestoreTopic),
     Mirror(MirrorCommand),
+    AlterJobs(AlterJobs),
     /// Only brokers send it.
     LinkStep(LinkStep),
 }
@@ -32,6 +33,7 @@ impl Command {
     pub fn broker(&self) -> Option<NodeId> {
         match self {
             Self::SkipDamaged(skip) => Some(NodeId(skip.broker)),
+            Self::AlterJobs(jobs) => Some(NodeId(jobs.broker)),
             Self::Balance(_)
             | Self::Ca(_)
             | Self::RestoreTopic(_)
@@ -82,6 +84,29 @@ pub struct RestoreTopic {
     pub name: String,
     /// The topic's id; may be empty if only one deleted topic has the name.
     pub id: String,
+}
+
+/// Changes jobs of a share group in one partition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AlterJobs {
+    /// The partition's leader.
+    pub broker: i32,
+    pub group: String,
+    pub topic: String,
+    pub partition: i32,
+    pub action: JobAction,
+    pub validate_only: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum JobAction {
+    /// Ends the backoff of the job at this offset, or its wait for its delivery time.
+    Retry(i64),
+    /// Drops the job at this offset.
+    Skip(i64),
+    /// Drops all unfinished jobs.
+    Purge,
 }
 
 pub(super) fn to_json(command: &impl Serialize) -> String {

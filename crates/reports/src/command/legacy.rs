@@ -42,7 +42,7 @@ impl LegacyRequest {
                 (SKIP_DAMAGED, format!("{topic}:{partition}:{}:{}", offsets.start, offsets.end))
             }
             Command::RestoreTopic(restore) => return Some(Self::Topic(topic_request(restore))),
-            Command::Mirror(_) | Command::LinkStep(_) => return None,
+            Command::Mirror(_) | Command::LinkStep(_) | Command::AlterJobs(_) => return None,
         };
         let (name, value) = (key.into(), Some(value.into()));
         let resources = vec![IncrementalAlterConfigsResource {
@@ -120,6 +120,7 @@ pub fn topic_result(mut response: CreateTopicsResponse) -> ExecuteCommandRespons
         topic_id: result.topic_id,
         num_partitions: result.num_partitions,
         replication_factor: result.replication_factor,
+        ..Default::default()
     })
 }
 

@@ -4,5 +4,5 @@ mod kinds;
 pub mod legacy;
 mod send;
 
-pub use kinds::{CaCommand, Command, RestoreTopic, SkipDamaged};
+pub use kinds::{AlterJobs, CaCommand, Command, JobAction, RestoreTopic, SkipDamaged};
 pub use send::execute;

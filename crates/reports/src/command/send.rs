@@ -28,6 +28,7 @@ pub async fn execute(
         Command::Ca(_) => "the cluster's CA".to_owned(),
         Command::SkipDamaged(skip) => format!("broker {}", skip.broker),
         Command::RestoreTopic(restore) => format!("topic {}", restore.name),
+        Command::AlterJobs(it) => format!("{}-{} of group {}", it.topic, it.partition, it.group),
         Command::Mirror(_) | Command::LinkStep(_) => "mirroring".to_owned(),
     };
     Refused::check(response.error_code, response.error_message.as_deref())

@@ -255,7 +255,8 @@ macro_rules! with_api_rows {
             [ClusterAction Cluster]
             => start_zookeeper_relay;
         execute_command::ExecuteCommandRequest 0..=0, ActiveController,
-            [Alter Cluster, Delete Topic, Create Cluster, Create Topic, ClusterAction Cluster]
+            [Alter Cluster, Delete Topic, Create Cluster, Create Topic, ClusterAction Cluster,
+                Delete Group, Read Topic]
             => respond_later(execute_command::handle);
         change_schemas::ChangeSchemasRequest 0..=0 (is_listed false), Broker,
             [ClusterAction Cluster]

@@ -1,12 +1,14 @@
 //! The commands of ExecuteCommand. None of these changes anything if it is allowed.
 
-use milena_broker::access::AclOperation::{Alter, ClusterAction, Create, Delete};
-use milena_broker::access::AclResourceType::{Cluster, Topic};
+use milena_broker::access::AclOperation::{Alter, ClusterAction, Create, Delete, Read};
+use milena_broker::access::AclResourceType::{Cluster, Group, Topic};
 use milena_cluster::controller::balance::BalanceCommand;
 use milena_cluster::mirror::commands::{LinkChange, LinkStep, MirrorCommand};
-use milena_reports::command::{CaCommand, Command, RestoreTopic, SkipDamaged};
+use milena_reports::command::{
+    AlterJobs, CaCommand, Command, JobAction, RestoreTopic, SkipDamaged,
+};
 
-use super::{CLUSTER, Case, TOPIC};
+use super::{CLUSTER, Case, GROUP, TOPIC};
 
 /// One case for each kind of command.
 pub fn cases() -> Vec<Case> {
@@ -19,6 +21,12 @@ pub fn cases() -> Vec<Case> {
     let step = |link| {
         let change = LinkChange::Add(Vec::new());
         Command::LinkStep(LinkStep { link, source_cluster_id: String::new(), change })
+    };
+    let purge = |name: String| {
+        let (group, action) = (name.clone(), JobAction::Purge);
+        let jobs =
+            AlterJobs { broker: 1, group, topic: name, partition: 9, action, validate_only: true };
+        Command::AlterJobs(jobs)
     };
     vec![
         case(|_| Command::Balance(BalanceCommand::CancelDrain { broker: 9 }))
@@ -36,6 +44,10 @@ pub fn cases() -> Vec<Case> {
             CLUSTER,
         ),
         case(skip).when("to skip damaged records").needs(&[(Delete, Topic)], "error_code", TOPIC),
+        case(purge)
+            .when("to retry, skip or purge jobs")
+            .needs(&[(Delete, Group)], "error_code", GROUP)
+            .needs(&[(Read, Topic)], "error_code", TOPIC),
         case(|name| Command::RestoreTopic(RestoreTopic { name, id: String::new() }))
             .when("to restore a topic")
             .needs(&[(Create, Cluster), (Create, Topic)], "error_code", TOPIC)

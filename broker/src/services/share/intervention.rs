@@ -1,0 +1,112 @@
+//! Carries out an operator's retry, skip or purge on the leader, whether or not members are there.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_cluster::controller::ControllerError;
+use milena_coordinators::share::partition::{Intervention, InterventionError, ShareInput};
+use milena_coordinators::share::state::SharePartitionKey;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Offset;
+use milena_replication::replicas::partition::Partition;
+use milena_reports::command::JobAction;
+use tokio::time::{Instant, timeout_at};
+
+use super::partition::LiveSharePartition;
+use super::partitions::SharePartitions;
+
+const LOAD_TIMEOUT: Duration = Duration::from_secs(8);
+
+impl SharePartitions {
+    /// Returns the number of affected records, once the change is stored. After a retriable error,
+    /// the change may still take effect.
+    pub async fn intervene(
+        self: &Arc<Self>,
+        key: &SharePartitionKey,
+        partition: &Arc<Partition>,
+        action: JobAction,
+        validate_only: bool,
+    ) -> Result<i64, ControllerError> {
+        if partition.is_mirror() {
+            let message = "the topic is a mirror; change the queue on its source, or promote it";
+            return Err(ControllerError::new(ErrorCode::POLICY_VIOLATION, message));
+        }
+        // A new leader does not know yet where the committed records end.
+        if partition.is_catching_up() {
+            return Err(ErrorCode::LEADER_NOT_AVAILABLE.into());
+        }
+        let _hold = self.hold(&key.group);
+        let live = self.until_open(key, partition).await?;
+        loop {
+            // A step applies changed settings and deletions.
+            live.step(ShareInput::Tick);
+            let intervention = match action {
+                JobAction::Retry(offset) => Intervention::Retry(readable(&live, offset)?),
+                JobAction::Skip(offset) => Intervention::Skip(readable(&live, offset)?),
+                JobAction::Purge => Intervention::Purge(live.upper()),
+            };
+            let records = live.inspect(|it| it.preview(intervention)).map_err(explain)?;
+            if validate_only {
+                return Ok(records);
+            }
+            let stored = live.request(|id| ShareInput::Intervene { id, intervention }).await;
+            match stored.unwrap_or(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)) {
+                Ok(()) => return Ok(records),
+                // A member has changed the record since the preview.
+                Err(ErrorCode::INVALID_RECORD_STATE) => tokio::task::yield_now().await,
+                Err(code) => {
+                    let message = "the change is not confirmed, and may still take effect";
+                    return Err(ControllerError::new(code, message));
+                }
+            }
+        }
+    }
+
+    async fn until_open(
+        self: &Arc<Self>,
+        key: &SharePartitionKey,
+        partition: &Arc<Partition>,
+    ) -> Result<Arc<LiveSharePartition>, ControllerError> {
+        let deadline = Instant::now() + LOAD_TIMEOUT;
+        loop {
+            let mut settled = pin!(self.settled());
+            settled.as_mut().enable();
+            match self.open(key, partition) {
+                Ok(Some(live)) => return Ok(live),
+                Ok(None) => {}
+                Err(ErrorCode::INVALID_REQUEST) => {
+                    let message = "no such share group consumes this partition; check the group \
+                                   with `milena group describe`, or start a worker";
+                    return Err(ControllerError::new(ErrorCode::GROUP_ID_NOT_FOUND, message));
+                }
+                Err(code) => return Err(code.into()),
+            }
+            let timed_out = ErrorCode::COORDINATOR_LOAD_IN_PROGRESS;
+            timeout_at(deadline, settled).await.map_err(|_| timed_out)?;
+        }
+    }
+}
+
+fn readable(live: &LiveSharePartition, offset: i64) -> Result<Offset, ControllerError> {
+    let end = live.upper();
+    if (0..end.0).contains(&offset) {
+        return Ok(Offset(offset));
+    }
+    let message = format!("there is no job at offset {offset}; the jobs end before offset {end}");
+    Err(ControllerError::new(ErrorCode::OFFSET_OUT_OF_RANGE, message))
+}
+
+fn explain(error: InterventionError) -> ControllerError {
+    let message = match error {
+        InterventionError::Finished => {
+            "the job is already finished; `milena topic dead-letters` sends dead letters back"
+        }
+        InterventionError::Acquired => "a worker holds the job; to repeat it, stop that worker",
+        InterventionError::Due => "the job is already due, and waits for a worker or for its key",
+        InterventionError::Delayed => {
+            "a group with a delivery delay must reach the job first; try again once it has"
+        }
+    };
+    ControllerError::new(ErrorCode::INVALID_RECORD_STATE, message)
+}
