@@ -34,6 +34,8 @@ const PERMISSIONS: &[(&str, ErrorCode, &str)] = &[
     ("group seek", TOPIC, "READ on the topic"),
     ("group config", GROUP, "DESCRIBE_CONFIGS on the group, and ALTER_CONFIGS for changes"),
     ("group delete", GROUP, "DELETE on the group"),
+    ("queue", GROUP, "DELETE on the group"),
+    ("queue", TOPIC, "READ on the topic"),
     ("txn list", TRANSACTION, "DESCRIBE on all transactional ids, to rule out running ones"),
     ("txn list", CLUSTER, "DESCRIBE on the cluster"),
     ("acl list", CLUSTER, "DESCRIBE on the cluster"),

@@ -30,6 +30,7 @@ mod outage;
 mod output;
 mod producer_options;
 mod profile;
+mod queue;
 mod quorum;
 mod quota;
 mod schema;
@@ -83,6 +84,7 @@ use crate::manifest::export::{self, Export};
 use crate::mirror::MirrorCommand;
 use crate::output::{CliError, CliResult, print_failure, print_stderr};
 use crate::profile::ProfileCommand;
+use crate::queue::QueueCommand;
 use crate::quorum::QuorumCommand;
 use crate::quota::QuotaCommand;
 use crate::schema::SchemaCommand;
@@ -234,6 +236,9 @@ Examples:
     /// Groups: list, describe with consumer lag, reset offsets, configure, delete.
     #[command(subcommand)]
     Group(GroupCommand),
+    /// Queues: create one, retry or skip a job, purge.
+    #[command(subcommand)]
+    Queue(QueueCommand),
     /// Clients: connections, wait times and metrics.
     #[command(subcommand)]
     Client(ClientCommand),
@@ -455,6 +460,7 @@ pub fn main() -> ExitCode {
         Some(Command::Topic(command)) => topic::run(command, &mut out()),
         Some(Command::Schema(command)) => schema::run(command, &mut out()),
         Some(Command::Group(command)) => group::run(command, &mut out()),
+        Some(Command::Queue(command)) => queue::run(command, &mut out()),
         Some(Command::Client(command)) => client::run(command, &mut out()),
         Some(Command::Acl(command)) => acl::run(command, &mut out()),
         Some(Command::Apply(command)) => apply::run(&command, &mut out()),

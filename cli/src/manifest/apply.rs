@@ -65,6 +65,7 @@ pub fn run(arguments: &Apply, out: &mut impl Write) -> CliResult {
     // The export of an empty cluster is such a file, so it is no error.
     let is_empty = manifest.topics.is_none()
         && manifest.groups.is_empty()
+        && manifest.queues.is_empty()
         && manifest.acls.is_none()
         && manifest.quotas.is_none()
         && manifest.schemas.is_empty();

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use milena_admin::queues::{self, CREATE_PERMISSIONS, NewQueue, QueueChange};
 use milena_client::ClientError;
 use milena_client::admin::{
     Acl, AclFilter, Admin, ConfigChange, ConfigResource, NewTopic, QuotaEntity, Resource,
@@ -15,7 +16,7 @@ use crate::schema::config::format_setting;
 use crate::schema::registry::{Registry, kind, scope_name};
 use crate::schema::warnings::warn_of_validation;
 
-/// A change that takes one request, or a few for the import of a schema.
+/// A change that takes one request, or a few for a queue or the import of a schema.
 pub enum Change {
     CreateTopic(NewTopic),
     Configure {
@@ -32,6 +33,7 @@ pub enum Change {
         to: i32,
     },
     DeleteTopic(String),
+    Queue(Box<NewQueue>, Vec<QueueChange>),
     Quota {
         entity: QuotaEntity,
         limits: Vec<ValueChange<f64>>,
@@ -112,6 +114,10 @@ impl Change {
             Self::Quota { entity, limits } => {
                 limits.iter().map(|it| it.describe(&format!("quota of {entity}"))).collect()
             }
+            Self::Queue(_, changes) => {
+                let action = |name: &str| if name == "add" { Action::Add } else { Action::Update };
+                changes.iter().map(|it| (action(it.action), it.description.clone())).collect()
+            }
             Self::Schemas(_, change) => describe_schema_change(change),
             Self::AddAcls(acls) => {
                 acls.iter().map(|acl| (Action::Add, format!("ACL {acl}"))).collect()
@@ -130,6 +136,7 @@ impl Change {
             Self::ConfigureGroup { .. } => "ALTER_CONFIGS on the group",
             Self::AddPartitions { .. } => "ALTER on the topic",
             Self::DeleteTopic(_) => "DELETE on the topic",
+            Self::Queue(..) => CREATE_PERMISSIONS,
             Self::Quota { .. } => "ALTER_CONFIGS on the cluster",
             Self::Schemas(..) => "a permission of the schema registry",
             Self::AddAcls(_) | Self::RemoveAcls(_) => "ALTER on the cluster",
@@ -141,7 +148,10 @@ impl Change {
     pub async fn make(&self, admin: &Admin, validate_only: bool) -> CliResult {
         match self {
             // The plan has validated it.
-            Self::Schemas(..) if validate_only => Ok(()),
+            Self::Schemas(..) | Self::Queue(..) if validate_only => Ok(()),
+            Self::Queue(queue, _) => {
+                await_controller(admin, queues::create(admin, queue)).await.map(drop)
+            }
             Self::Schemas(registry, change) => change.make(registry).await,
             Self::DeleteTopic(topic) if validate_only => check_unprotected(admin, topic).await,
             _ => {
@@ -169,7 +179,7 @@ impl Change {
 
     async fn send(&self, admin: &Admin, validate_only: bool) -> Result<(), ClientError> {
         match self {
-            Self::Schemas(..) => unreachable!("the controller has no schemas"),
+            Self::Schemas(..) | Self::Queue(..) => unreachable!("these take several requests"),
             Self::CreateTopic(topic) => {
                 let topics = std::slice::from_ref(topic);
                 for (name, result) in admin.create_topics(topics, validate_only).await? {

@@ -10,7 +10,9 @@ use milena_client::admin::{
     Acl, AclFilter, AclPatternType, AclPermission, AclResourceType, Admin, ConfigEntry,
     QuotaEntity, Quotas,
 };
-use milena_cluster::configs::group_keys::MILENA_SHARE_ORDERING;
+use milena_cluster::configs::group_keys::{
+    MILENA_DEADLETTERQUEUE_COPY_HEADERS_ENABLE, MILENA_SHARE_ORDERING,
+};
 use milena_protocol::acl::WILDCARD;
 use milena_protocol::error_code::ErrorCode;
 use milena_reports::format::setting::with_unit;
@@ -136,8 +138,9 @@ async fn write_topics(admin: &Admin, has_registry: bool, text: &mut Vec<u8>) -> 
     Ok(())
 }
 
-/// Unless all are requested, writes only groups with key order: 0.4.0 rejects a `[[group]]`.
+/// Unless all are requested, writes only groups that 0.4.0 cannot have: it rejects a `[[group]]`.
 async fn write_groups(admin: &Admin, wants_all: bool, text: &mut Vec<u8>) -> CliResult {
+    let later = [MILENA_SHARE_ORDERING.name(), MILENA_DEADLETTERQUEUE_COPY_HEADERS_ENABLE.name()];
     for group in state::configured_groups(admin).await.map_err(needs(READ_QUOTAS))? {
         match admin.describe_group_configs(&group).await {
             Err(error) if error.code() == Some(ErrorCode::GROUP_AUTHORIZATION_FAILED) => {
@@ -146,7 +149,9 @@ async fn write_groups(admin: &Admin, wants_all: bool, text: &mut Vec<u8>) -> Cli
             }
             Ok(settings)
                 if !wants_all
-                    && !state::overrides(&settings).contains_key(MILENA_SHARE_ORDERING.name()) => {}
+                    && !state::overrides(&settings)
+                        .keys()
+                        .any(|it| later.contains(&it.as_str())) => {}
             settings => {
                 writeln!(text, "\n[[group]]\nname = {}", quote(&group))?;
                 write_overrides(&settings?, text)?;

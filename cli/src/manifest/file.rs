@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use milena_admin::acls::{Grant, check_denials, find_mistake, parse_host, parse_principal};
+use milena_admin::queues::NewQueue;
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::{
     Acl, AclOperation, AclPatternType, AclPermission, AclResourceType, QuotaEntity, QuotaSubject,
@@ -24,6 +25,7 @@ pub struct Manifest {
     pub topics: Option<OrdMap<String, DeclaredTopic>>,
     /// The settings of groups, without units.
     pub groups: OrdMap<String, (usize, BTreeMap<String, String>)>,
+    pub queues: Vec<(usize, NewQueue)>,
     pub acls: Option<OrdMap<Acl, usize>>,
     pub quotas: Option<OrdMap<QuotaEntity, (usize, Quotas)>>,
     /// Empty if it mentions neither a subject nor the registry.
@@ -49,6 +51,8 @@ struct Document {
     topic: Option<Vec<Spanned<TopicEntry>>>,
     #[serde(default)]
     group: Vec<Spanned<GroupEntry>>,
+    #[serde(default)]
+    queue: Vec<Spanned<QueueEntry>>,
     acl: Option<Vec<Spanned<AclEntry>>>,
     quota: Option<Vec<Spanned<QuotaEntry>>>,
     schema_registry: Option<Spanned<ScopeEntry>>,
@@ -70,6 +74,22 @@ struct TopicEntry {
 #[serde(deny_unknown_fields)]
 struct GroupEntry {
     name: String,
+    #[serde(default)]
+    config: ConfigTable,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct QueueEntry {
+    name: String,
+    group: Option<String>,
+    partitions: Option<i32>,
+    replication_factor: Option<i16>,
+    ordering: Option<String>,
+    max_delay: Option<String>,
+    attempts: Option<i32>,
+    lock: Option<String>,
+    backoff: Option<String>,
     #[serde(default)]
     config: ConfigTable,
 }
@@ -195,6 +215,23 @@ pub fn parse(text: &str, directory: &Path) -> Result<Manifest, Vec<Problem>> {
             let message = format!("group {name} is already declared in line {first}");
             problems.push(Problem::at(line, message));
         }
+    }
+    for entry in document.queue {
+        let (line, entry) = (line_of(entry.span().start), entry.into_inner());
+        let queue = NewQueue {
+            name: entry.name,
+            group: entry.group,
+            partitions: entry.partitions,
+            replication_factor: entry.replication_factor,
+            ordering: entry.ordering,
+            max_delay: entry.max_delay,
+            attempts: entry.attempts,
+            lock: entry.lock,
+            backoff: entry.backoff,
+            config: read_config(line, entry.config, &mut problems).0,
+            validate_only: false,
+        };
+        manifest.queues.push((line, queue));
     }
     if let Some(entries) = document.acl {
         let acls = manifest.acls.insert(OrdMap::new());

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use clap::ValueEnum;
+use milena_admin::queues::{self, CREATE_PERMISSIONS, NewQueue};
 use milena_admin::record_loss::can_delete_records;
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::ClientError;
@@ -16,6 +17,7 @@ use super::file::{DeclaredTopic, Manifest};
 use super::problem::Problem;
 use super::state::{self, READ_ACLS, READ_QUOTAS, READ_SETTINGS, TopicState, needs};
 use super::subjects::plan::SchemaPlan;
+use crate::outage::await_controller;
 use crate::output::CliResult;
 use crate::schema::registry::Registry;
 
@@ -57,6 +59,7 @@ impl Plan {
         if let Some(topics) = &manifest.topics {
             plan.compare_topics(admin, topics, prune).await?;
         }
+        plan.compare_queues(admin, manifest).await;
         for (group, (line, wanted)) in &manifest.groups {
             let current = admin.describe_group_configs(group).await;
             let current =
@@ -92,6 +95,37 @@ impl Plan {
         self.changes.extend(acls);
         self.problems.extend(plan.problems);
         self.warnings.extend(plan.warnings);
+    }
+
+    /// Follows the topics, and keeps those of queues from being pruned.
+    async fn compare_queues(&mut self, admin: &Admin, manifest: &Manifest) {
+        let mut groups: OrdSet<String> = manifest.groups.keys().cloned().collect();
+        for (line, queue) in &manifest.queues {
+            let preview = NewQueue { validate_only: true, ..queue.clone() };
+            let setup = match await_controller(admin, queues::create(admin, &preview)).await {
+                Ok(setup) => setup,
+                Err(error) => {
+                    let message = error.with_permission(CREATE_PERMISSIONS).to_string();
+                    self.problems.push(Problem::at(*line, message));
+                    continue;
+                }
+            };
+            let own = [&setup.topic, &setup.dead_letter_topic];
+            let has_topic =
+                manifest.topics.iter().any(|all| own.iter().any(|it| all.contains_key(*it)));
+            // Two entries would undo each other's settings.
+            if has_topic || !groups.insert(setup.group.clone()) {
+                let message =
+                    format!("a topic or the group of queue {} is declared twice", queue.name);
+                self.problems.push(Problem::at(*line, message));
+            }
+            self.changes
+                .retain(|(_, it)| !matches!(it, Change::DeleteTopic(name) if own.contains(&name)));
+            if !setup.changes.is_empty() {
+                let change = Change::Queue(Box::new(queue.clone()), setup.changes);
+                self.changes.push((Some(*line), change));
+            }
+        }
     }
 
     async fn compare_topics(

@@ -6,6 +6,7 @@ use clap::{Arg, Command};
 const COMMANDS: &[(&str, &str)] = &[
     ("topic", "topics"),
     ("group", "groups consumer-groups"),
+    ("queue", "queues"),
     ("schema", "schemas registry"),
     ("acl", "acls"),
     ("user", "users"),

@@ -88,9 +88,13 @@ pub fn router() -> Router<Arc<Broker>> {
             get(erased!(schemas::register::edit)).post(erased!(schemas::register::submit_version)),
         )
         .route("/console/schemas/{subject}/delete", post(erased!(schemas::delete::submit)))
-        .route("/console/groups", get(erased!(groups::list::show)))
+        .route(
+            "/console/groups",
+            get(erased!(groups::list::show)).post(erased!(groups::create_queue::submit)),
+        )
         .route("/console/groups/{group}", get(erased!(groups::detail::show)))
         .route("/console/groups/{group}/offsets", post(erased!(groups::reset::submit)))
+        .route("/console/groups/{group}/jobs", post(erased!(groups::jobs::submit)))
         .route("/console/groups/{group}/delete", post(erased!(groups::delete::submit)))
         .route(
             "/console/groups/{group}/settings",

@@ -19,8 +19,8 @@ use crate::rest::groups::{alter, assignments, consumers, group, lags, offsets, s
 use crate::rest::links::{link, mirrors};
 use crate::rest::monitoring;
 use crate::rest::{
-    access, acls, balance, brokers, clients, clusters, partitions, quorum, quotas, reassignments,
-    tier, topics, trim, users,
+    access, acls, balance, brokers, clients, clusters, partitions, queues, quorum, quotas,
+    reassignments, tier, topics, trim, users,
 };
 use crate::server::admission::{Admission, admit, admit_to_registry};
 use crate::server::authentication::Logins;
@@ -146,6 +146,7 @@ static RESOURCES: &[DocumentedRoute] = routes! {
     alter: alter, alter_share;
     offsets: delete_topic, delete_partition;
     share: list, one, delete, lags;
+    queues: create, retry, skip, purge;
     receive: receive;
     acknowledge: acknowledge;
     topic: list, list_all, list_defaults, alter, one, set, reset;

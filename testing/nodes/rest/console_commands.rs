@@ -44,6 +44,12 @@ fn filled(template: &str) -> String {
         ("{value}", "36000000"),
         ("{partition}", "0"),
         ("{key}", "k"),
+        ("{queue}", "jobs"),
+        ("{ordering}", "key"),
+        ("{attempts}", "3"),
+        ("{backoff}", "1s"),
+        ("{lock}", "1m"),
+        ("{max_delay}", "1d"),
     ];
     let line = template.replace('\n', " ");
     values.iter().fold(line, |line, (field, value)| line.replace(field, value))

@@ -76,6 +76,7 @@ fn a_documented_dry_run_changes_nothing() {
         ("alterGroupConfigs", set("share.record.lock.duration.ms")),
         ("alterQuotas", json!({"clients": {"user": "u"}, "limits": {"producer_byte_rate": 9}})),
         ("alterTopicConfigs", set("retention.ms")),
+        ("createQueue", json!({"name": "q"})),
         ("createTopic", json!({"topic_name": "u"})),
         ("grantAcls", json!({"principal": "u", "preset": "PRODUCER", "topics": ["u"]})),
         ("growTopic", json!({"partitions_count": 3})),

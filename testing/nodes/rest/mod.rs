@@ -28,6 +28,7 @@ mod openapi;
 mod operations;
 mod queue_losses;
 mod queue_metrics;
+mod queue_operations;
 mod queue_reports;
 mod queues;
 mod records;

@@ -130,6 +130,7 @@ fn responses_are_as_documented() {
     let bodies = [
         ("alterConsumerGroupOffsets", r#"{"topic_name":"t","to":{"type":"EARLIEST"}}"#),
         ("createTopic", r#"{"topic_name":"u"}"#),
+        ("createQueue", r#"{"name":"q","lock":"1m","validate_only":true}"#),
         ("createUser", r#"{"user_name":"none","password":"p"}"#),
         ("alterQuotas", r#"{"clients":{"user":"u"},"limits":{"producer_byte_rate":9}}"#),
         ("trimRecords", r#"{"before":{"type":"EARLIEST"}}"#),

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use milena_admin::groups::{blockers, lag, waiting};
+use milena_admin::groups::{SHARE, blockers, lag, waiting};
 use milena_client::admin::GroupMember;
 use milena_reports::history::Metric;
 use milena_reports::lag::PartitionLag;
 
 use super::header::{GroupTab, group_page, state_badge};
 use super::progress::{GroupProgress, format_age, format_offset};
-use super::{delete, reset};
+use super::{delete, jobs, reset};
 use crate::console::fields::PathName;
 use crate::console::records::list::record_path;
 use crate::console::ui::format::{NONE, count, number};
@@ -29,7 +29,7 @@ const HISTORY_TIMEOUT: Duration = Duration::from_millis(500);
 pub async fn show(context: HttpRequestContext, id: PathName, query: TableQuery) -> PageResult {
     let mut progress = GroupProgress::load(&context, &id, TIME_LIMIT).await?;
     context.add_blocked_keys(&mut progress.partitions).await;
-    let keys = blocked_keys(&query.prefixed("keys."), &mut progress.partitions);
+    let keys = blocked_keys(&context, &id, &query.prefixed("keys."), &mut progress.partitions);
     let history = context.lag_series(&id, HISTORY_TIMEOUT).await.points(Metric::Lag);
     let group = &progress.group;
     let total = context.total_lag(&progress.partitions);
@@ -83,7 +83,14 @@ pub async fn show(context: HttpRequestContext, id: PathName, query: TableQuery) 
         reset = reset.markup(warning.clone());
         delete = delete.markup(warning);
     }
-    let page = group_page(&id, GroupTab::Overview)
+    let mut page = group_page(&id, GroupTab::Overview);
+    if group.kind == SHARE {
+        for (verb, label) in [("retry", "Retry job"), ("skip", "Skip job"), ("purge", "Purge")] {
+            let form = jobs::form(&context, &id, &input, (verb, ""), [topic, "", ""]);
+            page = page.action(form.dialog(label, ButtonStyle::Secondary));
+        }
+    }
+    let page = page
         .badge(state_badge(&group.state))
         .badge(badge(Tone::Neutral, &format!("{} group", group.kind)))
         .action(delete.dialog("Delete", ButtonStyle::Danger))
@@ -143,7 +150,13 @@ fn partitions(
         })
 }
 
-fn blocked_keys(query: &TableQuery, lags: &mut [PartitionLag]) -> Markup {
+fn blocked_keys(
+    context: &HttpRequestContext,
+    id: &str,
+    query: &TableQuery,
+    lags: &mut [PartitionLag],
+) -> Markup {
+    let input = FormInput::default();
     Table::new("Blocked keys", query, blockers::worst(lags))
         .text("Key")
         .text("Partition")
@@ -151,7 +164,15 @@ fn blocked_keys(query: &TableQuery, lags: &mut [PartitionLag]) -> Markup {
         .number("Attempts")
         .number("Records behind")
         .wide("State")
+        .actions()
         .render(|((topic, index), blocker)| {
+            let (partition, offset) = (index.to_string(), blocker.offset.to_string());
+            let key = format!("-{topic}-{partition}-{offset}");
+            let button = |verb: &str, label: &str| {
+                let job = [topic.as_str(), partition.as_str(), offset.as_str()];
+                jobs::form(context, id, &input, (verb, key.as_str()), job)
+                    .dialog(label, ButtonStyle::Small)
+            };
             vec![
                 long_text(blocker.key.as_deref().unwrap_or(NONE)),
                 long_text(&format!("{topic}-{index}")),
@@ -159,6 +180,7 @@ fn blocked_keys(query: &TableQuery, lags: &mut [PartitionLag]) -> Markup {
                 html! { (blocker.attempts) },
                 html! { (number(blocker.behind)) },
                 html! { (blocker.state_until()) span.sub { (sentence(&blocker.next_step)) } },
+                html! { (button("retry", "Retry")) " " (button("skip", "Skip")) },
             ]
         })
 }

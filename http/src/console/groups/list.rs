@@ -12,11 +12,14 @@ use milena_broker::monitoring::OffsetRanges;
 use milena_client::admin::ListedGroup;
 use tokio::time::timeout;
 
+use super::create_queue;
 use super::header::{group_path, state_badge};
 use super::offsets::GroupOffsets;
 use super::progress::TimeLag;
 use crate::console::ui::format::{NONE, count, number};
-use crate::console::ui::{Page, PageResult, Section, Table, TableQuery, Tone, alert, user_link};
+use crate::console::ui::{
+    ButtonStyle, FormInput, Page, PageResult, Section, Table, TableQuery, Tone, alert, user_link,
+};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::TIMEOUT;
 
@@ -62,7 +65,9 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
         }
         (table.render(|(_, listed)| cells(listed, totals.get(&listed.group))))
     };
-    let page = Page::new(Section::Groups, "Groups").description(&summary);
+    let create =
+        create_queue::form(&FormInput::default()).dialog("Create queue", ButtonStyle::Primary);
+    let page = Page::new(Section::Groups, "Groups").description(&summary).action(create);
     Ok(page.command("milena group list").live().render(&context, &content))
 }
 

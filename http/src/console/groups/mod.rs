@@ -1,8 +1,10 @@
 //! The pages about consumer, share and streams groups.
 
+pub mod create_queue;
 pub mod delete;
 pub mod detail;
 pub mod header;
+pub mod jobs;
 pub mod list;
 pub mod offsets;
 pub mod progress;

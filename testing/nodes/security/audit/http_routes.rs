@@ -16,7 +16,7 @@ const CONSOLE_ROUTES: &str = include_str!("../../../../http/src/console/mod.rs")
 /// The fields of most forms.
 const FORM: &str = "name=classified&partitions=&replicas=&value=1000&count=3&partition=0&key=k\
                     &topic=classified&to=EARLIEST&confirmed=yes&id=classified-0&node=&rate=1000\
-                    &nodes=1&number=0&command=start&subject=classified";
+                    &nodes=1&number=0&command=start&subject=classified&queue=classified";
 
 /// The method and the path template of each route.
 fn routes(node: &AuditedNode) -> Vec<(String, String)> {
@@ -80,7 +80,9 @@ fn body_of(template: &str) -> String {
         "users" => json!({"user_name": "new", "password": "new"}),
         "password" => json!({"password": "new"}),
         "quotas:alter" => json!({"clients": {"user": "bob"}, "limits": {"producer_byte_rate": 1}}),
-        "records:receive" => json!({"topic_name": SECRET}),
+        "queues" => json!({"name": SECRET}),
+        "records:retry" | "records:skip" => json!({"topic_name": SECRET, "offset": 0}),
+        "records:receive" | "records:purge" => json!({"topic_name": SECRET}),
         "records:acknowledge" => json!({"receipts": []}),
         "records:trim" => json!({"before": {"type": "LATEST"}}),
         "topics" => json!({"topic_name": "new"}),

@@ -116,3 +116,22 @@ fn a_topic_that_workers_have_left_does_not_hide_their_group() {
         node.call("alice", "GET", &format!("{}/share-groups/workers", node.base), "").status == 200
     });
 }
+
+#[test]
+fn a_skip_needs_delete_on_the_group_and_is_audited_as_the_caller_on_any_node() {
+    let first = start();
+    produce(&first);
+    let reset = json!({"topic_name": "jobs", "to": {"type": "EARLIEST"}});
+    first.administer("/share-groups/workers/offsets:alter", &reset);
+    let node = first.grow();
+    let skip =
+        || node.call("alice", "POST", &path(&node, "skip"), r#"{"topic_name":"jobs","offset":0}"#);
+    assert_contains(&skip().body, &["40301", "DELETE on group workers"]);
+    node.allow("alice", "DELETE", "GROUP", "workers");
+    assert_eq!(skip().status, 200);
+    let is_skip = |event: &Value| {
+        event["principal"] == "User:alice"
+            && event.to_string().contains("offset 0 of jobs-0 skipped")
+    };
+    until("the skip is audited", || first.events().iter().any(is_skip));
+}

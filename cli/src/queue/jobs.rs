@@ -1,0 +1,73 @@
+//! `milena queue retry`, `skip` and `purge`.
+
+use std::io::Write;
+
+use clap::Args;
+use milena_admin::queues::{JobSelection, alter_jobs};
+use milena_reports::command::JobAction;
+use serde_json::json;
+
+use crate::confirmation::Confirmation;
+use crate::connect::Connect;
+use crate::output::{CliResult, counted, write_json};
+
+/// The arguments of `milena queue retry` and `milena queue skip`.
+#[derive(Args, Clone, Debug)]
+pub struct OneJob {
+    /// The job's offset, as `milena group describe` shows it for a blocked key.
+    #[arg(short, long, value_parser = clap::value_parser!(i64).range(0..))]
+    pub offset: i64,
+    #[command(flatten)]
+    pub jobs: Jobs,
+}
+
+/// The arguments of `milena queue purge`.
+#[derive(Args, Clone, Debug)]
+pub struct Jobs {
+    /// The name of the queue's topic.
+    name: String,
+    /// The share group of the workers; the queue's name if not set.
+    #[arg(long)]
+    group: Option<String>,
+    /// Only this partition. One job needs it if the topic has several.
+    #[arg(short, long)]
+    partition: Option<i32>,
+    /// Checks and counts the jobs without changing them.
+    #[arg(long)]
+    dry_run: bool,
+    /// Prints JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    connect: Connect,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+pub fn run(arguments: &Jobs, action: JobAction, out: &mut impl Write) -> CliResult {
+    let (topic, group) = (&arguments.name, arguments.group.as_ref().unwrap_or(&arguments.name));
+    let Jobs { partition, dry_run, .. } = *arguments;
+    let (done, dropped) = match action {
+        JobAction::Retry(_) => ("retried", None),
+        JobAction::Skip(offset) => ("skipped", Some(format!("the job at offset {offset}"))),
+        JobAction::Purge => ("purged", Some("all unfinished jobs".to_owned())),
+    };
+    if let Some(dropped) = dropped.filter(|_| !dry_run) {
+        let place = partition.map_or(topic.clone(), |index| format!("{topic}-{index}"));
+        let question = format!("Drop {dropped} of group {group} in {place}");
+        arguments.confirmation.confirm(&arguments.connect, &question)?;
+    }
+    let selection = JobSelection { group, topic, partition, action };
+    let jobs =
+        arguments.connect.run(async |admin| Ok(alter_jobs(&admin, selection, dry_run).await?))?;
+    if arguments.json {
+        let result = json!({ "topic": topic, "group": group, "jobs": jobs, "dry_run": dry_run });
+        return Ok(write_json(&result, out)?);
+    }
+    let jobs = counted(usize::try_from(jobs).unwrap_or(0), "job");
+    match dry_run {
+        true => writeln!(out, "{jobs} would be {done}; nothing was changed")?,
+        false => writeln!(out, "{jobs} {done}")?,
+    }
+    Ok(())
+}

@@ -1,0 +1,338 @@
+//! Creates a queue from ordinary topics and settings, which are all that the cluster stores of it.
+//!
+//! An option replaces a setting, whereas a default only fills a gap. So a repetition completes an
+//! interrupted creation, and keeps what an operator has changed since.
+
+use std::collections::BTreeMap;
+
+use milena_client::admin::{
+    Admin, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, NewTopic, Resource,
+};
+use milena_client::{ClientError, Refused};
+use milena_cluster::configs::{group_keys, topic_keys};
+use milena_cluster::controller::features::SHARE_VERSION;
+use milena_cluster::metadata::image::{LETTER_HEADERS_LEVEL, MILENA_VERSION};
+use milena_cluster::metadata::topic_names::check_name;
+use milena_protocol::error_code::ErrorCode;
+use milena_reports::format::duration::parse_duration;
+use milena_reports::format::setting::remove_unit;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+use utoipa::ToSchema;
+
+use crate::brokers::RETRY_INTERVAL;
+use crate::error::OperationError;
+use crate::groups::reset::{self, ResetRequest};
+use crate::groups::{self, SHARE};
+use crate::offsets::{Position, Positions};
+use crate::record_loss::can_delete_records;
+
+/// What [`create`] needs.
+pub const CREATE_PERMISSIONS: &str = "CREATE, DESCRIBE_CONFIGS and READ on the topic, CREATE, \
+    DESCRIBE_CONFIGS and WRITE on the dead-letter topic, ALTER_CONFIGS and READ on the group, and \
+    ALTER_CONFIGS on topics that exist";
+/// With five attempts, a job outlasts an outage of 150 seconds.
+const BACKOFF_MS: &str = "10000";
+/// The room for the headers that a dead letter has in addition to those of its job.
+const LETTER_HEADER_BYTES: i32 = 65_536;
+/// No failure, because several instances of an application may create their queue at once.
+const EXISTS: ErrorCode = ErrorCode::TOPIC_ALREADY_EXISTS;
+
+/// A queue. Durations have a unit, as in `30s` or `15m`.
+#[derive(Clone, Debug, Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewQueue {
+    /// The name of its topic. Dead letters go to `dlq.NAME`, unless the group names another topic.
+    pub name: String,
+    /// The share group of its workers; the queue's name by default.
+    pub group: Option<String>,
+    /// The number of partitions; the broker's default if not set.
+    pub partitions: Option<i32>,
+    /// The replication factor of the topics that are created.
+    pub replication_factor: Option<i16>,
+    /// `key` delivers the jobs of each key one at a time and in order; `none` by default.
+    pub ordering: Option<String>,
+    /// Allows delivery times up to this duration ahead.
+    pub max_delay: Option<String>,
+    /// The number of deliveries after which a job becomes a dead letter.
+    pub attempts: Option<i32>,
+    /// The duration for which a worker may hold a job without renewing its lock.
+    pub lock: Option<String>,
+    /// The wait after the first failure, which doubles with each further one; `10s` by default.
+    pub backoff: Option<String>,
+    /// Further settings of the topic.
+    #[serde(default)]
+    pub config: BTreeMap<String, String>,
+    /// Return the changes without making them.
+    #[serde(default)]
+    pub validate_only: bool,
+}
+
+/// The parts of a queue, and what has changed.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct QueueSetup {
+    pub topic: String,
+    pub group: String,
+    pub dead_letter_topic: String,
+    /// Empty if the queue was already as requested.
+    pub changes: Vec<QueueChange>,
+}
+
+/// A topic, a group or a setting that is added or updated.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct QueueChange {
+    /// `add` or `update`.
+    pub action: &'static str,
+    pub description: String,
+}
+
+/// One request.
+enum Step {
+    Create(NewTopic),
+    Configure(ConfigResource, Vec<ConfigChange>),
+}
+
+/// A setting's name and value, and whether it replaces a value that is set.
+type Wanted = (String, String, bool);
+
+#[derive(Default)]
+struct Plan {
+    steps: Vec<Step>,
+    changes: Vec<QueueChange>,
+}
+
+/// Creates what is missing of a queue, and applies its options. It validates all changes first.
+///
+/// # Errors
+/// When an option is invalid or contradicts what exists, or a request fails.
+pub async fn create(admin: &Admin, queue: &NewQueue) -> Result<QueueSetup, OperationError> {
+    let (topic, group) = (&queue.name, queue.group.as_ref().unwrap_or(&queue.name));
+    check_name(topic).map_err(OperationError::Invalid)?;
+    let current = admin.describe_group_configs(group).await?;
+    let existing = groups::find(admin, group).await?.map(|found| found.group.kind);
+    if let Some(kind) = existing.filter(|kind| *kind != SHARE) {
+        let message = format!("{group} is a {kind} group; choose another group for the queue");
+        return Err(OperationError::Invalid(message));
+    }
+    let named = value(&current, group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name());
+    let letters = named.filter(|it| !it.is_empty()).map_or(format!("dlq.{topic}"), str::to_owned);
+    let mut plan = Plan::default();
+    let wanted = group_settings(admin, queue, &letters).await?;
+    let max_bytes = plan.add_topic(admin, queue, topic, topic_settings(queue)?).await?;
+    plan.add_topic(admin, queue, &letters, letter_settings(max_bytes)).await?;
+    plan.configure(ConfigResource::group(group), &format!("group {group}"), &current, wanted);
+    if existing.is_none() {
+        plan.note("add", format!("share group {group}, from the beginning of {topic}"));
+    }
+    // The topic comes last, so that a worker that waits for it finds all settings.
+    plan.steps.reverse();
+    for step in &plan.steps {
+        step.send(admin, true).await?;
+    }
+    if !queue.validate_only {
+        let incomplete = |error| {
+            OperationError::Incomplete(error, "create the queue again to complete it".to_owned())
+        };
+        for step in &plan.steps {
+            step.send(admin, false).await.map_err(incomplete)?;
+        }
+        if existing.is_none() {
+            create_group(admin, group, topic).await.map_err(incomplete)?;
+        }
+    }
+    let (topic, group) = (topic.clone(), group.clone());
+    Ok(QueueSetup { topic, group, dead_letter_topic: letters, changes: plan.changes })
+}
+
+fn value<'a>(settings: &'a [ConfigEntry], name: &str) -> Option<&'a str> {
+    settings.iter().find(|entry| entry.name == name)?.value.as_deref()
+}
+
+fn required(name: &str, value: impl ToString) -> Wanted {
+    (name.to_owned(), value.to_string(), true)
+}
+
+fn default(name: &str, value: &str) -> Wanted {
+    (name.to_owned(), value.to_owned(), false)
+}
+
+fn duration(name: &str, text: Option<&str>) -> Result<Option<Wanted>, OperationError> {
+    let Some(text) = text else { return Ok(None) };
+    let invalid = || OperationError::Invalid(format!("{text:?} is not a duration such as 30s"));
+    Ok(Some(required(name, parse_duration(text).ok_or_else(invalid)?.as_millis())))
+}
+
+async fn group_settings(
+    admin: &Admin,
+    queue: &NewQueue,
+    letters: &str,
+) -> Result<Vec<Wanted>, OperationError> {
+    use group_keys as keys;
+    let connection = admin.client().any().await?;
+    let level = |name: &str| connection.features().iter().find(|it| it.name == name)?.finalized;
+    if level(SHARE_VERSION) < Some(2) {
+        let step = format!("run `milena cluster features upgrade {SHARE_VERSION}=2`");
+        return Err(OperationError::Invalid(format!("a queue needs dead letters; {step}")));
+    }
+    let backoff = keys::MILENA_SHARE_RETRY_BACKOFF_MS.name();
+    let headers = default(keys::MILENA_DEADLETTERQUEUE_COPY_HEADERS_ENABLE.name(), "true");
+    let all = [
+        Some(default(keys::SHARE_AUTO_OFFSET_RESET.name(), "earliest")),
+        Some(default(keys::SHARE_ISOLATION_LEVEL.name(), "read_committed")),
+        duration(backoff, queue.backoff.as_deref())?.or(Some(default(backoff, BACKOFF_MS))),
+        Some(required(keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name(), letters)),
+        Some(default(keys::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE.name(), "true")),
+        (level(MILENA_VERSION) >= Some(LETTER_HEADERS_LEVEL)).then_some(headers),
+        queue.ordering.as_ref().map(|it| required(keys::MILENA_SHARE_ORDERING.name(), it)),
+        queue.attempts.map(|it| required(keys::SHARE_DELIVERY_COUNT_LIMIT.name(), it)),
+        duration(keys::SHARE_RECORD_LOCK_DURATION_MS.name(), queue.lock.as_deref())?,
+    ];
+    Ok(all.into_iter().flatten().collect())
+}
+
+fn topic_settings(queue: &NewQueue) -> Result<Vec<Wanted>, OperationError> {
+    let max_delay = queue.max_delay.as_deref();
+    let mut all = Vec::from_iter(duration(topic_keys::MILENA_SCHEDULE_MAX_MS.name(), max_delay)?);
+    for (name, value) in &queue.config {
+        all.push(required(name, remove_unit(name, value).map_err(OperationError::Invalid)?));
+    }
+    Ok(all)
+}
+
+fn letter_settings(job_bytes: Option<i32>) -> Vec<Wanted> {
+    let mut all = vec![
+        required(topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name(), true),
+        default(topic_keys::RETENTION_MS.name(), "-1"),
+        default(topic_keys::CLEANUP_POLICY.name(), "delete"),
+    ];
+    let bytes = job_bytes.map(|bytes| bytes.saturating_add(LETTER_HEADER_BYTES));
+    all.extend(bytes.map(|bytes| required(topic_keys::MAX_MESSAGE_BYTES.name(), bytes)));
+    all
+}
+
+impl Plan {
+    fn note(&mut self, action: &'static str, description: String) {
+        self.changes.push(QueueChange { action, description });
+    }
+
+    /// Adds the queue's topic or its dead-letter topic, and returns its `max.message.bytes`.
+    async fn add_topic(
+        &mut self,
+        admin: &Admin,
+        queue: &NewQueue,
+        name: &str,
+        mut wanted: Vec<Wanted>,
+    ) -> Result<Option<i32>, OperationError> {
+        let (is_for_jobs, size) = (name == queue.name, topic_keys::MAX_MESSAGE_BYTES.name());
+        let (partitions, owner) =
+            (queue.partitions.filter(|_| is_for_jobs), format!("topic {name}"));
+        let bytes = |text: Option<&str>| text?.parse::<i32>().ok();
+        let new_bytes = bytes(wanted.iter().find(|it| it.0 == size).map(|it| it.1.as_str()));
+        let count = match admin.describe_topic(name).await {
+            Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
+                let topic = NewTopic {
+                    partitions: partitions.unwrap_or(-1),
+                    replication_factor: queue.replication_factor.unwrap_or(-1),
+                    configs: wanted.iter().map(|it| (it.0.clone(), it.1.clone())).collect(),
+                    ..NewTopic::new(name)
+                };
+                let future = match admin.new_topic_configs(topic.clone()).await {
+                    Err(error) if error.code() == Some(EXISTS) => Vec::new(),
+                    future => future?,
+                };
+                self.note("add", owner.clone());
+                for (key, value, _) in wanted {
+                    self.note("add", format!("setting of {owner}: {key} = {value}"));
+                }
+                self.steps.push(Step::Create(topic));
+                return Ok(bytes(value(&future, size)));
+            }
+            described => described?.partitions.len(),
+        };
+        let resource = Resource::Topic(name.to_owned());
+        let current = admin.describe_configs(&resource, false).await?;
+        let old_bytes = bytes(value(&current, size));
+        let deletes = |it: &&Wanted| it.2 && can_delete_records(&current, &it.0, Some(&it.1));
+        let conflict = match wanted.iter().find(deletes) {
+            Some((key, value, _)) => Some(format!("{key}={value} can delete its records")),
+            None => partitions
+                .filter(|it| usize::try_from(*it) != Ok(count))
+                .map(|other| format!("its number of partitions is {count}, not {other}")),
+        };
+        if let Some(conflict) = conflict {
+            let step = "change that with `milena topic alter`";
+            return Err(OperationError::Invalid(format!("{owner} exists, and {conflict}; {step}")));
+        }
+        // A dead-letter topic may also serve a queue with larger jobs.
+        wanted.retain(|it| is_for_jobs || it.0 != size || new_bytes > old_bytes);
+        wanted.retain(|it| !can_delete_records(&current, &it.0, Some(&it.1)));
+        self.configure(ConfigResource::from(&resource), &owner, &current, wanted);
+        Ok(new_bytes.or(old_bytes))
+    }
+
+    fn configure(
+        &mut self,
+        resource: ConfigResource,
+        owner: &str,
+        current: &[ConfigEntry],
+        wanted: Vec<Wanted>,
+    ) {
+        let is_own =
+            |it: &&ConfigEntry| [ConfigSource::Topic, ConfigSource::GROUP].contains(&it.source);
+        let mut changes = Vec::new();
+        for (name, new, replaces) in wanted {
+            let old = current.iter().filter(is_own).find(|it| it.name == name);
+            let setting = format!("setting of {owner}: {name} = {new}");
+            match old.and_then(|it| it.value.as_deref()) {
+                Some(old) if old == new || !replaces => continue,
+                Some(old) => self.note("update", format!("{setting} (was {old})")),
+                None => self.note("add", setting),
+            }
+            changes.push(ConfigChange::Set(name, new));
+        }
+        if !changes.is_empty() {
+            self.steps.push(Step::Configure(resource, changes));
+        }
+    }
+}
+
+impl Step {
+    async fn send(&self, admin: &Admin, validate_only: bool) -> Result<(), ClientError> {
+        let topic = match self {
+            Self::Create(topic) => std::slice::from_ref(topic),
+            Self::Configure(resource, changes) => {
+                return admin.change_configs(resource, changes, validate_only).await;
+            }
+        };
+        for (name, result) in admin.create_topics(topic, validate_only).await? {
+            match result {
+                Ok(_) | Err(Refused { code: EXISTS, .. }) => {}
+                Err(refused) => return Err(refused.of(format!("topic {name}"))),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Stores the start offsets, so that jobs count as lag and can be purged before any worker has run.
+async fn create_group(admin: &Admin, group: &str, topic: &str) -> Result<(), ClientError> {
+    let positions = &Positions::All(Position::Earliest);
+    let request = ResetRequest { group, existing: None, is_share: true, topic, positions };
+    let deadline = Instant::now() + admin.client().options().patience;
+    let plan = loop {
+        match reset::plan(admin, request).await {
+            // Not every broker knows the new topic yet.
+            Err(error) if error.is_retriable() && Instant::now() < deadline => {}
+            plan => break plan?,
+        }
+        sleep(RETRY_INTERVAL).await;
+    };
+    // A worker that was faster has started at the beginning too, and must keep its progress.
+    if groups::find(admin, group).await?.is_some() {
+        return Ok(());
+    }
+    match plan.apply(admin).await {
+        Err(error) if error.code() == Some(ErrorCode::NON_EMPTY_GROUP) => Ok(()),
+        applied => applied,
+    }
+}

@@ -1,0 +1,7 @@
+//! Queues: a topic with a share group and a dead-letter topic.
+
+mod create;
+mod jobs;
+
+pub use create::{CREATE_PERMISSIONS, NewQueue, QueueChange, QueueSetup, create};
+pub use jobs::{JobSelection, alter_jobs};

@@ -1,0 +1,135 @@
+//! Creating queues, and retrying, skipping and purging their jobs.
+
+use axum::Json;
+use axum::http::StatusCode;
+use futures_util::FutureExt as _;
+use milena_admin::queues::{self, CREATE_PERMISSIONS, JobSelection, NewQueue, QueueSetup};
+use milena_broker::access::{AclOperation, AclResource};
+use milena_protocol::api::ApiKey;
+use milena_reports::command::JobAction;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::context::body::JsonBody;
+use crate::context::error::Failure;
+use crate::context::path::{ClusterPath, ClusterRequest, ShareGroupPath};
+use crate::context::request_context::HttpRequestContext;
+
+/// One job of a share group.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShareJob {
+    topic_name: String,
+    /// Required if the topic has several partitions.
+    partition_id: Option<i32>,
+    offset: i64,
+    /// Check the job without changing it.
+    #[serde(default)]
+    validate_only: bool,
+}
+
+/// The jobs to drop.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SharePurge {
+    topic_name: String,
+    /// The partition; all partitions of the topic by default.
+    partition_id: Option<i32>,
+    /// Count the jobs without dropping them.
+    #[serde(default)]
+    validate_only: bool,
+}
+
+/// The result of a retry, a skip or a purge.
+#[derive(Serialize, ToSchema)]
+pub struct AlteredJobs {
+    /// The number of affected jobs. That of a purge can include transaction markers.
+    jobs: i64,
+}
+
+impl HttpRequestContext {
+    pub async fn create_queue(&self, queue: &NewQueue) -> Result<QueueSetup, Failure> {
+        let permission = (AclOperation::Create, AclResource::Topic(&queue.name));
+        let created = queues::create(&self.admin(), queue).boxed().await;
+        created.map_err(|error| match self.failure(error, permission) {
+            denial if denial.status() == StatusCode::FORBIDDEN => {
+                Failure::forbidden(format!("creating a queue needs {CREATE_PERMISSIONS}"))
+            }
+            failure => failure,
+        })
+    }
+
+    pub async fn alter_jobs(
+        &self,
+        selection: JobSelection<'_>,
+        validate_only: bool,
+    ) -> Result<AlteredJobs, Failure> {
+        let permission = (AclOperation::Delete, AclResource::Group(selection.group));
+        let api = ApiKey::IncrementalAlterConfigs;
+        self.check(api, permission)?;
+        self.check(api, (AclOperation::Read, AclResource::Topic(selection.topic)))?;
+        let jobs = queues::alter_jobs(&self.admin(), selection, validate_only).boxed().await;
+        Ok(AlteredJobs { jobs: jobs.map_err(|error| self.failure(error, permission))? })
+    }
+}
+
+impl ShareJob {
+    fn select<'a>(&'a self, group: &'a str, action: JobAction) -> JobSelection<'a> {
+        JobSelection { group, topic: &self.topic_name, partition: self.partition_id, action }
+    }
+}
+
+/// Creates a topic, a share group with a backoff, and a dead-letter topic.
+///
+/// A repetition creates what is missing, and applies the options that it names.
+#[utoipa::path(post, path = "/v3/clusters/{cluster_id}/queues",
+    operation_id = "createQueue", tag = "Share groups", params(ClusterPath),
+    request_body = NewQueue,
+    responses((status = 200, description = "The queue.", body = QueueSetup), Failure))]
+pub async fn create(
+    at: ClusterRequest<ClusterPath>,
+    JsonBody(queue): JsonBody<NewQueue>,
+) -> Result<Json<QueueSetup>, Failure> {
+    at.create_queue(&queue).await.map(Json)
+}
+
+/// Makes one job due at once, instead of after its backoff or at its delivery time.
+#[utoipa::path(post, path = "/v3/clusters/{cluster_id}/share-groups/{share_group_id}/records:retry",
+    operation_id = "retryRecord", tag = "Share groups", params(ShareGroupPath),
+    request_body = ShareJob,
+    responses((status = 200, description = "The job is due.", body = AlteredJobs), Failure))]
+pub async fn retry(
+    at: ClusterRequest<ShareGroupPath>,
+    JsonBody(job): JsonBody<ShareJob>,
+) -> Result<Json<AlteredJobs>, Failure> {
+    let selection = job.select(&at.path.share_group_id, JobAction::Retry(job.offset));
+    at.alter_jobs(selection, job.validate_only).await.map(Json)
+}
+
+/// Drops one job, without a dead letter. Its record stays in the topic.
+#[utoipa::path(post, path = "/v3/clusters/{cluster_id}/share-groups/{share_group_id}/records:skip",
+    operation_id = "skipRecord", tag = "Share groups", params(ShareGroupPath),
+    request_body = ShareJob,
+    responses((status = 200, description = "The job is dropped.", body = AlteredJobs), Failure))]
+pub async fn skip(
+    at: ClusterRequest<ShareGroupPath>,
+    JsonBody(job): JsonBody<ShareJob>,
+) -> Result<Json<AlteredJobs>, Failure> {
+    let selection = job.select(&at.path.share_group_id, JobAction::Skip(job.offset));
+    at.alter_jobs(selection, job.validate_only).await.map(Json)
+}
+
+/// Drops all unfinished jobs, without dead letters. Their records stay in the topic.
+#[utoipa::path(post, path = "/v3/clusters/{cluster_id}/share-groups/{share_group_id}/records:purge",
+    operation_id = "purgeRecords", tag = "Share groups", params(ShareGroupPath),
+    request_body = SharePurge,
+    responses((status = 200, description = "The jobs are dropped.", body = AlteredJobs), Failure))]
+pub async fn purge(
+    at: ClusterRequest<ShareGroupPath>,
+    JsonBody(purge): JsonBody<SharePurge>,
+) -> Result<Json<AlteredJobs>, Failure> {
+    let (group, topic, partition) =
+        (&at.path.share_group_id, &purge.topic_name, purge.partition_id);
+    let selection = JobSelection { group, topic, partition, action: JobAction::Purge };
+    at.alter_jobs(selection, purge.validate_only).await.map(Json)
+}
