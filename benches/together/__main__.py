@@ -108,7 +108,10 @@ def main() -> int:
             Kafka.install(arguments.jars, Path(classes))
         binaries = {"milena": arguments.milena, "baseline": arguments.baseline}
         settings = {name: getattr(arguments, name) for name in DEFAULTS}
-        run = Run(arguments, Options(binaries, arguments.jars, Path(classes), **settings), report)
+        options = Options(
+            binaries, arguments.jars, Path(classes), profiles=arguments.profile, **settings
+        )
+        run = Run(arguments, options, report)
         try:
             run.measure_all()
         except KeyboardInterrupt:
@@ -144,6 +147,7 @@ def create_parser() -> argparse.ArgumentParser:
     add("--slow-partitions", type=int, metavar="COUNT", help="at any scale (default: 2000)")
     add("--json", type=Path, metavar="FILE", help="also write the results there, after each row")
     add("--reuse", type=Path, metavar="FILE", help="take the other brokers from such a file")
+    add("--profile", action="store_true", help="divide Milena's CPU time by purpose, with perf")
     add("--update-budgets", action="store_true", help="set the budgets to the counts plus 25 %%")
     add("--no-check", dest="check", action="store_false", help="ignore the budgets")
     parser.set_defaults(**DEFAULTS)
@@ -165,6 +169,8 @@ def parse_arguments() -> tuple[argparse.Namespace, Report]:
         parser.error("the broker baseline needs a binary; set BASELINE")
     if not shutil.which(arguments.milena):
         parser.error(f"there is no binary {arguments.milena}; build it, or set MILENA")
+    if arguments.profile and not shutil.which("perf"):
+        parser.error("--profile needs perf; on Debian, install linux-perf")
     if arguments.json and not arguments.json.parent.is_dir():
         parser.error(f"there is no directory {arguments.json.parent}")
     if os.geteuid() != 0:

@@ -50,6 +50,7 @@ class Options:
     time: float
     slow_partitions: int
     mixed_rate: float
+    profiles: bool
 
     def scaled(self, count: int) -> int:
         return max(1, round(count * self.scale))

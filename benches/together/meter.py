@@ -16,6 +16,7 @@ from workloads.usage import device_counters
 from launcher import until
 
 from .clusters import READY_SECONDS, Cluster
+from .purposes import profiling
 
 SETTLE_SECONDS = 2
 # Milena only has to create its files and buffers.
@@ -223,6 +224,10 @@ class Trial:
         device, compiler, cpu = self.device(), cluster.compiler_seconds(), cluster.cpu_seconds()
         loads = [it for it in self.running_loads() if it.control.speed.value]
         counts, window.began_at = {it: it.count for it in loads}, time.monotonic()
+        profile = self.cleanup.enter_context(ExitStack())
+        if self.options.profiles and not cluster.is_kafka:
+            pids = [node.process.pid for node in cluster.nodes.values()]
+            profile.enter_context(profiling(pids, cluster.note))
         yield window
         cluster.check_alive()
         window.seconds = window.device_seconds = time.monotonic() - window.began_at
@@ -231,6 +236,7 @@ class Trial:
         window.compiler_seconds = cluster.compiler_seconds() - compiler
         window.cpu_seconds, window.device = cpu - window.compiler_seconds, self.device()
         window.device.subtract(device)
+        profile.close()
 
     def measure(self, seconds: float, settle_seconds: float = 1) -> Window:
         with self.window(settle_seconds) as window:
