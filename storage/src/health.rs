@@ -8,14 +8,17 @@
 //!
 //! The kernel reports a page that it could not write only once. So the files that vouch for
 //! unsynced pages across a restart are removed at once: the next process must not rely on them.
+//! And the syncs of a segment take turns: a second one succeeds although the first has failed.
 
+use std::fs::File;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
 
 use milena_base::collections::OrdMap;
-use parking_lot::RwLock;
+use parking_lot::{Condvar, Mutex, RwLock};
 use rustix::io::Errno;
 
 use crate::disk::Disk;
@@ -47,6 +50,9 @@ pub(crate) struct DirectoryHealth {
     disk: Arc<dyn Disk>,
     /// Files that vouch for the page cache. A failure invalidates them.
     vouchers: Vec<PathBuf>,
+    /// The inodes of the segments that are being synced.
+    syncing: Mutex<Vec<u64>>,
+    sync_ended: Condvar,
 }
 
 impl DirectoryHealth {
@@ -63,6 +69,8 @@ impl DirectoryHealth {
             listener: OnceLock::new(),
             disk,
             vouchers,
+            syncing: Mutex::default(),
+            sync_ended: Condvar::new(),
         }
     }
 
@@ -104,12 +112,26 @@ impl DirectoryHealth {
         }
     }
 
-    /// As [`Self::ensure_online`], but waits for a thread that is taking the directory offline.
-    pub(crate) fn ensure_no_failure(&self) -> Result<(), StorageError> {
-        if self.has_failed.load(Ordering::SeqCst) {
-            self.offline.wait();
+    /// Runs a call that waits for the writes of a segment, after any other such call has ended and
+    /// has acted on its failure. Blocks. A failure takes the directory offline.
+    pub(crate) fn sync_segment(
+        &self,
+        operation: &'static str,
+        file: &File,
+        sync: impl FnOnce() -> io::Result<()>,
+    ) -> Result<(), StorageError> {
+        let inode = file.metadata().map_err(|it| self.classify_failure(operation, &it))?.ino();
+        {
+            let mut syncing = self.syncing.lock();
+            self.sync_ended.wait_while(&mut syncing, |syncing| syncing.contains(&inode));
+            syncing.push(inode);
         }
-        self.ensure_online()
+        let synced = self
+            .ensure_online()
+            .and_then(|()| sync().map_err(|error| self.take_offline(operation, &error)));
+        self.syncing.lock().retain(|other| *other != inode);
+        self.sync_ended.notify_all();
+        synced
     }
 
     /// Fails if this log is individually offline.

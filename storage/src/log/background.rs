@@ -20,14 +20,14 @@ impl LogReader {
         if !pacer.is_yielding() {
             return Ok(());
         }
-        // A concurrent sync shares the descriptor, and would miss an error that is reported here.
-        let _no_sync = state.durability.lock();
+        // A truncation syncs the file too.
+        let _no_truncation = state.durability.lock();
         state.ensure_available()?;
         let active = state.active();
         environment.write_buffer.write_segment(active.file_id)?;
         // The next sync reports a file that cannot be opened.
         let Ok(file) = active.file(environment) else { return Ok(()) };
-        let written = pacer.write_back(&file, usize::MAX);
-        written.map_err(|error| environment.health.take_offline("write a copy", &error))
+        let write_back = || pacer.write_back(&file, usize::MAX);
+        environment.health.sync_segment("write a copy", &file, write_back)
     }
 }

@@ -50,10 +50,8 @@ impl<'a> LogSync<'a> {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                     file => environment.check_io("open a segment to sync", file)?,
                 };
-                environment
-                    .disk
-                    .sync_data(&file)
-                    .map_err(|error| environment.health.take_offline("fdatasync", &error))?;
+                let sync = || environment.disk.sync_data(&file);
+                environment.health.sync_segment("fdatasync", &file, sync)?;
                 environment
                     .check_io("sync gap witnesses", segment.sync_gap_witnesses(environment))?;
             }

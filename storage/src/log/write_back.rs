@@ -5,7 +5,6 @@
 //! that queue short. Two are in flight, so that the device does not idle between them.
 
 use std::fs::File;
-use std::io;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -59,14 +58,13 @@ impl LogState {
         running: Range<u64>,
         next: Range<u64>,
     ) -> Result<(), StorageError> {
-        // The kernel reports a failed write once, so no sync may run until this has acted on it.
-        let _no_sync = self.durability.lock();
+        // A truncation syncs the file too.
+        let _no_truncation = self.durability.lock();
         self.ensure_available()?;
-        let failed = |error: io::Error| match is_unsupported(&error) {
-            true => Ok(()),
-            false => Err(self.environment.health.take_offline("write a segment", &error)),
-        };
-        map::write_back_next(file, running, next).or_else(failed)
+        self.environment.health.sync_segment("write a segment", file, || {
+            let written = map::write_back_next(file, running, next);
+            written.or_else(|error| if is_unsupported(&error) { Ok(()) } else { Err(error) })
+        })
     }
 }
 

@@ -62,6 +62,8 @@ pub enum InjectedFault {
 pub struct FaultDisk {
     state: Arc<Mutex<FaultState>>,
     stalls: Arc<Stalls>,
+    /// Delays the return of a sync that reports a failed write-back.
+    reports: Arc<Stalls>,
 }
 
 #[derive(Debug, Default)]
@@ -147,6 +149,12 @@ impl FaultDisk {
     /// As [`Self::hang`], but blocks each call only for `latency`.
     pub fn delay(&self, directory: &Path, calls: DiskCalls, latency: Duration) -> DiskStall {
         self.stalls.add(directory, calls, StallLength::Each(latency))
+    }
+
+    /// Blocks a sync for `span` after the kernel has given it the error of a
+    /// [failed write-back](Self::fail_write_back), as when its thread is preempted.
+    pub fn delay_report(&self, directory: &Path, span: Duration) -> DiskStall {
+        self.reports.add(directory, DiskCalls::Syncs, StallLength::Each(span))
     }
 
     /// Cancels the pending fault.
@@ -350,7 +358,12 @@ impl Disk for FaultDisk {
             return Err(Errno::IO.into());
         }
         state.medium.sync_file(inode, cache);
-        if state.unreported_failures.remove(&inode) { Err(Errno::IO.into()) } else { Ok(()) }
+        if !state.unreported_failures.remove(&inode) {
+            return Ok(());
+        }
+        drop(state);
+        self.reports.wait(DiskCalls::Syncs, CallTarget::File(file));
+        Err(Errno::IO.into())
     }
 
     fn sync_directory(&self, path: &Path) -> io::Result<()> {

@@ -293,8 +293,6 @@ impl SyncJournal {
         });
         let Some((segments, root)) = unsynced else { return Ok(()) };
         self.sync_segments(&segments, root.as_deref())?;
-        // The kernel may have reported a failed write to another thread instead.
-        self.health.ensure_no_failure()?;
         let mut guard = self.journal.lock();
         let Some(journal) = guard.as_mut() else { return Ok(()) };
         // A header describes sectors, whose content is unknown after a failed write.
@@ -340,7 +338,7 @@ impl SyncJournal {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             opened => opened.map_err(|error| self.health.classify_failure(OPERATION, &error))?,
         };
-        self.disk.sync_data(&file).map_err(|error| self.health.take_offline("fdatasync", &error))
+        self.health.sync_segment("fdatasync", &file, || self.disk.sync_data(&file))
     }
 
     /// Creates, empties or removes the file, as the last second's syncs require. Blocks. Call it

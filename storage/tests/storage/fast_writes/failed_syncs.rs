@@ -4,6 +4,8 @@ use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
 
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_storage::disk::{FaultDisk, InjectedFault};
@@ -83,6 +85,50 @@ pub fn check_records_after_failed_sync(restart: Restart) {
         disk.cut_power(root.path()).unwrap();
         assert_eq!(values(&open_log(&restart(root.path(), &disk), config())), expected);
     }
+}
+
+/// Long enough for another thread's sync to overtake the one that has failed.
+const REPORT_DELAY: Duration = Duration::from_millis(500);
+
+/// A log with journaled records, and another whose deletion makes the journal sync both.
+fn journal_two_logs(root: &Path, disk: &FaultDisk) -> (LogDirectory, Log, Vec<Vec<u8>>) {
+    let directory = open(root, Arc::new(disk.clone()));
+    let mut log = open_log(&directory, durable());
+    let mut other = directory.open_log(TOPIC, TOPIC_ID, PartitionIndex(1), durable()).unwrap();
+    commit(&mut other);
+    let expected = fill_journal(&directory, &mut log);
+    commit(&mut other);
+    (directory, log, expected)
+}
+
+#[test]
+fn the_journal_keeps_records_whose_failed_write_was_reported_to_their_log() {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let (directory, log, expected) = journal_two_logs(root.path(), &disk);
+    disk.fail_write_back(&first_segment(root.path())).unwrap();
+    let report = disk.delay_report(root.path(), REPORT_DELAY);
+    thread::scope(|scope| {
+        scope.spawn(move || log.flush().unwrap_err());
+        report.wait_for(1);
+        let _ = directory.delete_log(TOPIC, PartitionIndex(1));
+    });
+    drop(directory);
+    disk.cut_power(root.path()).unwrap();
+    assert_eq!(values(&open_log(&restart(root.path(), &disk), durable())), expected);
+}
+
+#[test]
+fn a_log_acknowledges_no_record_whose_failed_write_was_reported_to_the_journal() {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let (directory, mut log, _) = journal_two_logs(root.path(), &disk);
+    append_numbered(&mut log, 100);
+    disk.fail_write_back(&first_segment(root.path())).unwrap();
+    let report = disk.delay_report(root.path(), REPORT_DELAY);
+    thread::scope(|scope| {
+        scope.spawn(|| directory.delete_log(TOPIC, PartitionIndex(1)).unwrap_err());
+        report.wait_for(1);
+        assert!(log.flush().is_err(), "a record that the disk lacks counts as durable");
+    });
 }
 
 /// Many logs are synced with one `syncfs`.
