@@ -8,8 +8,10 @@ use milena_storage::disk::FaultDisk;
 use milena_storage::{DirectoryOptions, LogConfig, WriteOptions};
 use tempfile::TempDir;
 
-use super::fixture::{append_numbered, commit, durable, new_fast_log, open_with, shared_options};
-use super::slow_logs::{Node, assert_survives_power_cut, recovery_points};
+use super::fixture::{
+    append_numbered, commit, durable, edit, new_fast_log, open_with, shared_options,
+};
+use super::slow_logs::{Node, assert_survives_power_cut, open_numbered, recovery_points};
 use crate::support::{NOW, open_log, start_log, values};
 
 fn sized(journal_bytes: usize) -> DirectoryOptions {
@@ -79,6 +81,23 @@ fn a_start_after_a_kill_replays_nothing_and_a_power_cut_then_loses_nothing() {
     drop(open_with(root.path(), shared_options(), Arc::new(disk.clone())));
     assert!(disk.steps() - steps < 20, "the segments are written or synced");
     assert_survives_power_cut(root.path(), &disk, &expected);
+}
+
+#[test]
+fn an_awaited_record_that_the_page_cache_has_dropped_before_a_kill_is_reported_and_restored() {
+    let (root, disk, mut node) = mixed(140);
+    let value = commit(&mut node.logs[139]);
+    node.expected[139].push(value.clone());
+    let expected = node.kill();
+    edit(root.path(), "orders-139/00000000000000000000.log", |segment| {
+        let start = segment.windows(value.len()).position(|it| it == value).unwrap();
+        segment[start..][..value.len()].fill(0);
+    });
+    let directory = open_with(root.path(), sized(1 << 20), Arc::new(disk.clone()));
+    assert!(open_numbered(&directory, 139).is_none(), "the log could lead without the record");
+    assert!(directory.is_offline());
+    drop(directory);
+    assert_eq!(Node::start_with(root.path(), &disk, 140, sized(1 << 20)).expected, expected);
 }
 
 #[test]

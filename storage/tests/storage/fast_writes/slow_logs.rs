@@ -27,7 +27,7 @@ const BATCH: usize = 81;
 
 /// A process, and the records of each of its logs.
 pub struct Node {
-    directory: LogDirectory,
+    pub directory: LogDirectory,
     pub logs: Vec<Log>,
     pub expected: Vec<Vec<Vec<u8>>>,
 }
@@ -68,7 +68,7 @@ impl Node {
     }
 }
 
-fn open_numbered(directory: &LogDirectory, index: i32) -> Option<Log> {
+pub fn open_numbered(directory: &LogDirectory, index: i32) -> Option<Log> {
     directory.open_log(TOPIC, TOPIC_ID, PartitionIndex(index), LogConfig::default()).ok()
 }
 
