@@ -16,7 +16,7 @@ use milena_runtime::system::descriptors::DescriptorAllocation;
 use milena_runtime::system::entropy::{new_uuid, uuid_of};
 use milena_runtime::system::environment::{NodeEnvironment, ThreadingMode};
 use milena_storage::{
-    DirectoryOptions, FailureScope, LogDirectory, OpenDirectoryError, StorageFailure,
+    DirectoryOptions, FailureScope, LogDirectory, OpenDirectoryError, StorageFailure, WriteOptions,
     restore_identity,
 };
 
@@ -182,6 +182,8 @@ fn open_directories(
         options.descriptor_budget = DescriptorAllocation::with_logs(usize::MAX).logs / count;
         options.writes = environment.writes;
         options.writes.buffer_bytes = write_buffer_bytes(config) / count;
+        options.writes.journal_bytes =
+            journal_bytes(options.writes, MemoryPart::SyncJournals.bytes() / count);
         open_directory(path, options, environment)
     };
     let (mut directories, mut unusable) = (Vec::new(), Vec::new());
@@ -222,6 +224,11 @@ fn directory_options(
 fn write_buffer_bytes(config: &Config) -> usize {
     let configured = config.get(broker_keys::MILENA_LOG_WRITE_BUFFER_BYTES);
     usize::try_from(configured).unwrap_or(usize::MAX).min(MemoryPart::WriteBuffer.bytes())
+}
+
+/// The size of a sync journal whose entries must fit into `memory_bytes`.
+fn journal_bytes(writes: WriteOptions, memory_bytes: usize) -> usize {
+    writes.journal_bytes.min((memory_bytes >> 20).max(1) << 20)
 }
 
 fn open_directory(
@@ -297,5 +304,12 @@ mod tests {
         let setting = format!("milena.log.write.buffer.bytes={}", i64::MAX);
         let config = Config::from_settings(&[setting]).unwrap();
         assert_eq!(write_buffer_bytes(&config), MemoryPart::WriteBuffer.bytes());
+    }
+
+    #[test]
+    fn a_sync_journal_has_whole_mebibytes_and_fits_into_its_memory() {
+        let size = |memory_bytes| journal_bytes(WriteOptions::default(), memory_bytes);
+        assert_eq!(size((32 << 20) / 3), 10 << 20);
+        assert_eq!(size(usize::MAX), WriteOptions::default().journal_bytes);
     }
 }

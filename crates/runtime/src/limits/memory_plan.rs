@@ -44,6 +44,8 @@ pub enum MemoryPart {
     Decompression,
     /// Its pages are always dirty, so it stays well below the share at which writeback starts.
     WriteBuffer,
+    /// The sync journals, which a start after a crash reads whole. It is not part of the sum.
+    SyncJournals,
     /// The keys of a compaction. Tiered topics have a second such buffer.
     Compaction,
     /// One response to this node's fetch from a leader.
@@ -88,6 +90,7 @@ impl MemoryPart {
             Self::Sockets => (24, usize::MAX),
             Self::SocketBacklog => (48, usize::MAX),
             Self::WriteBuffer | Self::Decompression => (8, usize::MAX),
+            Self::SyncJournals => (32, usize::MAX),
             Self::Compaction => (8, 128),
             Self::ReplicaFetch => (2, 10),
             Self::MirrorFetch => (2, 32),
