@@ -25,9 +25,10 @@ pub fn add(tree: &mut FileTree, product: &ReleaseBuild, folder: &str) -> TaskRes
 
 /// Returns the documents' paths, which are the same in the sources and in the package.
 fn names(root: &Path) -> TaskResult<Vec<String>> {
-    let mut names =
-        ["LICENSE", "README.md", "CHANGELOG.md", "SECURITY.md"].map(str::to_owned).to_vec();
-    for folder in ["start", "develop", "operate", "secure", "reference", "internals"] {
+    let mut names = ["LICENSE", "README.md", "CHANGELOG.md", "SECURITY.md", "docs/README.md"]
+        .map(str::to_owned)
+        .to_vec();
+    for folder in ["start", "concepts", "develop", "operate", "secure", "reference", "internals"] {
         let entries = fs::read_dir(root.join("docs").join(folder));
         for entry in entries.map_err(TaskError::context("cannot list docs"))?.flatten() {
             names.push(format!("docs/{folder}/{}", entry.file_name().to_string_lossy()));

@@ -62,12 +62,14 @@ fn every_relative_link_resolves() {
 }
 
 #[test]
-fn the_readme_links_to_every_page() {
-    let readme = Page::read("README.md").text;
-    let mut paths: Vec<_> = Page::all().into_iter().map(|page| page.path).collect();
-    paths.retain(|path| path.starts_with("docs") && !path.starts_with("docs/decisions"));
-    paths.retain(|path| !readme.contains(&format!("]({})", path.display())));
-    assert!(paths.is_empty(), "README.md omits {paths:?}");
+fn the_index_links_to_every_page() {
+    let index = Page::read("docs/README.md").text;
+    let pages = Page::all();
+    let mut paths: Vec<_> =
+        pages.iter().filter_map(|it| it.path.strip_prefix("docs").ok()).collect();
+    paths.retain(|path| !path.starts_with("decisions") && !path.starts_with("README.md"));
+    paths.retain(|path| !index.contains(&format!("]({})", path.display())));
+    assert!(paths.is_empty(), "docs/README.md omits {paths:?}");
 }
 
 #[test]
