@@ -7,7 +7,7 @@ const globals = require("globals");
 module.exports = [
   js.configs.recommended,
   {
-    files: ["http/src/console/assets/*.js"],
+    files: ["http/src/console/assets/*.js", "docs/site/*.js"],
     languageOptions: { sourceType: "script", globals: globals.browser },
   },
   {
