@@ -27,7 +27,7 @@ use rustix::fs::{Advice, fadvise};
 
 use super::idle_logs::{self, IDLE_SECONDS, IdleBudget, UNCHANGED_SECONDS};
 use super::slow_logs::SlowLogs;
-use super::sync_pace::{SYNC_EACH_BUFFERED_LOGS, SyncPace};
+use super::sync_pace::{SYNC_EACH_LOGS, SyncPace};
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::map::budget::excess_maps;
 use crate::disk::{Disk, is_unsupported};
@@ -205,7 +205,7 @@ impl LogRegistry {
         }
         let due: Vec<_> = dirty.iter().chain(&linked).map(|log| (*log, log.log_end())).collect();
         let prefers_file_system = pace.prefers_file_system(&dirty);
-        let is_crowded = prefers_file_system && dirty.len() > SYNC_EACH_BUFFERED_LOGS;
+        let is_crowded = prefers_file_system && dirty.len() > SYNC_EACH_LOGS;
         self.environment.write_buffer.set_paused(is_crowded);
         if prefers_file_system && self.sync_together(&dirty).or_else(unless_full)? {
             dirty.clear();

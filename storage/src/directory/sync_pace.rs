@@ -12,11 +12,9 @@ use crate::log::state::LogState;
 
 /// The number of unsynced logs from which one `syncfs` is cheaper than syncing each.
 const SYNC_ALL_LOGS: usize = 32;
-/// The number of unsynced logs up to which each is synced while the write buffer is in use, because
-/// `syncfs` would write the buffer too. With more, the buffer is paused.
-pub(super) const SYNC_EACH_BUFFERED_LOGS: usize = 256;
-/// The most logs that are synced in turn. More would take several rounds on a cloud volume.
-const MAX_PACED_LOGS: usize = 1024;
+/// The most logs that are synced in turn, which takes about a second on a cloud volume. Up to it,
+/// that spares awaited syncs the wait, and the write buffer from being written by `syncfs` too.
+pub(super) const SYNC_EACH_LOGS: usize = 256;
 /// The number of logs whose writes are in flight together, when paced and otherwise.
 const PACED_WINDOW: usize = 8;
 const FULL_WINDOW: usize = 256;
@@ -37,11 +35,11 @@ impl SyncPace {
 
     /// Whether one `syncfs` is better than syncing each of these logs.
     pub(super) fn prefers_file_system(self, logs: &[&Arc<LogState>]) -> bool {
-        let most = if self.has_buffer { SYNC_EACH_BUFFERED_LOGS } else { SYNC_ALL_LOGS };
+        let most = if self.has_buffer { SYNC_EACH_LOGS } else { SYNC_ALL_LOGS };
         // A new log, segment or leader epoch takes several syncs of small files.
         let with_small_files = || logs.iter().filter(|log| log.has_unsynced_names()).count();
         logs.len() > most
-            && (!self.is_paced || logs.len() > MAX_PACED_LOGS || with_small_files() > most)
+            && (!self.is_paced || logs.len() > SYNC_EACH_LOGS || with_small_files() > most)
     }
 
     /// Syncs logs in turn while `may_continue` allows it, and returns how many it has passed. One

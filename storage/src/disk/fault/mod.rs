@@ -69,6 +69,7 @@ pub struct FaultDisk {
 #[derive(Debug, Default)]
 struct FaultState {
     steps: u64,
+    file_system_syncs: u64,
     fault: Option<(u64, InjectedFault)>,
     crashed: bool,
     usable_bytes: Option<u64>,
@@ -128,6 +129,11 @@ impl FaultDisk {
     /// Steps taken so far.
     pub fn steps(&self) -> u64 {
         self.state.lock().steps
+    }
+
+    /// The number of syncs of the whole file system so far, each of which takes many steps.
+    pub fn file_system_syncs(&self) -> u64 {
+        self.state.lock().file_system_syncs
     }
 
     /// Schedules a fault for the `n`-th step from now, counted from 1.
@@ -383,6 +389,11 @@ impl Disk for FaultDisk {
             }
         }
         self.sync_directory(path)
+    }
+
+    fn sync_all_since_open(&self, _directory: &File, path: &Path) -> io::Result<()> {
+        self.state.lock().file_system_syncs += 1;
+        self.sync_all(path)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {

@@ -52,6 +52,15 @@ fn awaited_syncs_do_not_make_each_round_sync_all_slow_logs() {
 }
 
 #[test]
+fn awaited_syncs_do_not_make_hundreds_of_busy_logs_sync_in_turn() {
+    let (_root, disk, mut node) = mixed(300);
+    node.logs.iter_mut().for_each(|log| drop(append_numbered(log, 20_000)));
+    let before = disk.file_system_syncs();
+    node.directory.maintain().unwrap();
+    assert_eq!(disk.file_system_syncs(), before + 1, "a round would take seconds on a volume");
+}
+
+#[test]
 fn the_end_of_the_slow_load_does_not_sync_all_its_logs_at_once() {
     let (root, _disk, mut node) = mixed(40);
     for round in 0..8 {
