@@ -46,7 +46,7 @@ const USUAL_ADDRESS_BYTES: usize = 96;
 const SHARE_OF_SPACE: u64 = 8;
 /// The number of unsynced segments from which one `syncfs` is cheaper than syncing each.
 const SYNC_ALL_SEGMENTS: usize = 32;
-/// The same while awaited syncs would wait for it.
+/// The same for background work, while awaited syncs would wait for `syncfs`.
 const SYNC_ALL_AWAITED_SEGMENTS: usize = 256;
 const OPERATION: &str = "write the sync journal";
 
@@ -216,7 +216,8 @@ impl SyncJournal {
             return Ok(());
         }
         let _retiring = self.retiring.lock();
-        if is_journaled() { self.retire_all() } else { Ok(()) }
+        // The caller may hold a partition's lock.
+        if is_journaled() { self.retire_all(SYNC_ALL_SEGMENTS) } else { Ok(()) }
     }
 
     /// Lets a log's sealed segment leave the journal. During a sweep it stays until that has
@@ -229,7 +230,7 @@ impl SyncJournal {
     pub(crate) fn rotate(&self) -> Result<(), StorageError> {
         let _retiring = self.retiring.lock();
         if self.journal.lock().as_ref().is_some_and(|it| it.file.has_previous()) {
-            self.retire()?;
+            self.retire(self.most_synced_in_turn())?;
         }
         if let Some(journal) = self.journal.lock().as_mut() {
             self.advance(journal);
@@ -278,21 +279,21 @@ impl SyncJournal {
     }
 
     /// Retires every entry that is in the file now. The caller holds `retiring`.
-    fn retire_all(&self) -> Result<(), StorageError> {
-        self.retire()?;
-        self.retire()
+    fn retire_all(&self, most_in_turn: usize) -> Result<(), StorageError> {
+        self.retire(most_in_turn)?;
+        self.retire(most_in_turn)
     }
 
     /// Retires the older generation, or the current one if it is the only one. The caller holds
-    /// `retiring`.
-    fn retire(&self) -> Result<(), StorageError> {
+    /// `retiring`. For more than `most_in_turn` segments, it syncs the file system.
+    fn retire(&self, most_in_turn: usize) -> Result<(), StorageError> {
         self.health.ensure_online()?;
         let unsynced = self.journal.lock().as_mut().and_then(|journal| {
             self.advance(journal);
             journal.file.has_previous().then(|| (journal.previous.unsynced(), journal.root.clone()))
         });
         let Some((segments, root)) = unsynced else { return Ok(()) };
-        self.sync_segments(&segments, root.as_deref())?;
+        self.sync_segments(&segments, root.as_deref(), most_in_turn)?;
         let mut guard = self.journal.lock();
         let Some(journal) = guard.as_mut() else { return Ok(()) };
         // A header describes sectors, whose content is unknown after a failed write.
@@ -304,7 +305,7 @@ impl SyncJournal {
             // Removing the file retires its entries too, and needs no space.
             Some(Err(_)) | None => {
                 self.note_out_of_space(journal);
-                self.sync_segments(&journal.current.unsynced(), root.as_deref())?;
+                self.sync_segments(&journal.current.unsynced(), root.as_deref(), most_in_turn)?;
                 self.remove_file()?;
                 *guard = None;
             }
@@ -312,10 +313,17 @@ impl SyncJournal {
         Ok(())
     }
 
-    fn sync_segments(&self, paths: &[PathBuf], root: Option<&File>) -> Result<(), StorageError> {
-        let most =
-            if self.serves_awaited() { SYNC_ALL_AWAITED_SEGMENTS } else { SYNC_ALL_SEGMENTS };
-        if let Some(root) = root.filter(|_| paths.len() > most)
+    fn most_synced_in_turn(&self) -> usize {
+        if self.serves_awaited() { SYNC_ALL_AWAITED_SEGMENTS } else { SYNC_ALL_SEGMENTS }
+    }
+
+    fn sync_segments(
+        &self,
+        paths: &[PathBuf],
+        root: Option<&File>,
+        most_in_turn: usize,
+    ) -> Result<(), StorageError> {
+        if let Some(root) = root.filter(|_| paths.len() > most_in_turn)
             && self.sync_file_system(root)?
         {
             return Ok(());
@@ -373,7 +381,7 @@ impl SyncJournal {
         } else {
             if should_retire {
                 let restore = |_: &_| self.is_swept.store(was_swept, Ordering::SeqCst);
-                self.retire_all().inspect_err(restore)?;
+                self.retire_all(self.most_synced_in_turn()).inspect_err(restore)?;
             }
             self.fill_ahead()?;
         }
@@ -441,7 +449,7 @@ impl SyncJournal {
             return Ok(());
         }
         self.is_open.store(false, Ordering::SeqCst);
-        self.retire_all()?;
+        self.retire_all(SYNC_ALL_SEGMENTS)?;
         if let Some(OpenJournal { current, previous, .. }) = self.journal.lock().take() {
             assert!(current.is_empty() && previous.is_empty(), "entries are removed unsynced");
         }

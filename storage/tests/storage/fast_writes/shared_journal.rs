@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use milena_protocol::ids::Offset;
 use milena_storage::disk::FaultDisk;
 use milena_storage::{DirectoryOptions, LogConfig, WriteOptions};
 use tempfile::TempDir;
@@ -58,6 +59,14 @@ fn awaited_syncs_do_not_make_hundreds_of_busy_logs_sync_in_turn() {
     let before = disk.file_system_syncs();
     node.directory.maintain().unwrap();
     assert_eq!(disk.file_system_syncs(), before + 1, "a round would take seconds on a volume");
+}
+
+#[test]
+fn a_truncation_does_not_wait_for_a_sync_of_each_slow_log() {
+    let (_root, disk, mut node) = mixed(60);
+    let before = disk.file_system_syncs();
+    node.logs[58].truncate_to(Offset(2), NOW).unwrap();
+    assert_eq!(disk.file_system_syncs(), before + 1);
 }
 
 #[test]
