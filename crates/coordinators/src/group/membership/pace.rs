@@ -35,6 +35,8 @@ const MIN_SETTLED_INTERVAL: Duration = Duration::from_millis(300);
 /// That interval grows to the time since the last change divided by this. Changes come in series,
 /// as in a rolling restart, so the next one is likely to find a short interval.
 const SETTLED_BACKOFF_DIVISOR: u32 = 2;
+/// It grows no further than this allows, so that a short pause does not end a short session.
+const HEARTBEATS_PER_SESSION: u32 = 3;
 
 /// Limits the rate of assignments, and sets the heartbeat interval.
 #[derive(Clone, Copy, Debug, Default)]
@@ -91,7 +93,9 @@ impl AssignmentPacer {
         } else if settings.is_heartbeat_interval_set {
             settings.heartbeat_interval
         } else {
-            let grown = settings.budgeted_interval.min(waited / SETTLED_BACKOFF_DIVISOR);
+            let longest =
+                settings.budgeted_interval.min(settings.session_timeout / HEARTBEATS_PER_SESSION);
+            let grown = longest.min(waited / SETTLED_BACKOFF_DIVISOR);
             grown.max(budget::interval_of(members)).max(MIN_SETTLED_INTERVAL)
         };
         to_millis(interval.min(settings.heartbeat_interval))
@@ -165,5 +169,17 @@ mod tests {
             let interval = |at| pace.heartbeat_interval_ms(MonotonicTime(at), 3, true, &settings);
             assert_eq!([1000, 3000, 900_000].map(interval), expected, "{node_members} members");
         }
+    }
+
+    #[test]
+    fn the_budget_leaves_a_short_session_three_heartbeats() {
+        let mut pace = AssignmentPacer::default();
+        pace.changed(MonotonicTime(1000));
+        let settings = MembershipSettings {
+            budgeted_interval: budget::interval_of(100_000),
+            session_timeout: Duration::from_secs(6),
+            ..Default::default()
+        };
+        assert_eq!(pace.heartbeat_interval_ms(MonotonicTime(900_000), 3, true, &settings), 2000);
     }
 }
