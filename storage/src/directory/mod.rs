@@ -566,9 +566,10 @@ impl LogDirectory {
     }
 
     /// Returns an upper bound of the age of the oldest record that a power cut would take, or zero
-    /// if all are durable. It is the time since the last complete periodic sync began.
+    /// if all are durable. It is the time since the last complete periodic sync began. It is zero
+    /// too if the directory is offline, and so syncs nothing.
     pub fn unsynced_age(&self) -> Duration {
-        self.registry.unsynced_age()
+        if self.is_offline() { Duration::ZERO } else { self.registry.unsynced_age() }
     }
 
     /// Returns whether the previous process's sync journal was missing or damaged. No record

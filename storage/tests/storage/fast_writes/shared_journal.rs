@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use milena_protocol::ids::Offset;
-use milena_storage::disk::FaultDisk;
+use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{DirectoryOptions, LogConfig, WriteOptions};
 use tempfile::TempDir;
 
@@ -142,6 +142,15 @@ fn a_journal_is_filled_ahead_of_its_groups_and_a_power_cut_at_that_limit_is_no_d
         let (directory, log) = start_log(root.path(), disk, durable());
         assert!(!directory.has_damaged_journal() && values(&log) == expected);
     }
+}
+
+#[test]
+fn a_failed_disk_does_not_count_as_one_that_is_behind() {
+    let (_root, disk, directory, mut log) = new_fast_log(LogConfig::default());
+    append_numbered(&mut log, 10);
+    disk.fail_in(1, InjectedFault::FailedSync);
+    assert!(log.flush().is_err());
+    assert_eq!(directory.unsynced_age(), Duration::ZERO);
 }
 
 #[test]
