@@ -1,7 +1,7 @@
-//! Finds the records that are deleted while their share group has no workers.
+//! Finds the records that are deleted or lost while their share group has no workers.
 //!
 //! Only the group's coordinator knows its partitions, and only their leaders count and store a
-//! deletion. So the coordinator queries a leader whose log starts after the group's start offset.
+//! deletion. So the coordinator queries a leader that should load the group's state.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use milena_coordinators::group::{GroupRequest, Reply, SharePartitions};
 use milena_coordinators::share::coordinator::TOPIC;
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
-use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
+use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_reports::queue::QueueQuery;
 use milena_reports::status::query_over;
 use tokio::time::timeout;
@@ -50,7 +50,7 @@ async fn check_group(broker: &Broker, group: &Text) {
     for (topic_id, partitions) in known.unwrap_or_default().0 {
         let Some(topic) = image.topic_by_id(topic_id) else { continue };
         let name = topic.name().as_str();
-        for leader in overtaken_leaders(broker, group, topic, partitions).await {
+        for leader in leaders_to_query(broker, group, topic, partitions).await {
             if leader == broker.node_id {
                 count_deletions(broker, name, group).await;
             } else if let Some(connection) = broker.peers.questions.connection(leader).await {
@@ -61,21 +61,22 @@ async fn check_group(broker: &Broker, group: &Text) {
     }
 }
 
-async fn overtaken_leaders(
+async fn leaders_to_query(
     broker: &Broker,
     group: &Text,
     topic: &TopicImage,
-    mut partitions: Vec<PartitionIndex>,
+    partitions: Vec<PartitionIndex>,
 ) -> OrdSet<NodeId> {
     let named = |index: &PartitionIndex| (topic.name().to_string(), *index);
     let all = partitions.iter().map(named).collect();
     let ranges = OffsetRanges::of(broker, all, RESPONSE_TIMEOUT).await;
-    let log_start = |index: &PartitionIndex| ranges.get(&named(index)).map(|range| range.first);
-    partitions.retain(|index| log_start(index) > Some(Offset::ZERO));
     let stored = summaries(broker, group, topic, &partitions).await;
     let leaders = partitions.iter().zip(stored).filter_map(|(index, stored)| {
-        let is_overtaken = stored?.start? < log_start(index)?;
-        topic.partition(*index).filter(|_| is_overtaken).map(|it| it.leader)
+        let (found, range) = (topic.partition(*index)?, ranges.get(&named(index))?);
+        let log = range.first..range.end;
+        stored?
+            .needs_load(found.leader_epoch, log, &broker.metadata.image())
+            .then_some(found.leader)
     });
     leaders.collect()
 }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_cluster::configs::{ShareOffsetReset, group_keys};
-use milena_cluster::metadata::image::EVIDENCE_LEVEL;
 use milena_coordinators::share::partition::{AppendTimes, SharePartition, SharePartitionStart};
-use milena_coordinators::share::state::{SharePartitionKey, ShareState, ShareStateChange};
+use milena_coordinators::share::state::{
+    SharePartitionKey, ShareState, ShareStateChange, is_recordable_start,
+};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::partition::TopicPartition;
@@ -100,10 +101,9 @@ async fn read_state(
         read_in = epoch;
     };
     // Records that a seek has passed can be lost too.
-    let log = Offset(1)..=partition.reader().offsets().log_end_offset;
+    let log_end = partition.reader().offsets().log_end_offset;
     if !is_start_reached
-        && state.start.is_some_and(|start| log.contains(&start))
-        && context.metadata.image().milena_version() >= EVIDENCE_LEVEL
+        && state.start.is_some_and(|it| is_recordable_start(it, log_end, &context.metadata.image()))
     {
         let change = ShareStateChange { start: state.start, ..state.change_of(Vec::new()) };
         context.store(key, partition, change).await?;

@@ -9,7 +9,7 @@ use milena_coordinators::share::partition::{AppendTimes, ShareInput};
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
+use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Uuid};
 use milena_replication::replicas::partition::Partition;
 use milena_reports::health::HeldLetters;
 use milena_runtime::system::tasks;
@@ -119,19 +119,24 @@ impl SharePartitions {
     }
 
     /// Steps or loads a share partition whose start offset the log has passed, which counts the
-    /// deleted records and stores the new start.
+    /// deleted records and stores the new start. Also loads one whose start needs a check.
     pub async fn count_deletions(self: &Arc<Self>, key: SharePartitionKey, led: Arc<Partition>) {
-        let log_start = led.reader().offsets().log_start_offset;
+        let offsets = led.reader().offsets();
+        let (log_start, epoch) = (offsets.log_start_offset, led.leader_epoch());
         // The source of a mirror counts its own.
-        if log_start == Offset::ZERO || led.is_mirror() {
+        if led.is_mirror() {
             return;
         }
         if let Some(live) = self.find(&key) {
             if live.inspect(|it| it.start()) < log_start {
                 live.refresh().await;
             }
-        } else if let Ok(stored) = self.context.states.summary(&key, led.leader_epoch()).await
-            && stored.start.is_some_and(|start| start < log_start)
+        } else if let Ok(stored) = self.context.states.summary(&key, epoch).await
+            && stored.needs_load(
+                epoch,
+                log_start..offsets.log_end_offset,
+                &self.context.metadata.image(),
+            )
         {
             // After an error, the stored start stays behind, and this is called again.
             let _ = self.open(&key, &led);

@@ -5,6 +5,7 @@ use std::fmt;
 use std::ops::Range;
 
 use milena_cluster::finished_ranges::FinishedRanges;
+use milena_cluster::metadata::image::{EVIDENCE_LEVEL, MetadataImage};
 use milena_protocol::api::node_share::WaitingRecords;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
@@ -188,6 +189,29 @@ pub struct ShareStateSummary {
     pub delivery_complete_count: Option<i32>,
     /// As in [`ShareState`].
     pub retries: Option<WaitingRecords>,
+}
+
+impl ShareStateSummary {
+    /// Whether the leader of this epoch and log should load the state without waiting for a member:
+    /// to count deleted records, to look for lost ones, or to record that a seek is within the log.
+    pub fn needs_load(
+        &self,
+        epoch: LeaderEpoch,
+        log: Range<Offset>,
+        image: &MetadataImage,
+    ) -> bool {
+        match self.start {
+            None => false,
+            Some(start) if start < log.start => true,
+            Some(_) if self.is_start_reached => self.leader_epoch < epoch,
+            Some(start) => is_recordable_start(start, log.end, image),
+        }
+    }
+}
+
+/// Whether a leader whose log has this end can record that it has reached a start offset.
+pub fn is_recordable_start(start: Offset, log_end: Offset, image: &MetadataImage) -> bool {
+    Offset::ZERO < start && start <= log_end && image.milena_version() >= EVIDENCE_LEVEL
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

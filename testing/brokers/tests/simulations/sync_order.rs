@@ -328,6 +328,34 @@ fn a_caught_up_queue_receives_the_offsets_that_an_unclean_election_reuses() {
     deliver_across_an_unclean_election(Acknowledgement::Accept);
 }
 
+#[test]
+fn a_share_group_without_workers_is_set_back_after_an_unclean_election() {
+    Machines::simulate(&[Range { start: 0, end: 3 }], async |machines| {
+        let admin = connect(0..3).await;
+        upgrade(&admin, MILENA_VERSION, EVIDENCE_LEVEL).await;
+        let topic = NewTopic::new(TOPIC).config("unclean.leader.election.enable", "true");
+        let topic = topic.config("min.insync.replicas", "1");
+        create(&admin, NewTopic { assignment: vec![vec![NodeId(1), NodeId(2)]], ..topic }).await;
+        produce(&admin, TOPIC).await;
+        seek_to_start(&admin, GROUP).await;
+        machines.with_each(1..2, SimulatedHost::kill).await;
+        let admin = connect_without(2).await;
+        produce(&admin, TOPIC).await;
+        for (group, start) in [(GROUP, 2), ("beyond", 3)] {
+            let offsets = BTreeMap::from([(partition(), Offset(start))]);
+            admin.set_share_group_offsets(group, &offsets).await.unwrap().remove(0).1.unwrap();
+        }
+        // In virtual time, two lag samples, after which the leader has loaded the seek.
+        let samples = Duration::from_secs(65);
+        tokio::time::sleep(samples).await;
+        machines.with_each(0..1, SimulatedHost::kill).await;
+        machines.start(1..2).await;
+        let admin = connect_without(1).await;
+        until("the setback", async || share_start(&admin, GROUP).await.filter(|it| *it == 1)).await;
+        assert_eq!(until("its start", async || share_start(&admin, "beyond").await).await, 3);
+    });
+}
+
 /// Connects to the third node, once only the node with this id is fenced.
 async fn connect_without(node: i32) -> Admin {
     until("the node is fenced", async || {
