@@ -1,6 +1,7 @@
 //! Every change honours a dry run or rejects it, however the request asks for one.
 
 use milena_harness::group_client::commit_without_membership;
+use milena_harness::process::shell::Shell;
 use milena_harness::registry_client::REGISTRY;
 use milena_harness::rest_client::{Reply, Rest, send_http, send_to};
 use serde_json::{Value, json};
@@ -12,12 +13,18 @@ use crate::rest::openapi::operations;
 const IN_HEAD: [(&str, &str); 3] =
     [("?validate_only=true", ""), ("?dryRun=All", ""), ("", "X-Dry-Run: true\r\n")];
 
+/// The dry runs that need stopped mirrors, a promoted link or jobs, which this test does not have.
+const NEED_STATE: [&str; 6] =
+    ["purgeRecords", "retryRecord", "reverseLink", "skipMirrors", "skipRecord", "truncateMirrors"];
+
 /// Makes each path parameter the name of something that exists, as far as a single node has it.
 fn fill_in(rest: &Rest, template: &str) -> String {
     let fill = |segment: &str| match segment {
         "{cluster_id}" => rest.cluster.clone(),
         "{partition_id}" => "0".to_owned(),
         "{broker_id}" => "1".to_owned(),
+        // A consumer group has the other name.
+        "{share_group_id}" => "u".to_owned(),
         _ if segment.starts_with('{') => {
             format!("t{}", segment.split_once('}').map_or("", |(_, action)| action))
         }
@@ -68,14 +75,21 @@ fn a_documented_dry_run_changes_nothing() {
     rest.create("t", 1);
     produce_json(&rest, "t", &json!({"value": text("a")}));
     commit_without_membership(&mut rest.process.connect(), "t", ("t", 0, 1));
+    let source = Shell::start();
+    rest.process.run(&format!("mirror create t --from {}", source.node.address));
+    let other_source = Shell::start();
+    let link = json!({"link_name": "u", "settings": {"bootstrap": other_source.node.address}});
     let set = |name: &str| json!({"data": [{"name": name, "value": "40000"}]});
     let bodies = [
         ("alterBrokerConfigs", set("log.retention.ms")),
         ("alterClusterConfigs", set("log.retention.ms")),
         ("alterConsumerGroupOffsets", json!({"topic_name": "t", "to": {"type": "EARLIEST"}})),
         ("alterGroupConfigs", set("share.record.lock.duration.ms")),
+        ("alterLink", json!({"settings": {"bytes_per_second": 1_000_000}})),
         ("alterQuotas", json!({"clients": {"user": "u"}, "limits": {"producer_byte_rate": 9}})),
+        ("alterShareGroupOffsets", json!({"topic_name": "t", "to": {"type": "EARLIEST"}})),
         ("alterTopicConfigs", set("retention.ms")),
+        ("createLink", link),
         ("createQueue", json!({"name": "q"})),
         ("createTopic", json!({"topic_name": "u"})),
         ("grantAcls", json!({"principal": "u", "preset": "PRODUCER", "topics": ["u"]})),
@@ -85,14 +99,20 @@ fn a_documented_dry_run_changes_nothing() {
     let state = || {
         let settings = ["export", "cluster config list", "group seek t --topic t --by 0 --dry-run"];
         let offsets = resource(&rest, "/topics/t/partitions/0/offset");
-        (settings.map(|line| rest.process.run(line)), offsets)
+        let link = resource(&rest, "/links/t")["settings"].clone();
+        let new = ["/links/u", "/share-groups/u"].map(|path| rest.get(&rest.at(path)).0);
+        (settings.map(|line| rest.process.run(line)), offsets, link, new)
     };
     let (before, (_, document)) = (state(), rest.get("/openapi.json"));
-    let operations = operations(&document);
-    for (id, mut body) in bodies {
-        let (method, template, _) = operations.iter().find(|it| it.2["operationId"] == id).unwrap();
+    for (method, template, operation) in operations(&document) {
+        let id = operation["operationId"].as_str().unwrap();
+        if !has_dry_run(&document, operation) || NEED_STATE.contains(&id) {
+            continue;
+        }
+        let body = bodies.iter().find(|it| it.0 == id).map(|it| it.1.clone());
+        let mut body = body.unwrap_or_else(|| panic!("add a body for the dry run of {id}"));
         body["validate_only"] = true.into();
-        let response = rest.call(method, &fill_in(&rest, template), &body.to_string());
+        let response = rest.call(&method, &fill_in(&rest, template), &body.to_string());
         assert!(response.status < 300, "{id}: {response:?}");
     }
     assert_eq!(state(), before);

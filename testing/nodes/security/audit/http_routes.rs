@@ -147,7 +147,8 @@ fn no_route_reveals_or_changes_more_than_the_caller_may() {
             } else if method == "DELETE" && path.ends_with("/acls") {
                 path.push_str("?resource_type=ANY&pattern_type=ANY&operation=ANY&permission=ANY");
             }
-            let body = if method == "GET" { String::new() } else { body_of(template) };
+            let has_body = !matches!(method.as_str(), "GET" | "DELETE");
+            let body = if has_body { body_of(template) } else { String::new() };
             let response = node.call("alice", method, &path, &body);
             if let Some(why) = violation(method, &path, response.status, &response.body) {
                 let start: String = response.body.chars().take(150).collect();
