@@ -45,7 +45,7 @@ Examples:
     /// List the states of the nodes, and the rules with their hits.
     #[command(after_help = "Example:\n  milena fault list")]
     List,
-    /// Remove a rule, or all rules.
+    /// Remove a rule, or all rules. The requests that they delay continue.
     #[command(after_help = "Examples:\n  milena fault remove 1\n  milena fault remove --all")]
     Remove {
         /// The id of the rule.
@@ -92,6 +92,9 @@ struct AddRule {
     /// Only requests for this topic.
     #[arg(long)]
     topic: Option<String>,
+    /// Only requests for this partition of the topic.
+    #[arg(long, value_name = "INDEX", requires = "topic")]
+    partition: Option<i32>,
     /// Only requests for this group.
     #[arg(long)]
     group: Option<String>,
@@ -108,8 +111,19 @@ struct AddRule {
 
 impl From<AddRule> for FaultRule {
     fn from(rule: AddRule) -> Self {
-        let AddRule { action, api, error, delay_ms, topic, group, client_id, node, count } = rule;
-        Self { api, action, error, delay_ms, topic, group, client_id, node, count }
+        let AddRule {
+            action,
+            api,
+            error,
+            delay_ms,
+            topic,
+            partition,
+            group,
+            client_id,
+            node,
+            count,
+        } = rule;
+        Self { api, action, error, delay_ms, topic, partition, group, client_id, node, count }
     }
 }
 

@@ -22,11 +22,20 @@ impl FaultChannel {
     /// Queries what to do with a request. It must not be cancelled, or the next query would get
     /// its verdict.
     pub(crate) async fn query(&self, request: RequestSummary) -> io::Result<Verdict> {
-        let mut line = encode_line(&NodeMessage::Request(request));
+        Ok(serde_json::from_str(&self.exchange(NodeMessage::Request(request)).await?)?)
+    }
+
+    /// Queries whether a rule still exists. It must not be cancelled either.
+    pub(crate) async fn has_rule(&self, id: u64) -> io::Result<bool> {
+        Ok(serde_json::from_str(&self.exchange(NodeMessage::HasRule(id)).await?)?)
+    }
+
+    async fn exchange(&self, message: NodeMessage) -> io::Result<String> {
+        let mut line = encode_line(&message);
         let mut socket = self.socket.lock().await;
         socket.write_all(line.as_bytes()).await?;
         line.clear();
         socket.read_line(&mut line).await?;
-        Ok(serde_json::from_str(&line)?)
+        Ok(line)
     }
 }

@@ -156,6 +156,10 @@ impl Supervisor {
                     // The next read notices a closed socket.
                     let _ = lines.get_mut().write_all(encode_line(&verdict).as_bytes()).await;
                 }
+                Ok(NodeMessage::HasRule(id)) => {
+                    let has_rule = self.rules().contains(id);
+                    let _ = lines.get_mut().write_all(encode_line(&has_rule).as_bytes()).await;
+                }
                 Ok(NodeMessage::Ready) => {
                     self.processes.lock()[index].state = NodeState::Running;
                     self.became_ready.notify_one();

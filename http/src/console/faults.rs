@@ -130,9 +130,12 @@ fn rule_form(input: &FormInput) -> Form<'_> {
             Field::text("error", "Error").help("For `error`, such as `NOT_ENOUGH_REPLICAS`."),
             Field::text("delay_ms", "Delay").help("For `delay`, in milliseconds."),
         ])
-        .row(&[selector("topic", "Topic"), selector("group", "Group")])
-        .row(&[selector("client_id", "Client id"), selector("node", "Node")])
-        .field(Field::text("count", "Number of requests").placeholder("No limit"))
+        .row(&[selector("topic", "Topic"), selector("partition", "Partition")])
+        .row(&[selector("group", "Group"), selector("client_id", "Client id")])
+        .row(&[
+            selector("node", "Node"),
+            Field::text("count", "Number of requests").placeholder("No limit"),
+        ])
         .done("Rule added.")
 }
 
@@ -153,6 +156,7 @@ fn parse_rule(input: &FormInput) -> Result<FaultRule, FormError> {
         error: optional(input, "error")?,
         delay_ms: optional(input, "delay_ms")?,
         topic: optional(input, "topic")?,
+        partition: optional(input, "partition")?,
         group: optional(input, "group")?,
         client_id: optional(input, "client_id")?,
         node: optional(input, "node")?,

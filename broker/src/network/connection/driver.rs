@@ -275,7 +275,7 @@ impl<'a> ClientConnection<'a> {
     /// Waits for the node and for earlier requests, checks the session, and starts a request.
     async fn start_in_turn(
         &mut self,
-        request: IncomingRequest,
+        mut request: IncomingRequest,
     ) -> Result<Option<ExclusiveRequest>, DisconnectReason> {
         if self.peer.scope == ListenerScope::All && !self.readiness.is_ready() {
             dispatch::wait_until_ready(self.broker, &request).await;
@@ -299,7 +299,31 @@ impl<'a> ClientConnection<'a> {
             return Err(DisconnectReason::SessionEnded(end));
         }
         let verdict = faults::query(self.broker, &request).await;
+        if let Some(delay) = verdict.as_ref().and_then(|it| faults::delay(self.broker, it)) {
+            Box::pin(self.hold(&mut request, delay)).await?;
+        }
         self.start(request, verdict)
+    }
+
+    /// Holds a request before it starts, so that observers see a slow network and not a stall.
+    async fn hold(
+        &mut self,
+        request: &mut IncomingRequest,
+        delay: PendingResponse,
+    ) -> Result<(), DisconnectReason> {
+        self.await_pending().await?;
+        self.send().await?;
+        self.order.forget_latest();
+        let began = Instant::now();
+        let mut wait = ExclusiveRequest {
+            response: delay,
+            ends_with_client: request.key != ApiKey::Produce,
+            ends_with_session: true,
+            is_for_node: false,
+        };
+        poll_fn(|context| self.poll_exclusive(&mut wait, context)).await.map(drop)?;
+        request.context.received_at += began.elapsed();
+        Ok(())
     }
 
     /// Starts a request. Returns it if the caller has to drive it.

@@ -9,14 +9,21 @@ use milena_protocol::api::node_fetch::FetchRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_replication::peers::PeerPurpose;
 use milena_reports::dev::node_channel::{Fault, RequestSummary, Verdict};
-use milena_runtime::request::{IncomingRequest, RequestRejection, ResponseAction, StartedRequest};
+use milena_runtime::request::{
+    IncomingRequest, RequestRejection, ResponseAction, ResponseFuture, StartedRequest,
+};
+use milena_runtime::system::tasks;
+use tokio::time::{sleep, timeout};
 
-use super::apis::{self, InjectedError};
+use super::apis;
+use super::failable::{InjectedError, encode};
 use crate::broker::Broker;
 use crate::network::dispatch;
 
 /// The session epoch of a fetch that closes its session and opens none.
 const NO_SESSION_EPOCH: i32 = -1;
+/// How often a delayed request checks that its rule still exists.
+const RULE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Returns the verdict on a request, unless it is to be served as usual.
 pub async fn query(broker: &Broker, request: &IncomingRequest) -> Option<Box<Verdict>> {
@@ -25,12 +32,34 @@ pub async fn query(broker: &Broker, request: &IncomingRequest) -> Option<Box<Ver
     if PeerPurpose::is_node_client_id(client_id) {
         return None;
     }
-    let summary = apis::decode(request).map(|it| it.summarize(&broker.metadata.image()));
+    let summary = apis::decode(request).map(|it| it.summarize(broker));
     let (api_key, client_id) = (request.number, client_id.to_string());
     let summary = RequestSummary { api_key, client_id, ..summary.unwrap_or_default() };
     // This fails only when `milena dev` has exited, and then the node exits too.
     let verdict = channel.query(summary).await.ok()?;
     (verdict != Verdict::default()).then(|| Box::new(verdict))
+}
+
+/// Returns what a request has to wait for before it starts, if the verdict is a delay.
+pub fn delay(broker: &Arc<Broker>, verdict: &Verdict) -> Option<ResponseFuture> {
+    let Some(Fault::Delay { ms, rule_id }) = verdict.fault else { return None };
+    let broker = broker.clone();
+    Some(Box::pin(async move {
+        let _ = timeout(Duration::from_millis(ms), await_removal(broker, rule_id)).await;
+        ResponseAction::Nothing
+    }))
+}
+
+async fn await_removal(broker: Arc<Broker>, rule_id: u64) {
+    loop {
+        sleep(RULE_CHECK_INTERVAL).await;
+        let broker = broker.clone();
+        // In a task, because the query must not be cancelled.
+        let query = tasks::spawn(async move { broker.faults.get()?.has_rule(rule_id).await.ok() });
+        if !matches!(query.await, Ok(Some(true))) {
+            return;
+        }
+    }
 }
 
 /// Starts a request under a verdict. It runs after the connection's earlier responses are sent.
@@ -53,21 +82,17 @@ async fn inject(
             return Ok(request.context.respond::<FetchRequest>(&response));
         }
         fetch.session_epoch = NO_SESSION_EPOCH;
-        request.body = apis::encode(&request.context, &fetch)?;
+        request.body = encode(&request.context, &fetch)?;
     }
     match verdict.fault {
-        None => serve(&broker, request).await,
-        Some(Fault::Delay { ms }) => {
-            tokio::time::sleep(Duration::from_millis(ms)).await;
-            serve(&broker, request).await
-        }
+        None | Some(Fault::Delay { .. }) => serve(&broker, request).await,
         Some(Fault::Disconnect) => Err(RequestRejection::InjectedFault),
         Some(Fault::DropResponse) => {
             serve(&broker, request).await.and(Err(RequestRejection::InjectedFault))
         }
-        Some(Fault::Error { code, topic }) => {
-            let image = broker.metadata.image_owned();
-            fail(&broker, request, &InjectedError { code: ErrorCode(code), topic, image }).await
+        Some(Fault::Error { code, partitions }) => {
+            let error = InjectedError { code: ErrorCode(code), partitions, broker: &broker };
+            fail(&broker, request, &error).await
         }
     }
 }
@@ -76,7 +101,7 @@ async fn inject(
 async fn fail(
     broker: &Arc<Broker>,
     request: IncomingRequest,
-    error: &InjectedError,
+    error: &InjectedError<'_>,
 ) -> Result<ResponseAction, RequestRejection> {
     let context = request.context.clone();
     let mut failed = apis::decode(&request).ok_or(RequestRejection::InjectedFault)?;
@@ -84,7 +109,7 @@ async fn fail(
         Some(body) => frame_of(serve(broker, IncomingRequest { body, ..request }).await?)?,
         None => None,
     };
-    failed.respond(&context, error.code, served)
+    failed.respond(&context, error, served)
 }
 
 async fn serve(

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use milena_base::collections::OrdMap;
 use milena_coordinators::share::partition::ShareInput;
+use milena_protocol::api::share_fetch::ShareFetchRequest;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::partition::TopicIdPartition;
@@ -28,6 +29,13 @@ const MAX_PARTITIONS: usize = 200_000;
 pub struct ShareMember {
     pub group: Text,
     pub id: Text,
+}
+
+impl ShareMember {
+    fn of(request: &ShareFetchRequest) -> Self {
+        let group = request.group_id.clone().unwrap_or_default();
+        Self { group, id: request.member_id.clone().unwrap_or_default() }
+    }
 }
 
 pub struct ShareSessions {
@@ -138,6 +146,29 @@ impl ShareSessions {
         table.partitions = table.partitions - before + all.len();
         assert!(table.partitions <= MAX_PARTITIONS, "too many partitions in share sessions");
         Ok(SessionPartitions { all, new })
+    }
+
+    /// Returns the partitions of the session that a fetch continues.
+    pub fn implied_partitions(&self, request: &ShareFetchRequest) -> Vec<TopicIdPartition> {
+        if request.share_session_epoch <= FIRST_EPOCH {
+            return Vec::new();
+        }
+        let table = self.table.lock();
+        table
+            .sessions
+            .get(&ShareMember::of(request))
+            .map(|it| it.order.values().copied().collect())
+            .unwrap_or_default()
+    }
+
+    /// Adds partitions to a fetch's session without serving them, as far as the limit allows.
+    pub fn extend(&self, request: &ShareFetchRequest, partitions: &[TopicIdPartition]) {
+        let member = &ShareMember::of(request);
+        let mut table = self.table.lock();
+        let capacity = MAX_PARTITIONS - table.partitions;
+        let Some(session) = table.sessions.get_mut(member) else { return };
+        let added = partitions.iter().take(capacity).filter(|it| session.add(**it)).count();
+        table.partitions += added;
     }
 
     pub fn has_others(&self, member: &ShareMember) -> bool {

@@ -13,6 +13,8 @@ pub enum NodeMessage {
     Failed(String),
     /// The node waits for a [`Verdict`].
     Request(RequestSummary),
+    /// The node waits for a boolean: whether the rule with this id still exists.
+    HasRule(u64),
 }
 
 /// The properties of a request by which rules select it.
@@ -20,10 +22,26 @@ pub enum NodeMessage {
 pub struct RequestSummary {
     pub api_key: i16,
     pub client_id: String,
-    pub topics: Vec<String>,
+    pub partitions: Vec<PartitionSelector>,
     pub group: Option<String>,
     /// Whether it is an incremental fetch, which omits the topics of its session.
     pub is_incremental: bool,
+}
+
+/// Some partitions. A missing topic or index stands for all.
+#[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+pub struct PartitionSelector {
+    pub topic: Option<String>,
+    pub index: Option<i32>,
+}
+
+impl PartitionSelector {
+    /// Whether a partition can be in both.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let topics = self.topic.as_ref().zip(other.topic.as_ref());
+        topics.is_none_or(|it| it.0 == it.1)
+            && self.index.zip(other.index).is_none_or(|it| it.0 == it.1)
+    }
 }
 
 /// What a node does with a request. The default is to serve it.
@@ -36,13 +54,15 @@ pub struct Verdict {
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Fault {
-    /// Fails the partitions of a topic, or else the whole request.
+    /// Fails the selected partitions, or else the whole request.
     Error {
         code: i16,
-        topic: Option<String>,
+        partitions: PartitionSelector,
     },
+    /// Holds the request for this time, or until the rule is removed.
     Delay {
         ms: u64,
+        rule_id: u64,
     },
     Disconnect,
     DropResponse,

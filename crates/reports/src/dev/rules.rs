@@ -6,17 +6,25 @@ use milena_protocol::api::ApiKey;
 use milena_protocol::error_code::ErrorCode;
 use serde::{Deserialize, Serialize};
 
-use super::node_channel::{Fault, RequestSummary, Verdict};
+use super::node_channel::{Fault, PartitionSelector, RequestSummary, Verdict};
 
 /// The values of [`FaultRule::action`].
 pub const ACTIONS: [&str; 4] = ["error", "delay", "disconnect", "drop-response"];
 /// The fields of a rule that only some APIs take.
-const API_FIELDS: [(ApiKey, &[&str]); 12] = [
+const API_FIELDS: [(ApiKey, &[&str]); 20] = [
     (ApiKey::Produce, &["error", "topic"]),
     (ApiKey::Fetch, &["error", "topic"]),
     (ApiKey::ListOffsets, &["error", "topic"]),
+    (ApiKey::Metadata, &["error", "topic"]),
     (ApiKey::OffsetCommit, &["error", "topic", "group"]),
     (ApiKey::TxnOffsetCommit, &["error", "topic", "group"]),
+    (ApiKey::ShareFetch, &["error", "topic", "group"]),
+    (ApiKey::ShareAcknowledge, &["error", "topic", "group"]),
+    (ApiKey::FindCoordinator, &["error", "group"]),
+    (ApiKey::OffsetFetch, &["error", "group"]),
+    (ApiKey::LeaveGroup, &["error", "group"]),
+    (ApiKey::ShareGroupHeartbeat, &["error", "group"]),
+    (ApiKey::StreamsGroupHeartbeat, &["error", "group"]),
     (ApiKey::JoinGroup, &["error", "group"]),
     (ApiKey::SyncGroup, &["error", "group"]),
     (ApiKey::Heartbeat, &["error", "group"]),
@@ -41,11 +49,19 @@ pub struct FaultRule {
     /// For the action `delay`.
     pub delay_ms: Option<u64>,
     pub topic: Option<String>,
+    /// The index of a partition of `topic`.
+    pub partition: Option<i32>,
     pub group: Option<String>,
     pub client_id: Option<String>,
     pub node: Option<i32>,
     /// The maximum number of hits; none for a rule that applies until it is removed.
     pub count: Option<u64>,
+}
+
+impl FaultRule {
+    fn partitions(&self) -> PartitionSelector {
+        PartitionSelector { topic: self.topic.clone(), index: self.partition }
+    }
 }
 
 /// A rule that has been added.
@@ -63,8 +79,10 @@ impl RuleReport {
     pub fn cells(&self) -> [String; 5] {
         let Self { id, rule, hits } = self;
         let node = rule.node.map(|node| node.to_string());
+        let partition = rule.partition.map(|index| index.to_string());
         let selectors = [
             ("topic", &rule.topic),
+            ("partition", &partition),
             ("group", &rule.group),
             ("client", &rule.client_id),
             ("node", &node),
@@ -112,7 +130,7 @@ impl FaultRules {
     /// When the rule is incomplete or could never apply, or there are too many.
     pub fn add(&mut self, rule: FaultRule, node_count: usize) -> Result<RuleReport, InvalidRule> {
         let api = parse_api(&rule.api)?;
-        let fault = parse_fault(&rule, api)?;
+        let fault = parse_fault(&rule, api, self.last_id + 1)?;
         check_selectors(&rule, api, node_count)?;
         if self.rules.len() >= MAX_RULES {
             return invalid("api", format!("there are already {MAX_RULES} rules; remove some"));
@@ -126,6 +144,10 @@ impl FaultRules {
     /// Returns all rules, including those that have reached their count.
     pub fn reports(&self) -> Vec<RuleReport> {
         self.rules.iter().map(|it| it.report.clone()).collect()
+    }
+
+    pub fn contains(&self, id: u64) -> bool {
+        self.rules.iter().any(|it| it.report.id == id)
     }
 
     pub fn remove(&mut self, id: u64) {
@@ -153,7 +175,8 @@ impl FaultRules {
             if verdict.denies_session && request.is_incremental {
                 break;
             }
-            if rule.topic.as_ref().is_none_or(|topic| request.topics.contains(topic)) {
+            let selected = rule.partitions();
+            if rule.topic.is_none() || request.partitions.iter().any(|it| it.overlaps(&selected)) {
                 *hits += 1;
                 verdict.fault = Some(fault.clone());
                 break;
@@ -182,13 +205,13 @@ fn parse_error(name: &str) -> Result<i16, InvalidRule> {
     invalid("error", format!("unknown error {name:?}; use a name such as {example}"))
 }
 
-fn parse_fault(rule: &FaultRule, api: ApiKey) -> Result<Fault, InvalidRule> {
+fn parse_fault(rule: &FaultRule, api: ApiKey, rule_id: u64) -> Result<Fault, InvalidRule> {
     match (rule.action.as_str(), &rule.error, rule.delay_ms) {
         ("error", Some(name), None) => {
             check_api("error", api)?;
-            Ok(Fault::Error { code: parse_error(name)?, topic: rule.topic.clone() })
+            Ok(Fault::Error { code: parse_error(name)?, partitions: rule.partitions() })
         }
-        ("delay", None, Some(ms @ 1..=MAX_DELAY_MS)) => Ok(Fault::Delay { ms }),
+        ("delay", None, Some(ms @ 1..=MAX_DELAY_MS)) => Ok(Fault::Delay { ms, rule_id }),
         ("disconnect", None, None) => Ok(Fault::Disconnect),
         ("drop-response", None, None) => Ok(Fault::DropResponse),
         (action, ..) if !ACTIONS.contains(&action) => {
@@ -210,6 +233,9 @@ fn check_selectors(rule: &FaultRule, api: ApiKey, node_count: usize) -> Result<(
     if let Some(topic) = &rule.topic {
         check_api("topic", api)?;
         check_name(topic).or_else(|message| invalid("topic", message))?;
+    }
+    if rule.partition.is_some_and(|index| index < 0 || rule.topic.is_none()) {
+        return invalid("partition", "a partition needs a topic, and an index from 0");
     }
     if rule.group.is_some() {
         check_api("group", api)?;

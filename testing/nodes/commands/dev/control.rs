@@ -64,7 +64,8 @@ fn an_invalid_rule_is_rejected_with_its_reason() {
         ("Fetch", "disconnect", r#","count":0"#, "at least 1"),
         ("Fetch", "disconnect", r#","topics":"t""#, "unknown field"),
         ("EndTxn", "disconnect", r#","topic":"t""#, "takes no topic"),
-        ("Metadata", "error", r#","error":"REQUEST_TIMED_OUT""#, "takes no error"),
+        ("Fetch", "disconnect", r#","partition":0"#, "needs a topic"),
+        ("ListGroups", "error", r#","error":"REQUEST_TIMED_OUT""#, "takes no error"),
     ] {
         let reply =
             dev.call("POST /faults", &format!(r#"{{"api":"{api}","action":"{action}"{more}}}"#));

@@ -5,4 +5,5 @@ mod control;
 mod fixture;
 mod pipeline;
 mod rules;
+mod share_rules;
 mod start;

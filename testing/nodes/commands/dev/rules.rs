@@ -5,10 +5,14 @@ use milena_harness::process::broker::{
     batch, fetch_request, idempotent, list, produce, produce_request, records_of, until,
 };
 use milena_protocol::api::fetch::FetchRequest;
+use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
 use milena_protocol::api::heartbeat::HeartbeatRequest;
+use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
+use milena_protocol::api::offset_fetch::OffsetFetchRequest;
 use milena_protocol::api::produce::ProduceRequest;
 use milena_protocol::api::{self, Request};
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{NodeId, PartitionIndex};
 use serde_json::json;
 
 use super::fixture::Dev;
@@ -132,6 +136,17 @@ fn each_documented_api_returns_an_error_in_all_versions() {
     check::<api::add_offsets_to_txn::AddOffsetsToTxnRequest>(dev, Some("g"), |it| {
         it.group_id = "g".into();
     });
+    check::<MetadataRequest>(dev, None, |it| {
+        it.topics =
+            Some(vec![MetadataRequestTopic { name: Some("t".into()), ..Default::default() }]);
+    });
+    check::<api::leave_group::LeaveGroupRequest>(dev, Some("g"), |it| it.group_id = "g".into());
+    check::<api::share_group_heartbeat::ShareGroupHeartbeatRequest>(dev, Some("g"), |it| {
+        it.group_id = "g".into();
+    });
+    check::<api::streams_group_heartbeat::StreamsGroupHeartbeatRequest>(dev, Some("g"), |it| {
+        it.group_id = "g".into();
+    });
     check::<api::init_producer_id::InitProducerIdRequest>(dev, None, |_| {});
     check::<api::end_txn::EndTxnRequest>(dev, None, |_| {});
 }
@@ -158,4 +173,74 @@ fn replication_is_exempt() {
     dev.run("fault add disconnect --api Fetch");
     dev.run_with_input("topic produce t", "replicated\n");
     assert_eq!(dev.hits(1), 0);
+}
+
+#[test]
+fn lookups_of_a_group_fail_in_their_old_and_new_layouts() {
+    let dev = Dev::start("");
+    let (mut connection, code) = (dev.connect(1), ErrorCode::COORDINATOR_NOT_AVAILABLE);
+    for api in ["FindCoordinator", "OffsetFetch"] {
+        dev.run(&format!(
+            "fault add error --api {api} --group g --error COORDINATOR_NOT_AVAILABLE"
+        ));
+    }
+    let old = FindCoordinatorRequest { key: "g".into(), ..Default::default() };
+    assert_eq!(connection.ask(&old, 3).error_code, code);
+    let new = FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..Default::default() };
+    assert_eq!(connection.ask(&new, 4).coordinators[0].error_code, code);
+    let old = OffsetFetchRequest { group_id: "g".into(), ..Default::default() };
+    assert_eq!(connection.ask(&old, 7).error_code, code);
+    let mut new = OffsetFetchRequest::default();
+    new.groups.push_mut(Default::default()).group_id = "g".into();
+    assert_eq!(connection.ask(&new, 8).groups[0].error_code, code);
+    assert_eq!([dev.hits(1), dev.hits(2)], [2, 2]);
+}
+
+#[test]
+fn an_error_for_one_partition_spares_the_others_of_its_topic() {
+    let dev = Dev::start("--topic t:2");
+    dev.run("fault add error --api Produce --topic t --partition 1 --error NOT_ENOUGH_REPLICAS");
+    assert_eq!(produce(&mut dev.connect(1), "t", batch(&[1]), -1).error_code, ErrorCode::NONE);
+    let mut request = produce_request("t", batch(&[1]), -1);
+    let partitions = &mut request.topic_data[0].partition_data;
+    partitions.push(partitions[0].clone());
+    partitions[1].index = PartitionIndex(1);
+    let topics = dev.connect(1).ask(&request, 12).responses;
+    let errors = Vec::from_iter(topics[0].partition_responses.iter().map(|it| it.error_code));
+    assert_eq!(errors, [ErrorCode::NONE, ErrorCode::NOT_ENOUGH_REPLICAS]);
+    assert_eq!((topics.len(), dev.hits(1), end_offset(&dev, "t")), (1, 1, 2));
+}
+
+#[test]
+fn metadata_reports_one_partition_without_a_leader() {
+    let dev = Dev::start("--topic t:2");
+    dev.run("fault add error --api Metadata --topic t --partition 1 --error LEADER_NOT_AVAILABLE");
+    let all = MetadataRequest { topics: None, ..Default::default() };
+    let topics = dev.connect(1).ask(&all, 12).topics;
+    let topic = topics.iter().find(|it| it.name.as_deref() == Some("t")).unwrap();
+    let states = Vec::from_iter(topic.partitions.iter().map(|it| (it.error_code, it.leader_id)));
+    let failed = (ErrorCode::LEADER_NOT_AVAILABLE, NodeId::NONE);
+    assert_eq!(states, [(ErrorCode::NONE, NodeId(1)), failed]);
+}
+
+#[test]
+fn removing_a_rule_releases_the_requests_that_it_delays() {
+    let dev = Dev::start("--topic t");
+    for (rule, removal) in [(1, "fault remove 1"), (2, "fault remove --all")] {
+        dev.run("fault add delay --api Produce --delay-ms 600000");
+        let mut held = dev.connect(1);
+        held.send(&produce_request("t", batch(&[1]), -1), 12);
+        until("the hit", || dev.hits(rule) == 1);
+        dev.run(removal);
+        assert!(held.frame().is_some(), "{removal}");
+    }
+}
+
+#[test]
+fn a_delay_is_not_reported_as_a_stall() {
+    let dev = Dev::start("--topic t");
+    dev.run("fault add delay --api Produce --delay-ms 5000");
+    assert_eq!(produce(&mut dev.connect(1), "t", batch(&[1]), -1).error_code, ErrorCode::NONE);
+    let log = dev.process.stderr();
+    assert!(!log.contains("without a response"), "{log}");
 }
