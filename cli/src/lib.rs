@@ -208,10 +208,14 @@ Examples:
   milena dev -- pytest
   milena dev --nodes 3 --topic orders:6 --json
   milena dev --port 9092 --data .milena --apply cluster.toml
+  milena dev --security-protocol SASL_SSL -- pytest
+  milena dev --advertise kafka:9092 --registry-port 8081
+  milena dev --detach
+  milena dev --stop
 
 The command gets MILENA_BOOTSTRAP, KAFKA_BOOTSTRAP_SERVERS, SCHEMA_REGISTRY_URL and
-MILENA_CONTROL_URL, and its exit code is returned. The cluster also stops when the process that
-started it exits.")]
+MILENA_CONTROL_URL, and its exit code is returned. Without --detach, the cluster also stops when the
+process that started it exits.")]
     Dev(Dev),
     /// Faults under `milena dev`: kill, freeze and restart nodes, fail or delay requests.
     Fault(Fault),

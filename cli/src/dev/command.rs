@@ -13,6 +13,7 @@ use milena_reports::dev::cluster::DevCluster;
 use tokio::process::{Child, Command};
 use tokio::time::Instant;
 
+use super::announcement;
 use super::settings::ignored_variables;
 use crate::lock::guard::Guard;
 use crate::lock::signals::{Signals, is_from_keyboard, signal_exit_code};
@@ -23,10 +24,6 @@ const NO_DEADLINE: Duration = Duration::from_secs(u32::MAX as u64);
 /// Runs the user's command, passes signals on to it, and returns its exit code.
 pub async fn run(line: &[OsString], cluster: &DevCluster, signals: &mut Signals) -> CliResult<u8> {
     let (guard, mut child) = start(line, &|command| {
-        command.env("MILENA_BOOTSTRAP", &cluster.bootstrap_servers);
-        command.env("KAFKA_BOOTSTRAP_SERVERS", &cluster.bootstrap_servers);
-        command.env("SCHEMA_REGISTRY_URL", &cluster.schema_registry_url);
-        command.env("MILENA_CONTROL_URL", &cluster.control_url);
         // These are for another cluster.
         command.env_remove("MILENA_COMMAND_CONFIG").env_remove("MILENA_JOIN");
         for name in ignored_variables() {
@@ -34,6 +31,7 @@ pub async fn run(line: &[OsString], cluster: &DevCluster, signals: &mut Signals)
                 command.env_remove(name);
             }
         }
+        command.envs(announcement::variables(cluster));
     })?;
     let status = loop {
         tokio::select! {
@@ -50,7 +48,7 @@ pub async fn run(line: &[OsString], cluster: &DevCluster, signals: &mut Signals)
 }
 
 /// Runs `milena WORDS FILE`, which prints its own errors.
-pub async fn load_file(words: &[&str], file: &Path, cluster: &DevCluster) -> CliResult {
+pub async fn load_file(words: &[&str], file: &Path, bootstrap: &str) -> CliResult {
     let mut line: Vec<_> = ["/proc/self/exe"].iter().chain(words).map(OsString::from).collect();
     line.push(file.into());
     let (_guard, mut child) = start(&line, &|command| {
@@ -58,7 +56,7 @@ pub async fn load_file(words: &[&str], file: &Path, cluster: &DevCluster) -> Cli
         for name in ignored_variables() {
             command.env_remove(name);
         }
-        command.env("MILENA_BOOTSTRAP", &cluster.bootstrap_servers);
+        command.env("MILENA_BOOTSTRAP", bootstrap);
     })?;
     match child.wait().await?.success() {
         true => Ok(()),

@@ -150,16 +150,25 @@ pub fn remove_temporary(path: &Path) {
     }
 }
 
-/// Removes this user's temporary directories whose processes were all killed.
-pub fn remove_abandoned() {
+/// Lists this user's temporary directories.
+pub fn temporary_directories() -> Vec<PathBuf> {
     let user = rustix::process::geteuid().as_raw();
-    for entry in fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten() {
-        let is_abandoned = entry.file_name().to_string_lossy().starts_with(TEMPORARY_PREFIX)
+    let is_own = |entry: &fs::DirEntry| {
+        entry.file_name().to_string_lossy().starts_with(TEMPORARY_PREFIX)
             && entry.metadata().is_ok_and(|it| it.is_dir() && it.uid() == user)
             && entry.path().join(TEMPORARY_MARKER).exists()
-            && File::open(entry.path()).is_ok_and(|directory| directory.try_lock().is_ok());
-        if is_abandoned {
-            remove_temporary(&entry.path());
-        }
+    };
+    let entries = fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten();
+    entries.filter(is_own).map(|entry| entry.path()).collect()
+}
+
+pub fn is_in_use(path: &Path) -> bool {
+    !File::open(path).is_ok_and(|directory| directory.try_lock().is_ok())
+}
+
+/// Removes this user's temporary directories whose processes were all killed.
+pub fn remove_abandoned() {
+    for path in temporary_directories().iter().filter(|path| !is_in_use(path)) {
+        remove_temporary(path);
     }
 }

@@ -1,16 +1,15 @@
-//! The ports, settings and environment of the nodes.
+//! The settings and environment of the nodes.
 
 use std::ffi::OsString;
-use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
 
 use milena_base::spelling::did_you_mean_setting;
 use milena_cluster::configs;
 use milena_cluster::metadata::image::NEWEST_LEVEL;
-use milena_reports::dev::cluster::{DevNode, NodeState};
-use tokio::net::TcpSocket;
 
+use super::arguments::Dev;
 use super::directory::ClusterDirectory;
+use super::ports::NodePorts;
+use super::security::ClientSecurity;
 use crate::output::{CliError, CliResult};
 
 /// The settings that differ from those of `serve`, unless `--set` overrides them.
@@ -71,8 +70,8 @@ pub fn check_overrides(overrides: &[String]) -> CliResult {
         let key = key.trim();
         if RESERVED_KEYS.contains(&key) {
             return Err(CliError::Usage(format!(
-                "`milena dev` chooses {key} itself; use --port, --nodes and --data, or run \
-                 `milena serve`"
+                "`milena dev` chooses {key} itself; see `milena dev --help` for ports, --advertise \
+                 and --security-protocol, or run `milena serve`"
             )));
         }
         // A node would only warn, and test runners hide the output of tests that pass.
@@ -89,60 +88,39 @@ pub fn check_overrides(overrides: &[String]) -> CliResult {
 
 /// Returns the settings of one of the nodes, as arguments of `--set`.
 pub fn of_node(
-    node: &DevNode,
-    nodes: &[DevNode],
+    node: &NodePorts,
+    nodes: &[NodePorts],
     directory: &ClusterDirectory,
-    overrides: &[String],
+    security: &ClientSecurity,
+    arguments: &Dev,
 ) -> Vec<String> {
-    let voters: Vec<_> = nodes.iter().map(|node| format!("{}@{}", node.id, node.address)).collect();
-    let own = [
+    let voters: Vec<_> = nodes.iter().map(|it| format!("{}@{}", it.id, it.internal)).collect();
+    let mut own = vec![
         format!("node.id={}", node.id),
         format!("cluster.id={}", directory.identity.cluster_id),
         format!("log.dirs={}/node-{}", directory.path.display(), node.id),
-        format!("listeners=PLAINTEXT://{}", node.address),
-        format!("http.listeners={}", node.http_url),
-        format!("milena.schema.registry.listeners={}", node.schema_registry_url),
+        format!("http.listeners=http://{}", node.http),
+        format!("milena.schema.registry.listeners=http://{}", node.registry),
         format!("controller.quorum.voters={}", voters.join(",")),
     ];
+    let (mut names, mut listeners) = (Vec::new(), format!("PLAINTEXT://{}", node.internal));
+    if node.clients != node.internal {
+        names.push("CLIENTS");
+        listeners = format!("{listeners},CLIENTS://{}", node.clients);
+    }
+    if let Some((address, (host, _))) = node.advertised.zip(arguments.advertise.as_ref()) {
+        names.push("ADVERTISED");
+        listeners = format!("{listeners},ADVERTISED://{address}");
+        own.push(format!("advertised.listeners=ADVERTISED://{host}:{}", address.port()));
+    }
+    own.push(format!("listeners={listeners}"));
+    if !names.is_empty() {
+        let protocol = security.protocol.name();
+        let map: String = names.iter().map(|name| format!(",{name}:{protocol}")).collect();
+        own.push(format!("listener.security.protocol.map=PLAINTEXT:PLAINTEXT{map}"));
+    }
     // With a `cluster.id`, a cluster would start at level 0.
-    let level = [format!("milena.initial.version={NEWEST_LEVEL}")];
-    [&DEFAULTS.map(str::to_owned)[..], &level[..], overrides, &own[..]].concat()
-}
-
-/// Sockets that are bound, but do not listen. A node can listen on the same port, and while it is
-/// stopped, the system rejects connections and assigns the port to no other program.
-#[derive(Default)]
-pub struct ReservedPorts(Vec<TcpSocket>);
-
-impl ReservedPorts {
-    /// Reserves the ports of all nodes. `first_port` is that of `--port`.
-    pub fn reserve_nodes(&mut self, count: u16, first_port: u16) -> CliResult<Vec<DevNode>> {
-        let mut nodes = Vec::new();
-        for index in 0..count {
-            let port = if first_port == 0 { Some(0) } else { first_port.checked_add(index) };
-            let too_high = || CliError::Usage(format!("{count} nodes need a lower --port"));
-            nodes.push(DevNode {
-                id: i32::from(index) + 1,
-                state: NodeState::Stopped,
-                pid: None,
-                address: self.reserve(port.ok_or_else(too_high)?)?.to_string(),
-                http_url: format!("http://{}", self.reserve(0)?),
-                schema_registry_url: format!("http://{}", self.reserve(0)?),
-            });
-        }
-        Ok(nodes)
-    }
-
-    fn reserve(&mut self, port: u16) -> CliResult<SocketAddr> {
-        let mut bind = || -> io::Result<SocketAddr> {
-            let socket = self.0.push_mut(TcpSocket::new_v4()?);
-            socket.set_reuseaddr(true)?;
-            socket.bind((Ipv4Addr::LOCALHOST, port).into())?;
-            socket.local_addr()
-        };
-        bind().map_err(|error| {
-            let advice = if port == 0 { "" } else { "; omit --port to get free ports" };
-            CliError::Cannot(format!("cannot bind 127.0.0.1:{port}: {error}{advice}"))
-        })
-    }
+    let level = vec![format!("milena.initial.version={NEWEST_LEVEL}")];
+    let defaults = DEFAULTS.map(str::to_owned).to_vec();
+    [defaults, level, security.node_settings(&names), arguments.set.clone(), own].concat()
 }

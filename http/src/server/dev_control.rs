@@ -32,7 +32,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 const ROUTES: &str = "the routes are GET /cluster; POST /nodes/ID/ACTION; GET, POST and DELETE \
                       /faults; and GET and DELETE /faults/ID";
 
-/// Serves a loopback socket, in tasks of the current runtime.
+/// Serves a socket, in tasks of the current runtime.
 pub fn serve_dev_control(listener: TcpListener, control: Arc<dyn DevControl>) {
     tasks::spawn::<()>(async move {
         loop {
@@ -55,7 +55,8 @@ async fn serve(stream: TcpStream, control: Arc<dyn DevControl>) {
 }
 
 async fn respond(control: Arc<dyn DevControl>, request: Request) -> Result<Response, Failure> {
-    host::check_loopback(&request)?;
+    let advertised = control.describe().advertised.map(|it| it.host);
+    host::check_loopback(&request, advertised.as_deref())?;
     let (control, (head, content)) = (&*control, request.into_parts());
     // A browser names the origin of every request that could change something.
     if head.headers.contains_key(ORIGIN) && !is_from_own_page(&head.headers) {

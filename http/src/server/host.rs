@@ -46,9 +46,12 @@ pub fn check_for_registry(broker: &Broker, request: &Request) -> Option<Failure>
     rejection(request, &is_accepted, unlisted)
 }
 
-/// Accepts only the names of a server that listens on 127.0.0.1.
-pub fn check_loopback(request: &Request) -> Result<(), Failure> {
-    let is_accepted = |name: &str| name == "127.0.0.1" || name.eq_ignore_ascii_case("localhost");
+/// Accepts only the names of a server that listens on loopback, and the one that it advertises.
+pub fn check_loopback(request: &Request, advertised: Option<&str>) -> Result<(), Failure> {
+    let is_accepted = |name: &str| {
+        let mut own = ["127.0.0.1", "[::1]", "localhost"].into_iter().chain(advertised);
+        own.any(|own| own.eq_ignore_ascii_case(name))
+    };
     let foreign = |name: &str| {
         let message = format!("this server does not accept the host name {name}; use 127.0.0.1");
         Failure::plain(StatusCode::MISDIRECTED_REQUEST, message)

@@ -1,20 +1,37 @@
 //! The addresses and states of the nodes of `milena dev`.
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 /// The line that `milena dev --json` prints.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct DevCluster {
     /// The Kafka addresses of all nodes, separated by commas.
     pub bootstrap_servers: String,
-    /// The schema registry of the first node.
+    /// The schema registry of whichever node runs.
     pub schema_registry_url: String,
-    /// The console of the first node.
+    /// The console of whichever node runs.
     pub console_url: String,
     /// The server that injects faults.
     pub control_url: String,
     pub directory: String,
     pub nodes: Vec<DevNode>,
+    /// The addresses for other containers or machines; none without `--advertise`.
+    pub advertised: Option<AdvertisedAddresses>,
+    /// The security settings of a client, by librdkafka's names; empty for PLAINTEXT.
+    pub client_properties: Map<String, Value>,
+    /// A file with those settings in Java's format; none for PLAINTEXT.
+    pub client_config: Option<String>,
+}
+
+/// The addresses of a [`DevCluster`] under the host name of `--advertise`.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct AdvertisedAddresses {
+    pub host: String,
+    pub bootstrap_servers: String,
+    pub schema_registry_url: String,
+    pub console_url: String,
+    pub control_url: String,
 }
 
 impl DevCluster {

@@ -126,6 +126,8 @@ fn a_failed_start_gives_its_reason_and_leaves_nothing() {
         ("--set listeners=PLAINTEXT://127.0.0.1:0", 2, "chooses listeners itself"),
         ("--set num.partitions", 2, "KEY=VALUE"),
         ("--set num.partitons=3", 2, "did you mean num.partitions?"),
+        ("--nodes 2 --port 9092 --registry-port 9093", 2, "both need port 9093"),
+        ("--advertise http://kafka", 2, "as in kafka:9092"),
         ("--brokers 3", 2, "use --nodes"),
         ("pytest", 2, "milena dev -- COMMAND"),
         ("--set num.partitions=many", 1, "num.partitions"),
