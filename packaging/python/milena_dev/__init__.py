@@ -38,6 +38,10 @@ class Cluster:
         self.console_url: str = ready["console_url"]
         self.control_url: str = ready["control_url"]
         self.directory = Path(ready["directory"])
+        #: The security settings of a client, by librdkafka's names. Empty for PLAINTEXT.
+        self.client_properties: dict[str, str] = ready.get("client_properties", {})
+        #: With `advertise`, `bootstrap_servers` and the URLs for other containers.
+        self.advertised: dict[str, str] | None = ready.get("advertised")
 
     def __enter__(self) -> Cluster:
         return self
@@ -80,14 +84,14 @@ class Cluster:
         """Apply an action to the requests of an API, such as "Produce".
 
         "error" needs `error`, the name of an error code, and "delay" needs `delay_ms`. `topic`,
-        `group`, `client_id`, `node` and `count` limit the rule. Raises MilenaError if the rule is
-        invalid.
+        `partition`, `group`, `client_id`, `node` and `count` limit the rule. Raises MilenaError if
+        the rule is invalid.
         """
         added = self._call("POST", "/faults", {"action": action, "api": api, **rule})
         return Fault(self, added["id"])
 
     def clear_faults(self) -> None:
-        """Remove all fault rules."""
+        """Remove all fault rules, and release the requests that they delay."""
         self._call("DELETE", "/faults")
 
     def _call(self, method: str, path: str, body: object = None) -> Any:
@@ -128,16 +132,31 @@ def start(
     apply: str | os.PathLike[str] | None = None,
     settings: Mapping[str, str | int | bool] | None = None,
     data: str | os.PathLike[str] | None = None,
+    port: int | None = None,
+    registry_port: int | None = None,
+    security_protocol: Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"] | None = None,
+    advertise: str | None = None,
+    bind: str | None = None,
     timeout: float = _TIMEOUT_SECONDS,
 ) -> Cluster:
     """Run `milena dev`, and return once the cluster is ready.
 
     Each topic is "NAME" or "NAME:PARTITIONS". `apply` is a file of `milena apply`, `settings` are
     broker settings, and `data` is a directory that is kept. `nodes` defaults to 1, or to as many as
-    `data` has. Raises MilenaError if the start fails or takes longer than `timeout` seconds.
+    `data` has. `port`, `registry_port`, `security_protocol`, `advertise` and `bind` are the options
+    of `milena dev` with those names. Raises MilenaError if the start fails or takes longer than
+    `timeout` seconds.
     """
     command = [find_binary(), "dev", "--json"]
-    command += [] if nodes is None else [f"--nodes={nodes}"]
+    single = {
+        "nodes": nodes,
+        "port": port,
+        "registry-port": registry_port,
+        "security-protocol": security_protocol,
+        "advertise": advertise,
+        "bind": bind,
+    }
+    command += [f"--{name}={value}" for name, value in single.items() if value is not None]
     command += [f"--topic={topic}" for topic in ([topics] if isinstance(topics, str) else topics)]
     for key, value in (settings or {}).items():
         command.append(f"--set={key}={value if isinstance(value, str) else json.dumps(value)}")
