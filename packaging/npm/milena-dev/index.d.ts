@@ -12,6 +12,16 @@ export interface Options {
   settings?: Record<string, string | number | boolean>;
   /** A data directory that is kept. By default, data is temporary. */
   data?: string;
+  /** The Kafka port of the first node; the others take the next ports. By default, free ports. */
+  port?: number;
+  /** The port of the schema registry. By default, a free port. */
+  registryPort?: number;
+  /** What clients must use. `clientProperties` has their settings. */
+  securityProtocol?: "PLAINTEXT" | "SSL" | "SASL_PLAINTEXT" | "SASL_SSL";
+  /** "HOST" or "HOST:PORT", by which other containers reach this machine. Opens ports for them. */
+  advertise?: string;
+  /** The IP address on which those ports listen. By default, all. */
+  bind?: string;
   /** How long the start may take, in milliseconds; 60,000 by default. */
   timeoutMs?: number;
 }
@@ -21,6 +31,8 @@ export type FaultRule = {
   /** The name of a Kafka API, such as "Produce". */
   api: string;
   topic?: string;
+  /** The index of a partition of `topic`. */
+  partition?: number;
   group?: string;
   clientId?: string;
   node?: number;
@@ -49,6 +61,10 @@ export interface Cluster extends AsyncDisposable {
   readonly consoleUrl: string;
   readonly controlUrl: string;
   readonly directory: string;
+  /** The security settings of a client, by librdkafka's names. Empty for PLAINTEXT. */
+  readonly clientProperties: Record<string, string>;
+  /** The addresses for other containers, with the option `advertise`. */
+  readonly advertised?: { bootstrapServers: string; schemaRegistryUrl: string };
   /** Stops all nodes, and deletes temporary data. Further calls do nothing. */
   stop(): Promise<void>;
   /** Kills a node with SIGKILL. */
@@ -61,7 +77,7 @@ export interface Cluster extends AsyncDisposable {
   resume(node: number): Promise<void>;
   /** Adds a rule. Rejects with the reason if it is invalid. */
   addFault(rule: FaultRule): Promise<Fault>;
-  /** Removes all fault rules. */
+  /** Removes all fault rules, and releases the requests that they delay. */
   clearFaults(): Promise<void>;
 }
 

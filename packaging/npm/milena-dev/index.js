@@ -3,17 +3,28 @@
 
 const { spawn } = require("node:child_process");
 const { request } = require("node:http");
-const { join } = require("node:path");
 const { createInterface } = require("node:readline");
 const { text } = require("node:stream/consumers");
 const { clearTimeout, setTimeout } = require("node:timers");
+const { packagedBinary } = require("./binary.js");
 
 const TIMEOUT_MS = 60_000;
 const KEPT_ERROR_CHARACTERS = 10_000;
+// Each is passed as the option of `milena dev` with that name.
+const SINGLE_OPTIONS = [
+  "nodes",
+  "apply",
+  "data",
+  "port",
+  "registryPort",
+  "securityProtocol",
+  "advertise",
+  "bind",
+];
 
 /** @type {typeof import("./index").start} */
 async function start({ timeoutMs = TIMEOUT_MS, ...options } = {}) {
-  const binary = process.env.MILENA_BIN || join(__dirname, "bin", "milena");
+  const binary = process.env.MILENA_BIN || packagedBinary();
   const child = spawn(binary, commandLine(options));
   let errors = "";
   child.on("error", (error) => (errors += error.message));
@@ -52,23 +63,24 @@ async function start({ timeoutMs = TIMEOUT_MS, ...options } = {}) {
  * @param {import("./index").Options} options
  * @returns {string[]}
  */
-function commandLine({ nodes, topics = [], settings = {}, apply, data, ...unknown }) {
-  const [name] = Object.keys(unknown);
+function commandLine({ topics = [], settings = {}, ...single }) {
+  const name = Object.keys(single).find((key) => !SINGLE_OPTIONS.includes(key));
   if (name !== undefined) {
-    throw new TypeError(`no option ${name}: use nodes, topics, apply, settings, data or timeoutMs`);
+    const names = ["topics", "settings", ...SINGLE_OPTIONS].join(", ");
+    throw new TypeError(`no option ${name}: use ${names} or timeoutMs`);
   }
   return [
     ["dev", "--json"],
-    nodes === undefined ? [] : [`--nodes=${nodes}`],
+    Object.entries(single)
+      .filter(([, value]) => value !== undefined)
+      .map(([key, value]) => `--${key.replace(/[A-Z]/g, "-$&").toLowerCase()}=${value}`),
     [topics].flat().map((topic) => `--topic=${topic}`),
     Object.entries(settings).map(([key, value]) => `--set=${key}=${value}`),
-    apply === undefined ? [] : [`--apply=${apply}`],
-    data === undefined ? [] : [`--data=${data}`],
   ].flat();
 }
 
 /**
- * @param {Record<string, string>} ready The line that `milena dev --json` prints.
+ * @param {Record<string, any>} ready The line that `milena dev --json` prints.
  * @param {() => Promise<void>} stop
  * @returns {import("./index").Cluster}
  */
@@ -85,6 +97,13 @@ function cluster(ready, stop) {
     consoleUrl: ready.console_url,
     controlUrl: ready.control_url,
     directory: ready.directory,
+    clientProperties: ready.client_properties ?? {},
+    advertised: ready.advertised
+      ? {
+          bootstrapServers: ready.advertised.bootstrap_servers,
+          schemaRegistryUrl: ready.advertised.schema_registry_url,
+        }
+      : undefined,
     stop,
     [Symbol.asyncDispose]: stop,
     kill: nodeAction("kill"),

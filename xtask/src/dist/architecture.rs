@@ -21,7 +21,7 @@ pub struct Architecture {
     elf_machine: u16,
 }
 
-const ALL: [Architecture; 2] = [
+pub const ALL: [Architecture; 2] = [
     Architecture {
         name: "x86_64",
         debian: "amd64",

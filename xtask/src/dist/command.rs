@@ -24,7 +24,7 @@ const KINDS: [(&str, PackageWriter); 6] = [
     ("debian", debian::write),
     ("image", image::write),
     ("wheel", wheel::write),
-    ("npm", npm::write),
+    ("npm", npm::write_binary),
     ("chart", chart::write),
 ];
 
@@ -58,8 +58,9 @@ pub fn command(root: &Path, arguments: &[String]) -> TaskResult {
         if products.len() > 1 && product.architecture.is_native() {
             packages.push(("platforms", image::write_multi_platform(product, &products)?));
         }
-        let materials = bill_of_materials::write(product)?;
-        write_checksums(product, packages.iter().map(|(_, path)| path).chain([&materials]))?;
+        // The trial of the npm binary installs the module too.
+        let others = [npm::write_module(product)?, bill_of_materials::write(product)?];
+        write_checksums(product, packages.iter().map(|(_, path)| path).chain(&others))?;
         trials.extend(is_tried.then_some((product.architecture, packages)));
     }
     trials.iter().try_for_each(|(architecture, packages)| trial::run(root, *architecture, packages))
