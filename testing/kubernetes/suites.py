@@ -61,6 +61,7 @@ def values(helm: Helm) -> None:
     print("ok: valid values render the same each time, and invalid ones are rejected")
     check_image(helm)
     check_job_pods(helm)
+    check_openshift(helm)
     check_registry(helm)
     check_feature_level(helm)
     schema = json.loads((CHART_SOURCES / "values.schema.json").read_text())
@@ -89,6 +90,14 @@ def check_job_pods(helm: Helm) -> None:
     assert each("annotations") == [{"c": "d"}] * 3
     assert each("affinity") == [on_machines] * 3
     print("ok: the pods of jobs have the labels, annotations and affinity of the values")
+
+
+def check_openshift(helm: Helm) -> None:
+    rendered = helm.run("template", NAME, CHART, values={"openshift": True})
+    assert "runAsNonRoot" in rendered, "the pods may run as root"
+    ids = re.findall(r"\b(?:runAsUser|runAsGroup|fsGroup)\b", rendered)
+    assert not ids, f"the pods request {ids}"
+    print("ok: on OpenShift, the pods request no user or group id")
 
 
 def check_feature_level(helm: Helm) -> None:

@@ -10,6 +10,10 @@
 # docs/start/kubernetes.md explains these values. Those marked "fixed" cannot change after the
 # installation.
 
+# For a parent chart that lists this one as a dependency with `condition: milena.enabled`. The chart
+# itself ignores it. It has no default, which would override the parent's tags.
+# enabled: true
+
 image:
   repository: localhost/milena
   # The chart's appVersion if empty.
@@ -118,6 +122,8 @@ terminationGracePeriodSeconds: 1800
 clusterDomain: cluster.local
 # An existing service account, for example with a cloud identity. Its token is not mounted.
 serviceAccountName: ""
+# Omits runAsUser, runAsGroup and fsGroup from podSecurityContext, because OpenShift assigns them.
+openshift: false
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 1000

@@ -4,7 +4,11 @@
 automountServiceAccountToken: false
 # A Service named kafka would set variables that a node reads as settings.
 enableServiceLinks: false
-securityContext: {{ toJson .Values.podSecurityContext }}
+{{- $context := .Values.podSecurityContext }}
+{{- if .Values.openshift }}
+{{- $context = omit ($context | default dict) "runAsUser" "runAsGroup" "fsGroup" }}
+{{- end }}
+securityContext: {{ toJson $context }}
 {{- range $key := list "serviceAccountName" "priorityClassName" "nodeSelector" "tolerations" }}
 {{- with get $.Values $key }}
 {{ $key }}: {{ toJson . }}
