@@ -1,4 +1,5 @@
-# Builds and tries the packages of a tag, and attaches them to a GitHub release.
+# Tests a tag, and builds and tries its packages. If all that passes, attaches them to a GitHub
+# release, and pushes the image and the chart to the repository's own registry.
 name: Release
 
 on:
@@ -12,6 +13,11 @@ defaults:
     shell: bash
 
 jobs:
+  test:
+    permissions:
+      contents: read
+    uses: ./.github/workflows/ci.yml
+
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
@@ -90,7 +96,7 @@ jobs:
 
   # Only this job can write to the repository, and it runs none of the project's dependencies.
   publish:
-    needs: build
+    needs: [test, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
@@ -106,3 +112,28 @@ jobs:
           (cd files && sha256sum --check --strict SHA256SUMS)
           gh release create "$GITHUB_REF_NAME" files/* --repo "$GITHUB_REPOSITORY" --verify-tag \
             --title "Milena ${GITHUB_REF_NAME#v}" --notes-file notes.md
+
+  # A job of its own, so that a failed push can be repeated without a second release.
+  push:
+    needs: publish
+    # This image has skopeo and Helm.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: read
+      packages: write
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v4
+        with:
+          name: release-page
+          path: release-page
+      - name: Push the image and the chart
+        env:
+          REGISTRY_USER: ${{ github.actor }}
+          REGISTRY_PASSWORD: ${{ github.token }}
+        run: |
+          (cd release-page/files && sha256sum --check --strict --quiet SHA256SUMS)
+          packaging/push release-page/files "${GITHUB_REF_NAME#v}" "ghcr.io/$GITHUB_REPOSITORY"
