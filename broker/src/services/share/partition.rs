@@ -493,9 +493,13 @@ impl LiveSharePartition {
         // than it needs.
         let records = usize::try_from(end.0 - from.0).unwrap_or(usize::MAX);
         let expected = records.saturating_mul(2 * self.record_bytes.load(Ordering::Relaxed));
+        // Only what is returned gets verified, so a read that requests more than its one batch
+        // would need a blocking thread each time.
+        let is_one = records == 1 && at_least_one_batch && !self.partition.is_only_remote(from);
+        let needed = if is_one { 1 } else { expected.saturating_add(LEAST_READ_BYTES) };
         let limit = ReadLimit {
             upper: end,
-            max_bytes: max_bytes.min(expected.saturating_add(LEAST_READ_BYTES)),
+            max_bytes: max_bytes.min(needed),
             at_least_one_batch,
             skips_empty: false,
             includes_unconfirmed: false,
