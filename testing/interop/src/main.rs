@@ -35,6 +35,7 @@ mod mixed;
 mod nodes;
 mod operator;
 mod rdkafka;
+mod recipes;
 mod records;
 mod server;
 mod side_by_side;

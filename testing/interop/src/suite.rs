@@ -12,7 +12,7 @@ use super::server::{TestTarget, TestedBroker};
 use super::{
     acls, avro, client, clients, configurations, connect, console, coordination, copies,
     delegation_tokens, disks, files, fixtures, franz, handshakes, holes, keystores, logins,
-    migration, mixed, nodes, operator, rdkafka, tier_rules, tools, topology,
+    migration, mixed, nodes, operator, rdkafka, recipes, tier_rules, tools, topology,
 };
 
 const USAGE: &str = "usage: cargo xtask interop [--list] [--at-a-time N] \
@@ -93,6 +93,7 @@ pub const SUITES: &[InteropSuite] = &[
     )
     .on_request(),
     on_own_nodes("fixtures", fixtures::run, "`milena dev` under pytest, Node.js, JUnit and Go"),
+    on_own_nodes("recipes", recipes::run, "the recipes of the manual in Python, Java, Go and Rust"),
     on_own_nodes("image-tools", clients::image_tools, "the image's scripts print what Kafka's do"),
     on_own_nodes("kcat", clients::kcat, "kcat (librdkafka): every codec, kill -9"),
     on_any_broker(

@@ -28,7 +28,9 @@ fn names(root: &Path) -> TaskResult<Vec<String>> {
     let mut names = ["LICENSE", "README.md", "CHANGELOG.md", "SECURITY.md", "docs/README.md"]
         .map(str::to_owned)
         .to_vec();
-    for folder in ["start", "concepts", "develop", "operate", "secure", "reference", "internals"] {
+    for folder in
+        ["start", "concepts", "develop", "recipes", "operate", "secure", "reference", "internals"]
+    {
         let entries = fs::read_dir(root.join("docs").join(folder));
         for entry in entries.map_err(TaskError::context("cannot list docs"))?.flatten() {
             names.push(format!("docs/{folder}/{}", entry.file_name().to_string_lossy()));
