@@ -99,3 +99,22 @@ fn troubleshooting_quotes_messages_that_the_product_prints() {
     messages.retain(|message| !source.contains(message));
     assert!(messages.is_empty(), "the product does not print {messages:?}");
 }
+
+#[test]
+fn every_health_finding_links_to_its_remedy() {
+    let mut catalog = String::new();
+    for file in ["catalog.rs", "mirror_catalog.rs"] {
+        let path = root().join("crates/reports/src/health").join(file);
+        let text = std::fs::read_to_string(path).unwrap();
+        catalog.extend(text.split("\\\n").map(str::trim_start));
+    }
+    let mut titles: Vec<&str> =
+        catalog.split(" one: \"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
+    assert!(titles.len() > 50, "found only {titles:?}");
+    let page = Page::read("docs/reference/findings.md");
+    let entries = page.text.split("\n- **").filter_map(|entry| entry.split_once("**"));
+    let linked: Vec<&str> =
+        entries.filter(|(_, text)| text.contains("](")).map(|(title, _)| title).collect();
+    titles.retain(|title| !linked.contains(title));
+    assert!(titles.is_empty(), "docs/reference/findings.md has no linked entry for {titles:?}");
+}
