@@ -12,7 +12,7 @@ use milena_harness::process::broker::{keyed, until, until_some};
 use milena_harness::process::cluster::Cluster;
 use milena_harness::rest_client::call;
 use milena_harness::settings::HTTP;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::rest::fixture::{each, request};
 
@@ -34,6 +34,16 @@ async fn take(cluster: &Cluster) -> (ShareConsumer, Vec<SharedRecord>) {
     let mut consumer = ShareConsumer::join(&client, ["jobs"], ShareOptions::new("workers"));
     let records = consumer.poll(TIMEOUT).await.unwrap();
     (consumer, records)
+}
+
+/// Polls over HTTP for one job without a wait, and returns its offset, if any.
+fn receive(cluster: &Cluster, group: &str) -> Vec<Value> {
+    let path = format!("/share-groups/{group}/records:receive");
+    let poll = json!({"topic_name": "jobs", "max_wait_ms": 0});
+    let response = until_some("the leaders are available", || {
+        Some(request(cluster.leader("jobs"), "POST", &path, &poll)).filter(|it| it.status != 503)
+    });
+    each(&response.json()["data"], "offset")
 }
 
 /// Sums the dropped records of all nodes.
@@ -122,8 +132,9 @@ async fn a_member_with_a_record_limit_leaves_all_other_jobs_available() {
         ShareConsumer::join(&client, ["jobs"], ShareOptions::new("workers")).limit_records(1);
     assert_eq!(worker.poll(TIMEOUT).await.unwrap().len(), 1);
     worker.flush().await.unwrap();
-    let others = cluster.run("topic consume jobs --share workers --count 5 --exit");
-    assert_eq!(others.lines().count(), 5);
+    // Unlike a second member, an HTTP worker reads all partitions.
+    let received = (0..5).map(|_| receive(&cluster, "workers").len());
+    assert_eq!(received.sum::<usize>(), 5);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -134,12 +145,7 @@ async fn a_poll_without_a_wait_finds_the_due_job_behind_many_scheduled_ones() {
     cluster.run_with_input("topic produce jobs --delay 1h", "later\n".repeat(50_000));
     cluster.run_with_input("topic produce jobs", "due\n");
 
-    let poll = json!({"topic_name": "jobs", "max_wait_ms": 0});
-    let response = until_some("the leader is available", || {
-        let path = "/share-groups/http/records:receive";
-        Some(request(cluster.leader("jobs"), "POST", path, &poll)).filter(|it| it.status != 503)
-    });
-    assert_eq!(each(&response.json()["data"], "offset"), [50_000]);
+    assert_eq!(receive(&cluster, "http"), [50_000]);
 
     let client = connect(cluster.address()).await;
     let options = ShareOptions { max_wait: Duration::ZERO, ..ShareOptions::new("workers") };
