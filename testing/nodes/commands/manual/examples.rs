@@ -2,7 +2,7 @@
 
 use milena_harness::process::with_small_topics;
 use milena_harness::registry_client::REGISTRY;
-use milena_harness::settings::{ANONYMOUS_ADMIN, AUTHORIZER, NO_FAILOVER, SPREAD_TOPICS};
+use milena_harness::settings::{ANONYMOUS_ADMIN, AUTHORIZER, HTTP, NO_FAILOVER, SPREAD_TOPICS};
 
 use super::markdown::Page;
 use super::session::Session;
@@ -41,6 +41,11 @@ fn the_command_line_examples_work() {
 #[test]
 fn the_topics_as_code_examples_work() {
     follow_on_one_and_three_nodes("docs/reference/topics-as-code.md", &[]);
+}
+
+#[test]
+fn the_http_topic_examples_work() {
+    follow_on_one_and_three_nodes("docs/operate/http-topics.md", &[HTTP]);
 }
 
 #[test]

@@ -9,6 +9,9 @@ use milena_harness::process::Process;
 
 use super::markdown::{Page, shell_words};
 
+/// The default of `http.listeners`, as the manual writes it.
+const DOCUMENTED_HTTP: &str = "127.0.0.1:9644";
+
 /// Nodes and the shell environment of a reader who follows the manual.
 pub struct Session {
     nodes: Vec<Process>,
@@ -32,6 +35,9 @@ impl Session {
         for size in 2..=count {
             session.bootstrap = session.add_node(settings);
             session.nodes[size - 1].until_success(&format!("cluster health --brokers {size}"));
+        }
+        if let Some(http) = session.nodes[count - 1].http.clone() {
+            session.addresses.push((DOCUMENTED_HTTP.to_owned(), http));
         }
         session
     }
@@ -111,8 +117,14 @@ impl Session {
         let (path, examples) = (page.path.display(), page.examples());
         assert!(!examples.is_empty(), "{path} has no examples");
         let mut mismatches = Vec::new();
+        // Each command runs in a new shell, which repeats the page's earlier `export` commands.
+        let mut exports = String::new();
         for example in examples {
-            let stdout = self.run_successfully(&example.command);
+            let script = format!("{exports}{}\n", example.command);
+            let stdout = self.run_successfully(&script);
+            if example.command.starts_with("export ") {
+                exports = script;
+            }
             let lines: Vec<&str> = stdout.lines().collect();
             if !matches_output(&example.output, &lines) {
                 mismatches.push(format!("$ {}\n{stdout}", example.command));
