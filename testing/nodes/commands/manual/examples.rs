@@ -61,6 +61,7 @@ fn the_queue_examples_work() {
 #[test]
 fn the_transaction_and_conditional_append_examples_work() {
     follow_on_one_and_three_nodes("docs/develop/clients.md", &[ONE_PARTITION]);
+    follow_on_one_and_three_nodes("docs/develop/conditional-append.md", &[ONE_PARTITION]);
 }
 
 #[test]
