@@ -113,7 +113,7 @@ impl DeadLetterTopic {
     /// partition. Records without a known origin are omitted.
     ///
     /// # Errors
-    /// When the topic cannot be read.
+    /// When the topic cannot be read, or a transaction in [`NOTES_TOPIC`] stays open for 45 s.
     pub async fn waiting(
         &self,
         limit: usize,
@@ -141,7 +141,8 @@ impl DeadLetterTopic {
     ///
     /// # Errors
     /// When a record cannot be written. If its topic rejects it, it stays pending and the others
-    /// are sent first. Records sent before a failure remain sent and are recorded as such.
+    /// are sent first. Records sent before a failure remain sent and are recorded as such. Also
+    /// as [`DeadLetterTopic::waiting`].
     pub async fn send_back(
         &self,
         mut is_chosen: impl FnMut(&DeadLetter) -> bool,

@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
+use tokio::time::{Instant, sleep};
 
 use super::ranges::SentRanges;
 use crate::admin::{Admin, NewTopic};
-use crate::client::Client;
+use crate::client::{Client, Topics};
 use crate::consumer::{ConsumedRecord, Consumer, ConsumerOptions, Isolation, Reset, Start};
 use crate::error::{ClientError, Refused};
+use crate::offsets::{OffsetSpec, look_up_offset};
 use crate::producer::NewRecord;
 
 /// The topic that records which dead letters were sent back.
@@ -20,6 +22,11 @@ pub const NOTES_TOPIC: &str = "__milena_dead_letters";
 const POLL: Duration = Duration::from_millis(10);
 /// The topic's `max.message.bytes`. A note grows with the gaps among the letters that were sent.
 const MAX_NOTE_BYTES: &str = "67108864";
+/// How long a reader waits for open transactions. It covers the transaction timeout of a killed
+/// sender, and the 10 seconds that Apache Kafka can take to notice it.
+const STABLE_TIMEOUT: Duration = Duration::from_secs(45);
+/// The pause between two lookups of the last stable offset.
+const STABLE_PAUSE: Duration = Duration::from_millis(50);
 
 /// The offsets that were sent back, for each partition of one topic.
 pub(super) type Sent = BTreeMap<PartitionIndex, SentRanges>;
@@ -41,8 +48,8 @@ pub async fn create_topic(client: &Client) -> Result<(), ClientError> {
     client.topic(NOTES_TOPIC, true).await.map(drop)
 }
 
-/// Reads the notes for a topic. The topic id distinguishes it from an earlier topic of the same
-/// name.
+/// Reads all notes for a topic that were committed before the call. The topic id distinguishes it
+/// from an earlier topic of the same name.
 pub(super) async fn read(
     client: &Client,
     options: &ConsumerOptions,
@@ -55,6 +62,9 @@ pub(super) async fn read(
         }
         notes => notes?,
     };
+    for partition in &notes.partitions {
+        until_stable(client, partition.index).await?;
+    }
     let partitions = notes.partitions.iter().map(|one| (one.index, Start::Beginning));
     read_to_end(client, options, NOTES_TOPIC, partitions, |record| {
         if let Some((_, partition, ranges)) = parse(&record).filter(|(id, ..)| *id == topic) {
@@ -64,6 +74,40 @@ pub(super) async fn read(
     })
     .await?;
     Ok(sent)
+}
+
+/// Waits for the transactions that are open now. All dead-letter topics share the partition, so the
+/// transaction of one hides the later notes of the others.
+async fn until_stable(client: &Client, partition: PartitionIndex) -> Result<(), ClientError> {
+    let high_watermark = end_offset(client, partition, Isolation::ReadUncommitted).await?;
+    let deadline = Instant::now() + STABLE_TIMEOUT;
+    while end_offset(client, partition, Isolation::ReadCommitted).await? < high_watermark {
+        if Instant::now() >= deadline {
+            let what = format!("a transaction in the topic {NOTES_TOPIC} did not end");
+            let hint = "it hides which dead letters were sent back; retry, or find and abort it \
+                        with `milena txn`";
+            let last = Some(hint.to_owned());
+            return Err(ClientError::GaveUp { what, after: STABLE_TIMEOUT, last });
+        }
+        sleep(STABLE_PAUSE).await;
+    }
+    Ok(())
+}
+
+async fn end_offset(
+    client: &Client,
+    partition: PartitionIndex,
+    isolation: Isolation,
+) -> Result<Offset, ClientError> {
+    let mut retries = client.patience(format!("the end of the topic {NOTES_TOPIC} was not found"));
+    loop {
+        match look_up_offset(client, NOTES_TOPIC, partition, OffsetSpec::Latest, isolation).await {
+            Ok(found) => return Ok(found.offset),
+            Err(error) => retries.wait(Some(error)).await?,
+        }
+        // If this fails, so does the next lookup.
+        let _ = client.refresh(Topics::Named(&[NOTES_TOPIC]), false).await;
+    }
 }
 
 /// Returns the arguments of [`note`] for a record.

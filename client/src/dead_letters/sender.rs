@@ -71,7 +71,7 @@ impl LetterSender {
             ..ProducerOptions::default()
         };
         let producer = Producer::new(client.clone(), options).without_size_limit();
-        // Any other process's transaction is now committed or aborted, so the notes are complete.
+        // After this, no other process can commit a note for this topic.
         producer.init_transactions().await?;
         Ok(Self { producer, topic, sent: notes::read(client, reading, topic).await? })
     }

@@ -113,8 +113,8 @@ pub async fn show(at: HttpRequestContext, name: PathName, input: FormInput) -> P
     };
     let letters = timeout(TIME_LIMIT, read).await.map_err(|_| {
         Failure::not_ready(format!(
-            "the records were not read within {} s: a node does not respond, or there are very \
-             many. This command waits longer: `{}`",
+            "the records were not read within {} s: a node does not respond, a send-back is \
+             unfinished, or there are very many. This command waits longer: `{}`",
             TIME_LIMIT.as_secs(),
             command(&name, &query, "")
         ))

@@ -6,6 +6,7 @@ use std::time::Duration;
 use milena_client::admin::{Admin, NewTopic};
 use milena_client::client::Client;
 use milena_client::consumer::{ConsumedRecord, Consumer, ConsumerOptions, Isolation, Start};
+use milena_client::dead_letters::{NOTES_TOPIC, notes};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_harness::TIMEOUT;
 use milena_harness::client::{connect, write_each};
@@ -105,4 +106,24 @@ async fn two_users_at_once_send_each_record_back_once() {
     in_parallel([SEND_BACK; 2], |line| drop(broker.output(line)));
     broker.run(SEND_BACK);
     returned_once(&client, COUNT).await;
+}
+
+#[tokio::test]
+async fn a_killed_send_back_of_another_topic_hides_no_note() {
+    let (broker, client) = start(4).await;
+    notes::create_topic(&client).await.unwrap();
+    let options = ProducerOptions {
+        transactional_id: Some("milena-dead-letters-other".to_owned()),
+        transaction_timeout: Duration::from_secs(5),
+        ..ProducerOptions::default()
+    };
+    let killed = Producer::new(client.clone(), options);
+    killed.init_transactions().await.unwrap();
+    killed.begin_transaction().unwrap();
+    let note = NewRecord::new(NOTES_TOPIC).key("other").value("0");
+    killed.send(note).await.unwrap().wait().await.unwrap();
+    assert_eq!(broker.run(SEND_BACK), "4 records sent back\n");
+    assert_contains(&broker.run(LIST), &["no pending dead letters"]);
+    assert_eq!(broker.run(SEND_BACK), "0 records sent back\n");
+    returned_once(&client, 4).await;
 }

@@ -78,12 +78,17 @@ impl NoteCopier {
             }
             return Ok(LetterNotes::new());
         }
+        let is_promoting = mirrors.iter().any(|it| it.attempt().is_some());
         // The records of that transaction may be committed already.
-        if self.source.has_open_transaction() && mirrors.iter().any(|it| it.attempt().is_some()) {
+        if is_promoting && self.source.has_open_transaction() {
             return Err("the end of a send-back of dead letters at the source".to_owned());
         }
         let local = timeout(TIMEOUT, self.local.catch_up(round.local.client()));
         local.await.map_err(failure)?.map_err(failure)?;
+        // It can hide a note that differs from the source's.
+        if is_promoting && self.local.has_open_transaction() {
+            return Err("the end of a send-back of dead letters in this cluster".to_owned());
+        }
         let (mut due, none) = (LetterNotes::new(), SentRanges::default());
         for topic in mirrors {
             let source_id = topic.entry.source.id();
