@@ -19,7 +19,8 @@ use super::incremental_alter_configs::{
 };
 use crate::broker::Broker;
 use crate::request_steps::cordon::{CordonChange, is_this_broker};
-use crate::request_steps::{dead_letter_topic, forward};
+use crate::request_steps::dead_letter_topic::DeadLetterCheck;
+use crate::request_steps::forward;
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -28,10 +29,11 @@ pub async fn handle(
 ) -> AlterConfigsResponse {
     let mut rejected = Vec::new();
     let validate_only = request.validate_only;
+    let mut dead_letters = DeadLetterCheck::new(request.resources.len());
     for resource in std::mem::take(&mut request.resources) {
         let (kind, name) = (resource.resource_type, &resource.resource_name);
         let settings = resource.configs.iter().map(|it| (&*it.name, it.value.as_deref())).collect();
-        let denial = dead_letter_topic::denial(&broker, &context, (kind, name), settings).await;
+        let denial = dead_letters.denial(&broker, &context, (kind, name), settings).await;
         match denial {
             Some((error_code, message)) => rejected.push(AlterConfigsResourceResponse {
                 error_code,

@@ -29,7 +29,8 @@ use milena_runtime::telemetry::broker_loggers::{self, BROKER_LOGGER};
 use super::execute_command;
 use crate::broker::Broker;
 use crate::request_steps::cordon::{CordonChange, is_this_broker};
-use crate::request_steps::{client_change, dead_letter_topic, forward, schedule_target};
+use crate::request_steps::dead_letter_topic::DeadLetterCheck;
+use crate::request_steps::{client_change, forward, schedule_target};
 use crate::services::ca::certificates::reload_on_request;
 
 /// Changes configurations. If one change to a resource is rejected, that resource stays unchanged.
@@ -59,6 +60,7 @@ pub async fn handle(
     });
     let mut responded: Vec<_> = changed.collect();
     let mut resources = Vec::new();
+    let mut dead_letters = DeadLetterCheck::new(others.len());
     for mut resource in others {
         if let Some(response) = reload_stores_of(&broker, &context, &mut resource, validate_only) {
             responded.push(response);
@@ -75,7 +77,7 @@ pub async fn handle(
             let is_deleted = Change::from_number(it.config_operation) == Some(Change::Delete);
             (&*it.name, it.value.as_deref().filter(|_| !is_deleted))
         }));
-        let denial = dead_letter_topic::denial(&broker, &context, (kind, name), settings).await;
+        let denial = dead_letters.denial(&broker, &context, (kind, name), settings).await;
         if let Some((error_code, message)) = denial {
             responded.push(IncrementalAlterConfigsResourceResponse {
                 error_code,

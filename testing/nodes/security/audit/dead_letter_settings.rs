@@ -72,3 +72,21 @@ fn turning_copies_on_needs_them_too_and_turning_them_off_does_not() {
     assert_eq!(set(&node, "alice", COPY, "false"), ALLOWED);
     assert_eq!(set(&node, "alice", NAME, ""), ALLOWED);
 }
+
+#[test]
+fn a_request_with_many_resources_is_counted_before_their_topics_are_looked_up() {
+    let node = start();
+    node.allow("alice", "READ", "GROUP", "workers");
+    node.allow("alice", "WRITE", "TOPIC", "dlq.jobs");
+    let mut connection = node.connect_as("alice");
+    for (count, code) in
+        [(10_001, ErrorCode::POLICY_VIOLATION), (10_000, ErrorCode::TOPIC_AUTHORIZATION_FAILED)]
+    {
+        let one = || alter_request(GROUP, "workers", &[(NAME, "dlq.jobs")]);
+        let mut request = one();
+        request.resources.extend((1..count).flat_map(|_| one().resources));
+        let responses = connection.ask(&request, 1).responses;
+        assert_eq!(responses.len(), count);
+        assert_eq!(responses.iter().map(|it| it.error_code).find(|it| *it != code), None);
+    }
+}
