@@ -66,7 +66,8 @@ impl GroupCoordinator {
     }
 
     /// Takes the end of each check's epoch, which is −1 if the leader does not know it. Returns the
-    /// checks that have found a loss.
+    /// checks that have found a loss. An offset that an open transaction may replace is not set
+    /// back, and stays unchecked.
     pub(super) fn finish_checks(
         &mut self,
         ends: Vec<(OffsetCheck, Offset)>,
@@ -82,14 +83,14 @@ impl GroupCoordinator {
             let checked = (check.offset, check.reached_in);
             let was_overwritten =
                 self.overwritten.get(&key).is_some_and(|it| (it.offset, it.reached_in) == checked);
-            if was_overwritten {
-                self.overwritten.remove(&key);
-            }
             let place = TopicPartition::new(check.topic.clone(), partition);
+            let has_pending = self.offsets.at(&check.group, &place).count() > 1;
             let stored = self.offsets.get_mut(&check.group, &place).filter(|it| {
                 (it.value.offset, it.value.reached_in) == checked && it.value.topic_id == topic_id
             });
             match stored {
+                // The later record wins, so a setback would discard the transaction's offset.
+                Some(_) if is_lost && has_pending => continue,
                 Some(stored) if is_lost => {
                     let (offset, reached_in) = (end, check.leader_epoch);
                     let value = OffsetCommitValue { offset, reached_in, ..stored.value.clone() };
@@ -102,6 +103,9 @@ impl GroupCoordinator {
                 Some(stored) => stored.checked_in = stored.checked_in.max(check.leader_epoch),
                 None if was_overwritten => {}
                 None => continue,
+            }
+            if was_overwritten {
+                self.overwritten.remove(&key);
             }
             losses.extend(is_lost.then_some((key, (check, end))));
         }

@@ -2,12 +2,18 @@
 
 use std::sync::Arc;
 
+use milena_cluster::coordinator::ProducerIdentity;
 use milena_coordinators::group::{
     GroupRequest, GroupRequestContext, GroupSettings, LogEnds, OffsetCheck, Reply,
     UncheckedPositions,
 };
 use milena_protocol::api::offset_fetch::OffsetFetchRequestGroup;
-use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
+use milena_protocol::api::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use milena_protocol::ids::{
+    LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId,
+};
 use milena_protocol::metadata_record::{MetadataRecord, PartitionRecord};
 use milena_protocol::partition::TopicIdPartition;
 
@@ -17,6 +23,7 @@ use crate::consumer_topics::{Topics, incarnation};
 
 /// The end of the log in leader epoch 0.
 const LOG_END: i64 = 100;
+const PRODUCER: ProducerIdentity = ProducerIdentity { id: ProducerId(7), epoch: ProducerEpoch(0) };
 
 impl CoordinatorFixture {
     pub fn unchecked(&mut self) -> UncheckedPositions {
@@ -31,6 +38,25 @@ fn commit(world: &mut CoordinatorFixture, offset: i64) {
     let log_ends = LogEnds::from([(partition, (LeaderEpoch(0), Offset(LOG_END)))]);
     let caller = GroupRequestContext { version: 9, log_ends, ..Default::default() };
     world.ask(GroupRequest::Commit(caller, request));
+}
+
+fn commit_in_transaction(world: &mut CoordinatorFixture, offset: i64) {
+    let partitions = vec![TxnOffsetCommitRequestPartition {
+        partition_index: PartitionIndex(0),
+        committed_offset: Offset(offset),
+        ..Default::default()
+    }];
+    let topic_id = incarnation("t", 0);
+    let request = TxnOffsetCommitRequest {
+        group_id: GROUP.into(),
+        producer_id: PRODUCER.id,
+        producer_epoch: PRODUCER.epoch,
+        generation_id: -1,
+        topics: vec![TxnOffsetCommitRequestTopic { name: "t".into(), topic_id, partitions }],
+        ..Default::default()
+    };
+    let caller = GroupRequestContext { version: 5, ..Default::default() };
+    world.ask(GroupRequest::CommitInTransaction(caller, request));
 }
 
 /// Returns a coordinator that has loaded a commit of leader epoch 0, and is in epoch 1.
@@ -97,4 +123,19 @@ fn a_commit_before_the_check_stays_and_does_not_hide_the_loss() {
     assert_eq!(finish(&mut world, checks, 77), 1);
     assert_eq!(fetch(&mut world), Some(300));
     assert_eq!(world.unchecked(), UncheckedPositions::default());
+}
+
+#[test]
+fn a_setback_waits_for_the_end_of_a_transaction_with_an_offset() {
+    for (is_commit, expected) in [(true, 120), (false, 90)] {
+        let mut world = after_an_election(100);
+        commit_in_transaction(&mut world, 120);
+        let checks = world.unchecked().offsets;
+        assert_eq!(finish(&mut world, checks, 90), 0, "the transaction is open");
+        world.decide(PRODUCER, is_commit);
+        let checks = world.unchecked().offsets;
+        assert_eq!(finish(&mut world, checks, 90), 1, "the loss is still reported");
+        assert_eq!(fetch(&mut world), Some(expected));
+        assert_eq!(world.unchecked(), UncheckedPositions::default());
+    }
 }
