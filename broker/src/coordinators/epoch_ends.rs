@@ -12,12 +12,16 @@ use milena_protocol::api::offset_for_leader_epoch::{
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 use milena_protocol::partition::TopicIdPartition;
 use milena_replication::peers::BrokerConnectionPool;
-use tokio::time::timeout;
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
 
 use super::resources::CoordinatorResources;
 
 /// The longest time for which a leader that hangs delays a commit or a fetch of offsets.
 const TIMEOUT: Duration = Duration::from_secs(1);
+/// How long commits do not query a leader after a timeout. A connection's requests wait for each
+/// other, so a timeout for each commit would hold up the client's heartbeats.
+const SILENCE_PAUSE: Duration = Duration::from_secs(5);
 const VERSION: i16 = 4;
 
 /// An epoch of a partition's log, and the epoch of the leader that is queried for it.
@@ -28,10 +32,30 @@ pub(super) struct EpochQuery {
     pub leader_epoch: LeaderEpoch,
 }
 
+/// When a query of each leader has last timed out.
+#[derive(Default)]
+pub(super) struct SilentLeaders(Mutex<OrdMap<NodeId, Instant>>);
+
+impl SilentLeaders {
+    /// Awaits a leader's response, and remembers a timeout.
+    async fn wait<T>(&self, leader: NodeId, response: impl Future<Output = T>) -> Option<T> {
+        let response = timeout(TIMEOUT, response).await.ok();
+        if response.is_none() {
+            self.0.lock().insert(leader, Instant::now());
+        }
+        response
+    }
+
+    fn contains(&self, leader: NodeId) -> bool {
+        self.0.lock().get(&leader).is_some_and(|at| at.elapsed() < SILENCE_PAUSE)
+    }
+}
+
 pub struct EpochEnds {
     pub(super) node: NodeId,
     pub(super) resources: CoordinatorResources,
     pub(super) leaders: BrokerConnectionPool,
+    pub(super) silent: SilentLeaders,
 }
 
 impl EpochEnds {
@@ -45,7 +69,9 @@ impl EpochEnds {
         let mut queries = OrdSet::new();
         for (partition, offset) in offsets.into_iter().filter(|it| it.1 > Offset::ZERO) {
             let found = image.partition(partition.topic_id, partition.partition);
-            let Some(epoch) = found.map(|it| it.leader_epoch) else { continue };
+            let Some((leader, epoch)) = found.map(|it| (it.leader, it.leader_epoch)) else {
+                continue;
+            };
             // A replica that has the current epoch has no record that the leader lacks.
             let local = self.resources.replicas.find(partition).and_then(|replica| {
                 let end = replica.reader().offsets().log_end_offset;
@@ -53,6 +79,7 @@ impl EpochEnds {
             });
             match local {
                 Some(end) => _ = ends.insert(partition, (epoch, end)),
+                None if self.silent.contains(leader) => {}
                 None => _ = queries.insert(EpochQuery { partition, epoch, leader_epoch: epoch }),
             }
         }
@@ -80,7 +107,7 @@ impl EpochEnds {
         }
         let mut requests = Vec::new();
         for ((leader, _), queries) in &remote {
-            requests.push(timeout(TIMEOUT, self.request(&image, *leader, queries)));
+            requests.push(self.silent.wait(*leader, self.request(&image, *leader, queries)));
         }
         ends.extend(join_all(requests).await.into_iter().flatten().flatten());
         ends
@@ -115,5 +142,23 @@ impl EpochEnds {
             }
         }
         ends
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_is_skipped_for_a_while_after_a_timeout() {
+        let silent = SilentLeaders::default();
+        assert_eq!(silent.wait(NodeId(1), pending::<i32>()).await, None);
+        assert_eq!(silent.wait(NodeId(2), ready(7)).await, Some(7));
+        assert!(silent.contains(NodeId(1)));
+        assert!(!silent.contains(NodeId(2)));
+        tokio::time::advance(SILENCE_PAUSE).await;
+        assert!(!silent.contains(NodeId(1)));
     }
 }

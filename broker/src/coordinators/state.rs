@@ -15,7 +15,7 @@ use milena_runtime::jobs::JobBoard;
 use milena_runtime::request::tracer::Tracer;
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use super::epoch_ends::EpochEnds;
+use super::epoch_ends::{EpochEnds, SilentLeaders};
 use super::groups::group_coordinators;
 use super::leadership::follow_leadership;
 use super::lost_markers::LostMarkers;
@@ -57,7 +57,8 @@ impl Coordinators {
         let connector = |purpose| BrokerConnector::new(purpose, config, resources.metadata.clone());
         let groups = Arc::new(group_coordinators(config, resources.clone(), change_share_states));
         let leaders = BrokerConnectionPool::new(connector(PeerPurpose::HttpRequests));
-        let ends = EpochEnds { node: node_id, resources: resources.clone(), leaders };
+        let silent = SilentLeaders::default();
+        let ends = EpochEnds { node: node_id, resources: resources.clone(), leaders, silent };
         let positions = Arc::new(PositionChecks { groups: groups.clone(), ends });
         let setbacks = resources.setbacks.clone();
         let txn_partitions = BatchingClient::new(connector(PeerPurpose::TxnPartitions));
