@@ -12,6 +12,7 @@ use milena_protocol::api::offset_for_leader_epoch::{
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 use milena_protocol::partition::TopicIdPartition;
 use milena_replication::peers::BrokerConnectionPool;
+use milena_storage::LogOffsets;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
@@ -72,11 +73,10 @@ impl EpochEnds {
             let Some((leader, epoch)) = found.map(|it| (it.leader, it.leader_epoch)) else {
                 continue;
             };
-            // A replica that has the current epoch has no record that the leader lacks.
-            let local = self.resources.replicas.find(partition).and_then(|replica| {
-                let end = replica.reader().offsets().log_end_offset;
-                (end >= offset && replica.reader().latest_epoch() == Some(epoch)).then_some(end)
-            });
+            let replica = self.resources.replicas.find(partition);
+            let current = replica.filter(|it| it.reader().latest_epoch() == Some(epoch));
+            let is_leader = leader == self.node;
+            let local = current.and_then(|it| local_end(it.reader().offsets(), is_leader, offset));
             match local {
                 Some(end) => _ = ends.insert(partition, (epoch, end)),
                 None if self.silent.contains(leader) => {}
@@ -145,11 +145,33 @@ impl EpochEnds {
     }
 }
 
+/// Returns the end that a local replica proves for a commit, or `None` if the leader may know more.
+///
+/// Records above the high watermark prove nothing. A leader that this broker has not heard of yet
+/// may have replaced them, and the client may have read those of that leader.
+fn local_end(log: LogOffsets, is_leader: bool, committed: Offset) -> Option<Offset> {
+    (is_leader || committed <= log.high_watermark).then_some(log.high_watermark)
+}
+
 #[cfg(test)]
 mod tests {
     use std::future::{pending, ready};
 
     use super::*;
+
+    #[test]
+    fn an_unreplicated_tail_is_no_evidence_for_a_commit() {
+        let log = LogOffsets {
+            log_start_offset: Offset::ZERO,
+            local_start_offset: Offset::ZERO,
+            log_end_offset: Offset(120),
+            high_watermark: Offset(100),
+            flushed_offset: Offset(120),
+        };
+        assert_eq!(local_end(log, true, Offset(110)), Some(Offset(100)));
+        assert_eq!(local_end(log, false, Offset(110)), None, "a follower queries the leader");
+        assert_eq!(local_end(log, false, Offset(100)), Some(Offset(100)));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_leader_is_skipped_for_a_while_after_a_timeout() {
