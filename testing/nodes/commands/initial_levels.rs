@@ -83,6 +83,18 @@ fn raising_to_a_passed_level_succeeds_and_changes_nothing() {
 }
 
 #[test]
+fn a_lock_above_a_minute_needs_level_6_or_an_explicit_maximum() {
+    let set = |ms: i32| format!("group config workers --set share.record.lock.duration.ms={ms}");
+    let level = "milena.initial.version=5";
+    let shell = Shell::start_with(&[level]);
+    shell.run(&set(60_000));
+    shell.assert_fails(&set(60_001), &["upgrade milena.version=6"]);
+    shell.run("cluster features upgrade milena.version=6");
+    shell.run(&set(60_001));
+    Shell::start_with(&[level, "group.share.max.record.lock.duration.ms=90000"]).run(&set(90_000));
+}
+
+#[test]
 fn from_level_5_a_directory_has_a_version_that_earlier_releases_reject() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("meta.properties");

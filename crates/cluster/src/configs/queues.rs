@@ -6,10 +6,11 @@ use milena_base::collections::OrdMap;
 use milena_protocol::codec::Text;
 
 use super::resolve::ConfigResolver;
-use super::{group_keys, topic_keys};
+use super::rules::BrokenRule;
+use super::{broker_keys, group_keys, topic_keys};
 use crate::metadata::image::{
-    ConfigOverrides, ConfigResource, INTERNAL_TOPICS, LETTER_HEADERS_LEVEL, MetadataImage,
-    QUEUES_LEVEL,
+    ConfigOverrides, ConfigResource, INTERNAL_TOPICS, LETTER_HEADERS_LEVEL, LONG_LOCKS_LEVEL,
+    MetadataImage, QUEUES_LEVEL,
 };
 use crate::metadata::topic_names::check_name;
 
@@ -20,6 +21,8 @@ pub const SETTINGS: [&str; 3] =
 pub const SCHEDULE_GROUP: &str = "__milena_schedule";
 /// The most targets that a record may pass through.
 const MAX_HOPS: usize = 16;
+/// The default of `group.share.max.record.lock.duration.ms` up to release 0.5.0.
+const EARLIER_MAX_LOCK_MS: i64 = 60_000;
 
 /// Whether a share group has `milena.share.ordering=key`.
 pub fn has_key_order(image: &MetadataImage, group: &str) -> bool {
@@ -76,6 +79,28 @@ pub(crate) fn check_level(
         )),
         None => Ok(()),
     }
+}
+
+/// Returns the rule that a group's lock breaks while a leader might shorten it.
+pub(crate) fn broken_lock_rule(
+    resolver: &ConfigResolver<'_>,
+    overrides: &ConfigOverrides,
+) -> Option<BrokenRule> {
+    let key = group_keys::SHARE_RECORD_LOCK_DURATION_MS.name();
+    let max = broker_keys::GROUP_SHARE_MAX_RECORD_LOCK_DURATION_MS.declaration;
+    let lock_ms: i64 = overrides.get(key)?.as_str().parse().ok()?;
+    let is_early = lock_ms > EARLIER_MAX_LOCK_MS
+        && resolver.image.milena_version() < LONG_LOCKS_LEVEL
+        && resolver.broker_override(max).is_none();
+    is_early.then(|| {
+        let why = format!(
+            "{key} above {EARLIER_MAX_LOCK_MS} needs a higher feature level; run `milena cluster \
+             features upgrade milena.version={LONG_LOCKS_LEVEL}`, which cannot be undone, or set \
+             {} on all nodes",
+            max.name
+        );
+        BrokenRule { keys: vec![key], why }
+    })
 }
 
 /// Describes how a topic's settings contradict scheduled delivery, if they do.

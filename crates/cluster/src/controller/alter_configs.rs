@@ -206,11 +206,13 @@ impl Controller {
             ConfigResource::GROUP => {
                 queues::check_level(&self.image, after).map_err(invalid_config)?;
                 let resolver = self.resolver();
-                broken_group_rules(&resolver, |declaration| {
+                let mut broken = broken_group_rules(&resolver, |declaration| {
                     let own = after.get(declaration.name).map(|value| value.to_string());
                     let value = own.or_else(|| Some(resolver.inherited(declaration)?.into_owned()));
                     Some((declaration.name, value?.parse().ok()?))
-                })
+                });
+                broken.extend(queues::broken_lock_rule(&resolver, after));
+                broken
             }
             _ => Vec::new(),
         };

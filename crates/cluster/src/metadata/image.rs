@@ -41,6 +41,9 @@ pub const LETTER_HEADERS_LEVEL: i16 = 6;
 /// The level of `milena.version` from which a topic may be protected from deletion. A controller
 /// of an earlier release would delete it.
 pub const DELETION_PROTECTION_LEVEL: i16 = 6;
+/// The level of `milena.version` from which a share group may have a lock above a minute by
+/// default. A leader of an earlier release would shorten it.
+pub const LONG_LOCKS_LEVEL: i16 = 6;
 /// The highest level of `milena.version` that this release supports.
 pub const NEWEST_LEVEL: i16 = EVIDENCE_LEVEL;
 
