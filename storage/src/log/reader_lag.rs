@@ -23,6 +23,7 @@ impl LogState {
     pub(crate) fn review_readers(&self) {
         self.reads.tick(|| LogSample {
             now: self.environment.seconds(),
+            epoch: self.latest_epoch(),
             start: self.log_start(),
             end: self.log_end(),
             size_bytes: self.segments.size_bytes(),

@@ -6,7 +6,7 @@
 
 use std::net::SocketAddr;
 
-use milena_protocol::ids::{NodeId, Offset};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 
 /// Further readers count only in place of one that is ahead of them.
 const MAX_READERS: usize = 256;
@@ -33,6 +33,7 @@ pub enum ReaderId {
 pub(crate) struct LogSample {
     /// In seconds of the environment's clock.
     pub(crate) now: u32,
+    pub(crate) epoch: Option<LeaderEpoch>,
     pub(crate) start: Offset,
     pub(crate) end: Offset,
     pub(crate) size_bytes: u64,
@@ -75,6 +76,8 @@ pub(super) struct ReaderPositions {
     /// The latest time that it was given. A read looks at no clock.
     now: u32,
     busy_at: u32,
+    /// The log's latest leader epoch at the last review.
+    epoch: Option<LeaderEpoch>,
     /// The log's ends at the last reviews, the latest first.
     ends: [Offset; 2],
     /// Readers below this offset do not count.
@@ -87,7 +90,15 @@ impl ReaderPositions {
     /// Creates those of a log that is busy `now`.
     pub(super) fn new(now: u32) -> Self {
         let (readers, ends) = (Vec::new(), [Offset::NONE; 2]);
-        Self { readers, now, busy_at: now, ends, reach_start: Offset(0), cached_reviews: 0 }
+        Self {
+            readers,
+            now,
+            busy_at: now,
+            epoch: None,
+            ends,
+            reach_start: Offset(0),
+            cached_reviews: 0,
+        }
     }
 
     pub(super) fn note_busy(&mut self, now: u32) {
@@ -131,6 +142,10 @@ impl ReaderPositions {
     pub(super) fn review(&mut self, log: LogSample) -> bool {
         let rules = LagRules::for_disk(log.disk_bytes_per_second);
         self.now = log.now;
+        // They have gone to the new leader. One that still reads here is noted again.
+        if std::mem::replace(&mut self.epoch, log.epoch).is_some_and(|it| Some(it) != log.epoch) {
+            self.readers.clear();
+        }
         self.readers.retain(|it| log.now.saturating_sub(it.read_at) < rules.silent_seconds);
         let reached_share = (rules.reach_bytes as f64 / log.size_bytes as f64).min(1.0);
         let reached_offsets = log.end.0.abs_diff(log.start.0) as f64 * reached_share;
@@ -176,7 +191,15 @@ mod tests {
                 positions.note(id, offset_at(second), end);
             }
             let size_bytes = end.0 as u64 * 1000;
-            positions.review(LogSample { now, start, end, size_bytes, disk_bytes_per_second })
+            let epoch = Some(LeaderEpoch(0));
+            positions.review(LogSample {
+                now,
+                epoch,
+                start,
+                end,
+                size_bytes,
+                disk_bytes_per_second,
+            })
         };
         let cached: Vec<u32> = (0..1000).filter(is_cached).collect();
         assert!(cached.windows(2).all(|it| it[0] + 1 == it[1]), "it alternates: {cached:?}");
@@ -221,6 +244,26 @@ mod tests {
     fn a_new_consumer_at_the_end_does_not_replace_a_paused_one() {
         let read = |now| Some((consumer(if now <= 100 { 1 } else { 2 }), now));
         assert_eq!(cached_seconds(VOLUME, read), Some((102, 428)));
+    }
+
+    #[test]
+    fn a_former_leader_forgets_its_readers() {
+        let mut positions = ReaderPositions::new(0);
+        positions.note(consumer(1), Offset(0), Offset(0));
+        let is_cached = |now: &u32| {
+            let (now, start, end) = (*now, Offset(0), Offset(i64::from(*now)));
+            let epoch = Some(LeaderEpoch(i32::from(now >= 10)));
+            let (size_bytes, disk_bytes_per_second) = (1000, VOLUME);
+            positions.review(LogSample {
+                now,
+                epoch,
+                start,
+                end,
+                size_bytes,
+                disk_bytes_per_second,
+            })
+        };
+        assert_eq!((0..1000).filter(is_cached).max(), Some(38));
     }
 
     #[test]
