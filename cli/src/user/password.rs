@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_admin::users::{self, parse_mechanism};
+use milena_admin::users::{self, PARTIAL_PASSWORD_ADVICE, parse_mechanism};
 use milena_client::admin::{Admin, ScramMechanism};
 use serde_json::json;
 
@@ -96,7 +96,7 @@ impl PasswordSetting {
         let NewPassword { password, is_generated } =
             self.source.read(user, self.client_config.is_some())?;
         let setting = users::set_password(admin, user, &password, mechanisms, self.iterations);
-        await_controller(admin, setting).await?;
+        await_controller(admin, setting).await.map_err(warn_of_partial_password)?;
         let set: Vec<&str> = mechanisms.iter().map(|(mechanism, _)| mechanism.name()).collect();
         let file = match (&self.client_config, set.last()) {
             (Some(file), Some(mechanism)) => {
@@ -131,5 +131,17 @@ impl PasswordSetting {
             writeln!(out, "password: {password}\nIt is not shown again.")?;
         }
         Ok(())
+    }
+}
+
+/// Each mechanism takes a request of its own. A controller outage or a lost response can end the
+/// command after one of them has taken effect.
+fn warn_of_partial_password(error: CliError) -> CliError {
+    match &error {
+        CliError::LeftBehind(..) => error,
+        CliError::Client(cause) if cause.code().is_some() && !cause.is_retriable() => error,
+        _ => error.with_left_behind(format!(
+            "the password may have been set for some of the mechanisms; {PARTIAL_PASSWORD_ADVICE}"
+        )),
     }
 }

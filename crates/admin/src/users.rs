@@ -9,6 +9,9 @@ use crate::error::OperationError;
 /// Mechanisms, each with its number of hash iterations.
 pub type Mechanisms = Vec<(ScramMechanism, u32)>;
 
+/// What to do if [`set_password`] may have set only some of the mechanisms.
+pub const PARTIAL_PASSWORD_ADVICE: &str = "repeat the change, but remove a new user first";
+
 /// Parses the name of a mechanism: `SCRAM-SHA-512` or `sha-512`, in any case.
 pub fn parse_mechanism(text: &str) -> Result<ScramMechanism, String> {
     let name = text.to_ascii_uppercase();
@@ -93,7 +96,7 @@ pub async fn set_password(
         password: password.to_owned(),
         iterations: iterations.unwrap_or(previous),
     });
-    apply(admin, changes.collect(), "set").await
+    apply(admin, changes.collect(), "set", PARTIAL_PASSWORD_ADVICE).await
 }
 
 /// Removes a user's credential for one mechanism, or all of them.
@@ -109,11 +112,16 @@ pub async fn remove(
     for (mechanism, _) in existing_mechanisms(admin, user, only).await? {
         changes.push(UserChange::Remove { user: user.to_owned(), mechanism });
     }
-    apply(admin, changes, "removed").await
+    apply(admin, changes, "removed", "repeat it").await
 }
 
 /// Brokers accept only one change per user in a request.
-async fn apply(admin: &Admin, changes: Vec<UserChange>, verb: &str) -> Result<(), OperationError> {
+async fn apply(
+    admin: &Admin,
+    changes: Vec<UserChange>,
+    verb: &str,
+    advice: &str,
+) -> Result<(), OperationError> {
     let mut done = Vec::new();
     for change in changes {
         let (UserChange::SetPassword { mechanism, .. } | UserChange::Remove { mechanism, .. }) =
@@ -126,8 +134,7 @@ async fn apply(admin: &Admin, changes: Vec<UserChange>, verb: &str) -> Result<()
             Ok(()) => done.push(mechanism.name()),
             Err(error) if done.is_empty() => return Err(error.into()),
             Err(error) => {
-                let done =
-                    format!("the password is {verb} for {} only; repeat it", done.join(", "));
+                let done = format!("the password is {verb} for {} only; {advice}", done.join(", "));
                 return Err(OperationError::Incomplete(error, done));
             }
         }

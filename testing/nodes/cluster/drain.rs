@@ -327,6 +327,7 @@ fn without_a_majority_each_command_says_so_within_seconds() {
         ("topic create new", false, NO_CONTROLLER),
         ("topic delete two", false, NO_CONTROLLER),
         ("topic alter two --set retention.ms=7200000", false, NO_CONTROLLER),
+        ("user add ann --generate", false, "may have been set for some of the mechanisms"),
         ("topic list", true, TOPIC),
         ("topic describe two", true, "PARTITION"),
         ("topic consume two -e", false, "milena cluster health"),
