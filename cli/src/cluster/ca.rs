@@ -145,7 +145,7 @@ async fn rotate(admin: &Admin, mut status: CaStatus, finish: bool) -> CliResult<
         } else {
             CaCommand::Rotate { replaced }
         };
-        let progress = format!("{}; waiting for nodes {:?}", stage_text(ca), status.pending);
+        let progress = format!("{}; waiting for {}", stage_text(ca), awaited_nodes(&status));
         if ca.stage != RotationStage::Stable && progress != shown {
             print_stderr(format_args!("{progress}"));
             (shown, deadline) = (progress, Instant::now() + STALL_TIMEOUT);
@@ -170,12 +170,18 @@ async fn rotate(admin: &Admin, mut status: CaStatus, finish: bool) -> CliResult<
         if Instant::now() >= deadline {
             return Err(CliError::Cannot(format!(
                 "the rotation has not advanced for {} s: check `milena cluster health` and the \
-                 logs of nodes {:?}, then run this command again",
+                 log of {}, then run this command again",
                 STALL_TIMEOUT.as_secs(),
-                status.pending
+                awaited_nodes(&status)
             )));
         }
     }
+}
+
+/// Names the nodes that the current step waits for. The active controller begins the next one.
+fn awaited_nodes(status: &CaStatus) -> String {
+    let names: Vec<String> = status.pending.iter().map(|id| format!("node {id}")).collect();
+    if names.is_empty() { "the active controller".to_owned() } else { names.join(", ") }
 }
 
 /// Whether a majority of the voters has the new CA's key, so that it cannot be lost any more.

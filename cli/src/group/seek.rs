@@ -6,6 +6,7 @@ use clap::Args;
 use milena_admin::groups;
 use milena_admin::groups::reset::{self, ResetRequest};
 use milena_admin::offsets::Positions;
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use serde_json::json;
 
@@ -13,7 +14,7 @@ use super::place::Place;
 use crate::confirmation::Confirmation;
 use crate::connect::Connect;
 use crate::near_names;
-use crate::output::{CliResult, print_stderr, write_json};
+use crate::output::{CliError, CliResult, print_stderr, write_json};
 use crate::table::Table;
 use crate::time::now;
 
@@ -66,7 +67,13 @@ pub fn run(arguments: &Seek, out: &mut impl Write) -> CliResult {
         };
         let plan = reset::plan(&admin, request).await?;
         if !arguments.dry_run {
-            plan.apply(&admin).await?;
+            plan.apply(&admin).await.map_err(|error| match error.code() {
+                // The message has the advice that the general hint for this code would repeat.
+                Some(ErrorCode::NON_EMPTY_GROUP) => CliError::Cannot(format!(
+                    "{error}\n        `milena group describe {group}` shows them"
+                )),
+                _ => error.into(),
+            })?;
         }
         Ok(plan)
     })?;

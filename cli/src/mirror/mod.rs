@@ -54,13 +54,13 @@ Examples:
   milena mirror resume old
   milena mirror resume old --topic orders --truncate")]
     Resume(control::Resume),
-    /// Switch to this cluster as planned: stop writes at the source, copy the rest, take writes.
+    /// Switch to this cluster as planned: stop writes at the source, copy the rest, accept writes.
     #[command(after_help = "\
 Examples:
   milena mirror promote old
   milena mirror promote old --topic orders --fence acl --timeout 5m
 
-The command cancels the promotion on Ctrl-C, or after --timeout, which is one minute by default.")]
+Ctrl-C cancels the promotion.")]
     Promote(promote::Promote),
     /// Switch to this cluster at once, without the source. What is not copied yet is lost.
     #[command(after_help = "\

@@ -24,9 +24,12 @@ use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, counted, print_stderr, write_json};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT_HELP: &str = "Cancels the promotion after this time, in seconds or as a duration \
+                            such as 2m. By default one minute";
 
 /// The arguments of `milena mirror promote`.
 #[derive(Args, Clone, Debug)]
+#[command(mut_arg("timeout", |option| option.help(TIMEOUT_HELP)))]
 pub struct Promote {
     #[command(flatten)]
     selection: TopicSelection,
@@ -125,8 +128,8 @@ pub fn run(arguments: &Promote, out: &mut impl Write) -> CliResult {
     writeln!(out, "\nPoint the producers and consumers at this cluster.")?;
     let source = match fence {
         Fence::ReadOnly => {
-            "Only a source that has `milena mirror` is read-only. Keep producers away from any \
-             other."
+            "A Milena source with milena.version 4 or later rejects writes to these topics. Any \
+             other source still accepts them: keep producers away from it."
         }
         Fence::Acl => "The source denies writes to all but its super users.",
         Fence::None => "The source was not made read-only: keep producers away from it.",
@@ -200,7 +203,7 @@ async fn cancel(admin: &Admin, arguments: &Promote) -> CliResult<Option<String>>
     let is_lifted = promote::await_fences_lifted(admin, name, topics).await;
     let source = match arguments.fence {
         Fence::None => "it has set no fence at the source",
-        _ if is_lifted => "the source takes writes",
+        _ if is_lifted => "the source accepts writes",
         Fence::Acl => {
             "the source may deny writes until the link, or you, remove the DENY ACLs for Write \
              on these topics there"

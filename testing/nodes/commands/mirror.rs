@@ -41,7 +41,7 @@ fn a_promotion_and_its_reversal_lose_nothing() {
     west.assert_prints("mirror status l", &["link l: mirroring", "a failover loses"]);
     assert_eq!(west.json("mirror verify l")["partitions"][0]["equal_records"], 2);
 
-    west.assert_prints("mirror promote l", &["promoted 2 topics"]);
+    west.assert_prints("mirror promote l", &["promoted 2 topics", "A Milena source"]);
     west.assert_prints("mirror promote l", &["nothing to do"]);
     east.assert_prints("mirror list", &["a: taken over by link l"]);
     east.assert_fails("mirror promote l", &["this cluster is the source of link"]);
@@ -99,7 +99,9 @@ async fn a_promotion_that_times_out_is_cancelled() {
     let (source, destination) = linked();
     let producer = transactional_producer(&connect(&source.process.address).await, "p").await;
     write_transaction(&producer, "open", &["a"]).await;
-    destination.assert_fails("mirror promote l --timeout 2", &["cancelled", "source takes writes"]);
+    destination
+        .assert_fails("mirror promote l --timeout 2", &["cancelled", "source accepts writes"]);
+    destination.assert_prints("mirror promote --help", &["Cancels the promotion after"]);
     source.run_with_input("topic produce b", "1\n");
     source.run("topic create later");
     until("the link takes new topics", || destination.succeeds("mirror status l --topic later"));

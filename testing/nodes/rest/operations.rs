@@ -93,6 +93,7 @@ fn a_reset_of_an_active_group_is_rejected_for_the_same_reason() {
         !output.status.success() && errors.contains(failure["message"].as_str().unwrap()),
         "{errors}"
     );
+    assert_eq!(errors.matches("consumers first").count(), 1, "{errors}");
     let preview = rest.process.output("group seek g --topic t --to beginning --dry-run");
     let warning = String::from_utf8_lossy(&preview.stderr);
     assert!(preview.status.success() && warning.contains("has members"), "{warning}");

@@ -1,6 +1,6 @@
 //! `milena cluster ca rotate`.
 
-use milena_harness::command::{CommandLine, assert_exit};
+use milena_harness::command::{CommandLine, assert_exit, stderr};
 use milena_harness::process::broker::{in_parallel, until};
 use milena_harness::process::secure_node::{SecureNode, SteadyProducer};
 use milena_harness::settings::NO_FAILOVER;
@@ -52,7 +52,9 @@ fn followers_reconnect_before_their_old_key_ends() {
 fn a_voter_that_missed_a_rotation_restores_the_quorum() {
     let [first, mut second, mut third] = three_voters();
     third.kill();
-    first.run("cluster ca rotate");
+    let rotation = first.output("cluster ca rotate");
+    assert_exit(&rotation, 0, &["; waiting for "]);
+    assert!(!stderr(&rotation).contains('{'), "{}", stderr(&rotation));
     second.kill();
     third.start(&[]);
     second.start(&[]);
