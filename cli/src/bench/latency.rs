@@ -14,8 +14,8 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::meter::{BenchMeter, ProgressLine, on_own_thread, wait_until};
-use super::payloads::Payloads;
-use super::produce::{MAX_BYTES, MAX_PENDING, MIN_PERIOD_BYTES};
+use super::payloads::{MIN_PERIOD_BYTES, Payloads};
+use super::produce::{MAX_BYTES, MAX_PENDING};
 use super::report::BenchReport;
 use super::target::{Target, count, rate};
 use super::topic;

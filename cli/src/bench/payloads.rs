@@ -3,6 +3,9 @@
 
 use bytes::Bytes;
 
+/// How many bytes of values a producer sends before they repeat, at least.
+pub const MIN_PERIOD_BYTES: usize = 1 << 20;
+
 const TYPES: [&str; 4] = ["page_view", "search", "add_to_cart", "purchase"];
 const COUNTRIES: [&str; 8] = ["BR", "DE", "FR", "GB", "IN", "JP", "NG", "US"];
 

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::meter::{BenchMeter, ProgressLine, on_own_thread, wait_until};
-use super::payloads::Payloads;
+use super::payloads::{MIN_PERIOD_BYTES, Payloads};
 use super::prepared::{BatchShape, PreparedProduce};
 use super::report::BenchReport;
 use super::target::{Target, count, rate};
@@ -29,8 +29,6 @@ use crate::producer_options::{AcksArgument, codec};
 pub const MAX_PENDING: usize = 100_000;
 /// The largest record, batch or request that the options allow, in bytes.
 pub const MAX_BYTES: usize = 100 << 20;
-/// How many bytes of values a producer sends before they repeat, at least.
-pub const MIN_PERIOD_BYTES: usize = 1 << 20;
 
 /// The arguments of `milena bench produce`.
 #[derive(Args, Clone, Debug)]

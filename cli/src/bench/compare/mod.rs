@@ -6,6 +6,7 @@ mod load;
 mod local_process;
 mod pipeline;
 mod queue;
+mod records;
 mod report;
 mod results;
 mod runner;

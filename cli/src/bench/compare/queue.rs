@@ -5,11 +5,12 @@ use std::time::Duration;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, ConfigChange};
 use milena_client::client::Client;
-use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+use milena_client::producer::{Producer, ProducerOptions};
 use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions, SharedRecord};
-use milena_protocol::ids::PartitionIndex;
 use milena_runtime::system::entropy::new_uuid;
 use tokio::time::Instant;
+
+use super::records::RecordSource;
 
 /// The size of a record's value, in bytes.
 pub const QUEUED_RECORD_BYTES: usize = 1024;
@@ -25,6 +26,7 @@ pub struct PreparedQueue {
     client: Client,
     topic: String,
     producer: Producer,
+    records: RecordSource,
     group: String,
     consumers: Vec<ShareConsumer>,
     /// The index of the consumer that received the latest records, which are in `held`.
@@ -37,10 +39,11 @@ impl PreparedQueue {
     /// Produces records for groups that start later.
     pub async fn new(client: &Client, topic: &str, records: usize) -> Result<Self, ClientError> {
         let producer = Producer::new(client.clone(), ProducerOptions::default());
-        let queue = Self {
+        let mut queue = Self {
             client: client.clone(),
             topic: topic.to_owned(),
             producer,
+            records: RecordSource::new(topic, QUEUED_RECORD_BYTES),
             // Use a unique name, since groups from earlier rounds still exist.
             group: format!("{topic}-{}", new_uuid()),
             consumers: Vec::new(),
@@ -50,7 +53,7 @@ impl PreparedQueue {
         };
         let mut last = None;
         for _ in 0..records {
-            last = Some(queue.producer.send(queue.record()).await?);
+            last = Some(queue.producer.send(queue.records.next_record()).await?);
         }
         if let Some(last) = last {
             last.wait().await?;
@@ -82,12 +85,6 @@ impl PreparedQueue {
             queue.release().await?;
         }
         Ok(queue)
-    }
-
-    fn record(&self) -> NewRecord {
-        NewRecord::new(&*self.topic)
-            .partition(PartitionIndex(0))
-            .value(vec![b'x'; QUEUED_RECORD_BYTES])
     }
 
     async fn begin_at_the_beginning(&self, group: &str) -> Result<(), ClientError> {
@@ -171,7 +168,7 @@ impl PreparedQueue {
                 consumer.flush().await?;
             }
             if !is_released {
-                self.producer.send(self.record()).await?.wait().await?;
+                self.producer.send(self.records.next_record()).await?.wait().await?;
             }
         }
         Ok(())

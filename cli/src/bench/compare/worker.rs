@@ -9,7 +9,7 @@ use hdrhistogram::Histogram;
 use milena_client::ClientError;
 use milena_client::client::{Client, Leader};
 use milena_client::connection::Answer;
-use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+use milena_client::producer::{Producer, ProducerOptions};
 use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use milena_protocol::api::produce::ProduceRequest;
 use milena_protocol::codec::Records;
@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use super::load::{RECORD_BYTES, TrafficKind};
 use super::queue::{PreparedQueue, QUEUED_RECORD_BYTES};
+use super::records::RecordSource;
 use super::timeline::Timeline;
 use crate::bench::meter::{latency_histogram, wait_until};
 use crate::bench::prepared::{BatchShape, PreparedProduce, check_partition, check_produced};
@@ -153,8 +154,8 @@ enum PreparedLoad {
         rate: f64,
     },
     Fetch(PreparedFetch),
-    Records(Producer, usize),
-    Transactions(Producer),
+    Records(Producer, RecordSource, usize),
+    Transactions(Producer, RecordSource),
     Queue(PreparedQueue),
     Releases(PreparedQueue),
     ShareGroups(PreparedQueue),
@@ -197,8 +198,9 @@ impl PreparedLoad {
             }
             TrafficKind::Records { size } => {
                 let producer = Producer::new(client.clone(), ProducerOptions::default());
-                producer.send(record(topic, size)).await?.wait().await?;
-                Self::Records(producer, size)
+                let mut records = RecordSource::new(topic, size);
+                producer.send(records.next_record()).await?.wait().await?;
+                Self::Records(producer, records, size)
             }
             TrafficKind::Transactions => {
                 let producer = Producer::new(
@@ -209,8 +211,9 @@ impl PreparedLoad {
                     },
                 );
                 producer.init_transactions().await?;
-                transaction(&producer, topic).await?;
-                Self::Transactions(producer)
+                let mut records = RecordSource::new(topic, RECORD_BYTES);
+                transaction(&producer, &mut records).await?;
+                Self::Transactions(producer, records)
             }
             TrafficKind::Queue => Self::Queue(PreparedQueue::filled(client, topic).await?),
             TrafficKind::Releases => Self::Releases(PreparedQueue::shared(client, topic).await?),
@@ -255,13 +258,13 @@ impl PreparedLoad {
                     offset = if bytes == 0 { Offset(0) } else { next };
                 }
             }
-            Self::Records(producer, size) => {
-                send_records(&producer, &worker.topic, size, (began_at, end), result).await?;
+            Self::Records(producer, records, size) => {
+                send_records(&producer, records, size, (began_at, end), result).await?;
             }
-            Self::Transactions(producer) => {
+            Self::Transactions(producer, mut records) => {
                 while Instant::now() < end {
                     let since = Instant::now();
-                    transaction(&producer, &worker.topic).await?;
+                    transaction(&producer, &mut records).await?;
                     result.note(began_at, since);
                     result.count += 1;
                 }
@@ -416,15 +419,14 @@ impl PreparedFetch {
 /// Sends records as fast as the producer accepts them.
 async fn send_records(
     producer: &Producer,
-    topic: &str,
+    mut records: RecordSource,
     size: usize,
     (began_at, end): (Instant, Instant),
     result: &mut WorkerResult,
 ) -> Result<(), ClientError> {
-    let template = record(topic, size);
     let mut pending = VecDeque::new();
     while Instant::now() < end {
-        pending.push_back((Instant::now(), producer.send(template.clone()).await?));
+        pending.push_back((Instant::now(), producer.send(records.next_record()).await?));
         while pending.len() >= MAX_UNACKNOWLEDGED
             && let Some((since, delivery)) = pending.pop_front()
         {
@@ -441,13 +443,9 @@ async fn send_records(
     Ok(())
 }
 
-async fn transaction(producer: &Producer, topic: &str) -> Result<(), ClientError> {
+async fn transaction(producer: &Producer, records: &mut RecordSource) -> Result<(), ClientError> {
     producer.begin_transaction()?;
-    let delivery = producer.send(record(topic, RECORD_BYTES)).await?;
+    let delivery = producer.send(records.next_record()).await?;
     producer.commit_transaction().await?;
     delivery.wait().await.map(drop)
-}
-
-fn record(topic: &str, size: usize) -> NewRecord {
-    NewRecord::new(topic).partition(PARTITION).value(vec![b'x'; size])
 }

@@ -9,10 +9,12 @@ use tokio::time::Instant;
 
 use crate::bench::compare::worker::WorkerResult;
 use crate::bench::meter::latency_histogram;
+use crate::bench::payloads::{MIN_PERIOD_BYTES, Payloads};
 use crate::output::{CliError, CliResult};
 
 /// The size of a record's value, in bytes.
 const VALUE_BYTES: usize = 1024;
+const STAMP_BYTES: usize = size_of::<u64>();
 
 /// What the clients of a pipeline have measured in one run.
 #[derive(Debug)]
@@ -36,12 +38,14 @@ struct TallyState {
     began_at: Instant,
     traffic: PipelineTraffic,
     failure: Option<CliError>,
+    payloads: Payloads,
 }
 
 impl Tally {
     pub fn new() -> Self {
         let traffic = PipelineTraffic::new(Duration::ZERO);
-        Self(Mutex::new(TallyState { began_at: Instant::now(), traffic, failure: None }))
+        let payloads = Payloads::new(VALUE_BYTES - STAMP_BYTES, MIN_PERIOD_BYTES);
+        Self(Mutex::new(TallyState { began_at: Instant::now(), traffic, failure: None, payloads }))
     }
 
     /// Starts a run. All records of the previous one must have arrived.
@@ -52,10 +56,11 @@ impl Tally {
 
     /// Returns a value that starts with its send time.
     pub fn stamp_value(&self, sent_at: Instant) -> Bytes {
-        let nanos = sent_at.saturating_duration_since(self.lock().began_at).as_nanos() as u64;
-        let mut value = nanos.to_be_bytes().to_vec();
-        value.resize(VALUE_BYTES, b'x');
-        value.into()
+        let mut state = self.lock();
+        let (began_at, payload) = (state.began_at, state.payloads.next_value());
+        drop(state);
+        let nanos = sent_at.saturating_duration_since(began_at).as_nanos() as u64;
+        [&nanos.to_be_bytes()[..], &payload[..]].concat().into()
     }
 
     pub fn count_acknowledged(&self, sent_at: Instant) {
@@ -92,5 +97,18 @@ impl Tally {
 
     fn lock(&self) -> MutexGuard<'_, TallyState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_differ_after_their_stamp() {
+        let (tally, now) = (Tally::new(), Instant::now());
+        let (first, second) = (tally.stamp_value(now), tally.stamp_value(now));
+        assert_eq!(first.len(), VALUE_BYTES);
+        assert_ne!(first[STAMP_BYTES..], second[STAMP_BYTES..]);
     }
 }
