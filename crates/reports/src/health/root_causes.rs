@@ -274,6 +274,10 @@ impl<'a> RootCauses<'a> {
 /// Omits unready nodes and blocked writes while a finding with better advice may explain them.
 /// That finding keeps the cluster unhealthy.
 pub(super) fn omit_symptoms(findings: &mut Vec<Finding>) {
+    // Without a quorum a dead broker is never fenced, so the others take it for a broken path.
+    if [QUORUM.id, SILENT_BROKERS.id].iter().all(|id| findings.iter().any(|it| it.kind == *id)) {
+        findings.retain(|finding| finding.kind != FAULTY_PATHS.id);
+    }
     if findings.iter().any(|finding| OUTAGE_CAUSES.contains(&finding.kind)) {
         findings.retain(|finding| ![UNREADY_NODES.id, BLOCKED_WRITES.id].contains(&finding.kind));
     }

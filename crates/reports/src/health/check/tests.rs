@@ -13,6 +13,7 @@ use crate::health::catalog::MISSING_VOTERS;
 use crate::health::directory::DirectoryReport;
 use crate::health::hidden_partition::HiddenPartition;
 use crate::health::observations::{DegradedDisk, HeldLetters, NodeObservations, SlowFollower};
+use crate::health::problem::{Problem, ProblemKind};
 use crate::health::report::BrokerReport;
 use crate::health::unavailable::UnavailableBroker;
 
@@ -204,6 +205,24 @@ fn a_lost_majority_follows_from_the_dead_nodes() {
     assert_eq!(titles(&diagnosis), ["Nodes 2, 3 are unavailable"]);
     assert!(diagnosis.causes[0].consequences[0].starts_with("The metadata quorum is unavailable"));
     assert_eq!(findings(&diagnosis)[1], "the metadata quorum: no leader responds");
+}
+
+#[test]
+fn a_lost_quorum_is_blamed_on_the_network_only_if_all_brokers_respond() {
+    let without_quorum = || {
+        let problems = vec![Problem {
+            kind: ProblemKind::FaultyPath,
+            source: "replication".to_owned(),
+            resource: None,
+            cause: "connections from node 1 to node 2 carry no data".to_owned(),
+        }];
+        let report = observing(NodeObservations { problems, ..NodeObservations::default() });
+        Cluster { quorum: None, ..Cluster::healthy().with_report(1, report) }
+    };
+    let dead = without_quorum().with_silent(2, false).with_silent(3, false);
+    assert_eq!(titles(&dead.diagnose(&[])), ["Nodes 2, 3 are unavailable"]);
+    let cut_off = without_quorum().diagnose(&[]);
+    assert!(titles(&cut_off).contains(&"1 node has a faulty network path to another"));
 }
 
 #[test]
