@@ -1,21 +1,23 @@
 //! Every change honours a dry run or rejects it, however the request asks for one.
 
+use milena_harness::command::CommandLine;
 use milena_harness::group_client::commit_without_membership;
 use milena_harness::process::shell::Shell;
 use milena_harness::registry_client::REGISTRY;
 use milena_harness::rest_client::{Reply, Rest, send_http, send_to};
 use serde_json::{Value, json};
 
-use crate::rest::fixture::{produce_json, resource, start_with_authorizer, text};
+use crate::rest::fixture::{post, produce_json, resource, start_with_authorizer, text};
 use crate::rest::openapi::operations;
 
 /// The ways to ask for a dry run outside the body: a query string, and a header.
 const IN_HEAD: [(&str, &str); 3] =
     [("?validate_only=true", ""), ("?dryRun=All", ""), ("", "X-Dry-Run: true\r\n")];
 
-/// The dry runs that need stopped mirrors, a promoted link or jobs, which this test does not have.
-const NEED_STATE: [&str; 6] =
-    ["purgeRecords", "retryRecord", "reverseLink", "skipMirrors", "skipRecord", "truncateMirrors"];
+/// The dry runs that are tested where their state exists: that of jobs below, of a promoted link in
+/// `rest::mirrors`, and of stopped mirrors in `cluster::mirror::source_changes`.
+const TESTED_WITH_STATE: [&str; 6] =
+    ["purgeRecords", "retryRecord", "skipRecord", "reverseLink", "skipMirrors", "truncateMirrors"];
 
 /// Makes each path parameter the name of something that exists, as far as a single node has it.
 fn fill_in(rest: &Rest, template: &str) -> String {
@@ -106,7 +108,7 @@ fn a_documented_dry_run_changes_nothing() {
     let (before, (_, document)) = (state(), rest.get("/openapi.json"));
     for (method, template, operation) in operations(&document) {
         let id = operation["operationId"].as_str().unwrap();
-        if !has_dry_run(&document, operation) || NEED_STATE.contains(&id) {
+        if !has_dry_run(&document, operation) || TESTED_WITH_STATE.contains(&id) {
             continue;
         }
         let body = bodies.iter().find(|it| it.0 == id).map(|it| it.1.clone());
@@ -116,6 +118,21 @@ fn a_documented_dry_run_changes_nothing() {
         assert!(response.status < 300, "{id}: {response:?}");
     }
     assert_eq!(state(), before);
+}
+
+#[test]
+fn a_dry_run_neither_drops_nor_retries_a_job() {
+    let rest = Rest::start();
+    rest.process.run("queue create jobs -p 1 --max-delay 1d");
+    rest.process.run_with_input("topic produce jobs --delay 12h", "scheduled\n");
+    let job = json!({"topic_name": "jobs", "offset": 0, "validate_only": true});
+    let all = json!({"topic_name": "jobs", "validate_only": true});
+    for (verb, body) in [("skip", &job), ("purge", &all), ("retry", &job)] {
+        let response = post(&rest, &format!("/share-groups/jobs/records:{verb}"), body);
+        assert_eq!(response, (200, json!({"jobs": 1})), "{verb}");
+    }
+    rest.process.run_with_input("topic produce jobs", "due\n");
+    assert_eq!(rest.process.run("topic consume jobs --share jobs --count 1"), "due\n");
 }
 
 #[test]

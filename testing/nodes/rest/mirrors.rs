@@ -130,6 +130,8 @@ fn late_writes_after_a_failover_are_reported_and_kept_by_a_reversal() {
     let dry_run = json!({"settings": {"bootstrap": from}, "validate_only": true});
     let planned = change(&east, "/links/west/mirrors:reverse", &dry_run, 200);
     assert_contains(&planned["plan"].to_string(), &[cut]);
+    assert_eq!(east.get(&east.at("/links/west")).0, 404, "the dry run has created the link");
+    assert_eq!(east.process.run("topic consume orders --exit"), "tea\ntea\n");
     let reversal = json!({"settings": {"bootstrap": from}});
     change(&east, "/links/west/mirrors:reverse", &reversal, 200);
     until("the tail is listed", || {

@@ -5,13 +5,25 @@ use milena_harness::command::CommandLine;
 use milena_harness::group_client::init_producer;
 use milena_harness::process::broker::{delete_records, list, until};
 use milena_harness::process::cluster::{Cluster, FindBy};
+use milena_harness::rest_client::{call, cluster_path};
+use milena_harness::settings::HTTP;
 
 use super::failover::write_in_transaction;
 use super::fixture::{
     COMPACTED, SETTINGS, has, log, mirrored, quarantined, start, texts, until_equal, write,
     write_until,
 };
-use super::link::{Link, from};
+use super::link::{Link, NAME, from};
+
+/// A real repair returns once its partition continues, so that the next one would find nothing.
+fn assert_dry_run_repairs_nothing(destination: &Cluster, repair: &str) {
+    let node = &destination.nodes[0];
+    let path = format!("{}/links/{NAME}/mirrors:{repair}", cluster_path(node));
+    for _ in 0..2 {
+        let plan = call(node, "POST", &path, r#"{"validate_only":true}"#).json();
+        assert_eq!(plan["partitions"][0]["offset"], 1, "{plan}");
+    }
+}
 
 #[test]
 fn an_unclean_election_stops_the_mirror_until_its_tail_is_quarantined() {
@@ -20,7 +32,7 @@ fn an_unclean_election_stops_the_mirror_until_its_tail_is_quarantined() {
     let unclean = [("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")];
     source.create("t", 1, 2, &unclean);
     write(&source, "t", "a=1");
-    let destination = start(1, &[]);
+    let destination = start(1, &[HTTP]);
     let link = Link::create(&destination, from(&source));
     let leader = source.leader("t").id;
     let follower = 5 - leader;
@@ -32,6 +44,7 @@ fn an_unclean_election_stops_the_mirror_until_its_tail_is_quarantined() {
     assert_eq!([write(&source, "t", "b=1"), write(&source, "t", "c=1")], [1, 2]);
 
     assert_eq!(link.until_stopped("t", "diverged"), StopReason::Diverged { offset: 1 });
+    assert_dry_run_repairs_nothing(&destination, "truncate");
     assert_eq!(texts(&log(&destination, "t")), ["a=1", "lost=1"]);
     link.truncate("t");
     until_equal(&source, &destination, "t");
@@ -79,7 +92,11 @@ fn a_purge_during_an_open_transaction_restarts_every_replica() {
 
 #[test]
 fn a_source_that_overtakes_an_archive_stops_it_until_the_gap_is_accepted() {
-    let (source, destination, link) = mirrored(&[]);
+    let (source, destination) = (start(1, &[]), start(1, &[HTTP]));
+    source.create("t", 1, 1, &[]);
+    write(&source, "t", "a=1");
+    let link = Link::create(&destination, from(&source));
+    link.until_copied("t", 1);
     destination.run("mirror alter dr --keep-history");
     link.pause("t");
     for text in ["missed=1", "missed=2", "b=1"] {
@@ -89,6 +106,7 @@ fn a_source_that_overtakes_an_archive_stops_it_until_the_gap_is_accepted() {
     link.resume();
     let gap = StopReason::Gap { from: 1, end: 3, has_open_transaction: false };
     assert_eq!(link.until_stopped("t", "gap"), gap);
+    assert_dry_run_repairs_nothing(&destination, "skip");
     assert_eq!(texts(&log(&destination, "t")), ["a=1"]);
     link.skip("t");
     link.until_copied("t", 4);
