@@ -106,7 +106,7 @@ impl fmt::Display for IncompleteLog {
             (Some(end), _) => write!(f, "it had reached offset {end}"),
             (None, Some(gap)) => write!(f, "the segment at offset {gap} is missing or empty"),
             (None, None) if self.is_tail_lost => {
-                f.write_str("the write buffer, the sync journal or the record of its end is lost")
+                f.write_str("its disk, write buffer, sync journal or record of its end is lost")
             }
             (None, None) => f.write_str("its files or checkpoints are missing or truncated"),
         }

@@ -94,7 +94,7 @@ fn the_only_replica_on_an_empty_disk_fails_the_health_check() {
     cluster.node(2).stop();
     empty_disk(&mut cluster, 2);
     cluster.node(2).start();
-    cluster.until_reported("offsets from 0 on may be lost");
+    cluster.until_reported("offsets from 0 on may be lost (the log is empty");
 }
 
 #[test]

@@ -141,12 +141,14 @@ impl LostRecords<'_> {
             let last = end.plus(-1);
             format!("offsets {best_end} to {last} are lost, and any later ones{aborted}")
         });
-        let tail = (is_tail_lost && end.is_none()).then(|| {
-            format!(
-                "offsets from {best_end} on may be lost with the write buffer, the sync journal or \
-                 the log's directory{aborted}"
-            )
-        });
+        // The mark of a lost tail does not record its cause.
+        let cause = if log.log_end_offset() == Offset(0) {
+            "(the log is empty, as on a replaced disk)"
+        } else {
+            "with the write buffer, the sync journal or the log's directory"
+        };
+        let tail = (is_tail_lost && end.is_none())
+            .then(|| format!("offsets from {best_end} on may be lost {cause}{aborted}"));
         let refill =
             if self.settings.is_mirror() { " (the link copies what its source has)" } else { "" };
         start.iter().for_each(|loss| self.write_report(log, loss));
