@@ -166,11 +166,11 @@ impl Node {
             }
             secure::add_administrator(&broker, files).await;
         }
-        tokio::select! {
+        let is_restored = tokio::select! {
             biased;
             restored = backup::finish_restore(&broker) => restored.map_err(ServeError::Restore)?,
             stopped = stop() => return stopped.map_err(ServeError::System),
-        }
+        };
         // The node may have received such settings only since it started.
         let checked = check_metadata(&broker.resolver(&broker.metadata.image()));
         if let Err(reason) = checked {
@@ -185,11 +185,12 @@ impl Node {
         }
         // After a restore, which sets where the copies continue.
         tasks.spawn("schedule targets", broker.share.copier.clone().run(broker.replicas.clone()));
-        backup::spawn_jobs(&broker);
         let last_known = self.metadata_offset_at_start;
         for bound in for_clients {
             tasks::spawn(listener::accept(broker.clone(), bound));
         }
+        backup::restore_letter_notes(&broker).await.map_err(ServeError::Restore)?;
+        backup::spawn_jobs(&broker);
         for (bound, listener) in
             zookeeper_listeners.into_iter().zip(&broker.config.zookeeper_listeners)
         {
@@ -213,7 +214,9 @@ impl Node {
         start_self_checks(&broker, logs);
         set_aside::spawn_job(broker.clone(), last_known);
         trace_export::spawn_job(&broker);
-        if !self.is_new {
+        if is_restored {
+            banner.start = StartupMode::Restored;
+        } else if !self.is_new {
             banner.start = StartupMode::Recovered {
                 partitions: broker.replicas.count(),
                 waiting: broker.replicas.waiting_count(),

@@ -15,6 +15,8 @@ use milena_runtime::config::{HostPort, HttpListener};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartupMode {
     Fresh,
+    /// From the backup of another cluster.
+    Restored,
     /// With the data of an earlier run.
     Recovered {
         /// The partitions that were opened.
@@ -89,6 +91,9 @@ impl fmt::Display for StartupBanner {
         let milliseconds = self.took.as_millis();
         match self.start {
             StartupMode::Fresh => writeln!(f, "  started  fresh in {milliseconds} ms")?,
+            StartupMode::Restored => {
+                writeln!(f, "  started  restored from the bucket in {milliseconds} ms")?;
+            }
             StartupMode::Recovered { partitions, waiting } => {
                 let recovered = counted(partitions, "partition");
                 write!(f, "  started  recovered {recovered} in {milliseconds} ms")?;

@@ -150,7 +150,8 @@ fn write_report(
     let mut users: Vec<_> = records.iter().filter_map(user).collect();
     users.dedup();
     let groups = plan.offsets.chunk_by(|left, right| left.group == right.group).count();
-    let share_groups = plan.share_offsets.chunk_by(|left, right| left.group == right.group).count();
+    let share_groups = plan.share_offsets.chunk_by(|left, right| left.group == right.group);
+    let share_groups = share_groups.filter(|it| !it[0].is_letter_note()).count();
     let time = |at: Timestamp| timestamp::write(at).filter(|_| at.0 >= 0);
     let as_of_ms = report.restorable_as_of.map(|at| at.0);
     if is_json {

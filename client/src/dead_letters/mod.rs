@@ -16,6 +16,8 @@ mod letter;
 pub mod notes;
 mod origin;
 mod ranges;
+#[doc(hidden)]
+pub mod recovery;
 mod sender;
 
 use std::sync::Arc;

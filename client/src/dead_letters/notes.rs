@@ -14,7 +14,7 @@ use crate::client::{Client, Topics};
 use crate::consumer::{ConsumedRecord, Consumer, ConsumerOptions, Isolation, Reset, Start};
 use crate::error::{ClientError, Refused};
 use crate::offsets::{OffsetSpec, look_up_offset};
-use crate::producer::NewRecord;
+use crate::producer::{NewRecord, Producer, ProducerOptions};
 
 /// The topic that records which dead letters were sent back.
 pub const NOTES_TOPIC: &str = "__milena_dead_letters";
@@ -29,7 +29,7 @@ const STABLE_TIMEOUT: Duration = Duration::from_secs(45);
 const STABLE_PAUSE: Duration = Duration::from_millis(50);
 
 /// The offsets that were sent back, for each partition of one topic.
-pub(super) type Sent = BTreeMap<PartitionIndex, SentRanges>;
+pub type Sent = BTreeMap<PartitionIndex, SentRanges>;
 
 /// Creates the notes topic if it does not exist.
 pub async fn create_topic(client: &Client) -> Result<(), ClientError> {
@@ -55,7 +55,15 @@ pub(super) async fn read(
     options: &ConsumerOptions,
     topic: Uuid,
 ) -> Result<Sent, ClientError> {
-    let mut sent = Sent::new();
+    Ok(read_all(client, options).await?.remove(&topic).unwrap_or_default())
+}
+
+/// Reads the notes that were committed before the call, by the id of their topic.
+pub async fn read_all(
+    client: &Client,
+    options: &ConsumerOptions,
+) -> Result<BTreeMap<Uuid, Sent>, ClientError> {
+    let mut sent: BTreeMap<Uuid, Sent> = BTreeMap::new();
     let notes = match client.topic(NOTES_TOPIC, false).await {
         Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
             return Ok(sent);
@@ -67,8 +75,8 @@ pub(super) async fn read(
     }
     let partitions = notes.partitions.iter().map(|one| (one.index, Start::Beginning));
     read_to_end(client, options, NOTES_TOPIC, partitions, |record| {
-        if let Some((_, partition, ranges)) = parse(&record).filter(|(id, ..)| *id == topic) {
-            sent.insert(partition, ranges);
+        if let Some((id, partition, ranges)) = parse(&record) {
+            sent.entry(id).or_default().insert(partition, ranges);
         }
         true
     })
@@ -120,6 +128,16 @@ pub fn parse(record: &ConsumedRecord) -> Option<(Uuid, PartitionIndex, SentRange
 /// Builds the record that notes which offsets of a partition were sent back.
 pub fn note(topic: Uuid, partition: PartitionIndex, sent: &SentRanges) -> NewRecord {
     NewRecord::new(NOTES_TOPIC).key(format!("{topic} {partition}")).value(sent.to_text())
+}
+
+/// Writes notes of records that are in this cluster already.
+pub async fn write(client: &Client, notes: Vec<NewRecord>) -> Result<(), ClientError> {
+    create_topic(client).await?;
+    let producer = Producer::new(client.clone(), ProducerOptions::default()).without_size_limit();
+    for note in notes {
+        producer.send(note).await?.wait().await?;
+    }
+    Ok(())
 }
 
 /// The options for reading notes and dead letters.

@@ -31,6 +31,11 @@ impl SentRanges {
         ranges.collect::<Vec<_>>().join(",")
     }
 
+    /// Returns the start and the end of each range, in ascending order.
+    pub fn iter(&self) -> impl Iterator<Item = (Offset, Offset)> {
+        self.ranges.iter().map(|(first, end)| (Offset(*first), Offset(*end)))
+    }
+
     /// Returns the first offset that was not sent back.
     pub(super) fn start(&self) -> Offset {
         Offset(self.ranges.get(&0).copied().unwrap_or(0))
@@ -49,6 +54,12 @@ impl SentRanges {
         let first = before.filter(|(_, end)| *end == offset).map_or(offset, |(first, _)| first);
         let end = self.ranges.remove(&(offset + 1)).unwrap_or(offset + 1);
         self.ranges.insert(first, end);
+    }
+}
+
+impl FromIterator<(Offset, Offset)> for SentRanges {
+    fn from_iter<T: IntoIterator<Item = (Offset, Offset)>>(ranges: T) -> Self {
+        Self { ranges: ranges.into_iter().map(|(first, end)| (first.0, end.0)).collect_btree() }
     }
 }
 

@@ -90,6 +90,9 @@ declare! {
     RESTORE_PLAN = "restore-plan", DataDirectory, Unframed, PowerLoss,
         missing: "no restore is pending",
         damaged: "the node does not start";
+    RESTORE_NOTES = "restore-notes", DataDirectory, Unframed, PowerLoss,
+        missing: "no marks of dead letters are left to restore",
+        damaged: "the node does not start";
 
     REACHED_OFFSET = "reached-offset", Log(Dropped), OptionalTrailer, ProcessCrash,
         missing: "no evidence",

@@ -1,6 +1,7 @@
 //! Queues after a restore from the bucket, and after an export.
 
 use milena_harness::command::CommandLine;
+use milena_harness::files::files_ending;
 use milena_harness::process::Process;
 
 use super::bucket_restore::Site;
@@ -105,6 +106,60 @@ fn a_copy_is_uploaded_before_the_state_that_finishes_its_record() {
     old.kill();
     site.restore("new");
     assert_eq!(pass_through(&site.start("new", &SETTINGS), "t", "due", "two"), "one,two,");
+}
+
+const SEND_BACK: &str = "topic dead-letters dlq --send-back";
+
+/// Starts a cluster that uploads only on request. Of its dead letters `one` and `two`, the first
+/// was sent back to `t`.
+fn with_sent_letter() -> (Site, Process) {
+    let site = Site::new();
+    let old = site.start("old", &["milena.tier.upload.interval.ms=3600000", SETTINGS[0]]);
+    old.run(&format!("topic create t dlq --partitions 1 {TIERED}"));
+    send(&old, "dlq -H __dlq.errors.topic=t", "one\ntwo");
+    old.run(&format!("{SEND_BACK} --search one"));
+    (site, old)
+}
+
+/// Sends the pending letters back, and returns all jobs.
+fn finish_letters(node: &Process) -> String {
+    node.run(SEND_BACK);
+    node.run("topic consume t --offset beginning --exit --format %s,")
+}
+
+#[test]
+fn after_two_restores_a_letter_whose_job_is_deleted_is_not_sent_again() {
+    let (site, old) = with_sent_letter();
+    old.run("topic trim t --all --yes");
+    let new = restore(&site, restore(&site, old, "second"), "third");
+    assert_eq!(finish_letters(&new), "two,");
+}
+
+#[test]
+fn a_resent_job_is_uploaded_before_its_mark() {
+    let (site, old) = with_sent_letter();
+    old.run("tier flush dlq");
+    old.kill();
+    site.restore("new");
+    let new = site.start("new", &SETTINGS);
+    assert_eq!(new.run(SEND_BACK), "1 record sent back\n");
+    assert_eq!(finish_letters(&new), "one,two,");
+}
+
+#[test]
+fn a_restore_marks_exactly_the_letters_whose_jobs_are_in_the_bucket() {
+    let (site, old) = with_sent_letter();
+    old.run("topic alter __milena_dead_letters --set remote.storage.enable=true");
+    stop_uploads(&old);
+    old.run(SEND_BACK);
+    old.run("tier flush __milena_dead_letters");
+    old.kill();
+    // As if the cluster had failed before it saved the marks.
+    for owner in files_ending(&site.path("bucket/cluster/shares"), "") {
+        let _ = std::fs::remove_file(owner.join("-1"));
+    }
+    site.restore("new");
+    assert_eq!(finish_letters(&site.start("new", &SETTINGS)), "one,two,");
 }
 
 #[test]

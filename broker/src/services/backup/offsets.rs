@@ -15,6 +15,7 @@ use milena_tier::TierError;
 use milena_tier::backup::{check_owner, save_offsets, stored_coordinators};
 use milena_tier::layout::GroupKind;
 
+use super::letter_notes;
 use super::outputs::{output_topics, upload_topics};
 use crate::broker::Broker;
 use crate::services::share::persister::ALL_RANGES;
@@ -84,6 +85,9 @@ async fn save(broker: &Broker, uploads_outputs: bool) -> Result<bool, TierError>
         }
         save_offsets(&*broker.tiering.probed_store().await?, owner, part, epoch, &offsets).await?;
         hashes.insert(part, saved);
+    }
+    if uploads_outputs && letter_notes::has_notes(&image) {
+        is_complete &= letter_notes::save(broker, owner, &mut hashes).await?;
     }
     Ok(is_complete && failed.is_empty())
 }

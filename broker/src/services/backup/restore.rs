@@ -4,11 +4,12 @@
 //! Every step can be repeated, and the plan is deleted last, so a crash only delays the restore.
 
 use std::io::ErrorKind;
+use std::path::Path;
 use std::time::Duration;
 
 use milena_cluster::controller::features::FeatureUpdate;
 use milena_cluster::finished_ranges::FinishedRanges;
-use milena_cluster::metadata::image::{MILENA_VERSION, MetadataImage};
+use milena_cluster::metadata::image::{LETTER_NOTES_LEVEL, MILENA_VERSION, MetadataImage};
 use milena_cluster::tier::{BucketOwner, SavedOffset, SavedTopic};
 use milena_coordinators::group::{GroupRequest, GroupRequestContext, OffsetCommitResults};
 use milena_coordinators::share::state::SharePartitionKey;
@@ -21,18 +22,21 @@ use milena_protocol::api::offset_commit::{
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
 use milena_runtime::system::blocking_calls::check_may_block;
 use milena_runtime::system::private_file;
-use milena_tier::backup::{RestorePlan, delete_stale_offsets, load_cluster};
+use milena_tier::backup::{RestorePlan, delete_stale_offsets, load_cluster, save_offsets};
 use milena_tier::layout::GroupKind;
 use tokio::time::{Instant, sleep};
 
+use super::letter_notes;
 use super::offsets::save_restored;
 use super::zookeeper::restore_tree;
 use crate::broker::Broker;
 use crate::request_steps::groups;
 
+/// The name of the plan once only the notes of dead letters are left to restore.
+const NOTES_FILE_NAME: &str = "restore-notes";
 /// The number of records, topics or offsets in one batch.
 const BATCH_SIZE: usize = 200;
 /// How long a coordinator may take to become available.
@@ -40,18 +44,13 @@ const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const OFFSET_COMMIT_VERSION: i16 = 8;
 
-/// Restores the cluster if there is a plan.
+/// Restores the cluster if there is a plan, and returns whether there is one.
 ///
 /// # Errors
 /// Why the node cannot serve, with the next step.
-pub async fn finish_restore(broker: &Broker) -> Result<(), String> {
-    check_may_block("read a state file");
+pub async fn finish_restore(broker: &Broker) -> Result<bool, String> {
     let path = broker.config.metadata_log_dir.join(RestorePlan::FILE_NAME);
-    let about_file = |error: std::io::Error| format!("{}: {error}", path.display());
-    let plan = match std::fs::read(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        read => RestorePlan::decode(&read.map_err(about_file)?.into()).map_err(describe)?,
-    };
+    let Some(plan) = read_plan(&path)? else { return Ok(false) };
     let (owner, saved) = (plan.cluster.owner, plan.cluster.metadata);
     check_node(broker, owner)?;
     let store = broker.tiering.probed_store().await.map_err(describe)?;
@@ -75,7 +74,9 @@ pub async fn finish_restore(broker: &Broker) -> Result<(), String> {
     let end = controller.committed().await.map_err(describe)?.offset();
     broker.metadata.until(|image| image.offset() >= end).await;
     restore_tree(broker, &*store, owner).await?;
-    let share_offsets = with_added_partitions(&plan.share_offsets, &broker.metadata.image());
+    let (notes, share_offsets): (Vec<_>, Vec<_>) =
+        plan.share_offsets.into_iter().partition(SavedOffset::is_letter_note);
+    let share_offsets = with_added_partitions(&share_offsets, &broker.metadata.image());
     let kinds = [(GroupKind::Consumer, &plan.offsets), (GroupKind::Share, &share_offsets)];
     for (kind, all) in kinds {
         let by_group: Vec<_> = all.chunk_by(|left, right| left.group == right.group).collect();
@@ -86,10 +87,7 @@ pub async fn finish_restore(broker: &Broker) -> Result<(), String> {
         }
     }
     // Without the plan, offsets that a power cut takes would be removed from the bucket too.
-    for partition in broker.replicas.all() {
-        let synced = partition.sync_below(partition.reader().offsets().log_end_offset).await;
-        synced.map_err(|code| format!("cannot sync {partition}: {code}"))?;
-    }
+    sync_partitions(broker).await?;
     let deadline = Instant::now() + COORDINATOR_TIMEOUT;
     while !save_restored(broker).await.map_err(describe)? {
         if Instant::now() > deadline {
@@ -97,13 +95,58 @@ pub async fn finish_restore(broker: &Broker) -> Result<(), String> {
         }
         sleep(RETRY_PAUSE).await;
     }
+    let saving = save_offsets(&*store, owner, letter_notes::PART, LeaderEpoch::NONE, &notes);
+    saving.await.map_err(describe)?;
     delete_stale_offsets(&*store, owner).await.map_err(describe)?;
-    private_file::remove(&path).map_err(about_file)?;
-    // A plan that returned after a power failure would reset the group offsets.
-    let directory = std::fs::File::open(&broker.config.metadata_log_dir);
-    directory.and_then(|directory| directory.sync_all()).map_err(about_file)?;
+    let rest = broker.config.metadata_log_dir.join(NOTES_FILE_NAME);
+    let renamed = std::fs::rename(&path, rest).and_then(|()| sync_directory(broker));
+    renamed.map_err(|error| about_file(&path, &error))?;
     let (topics, group_offsets) = (saved.topics.len(), plan.offsets.len());
     info!(topics, group_offsets, "restored the cluster from the bucket");
+    Ok(true)
+}
+
+/// Finishes a restore with the notes of dead letters, for which the node must serve its own client.
+/// The backup must start afterwards, or it would save their absence.
+///
+/// # Errors
+/// When the data directory fails.
+pub async fn restore_letter_notes(broker: &Broker) -> Result<(), String> {
+    let path = broker.config.metadata_log_dir.join(NOTES_FILE_NAME);
+    let Some(mut plan) = read_plan(&path)? else { return Ok(()) };
+    let has_level = plan.cluster.metadata.required_level() >= LETTER_NOTES_LEVEL;
+    if has_level && letter_notes::has_notes(&broker.metadata.image_owned()) {
+        plan.share_offsets.retain(SavedOffset::is_letter_note);
+        letter_notes::restore(broker, &plan.share_offsets, plan.noted_at).await;
+        sync_partitions(broker).await?;
+    }
+    let removed = private_file::remove(&path).and_then(|()| sync_directory(broker));
+    removed.map_err(|error| about_file(&path, &error))
+}
+
+fn read_plan(path: &Path) -> Result<Option<RestorePlan>, String> {
+    check_may_block("read a state file");
+    match std::fs::read(path) {
+        Ok(bytes) => RestorePlan::decode(&bytes.into()).map(Some).map_err(describe),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(about_file(path, &error)),
+    }
+}
+
+fn about_file(path: &Path, error: &std::io::Error) -> String {
+    format!("{}: {error}", path.display())
+}
+
+/// A plan that returned after a power failure would reset what has changed since.
+fn sync_directory(broker: &Broker) -> std::io::Result<()> {
+    std::fs::File::open(&broker.config.metadata_log_dir)?.sync_all()
+}
+
+async fn sync_partitions(broker: &Broker) -> Result<(), String> {
+    for partition in broker.replicas.all() {
+        let synced = partition.sync_below(partition.reader().offsets().log_end_offset).await;
+        synced.map_err(|code| format!("cannot sync {partition}: {code}"))?;
+    }
     Ok(())
 }
 

@@ -38,6 +38,9 @@ pub const EVIDENCE_LEVEL: i16 = 6;
 /// The level of `milena.version` from which dead letters may keep their records' headers, or get a
 /// generated key. Earlier releases would drop the headers.
 pub const LETTER_HEADERS_LEVEL: i16 = 6;
+/// The level of `milena.version` from which the backup says which dead letters were sent back.
+/// Earlier releases would restore that as a share group.
+pub const LETTER_NOTES_LEVEL: i16 = 6;
 /// The level of `milena.version` from which a topic may be protected from deletion. A controller
 /// of an earlier release would delete it.
 pub const DELETION_PROTECTION_LEVEL: i16 = 6;

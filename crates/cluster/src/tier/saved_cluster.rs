@@ -54,6 +54,14 @@ pub struct SavedOffset {
     pub finished: FinishedRanges,
 }
 
+impl SavedOffset {
+    /// Among the offsets of share groups, one without a group has the dead letters of its partition
+    /// that were sent back, as its finished ranges.
+    pub fn is_letter_note(&self) -> bool {
+        self.group.is_empty()
+    }
+}
+
 impl SavedMetadata {
     pub fn of(resolver: &ConfigResolver<'_>) -> Self {
         let image = resolver.image;

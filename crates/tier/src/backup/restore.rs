@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::topic_keys;
-use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
+use milena_cluster::metadata::image::{LETTER_NOTES_LEVEL, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::{
     BucketOwner, Checkpoints, Fence, SavedCluster, SavedOffset, SavedTopic, TierPartition, Writer,
 };
@@ -53,6 +53,8 @@ pub struct RestorePlan {
     pub offsets: Vec<SavedOffset>,
     /// The start offsets and finished ranges of share groups, in the same order.
     pub share_offsets: Vec<SavedOffset>,
+    /// A time as of which the notes of dead letters among those are complete.
+    pub noted_at: Option<Timestamp>,
 }
 
 impl RestorePlan {
@@ -64,7 +66,7 @@ impl RestorePlan {
     /// # Errors
     /// If a record cannot be encoded.
     pub fn encode(&self) -> Result<Bytes, TierError> {
-        backup::encode_plan(&self.cluster, &self.offsets, &self.share_offsets)
+        backup::encode_plan(&self.cluster, &self.offsets, &self.share_offsets, self.noted_at)
     }
 
     /// Reads the content of the file.
@@ -72,8 +74,9 @@ impl RestorePlan {
     /// # Errors
     /// If it is damaged or from a later release.
     pub fn decode(bytes: &Bytes) -> Result<Self, TierError> {
-        let (cluster, offsets, share_offsets) = backup::decode_plan(Self::FILE_NAME, bytes)?;
-        Ok(Self { cluster, offsets, share_offsets })
+        let (cluster, offsets, share_offsets, noted_at) =
+            backup::decode_plan(Self::FILE_NAME, bytes)?;
+        Ok(Self { cluster, offsets, share_offsets, noted_at })
     }
 }
 
@@ -170,7 +173,9 @@ pub async fn prepare_restore(
         saved.finished = saved.finished.below(end);
     }
     skip_producer_ids(&mut cluster);
-    Ok((RestorePlan { cluster, offsets, share_offsets }, report))
+    let has_notes = cluster.metadata.required_level() >= LETTER_NOTES_LEVEL;
+    let noted_at = report.restorable_as_of.filter(|_| has_notes);
+    Ok((RestorePlan { cluster, offsets, share_offsets, noted_at }, report))
 }
 
 /// Counts the partitions that were added after the metadata was saved.

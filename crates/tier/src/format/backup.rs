@@ -192,28 +192,32 @@ pub(crate) fn encode_plan(
     cluster: &SavedCluster,
     offsets: &[SavedOffset],
     share_offsets: &[SavedOffset],
+    noted_at: Option<Timestamp>,
 ) -> Result<Bytes, TierError> {
     let cluster = encode_cluster(cluster)?;
     Ok(envelope::seal(PLAN, |out| {
         put_bytes(out, &cluster);
         put_bytes(out, &encode_offsets(LeaderEpoch::NONE, offsets));
-        if !share_offsets.is_empty() {
+        if !share_offsets.is_empty() || noted_at.is_some() {
             put_bytes(out, &encode_offsets(LeaderEpoch::NONE, share_offsets));
+        }
+        if let Some(at) = noted_at {
+            out.put_i64(at.0);
         }
     }))
 }
 
-pub(crate) fn decode_plan(
-    name: &str,
-    bytes: &Bytes,
-) -> Result<(SavedCluster, Vec<SavedOffset>, Vec<SavedOffset>), TierError> {
-    let (cluster, offsets, shares) = envelope::decode(PLAN, name, bytes, |fields| {
+/// The arguments of [`encode_plan`].
+type Plan = (SavedCluster, Vec<SavedOffset>, Vec<SavedOffset>, Option<Timestamp>);
+
+pub(crate) fn decode_plan(name: &str, bytes: &Bytes) -> Result<Plan, TierError> {
+    let (cluster, offsets, shares, noted_at) = envelope::decode(PLAN, name, bytes, |fields| {
         let mut next = || Some(bytes.slice_ref(fields.bytes()?));
-        Some((next()?, next()?, next()))
+        Some((next()?, next()?, next(), fields.i64().map(Timestamp)))
     })?;
     let shares = shares.map(|shares| decode_offsets(name, &shares)).transpose()?;
     let shares = shares.map_or(Vec::new(), |(_, offsets)| offsets);
-    Ok((decode_cluster(name, &cluster)?, decode_offsets(name, &offsets)?.1, shares))
+    Ok((decode_cluster(name, &cluster)?, decode_offsets(name, &offsets)?.1, shares, noted_at))
 }
 
 fn put_text(out: &mut Vec<u8>, text: &Text) {

@@ -72,7 +72,7 @@ fn plan() -> RestorePlan {
         finished: FinishedRanges::from_packed(vec![3, 1, 0].into()),
     }];
     let cluster = SavedCluster { owner: OWNER, metadata, ..SavedCluster::default() };
-    RestorePlan { cluster, share_offsets: offsets.clone(), offsets }
+    RestorePlan { cluster, share_offsets: offsets.clone(), offsets, noted_at: None }
 }
 
 async fn fill_bucket() -> Result<Objects, TierError> {

@@ -11,7 +11,6 @@ use milena_client::client::Client;
 use milena_client::consumer::{Consumer, Start};
 use milena_client::dead_letters::{NOTES_TOPIC, SentRanges, notes};
 use milena_client::metadata::Metadata;
-use milena_client::producer::{Producer, ProducerOptions};
 use milena_cluster::configs::topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE;
 use milena_cluster::mirror::barrier;
 use milena_protocol::error_code::ErrorCode;
@@ -114,15 +113,11 @@ pub(super) async fn write(
     if due.is_empty() {
         return Ok(());
     }
-    let written = async {
-        notes::create_topic(local.client()).await?;
-        let producer = Producer::new(local.client().clone(), ProducerOptions::default());
-        let producer = producer.without_size_limit();
-        for (key, sent) in due {
-            producer.send(notes::note(key.topic_id, key.partition, sent)).await?.wait().await?;
-        }
-        Ok::<_, ClientError>(())
-    };
+    let mut records = Vec::new();
+    for (key, sent) in due {
+        records.push(notes::note(key.topic_id, key.partition, sent));
+    }
+    let written = notes::write(local.client(), records);
     timeout(TIMEOUT, written).await.map_err(failure)?.map_err(failure)
 }
 

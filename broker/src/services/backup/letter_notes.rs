@@ -1,0 +1,148 @@
+//! Saves and restores the notes that say which dead letters were sent back.
+//!
+//! A note must not reach the bucket before its resent records, or a restore would lose them. The
+//! records can therefore be ahead of the notes, and a restore searches them for the rest.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::time::Duration;
+
+use milena_base::collections::{OrdMap, OrdSet};
+use milena_client::ClientError;
+use milena_client::client::Client;
+use milena_client::dead_letters::{NOTES_TOPIC, notes, recovery};
+use milena_cluster::configs::TopicTiering;
+use milena_cluster::finished_ranges::{FinishedRange, FinishedRanges};
+use milena_cluster::metadata::image::{LETTER_NOTES_LEVEL, MetadataImage};
+use milena_cluster::tier::{BucketOwner, SavedOffset};
+use milena_protocol::codec::Text;
+use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
+use milena_replication::peers::{BrokerConnector, PeerPurpose};
+use milena_tier::TierError;
+use milena_tier::backup::{check_owner, save_offsets};
+use milena_tier::layout::GroupKind;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::outputs::upload_topics;
+use crate::broker::Broker;
+
+/// The object of the notes, which takes the place of a coordinator that cannot exist.
+pub(super) const PART: (GroupKind, PartitionIndex) = (GroupKind::Share, PartitionIndex(-1));
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the notes may delay the start of a restored cluster.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+pub(super) fn has_notes(image: &MetadataImage) -> bool {
+    image.milena_version() >= LETTER_NOTES_LEVEL && image.topic(NOTES_TOPIC).is_some()
+}
+
+/// Returns whether the notes are saved now, or are the duty of another broker. It is that of the
+/// first group coordinator, whose checkpoint therefore covers them.
+pub(super) async fn save(
+    broker: &Broker,
+    owner: BucketOwner,
+    hashes: &mut OrdMap<(GroupKind, PartitionIndex), (u64, bool)>,
+) -> Result<bool, TierError> {
+    let groups = &broker.coordinators.groups;
+    if groups.ensure_topic().await.is_err() {
+        return Ok(false);
+    }
+    let image = broker.metadata.image_owned();
+    let first = image.topic(groups.topic()).and_then(|it| it.partition(PartitionIndex(0)));
+    let Some(epoch) = first.filter(|it| it.leader == broker.node_id).map(|it| it.leader_epoch)
+    else {
+        return Ok(first.is_some());
+    };
+    let Ok(Ok(notes)) = timeout(READ_TIMEOUT, read(broker, &image)).await else {
+        warn!(topic = NOTES_TOPIC, "the backup waits until it can read this topic");
+        return Ok(false);
+    };
+    let mut hasher = DefaultHasher::new();
+    (epoch, &notes).hash(&mut hasher);
+    let saved = (hasher.finish(), !notes.is_empty());
+    if hashes.get(&PART) == Some(&saved) {
+        return Ok(true);
+    }
+    // The first upload waits for the transactions to end, and the second includes their markers.
+    for _ in 0..2 {
+        if let Some(topic) = upload_topics(broker, uploaded_topics(broker)).await.first() {
+            warn!(%topic, "the backup of sent dead letters waits for the upload of this topic");
+            return Ok(false);
+        }
+    }
+    let store = broker.tiering.probed_store().await?;
+    check_owner(&*store, owner).await?;
+    save_offsets(&*store, owner, PART, epoch, &notes).await?;
+    hashes.insert(PART, saved);
+    Ok(true)
+}
+
+/// A note does not say to which topics its letters went.
+fn uploaded_topics(broker: &Broker) -> OrdSet<Text> {
+    let image = broker.metadata.image_owned();
+    let resolver = broker.resolver(&image);
+    let mut topics: OrdSet<Text> = image.topics().map(|it| it.name().clone()).collect();
+    topics.retain(|name| TopicTiering::of(&resolver, name).is_some_and(|it| !it.is_copy_disabled));
+    topics
+}
+
+async fn connect(broker: &Broker) -> Result<Client, ClientError> {
+    let metadata = broker.metadata.clone();
+    BrokerConnector::new(PeerPurpose::DeadLetters, &broker.config, metadata).client().await
+}
+
+async fn read(broker: &Broker, image: &MetadataImage) -> Result<Vec<SavedOffset>, ClientError> {
+    let all = notes::read_all(&connect(broker).await?, &notes::consumer_options()).await?;
+    let mut saved = Vec::new();
+    for (topic_id, sent) in all.into_iter().filter(|(id, _)| image.topic_by_id(*id).is_some()) {
+        for (partition, ranges) in sent {
+            let range = |(first, end)| FinishedRange { first, end, dead_letter_count: 0 };
+            let finished = FinishedRanges::pack(&mut ranges.iter().map(range));
+            let (group, metadata, offset) = (Text::default(), Text::default(), Offset::ZERO);
+            saved.push(SavedOffset { group, topic_id, partition, offset, metadata, finished });
+        }
+    }
+    Ok(saved)
+}
+
+/// Writes the saved notes, and adds those of later records. A failure repeats letters and loses
+/// none, so it does not stop the node.
+pub(super) async fn restore(broker: &Broker, saved: &[SavedOffset], since: Option<Timestamp>) {
+    let deadline = Instant::now() + RESTORE_TIMEOUT;
+    let mut error = "the search for their records takes too long".to_owned();
+    let restoring = async {
+        while let Err(failure) = try_restore(broker, saved, since).await {
+            error = failure.to_string();
+            sleep(RETRY_PAUSE).await;
+        }
+    };
+    if timeout_at(deadline, restoring).await.is_err() {
+        warn!(%error, "dead letters that were sent back before the restore may be pending again");
+    }
+}
+
+async fn try_restore(
+    broker: &Broker,
+    saved: &[SavedOffset],
+    since: Option<Timestamp>,
+) -> Result<(), ClientError> {
+    let client = connect(broker).await?;
+    // If the notes' own topic is tiered, it can be ahead of the records.
+    let mut all = notes::read_all(&client, &notes::consumer_options()).await?;
+    all.values_mut().flat_map(|sent| sent.values_mut()).for_each(|it| *it = Default::default());
+    for note in saved {
+        let ranges = note.finished.iter().map(|it| (it.first, it.end)).collect();
+        all.entry(note.topic_id).or_default().insert(note.partition, ranges);
+    }
+    let mut records = Vec::new();
+    for (id, sent) in &all {
+        records.extend(sent.iter().map(|(index, ranges)| notes::note(*id, *index, ranges)));
+    }
+    notes::write(&client, records).await?;
+    let image = broker.metadata.image_owned();
+    let names = Vec::from_iter(image.topics().map(|it| it.name().as_str()));
+    for name in recovery::find_topics(&client, &names).await {
+        recovery::note_resent(&client, name, since).await?;
+    }
+    Ok(())
+}
