@@ -1,12 +1,16 @@
 //! The switch without the source, and the report of what it may have lost.
 
+use std::time::Duration;
+
 use milena_base::collections::OrdMap;
 use milena_client::admin::Admin;
+use milena_client::dead_letters::recovery;
 use milena_cluster::mirror::commands::MirrorCommand;
 use milena_cluster::mirror::ledger::KnownLag;
+use milena_protocol::ids::Timestamp;
 use milena_reports::format::counts::counted;
 use serde::Serialize;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use utoipa::ToSchema;
 
 use super::control::send;
@@ -16,6 +20,9 @@ use super::status::{LinkStatus, MirrorTopicStatus};
 use super::switch::{ClosedPartitions, await_leaders};
 use super::torn::{AbortedTransaction, CopiedPartition, find_aborted};
 use crate::error::OperationError;
+
+/// How long the search for dead letters that were sent back may take.
+const LETTERS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What a failover has done. Repeating the failover returns it again.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
@@ -55,6 +62,7 @@ pub async fn fail_over(
     }
     let switched_topics: Vec<String> = lags.keys().cloned().collect();
     let earlier_warning = status.as_ref().and_then(LinkStatus::truncation_warning);
+    let offsets_at = status.as_ref().and_then(|it| it.group_offsets.current_at);
     let is_changed =
         !lags.is_empty() || status.is_none_or(|it| topics.is_empty() && !it.is_switched);
     // Mirrors that were restored from a bucket can lack their link, so the controller decides.
@@ -99,7 +107,45 @@ pub async fn fail_over(
     let (transactions, warning) = find_aborted(admin, &copied_partitions(&known, topics)).await;
     report.aborted_transactions = transactions;
     report.warnings.extend(warning);
+    let noted = note_resent_letters(admin, &report.topics, offsets_at).await;
+    report.warnings.extend(noted);
     Ok(report)
+}
+
+/// The notes of dead letters are copied with the group offsets, so later records can lack theirs.
+/// Returns warnings.
+async fn note_resent_letters(
+    admin: &Admin,
+    topics: &[MirrorTopicStatus],
+    offsets_at: Option<i64>,
+) -> Vec<String> {
+    let (mut names, mut times) = (Vec::new(), Vec::from_iter(offsets_at));
+    for topic in topics {
+        let Some(switch) = topic.switch.filter(|it| it.is_failover) else { continue };
+        names.push(topic.name.as_str());
+        // The coordinator forgets its time in a restart, and advances it once the source is back.
+        times.extend(switch.current_at);
+    }
+    let since = times.into_iter().min().map(Timestamp);
+    let (client, deadline) = (admin.client(), Instant::now() + LETTERS_TIMEOUT);
+    let warning = |name: &str, why: &str| {
+        format!(
+            "Dead letters in {name} that were sent back last may be pending again: {why}. Repeat \
+             this command before you send any back."
+        )
+    };
+    let Ok(names) = timeout_at(deadline, recovery::find_topics(client, &names)).await else {
+        return vec![warning("these topics", "their marks cannot be read")];
+    };
+    let mut warnings = Vec::new();
+    for name in names {
+        match timeout_at(deadline, recovery::note_resent(client, name, since)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => warnings.push(warning(name, &error.to_string())),
+            Err(_) => warnings.push(warning(name, "the search for their records has timed out")),
+        }
+    }
+    warnings
 }
 
 /// All partitions of the link that have a leader. Only selected ones are searched for aborts.

@@ -1,6 +1,9 @@
 //! A dead letter that was sent back is not pending again after a switch.
 
+use milena_client::producer::NewRecord;
+use milena_harness::client::{connect, transactional_producer};
 use milena_harness::command::CommandLine;
+use milena_harness::process::broker::until;
 use milena_harness::process::cluster::Cluster;
 use milena_harness::settings::AUTHORIZER;
 
@@ -9,6 +12,7 @@ use super::link::NAME;
 use crate::queue_work::send;
 
 const LIST: &str = "topic dead-letters dlq.t";
+const JOBS: &str = "topic consume t --offset beginning --exit --format %s,";
 
 /// Starts a cluster with the dead letters `one` and `two`, of which the first was sent back.
 fn source(settings: &[&str]) -> Cluster {
@@ -37,7 +41,7 @@ fn follow(destination: &Cluster, verb: &str, source: &Cluster) {
 /// Sends the pending letters back, and returns all jobs.
 fn finish(cluster: &Cluster) -> String {
     cluster.run(&format!("{LIST} --send-back"));
-    cluster.run("topic consume t --offset beginning --exit --format %s,")
+    cluster.run(JOBS)
 }
 
 #[test]
@@ -62,6 +66,24 @@ fn a_letter_whose_record_is_cut_after_a_failover_is_pending_again() {
     follow(&old, "reverse", &new);
     old.run(&format!("mirror promote {NAME}"));
     assert_eq!(finish(&old), "one,two,");
+}
+
+#[tokio::test]
+async fn a_failover_marks_the_letters_whose_records_are_ahead_of_the_notes() {
+    let (old, new) = (source(&[]), start(1, &[]));
+    old.run("topic create other");
+    follow(&new, "create", &old);
+    // An open transaction holds back the notes, but not the records of other topics.
+    let open = transactional_producer(&connect(old.address()).await, "open").await;
+    open.begin_transaction().unwrap();
+    open.send(NewRecord::new("other").value("x")).await.unwrap().wait().await.unwrap();
+    send_back(&old, "two");
+    until("the commit", || old.run(&format!("{JOBS} --committed")).contains("two"));
+    // It follows the commit marker.
+    send(&old, "t", "last");
+    new.until_prints(JOBS, "last");
+    new.run(&format!("mirror failover {NAME} --yes"));
+    assert_eq!(finish(&new), "one,two,last,");
 }
 
 #[test]
