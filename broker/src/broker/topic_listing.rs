@@ -174,7 +174,7 @@ impl TopicFormat<'_> {
         MetadataTopic {
             name: Some(topic.name().clone()),
             topic_id: topic.id(),
-            is_internal: topic.is_internal(),
+            is_internal: topic.is_listed_as_internal(),
             partitions: topic.partitions().map(|(index, it)| self.partition(index, it)).collect(),
             ..Default::default()
         }

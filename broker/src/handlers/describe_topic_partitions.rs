@@ -149,7 +149,7 @@ fn describe(
         error_code: ErrorCode::NONE,
         name: Some(topic.name().clone()),
         topic_id: topic.id(),
-        is_internal: topic.is_internal(),
+        is_internal: topic.is_listed_as_internal(),
         partitions,
         topic_authorized_operations: broker
             .security

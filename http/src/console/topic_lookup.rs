@@ -24,7 +24,7 @@ pub fn find_topic(context: &HttpRequestContext, name: &str) -> Result<Arc<TopicI
 
 /// Protects the topics that hold the cluster's own state from actions that delete records.
 pub fn reject_internal(topic: &TopicImage) -> Result<(), Failure> {
-    if !topic.is_internal() {
+    if !topic.is_listed_as_internal() {
         return Ok(());
     }
     Err(Failure::forbidden(format!(

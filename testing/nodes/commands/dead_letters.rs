@@ -65,6 +65,8 @@ async fn chosen_records_go_back_where_they_came_from() {
     assert_eq!(broker.run(SEND_BACK), "2 records sent back\n");
     assert_eq!(broker.run(SEND_BACK), "0 records sent back\n");
     assert!(broker.run(LIST).contains("no pending dead letters"));
+    let lists = ["topic list", "topic list --internal"].map(|line| broker.run(line));
+    assert_eq!(lists.map(|it| it.contains(NOTES_TOPIC)), [false, true]);
     for record in returned_once(&client, 4).await {
         assert_eq!(record.partition, PartitionIndex(1));
         let names: Vec<&str> = record.headers.iter().map(|(name, _)| name.as_str()).collect();

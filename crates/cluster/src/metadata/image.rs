@@ -347,6 +347,11 @@ impl TopicImage {
         INTERNAL_TOPICS.contains(&self.name.as_str())
     }
 
+    /// Also true for the notes of dead letters, which clients create and write.
+    pub fn is_listed_as_internal(&self) -> bool {
+        self.is_internal() || self.name.as_str() == "__milena_dead_letters"
+    }
+
     pub fn partitions(&self) -> impl ExactSizeIterator<Item = (PartitionIndex, &PartitionImage)> {
         self.partitions.iter().map(|(index, partition)| (*index, &**partition))
     }

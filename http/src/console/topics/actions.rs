@@ -23,7 +23,7 @@ pub fn page_with_actions(context: &HttpRequestContext, topic: &TopicImage, tab: 
     let image = context.broker.metadata.image_owned();
     let replication = TopicReplication::of(topic, &context.broker.resolver(&image));
     let page = topic_page(name, tab).badge(replication.badge());
-    let page = if topic.is_internal() {
+    let page = if topic.is_listed_as_internal() {
         page.badge(badge(Tone::Neutral, "Internal"))
     } else {
         page.action(delete_form(context, name, &input).dialog("Delete", ButtonStyle::Danger))

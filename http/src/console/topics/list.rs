@@ -43,7 +43,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
             rate: rates.of(topic.name()),
         })
         .collect();
-    rows.stable_sort_by_key(|row| row.topic.is_internal());
+    rows.stable_sort_by_key(|row| row.topic.is_listed_as_internal());
     let partitions: i64 = rows.iter().map(|row| i64::from(row.topic.partition_count())).sum();
     let summary = format!("{}, {}", count(rows.len(), "topic"), count(partitions, "partition"));
     let content = html! {
@@ -72,7 +72,7 @@ fn table(query: &TableQuery, rows: Vec<TopicRow<'_>>) -> Markup {
         .search("Filter by name", |row| vec![row.topic.name()])
         .filter("show", &subsets, |row, chosen| match chosen {
             "degraded" => row.replication.worst.is_degraded(),
-            "internal" => row.topic.is_internal(),
+            "internal" => row.topic.is_listed_as_internal(),
             _ => true,
         })
         .wide("Name")
@@ -96,7 +96,7 @@ fn table(query: &TableQuery, rows: Vec<TopicRow<'_>>) -> Markup {
             vec![
                 html! {
                     (user_link(&path, row.topic.name()))
-                    @if row.topic.is_internal() { " " (badge(Tone::Neutral, "Internal")) }
+                    @if row.topic.is_listed_as_internal() { " " (badge(Tone::Neutral, "Internal")) }
                     @if row.is_mirror { " " (badge(Tone::Info, "Mirror")) }
                 },
                 row.replication.badge(),
