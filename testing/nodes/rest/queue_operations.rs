@@ -66,6 +66,14 @@ fn creating_a_queue_again_changes_only_what_its_options_name() {
 }
 
 #[test]
+fn a_second_queue_of_a_group_has_jobs_before_its_first_worker() {
+    let cluster = with_queue(Cluster::live(1, &[]));
+    cluster.run("queue create mails --group workers");
+    send(&cluster, "mails", "early");
+    cluster.assert_prints("queue purge mails --group workers --dry-run", &["1 job would be"]);
+}
+
+#[test]
 fn apply_creates_a_queue_and_does_not_prune_it() {
     let cluster = Cluster::live(1, &[]);
     let file =

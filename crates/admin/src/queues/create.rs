@@ -119,9 +119,11 @@ pub async fn create(admin: &Admin, queue: &NewQueue) -> Result<QueueSetup, Opera
     let mut plan = Plan::default();
     let wanted = group_settings(admin, queue, &letters).await?;
     let max_bytes = plan.add_topic(admin, queue, topic, topic_settings(queue)?).await?;
+    // An existing group may have progress to keep, except in a new topic.
+    let sets_start = existing.is_none() || matches!(plan.steps.last(), Some(Step::Create(_)));
     plan.add_topic(admin, queue, &letters, letter_settings(max_bytes)).await?;
     plan.configure(ConfigResource::group(group), &format!("group {group}"), &current, wanted);
-    if existing.is_none() {
+    if sets_start {
         plan.note("add", format!("share group {group}, from the beginning of {topic}"));
     }
     // The topic comes last, so that a worker that waits for it finds all settings.
@@ -136,8 +138,8 @@ pub async fn create(admin: &Admin, queue: &NewQueue) -> Result<QueueSetup, Opera
         for step in &plan.steps {
             step.send(admin, false).await.map_err(incomplete)?;
         }
-        if existing.is_none() {
-            create_group(admin, group, topic).await.map_err(incomplete)?;
+        if sets_start {
+            start_group(admin, group, topic, existing.is_none()).await.map_err(incomplete)?;
         }
     }
     let (topic, group) = (topic.clone(), group.clone());
@@ -315,7 +317,12 @@ impl Step {
 }
 
 /// Stores the start offsets, so that jobs count as lag and can be purged before any worker has run.
-async fn create_group(admin: &Admin, group: &str, topic: &str) -> Result<(), ClientError> {
+async fn start_group(
+    admin: &Admin,
+    group: &str,
+    topic: &str,
+    is_new_group: bool,
+) -> Result<(), ClientError> {
     let positions = &Positions::All(Position::Earliest);
     let request = ResetRequest { group, existing: None, is_share: true, topic, positions };
     let deadline = Instant::now() + admin.client().options().patience;
@@ -328,7 +335,11 @@ async fn create_group(admin: &Admin, group: &str, topic: &str) -> Result<(), Cli
         sleep(RETRY_INTERVAL).await;
     };
     // A worker that was faster has started at the beginning too, and must keep its progress.
-    if groups::find(admin, group).await?.is_some() {
+    let has_started = match is_new_group {
+        true => groups::find(admin, group).await?.is_some(),
+        false => admin.share_group_partitions(group).await?.keys().any(|it| it.0 == topic),
+    };
+    if has_started {
         return Ok(());
     }
     match plan.apply(admin).await {
