@@ -26,12 +26,13 @@ const DRY_RUN: &str = "validate_only";
 const MAX_UNUSED_BYTES: usize = 1024;
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The spellings of a dry run in a JSON object.
+/// The spellings of a dry run in a JSON object, which may have both words.
 #[derive(Deserialize)]
-struct DryRunField {
+struct DryRunFields {
     #[serde(alias = "validateOnly", alias = "validate-only")]
-    #[serde(alias = "dry_run", alias = "dryRun", alias = "dry-run")]
     validate_only: Option<Box<RawValue>>,
+    #[serde(alias = "dryRun", alias = "dry-run")]
+    dry_run: Option<Box<RawValue>>,
 }
 
 /// Passes on all other requests, including those with other unknown parameters.
@@ -88,8 +89,8 @@ fn no_dry_run() -> Failure {
 }
 
 fn has_dry_run(body: &[u8]) -> bool {
-    let parsed = serde_json::from_slice::<DryRunField>(&in_utf8(body));
-    parsed.ok().and_then(|it| it.validate_only).is_some_and(|value| value.get() != "false")
+    let Ok(fields) = serde_json::from_slice::<DryRunFields>(&in_utf8(body)) else { return false };
+    [fields.validate_only, fields.dry_run].iter().flatten().any(|value| value.get() != "false")
 }
 
 fn asks_for_nothing(body: &[u8]) -> bool {

@@ -164,8 +164,10 @@ fn the_schema_registry_rejects_a_dry_run() {
         for (query, header) in IN_HEAD {
             assert_rejected(&call(&format!("{line}{query}"), header, &body), "no dry run", line);
         }
-        body["validate_only"] = true.into();
-        assert_rejected(&call(line, "", &body), "no dry run", line);
+        for field in ["validate_only", "dry_run"] {
+            body[field] = true.into();
+            assert_rejected(&call(line, "", &body), "no dry run", line);
+        }
     }
     assert_eq!(call("GET /subjects/s/versions", "", &json!({})).body, "[1]");
 }
