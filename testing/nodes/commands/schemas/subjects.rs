@@ -215,4 +215,5 @@ fn an_invalid_default_gets_a_warning_and_fails_a_strict_check() {
         }
         assert_exit(&check("--strict", kind, valid), 0, &[]);
     }
+    assert_exit(&check("--strict", r#"["int", "null"]"#, "null"), 0, &["union's first branch"]);
 }

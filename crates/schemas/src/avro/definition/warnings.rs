@@ -4,7 +4,7 @@
 use milena_base::spelling::nearest;
 
 use crate::avro::schema::{self, MAX_SCALE, logical_type};
-use crate::avro::syntax::defaults::has_usable_default;
+use crate::avro::syntax::defaults::{has_default_of_later_branch, has_usable_default};
 use crate::avro::syntax::tree::{Primitive, Shape, Tree, Type, TypeIndex};
 use crate::avro::syntax::value::Value;
 use crate::language::{MAX_INCOMPATIBILITIES, SchemaWarning, TooComplex, WorkBudget};
@@ -30,6 +30,7 @@ const LOGICAL_TYPES: [(&str, &str); 13] = [
 pub fn find_warnings(tree: &Tree) -> Vec<SchemaWarning> {
     let (mut found, mut is_seen) = (Vec::new(), vec![false; tree.types.len()]);
     let mut pending: Vec<(TypeIndex, Option<(&str, &str)>)> = vec![(tree.root, None)];
+    let mut budget = WorkBudget::default();
     while let Some((index, owner)) = pending.pop() {
         if std::mem::replace(&mut is_seen[index], true) {
             continue;
@@ -52,6 +53,11 @@ pub fn find_warnings(tree: &Tree) -> Vec<SchemaWarning> {
         for field in kind.shape.fields().iter().rev() {
             let owner = kind.name().map(|name| (name.simple(), field.name.as_str()));
             pending.push((field.kind, owner));
+            if has_default_of_later_branch(&tree.types, field, &mut budget) {
+                let problem = "The default is not of the union's first branch, so libraries that \
+                               follow Avro 1.11 or earlier may reject the schema.";
+                warn(owner, (problem.to_owned(), "Put the default's branch first.".to_owned()));
+            }
             if field.properties.find("logicalType").is_some()
                 && tree.types[field.kind].properties.find("logicalType").is_none()
             {

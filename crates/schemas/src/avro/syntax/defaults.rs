@@ -37,6 +37,16 @@ pub fn has_usable_default(
     DefaultCheck { types, budget, is_exact: true }.fits(field.kind, default, 0)
 }
 
+/// Returns whether a field's default fits a branch of its union, but not the first.
+pub fn has_default_of_later_branch(types: &[Type], field: &Field, budget: &mut WorkBudget) -> bool {
+    let (Shape::Union(branches), Some(default)) = (&types[field.kind].shape, &field.default) else {
+        return false;
+    };
+    let mut check = DefaultCheck { types, budget, is_exact: true };
+    let found = branches.iter().position(|it| matches!(check.fits(*it, default, 0), Ok(true)));
+    found.is_some_and(|index| index > 0)
+}
+
 struct DefaultCheck<'a> {
     types: &'a [Type],
     is_exact: bool,
