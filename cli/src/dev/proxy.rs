@@ -23,7 +23,7 @@ pub fn exemptions() -> Vec<(String, String)> {
     let extend = |name: &&str| {
         let list = match value(name).or_else(|| inherited.clone()) {
             Some(list) if list == "*" || has_host(&list, host) => return None,
-            Some(list) => format!("{},{host}", list.replace(' ', "")),
+            Some(list) => entries(&list).chain([host]).collect::<Vec<_>>().join(","),
             None => host.to_owned(),
         };
         Some(((*name).to_owned(), list))
@@ -32,5 +32,10 @@ pub fn exemptions() -> Vec<(String, String)> {
 }
 
 fn has_host(list: &str, host: &str) -> bool {
-    list.split(',').any(|entry| entry.trim().eq_ignore_ascii_case(host))
+    entries(list).any(|entry| entry.eq_ignore_ascii_case(host))
+}
+
+/// Some programs also take spaces as separators.
+fn entries(list: &str) -> impl Iterator<Item = &str> {
+    list.split([',', ' ']).filter(|entry| !entry.is_empty())
 }

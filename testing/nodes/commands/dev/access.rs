@@ -93,6 +93,14 @@ fn kept_data_gains_the_user_and_keeps_its_ca() {
 }
 
 #[test]
+fn the_exemptions_from_a_proxy_keep_their_hosts() {
+    let mut line = dev_line("-- printenv NO_PROXY");
+    line.env("http_proxy", "http://127.0.0.1:1").env_remove("no_proxy");
+    let output = stdout_of(line.env("NO_PROXY", "a.test b.test, c.test"));
+    assert_contains(&output, &["\na.test,b.test,c.test,127.0.0.1\n"]);
+}
+
+#[test]
 fn the_urls_bypass_a_proxy() {
     let script = r#"curl -sS --fail "$SCHEMA_REGISTRY_URL/subjects" "$MILENA_CONTROL_URL/faults""#;
     for (exempt, host) in [("localhost", "localhost"), ("example.org", "127.0.0.1")] {
