@@ -26,6 +26,8 @@ use crate::broker::Broker;
 
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 const AGE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The due time of offsets without a record.
+const NEVER: Timestamp = Timestamp(i64::MAX);
 
 /// Omits the partitions that cannot be counted in time.
 pub async fn backlogs(broker: &Broker, topic: &str, group: &str) -> Vec<PartitionBacklog> {
@@ -60,7 +62,7 @@ async fn measure(
         let live = broker.share.partitions.backlog(&key, &partition, loads).await;
         live.or((!loads).then(|| stored_backlog(stored, range)))
     };
-    let ShareBacklog { waiting, in_flight, scheduled, first_due, next_due_at } =
+    let ShareBacklog { mut waiting, in_flight, scheduled, first_due, next_due_at } =
         timeout(COUNT_TIMEOUT, count).await.ok()??;
     let (now, end) = (broker.clock.now(), local_range(&partition, isolation).end);
     let due_at = match first_due {
@@ -70,6 +72,10 @@ async fn measure(
         }
         None => Some(now),
     };
+    if let (Some(first), Some(NEVER)) = (first_due, due_at) {
+        // These offsets hold only transaction markers, such as the one after a send-back.
+        waiting = (waiting - (end.0 - first.0).max(0)).max(0);
+    }
     let age_ms = |at: Timestamp| now.0.saturating_sub(at.min(next_due_at.unwrap_or(at)).0).max(0);
     let (partition, oldest_due_ms) = (key.partition.0, due_at.map(age_ms));
     Some(PartitionBacklog { partition, waiting, in_flight, scheduled, oldest_due_ms })
@@ -99,7 +105,7 @@ async fn due_time(
     let (tiering, log) = (Arc::clone(&broker.tiering), Arc::clone(partition));
     let search = move || {
         let found = tiering.first_timestamp_from(&log, (first, end), settings.is_committed_only);
-        let written_at = found.ok()?.unwrap_or(Timestamp(i64::MAX));
+        let Some(written_at) = found.ok()? else { return Some(NEVER) };
         let mut due_at = written_at.0.saturating_add(settings.delay.as_millis() as i64);
         if let Ok((batch, _)) = Batch::parse(&records) {
             let visit = |delta: i32, _, time: Option<i64>| {

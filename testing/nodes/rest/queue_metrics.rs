@@ -96,6 +96,16 @@ fn scheduled_jobs_are_counted_without_a_worker_and_age_from_their_delivery_time(
     until("it is due for an hour", || matches!(series(&cluster, AGE)[..], [3600.0..4000.0]));
 }
 
+#[test]
+fn the_marker_after_a_send_back_is_no_waiting_job() {
+    let cluster = start(1, 1, &[]);
+    cluster.run("topic create dlq");
+    cluster.run_with_input("topic produce dlq -H __dlq.errors.topic=jobs", "job\n");
+    cluster.run("topic dead-letters dlq --send-back");
+    cluster.run("topic consume jobs --share workers --count 1");
+    until_counts(&cluster, [0.0; 3]);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn dead_letters_are_counted_until_they_are_deleted() {
     let cluster = start(1, 1, &[]);
