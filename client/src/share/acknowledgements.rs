@@ -14,6 +14,8 @@ use super::options::Acknowledgement;
 /// The acknowledgement type for an offset without a record: a control record, or one removed by
 /// compaction.
 pub(super) const GAP: i8 = 0;
+/// The acknowledgement type that restarts a lock (KIP-1222).
+pub(super) const RENEW: i8 = 4;
 
 impl Acknowledgement {
     /// Returns the wire value.
@@ -56,6 +58,10 @@ impl Acknowledgements {
 
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    pub(super) fn has_renewal(&self) -> bool {
+        self.0.values().flat_map(BTreeMap::values).any(|(_, kind)| *kind == RENEW)
     }
 
     /// Returns the ranges of each partition, in order.

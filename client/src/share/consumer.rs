@@ -16,7 +16,7 @@ use milena_protocol::partition::TopicIdPartition;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use super::acknowledgements::GAP;
+use super::acknowledgements::{GAP, RENEW};
 use super::membership::Membership;
 use super::options::{Acknowledgement, ShareOptions};
 use super::records::{self, SharedRecord};
@@ -59,6 +59,8 @@ pub struct ShareConsumer {
     ready: VecDeque<SharedRecord>,
     /// How many more records may be acquired, besides those that fetches have reserved.
     allowance: Option<usize>,
+    /// Whether leaders must not exceed `max_poll_records`.
+    is_fetch_limited: bool,
     turns: u64,
     /// The first acknowledgement that failed since the last flush.
     lost: Option<ClientError>,
@@ -110,6 +112,7 @@ impl ShareConsumer {
             tasks: JoinSet::new(),
             ready: VecDeque::new(),
             allowance: None,
+            is_fetch_limited: false,
             turns: 0,
             lost: None,
             reported_troubles: 0,
@@ -125,6 +128,15 @@ impl ShareConsumer {
     #[must_use]
     pub fn limit_records(self, records: usize) -> Self {
         Self { allowance: Some(records), ..self }
+    }
+
+    /// Makes each fetch acquire at most `records`, also from a larger batch, so that few locks run
+    /// while a slow record is processed. A poll returns up to that many from each leader. Kafka
+    /// before 4.2 still delivers whole batches.
+    #[must_use]
+    pub fn limit_fetches(mut self, records: usize) -> Self {
+        (self.options.max_poll_records, self.is_fetch_limited) = (records, true);
+        self
     }
 
     /// Waits up to `limit` for records; an empty result means that none came. Each of them is
@@ -161,8 +173,29 @@ impl ShareConsumer {
     /// Acknowledges a record. The acknowledgement is sent to the leader with the next poll or
     /// [`ShareConsumer::flush`]. If it arrives too late, the record is delivered again.
     pub fn acknowledge(&mut self, record: &SharedRecord, fate: Acknowledgement) {
+        self.note(record, fate.number());
+    }
+
+    /// Sends all pending acknowledgements, and restarts the locks of these unacknowledged records
+    /// and of those that the next poll will return. Call it well before a lock expires. Kafka
+    /// supports it from 4.2.
+    ///
+    /// # Errors
+    /// As [`ShareConsumer::flush`], and if a lock has expired or the group forbids renewals. The
+    /// records are then delivered again.
+    pub async fn renew(&mut self, records: &[SharedRecord]) -> Result<(), ClientError> {
+        // A leader rejects a partition's acknowledgements together, so they go first.
+        let flushed = self.flush().await;
+        let buffered = std::mem::take(&mut self.ready);
+        records.iter().chain(&buffered).for_each(|record| self.note(record, RENEW));
+        self.ready = buffered;
+        let renewed = self.acknowledge_all(false).await;
+        flushed.and(renewed).and(self.take_lost())
+    }
+
+    fn note(&mut self, record: &SharedRecord, kind: i8) {
         match self.sessions.get_mut(&record.node_id) {
-            Some(session) => session.noted.note(record.place, record.offset, fate.number()),
+            Some(session) => session.noted.note(record.place, record.offset, kind),
             None => self.lost = self.lost.take().or_else(|| Some(lost_session())),
         }
     }
@@ -288,6 +321,9 @@ impl ShareConsumer {
                 continue;
             }
             let mut request = session.fetch(&self.who, wanted, &self.options);
+            if self.is_fetch_limited || self.allowance.is_some() {
+                request.share_acquire_mode = RECORD_LIMIT;
+            }
             if let Some(allowance) = &mut self.allowance {
                 let most = request.max_records.unsigned_abs() as usize;
                 session.reserved = allowance.div_ceil(left).min(most);
@@ -297,7 +333,6 @@ impl ShareConsumer {
                     session.turn = self.turns;
                 }
                 request.max_records = session.reserved as i32;
-                request.share_acquire_mode = RECORD_LIMIT;
                 request.max_wait_ms /= leaders;
             }
             session.is_busy = true;

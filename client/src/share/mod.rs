@@ -7,9 +7,9 @@
 //! ```
 //!
 //! A record that a member has acquired is locked for it, by default for 30 seconds. If the member
-//! does not [acknowledge](ShareConsumer::acknowledge) it in that time, or its connection breaks,
-//! another member gets it. After a number of deliveries, by default five, it is not delivered
-//! again.
+//! does not [acknowledge](ShareConsumer::acknowledge) or [renew](ShareConsumer::renew) it in that
+//! time, or its connection breaks, another member gets it. After a number of deliveries, by default
+//! five, it is not delivered again.
 
 mod acknowledgements;
 mod consumer;

@@ -157,8 +157,8 @@ impl LeaderSession {
             group_id: Some(who.group.clone()),
             member_id: Some(who.member.clone()),
             share_session_epoch: if is_last { END } else { self.epoch },
+            is_renew_ack: noted.has_renewal(),
             topics: noted.to_topics(),
-            ..Default::default()
         };
         self.advance();
         request

@@ -207,9 +207,6 @@ def queue(trial: Trial) -> None:
     trial.milena("queue create jobs --group workers --backoff 1s")
     trial.milena("topic produce jobs", b"resize image 7\n\xff\nflaky\n")
     expected = ["resize image 7 (attempt 1)", "flaky (attempt 1)", "flaky (attempt 2)"]
-    if trial.language == "rust":
-        # This worker releases no job.
-        expected.pop()
     with trial.start() as program:
         program.wait_for("it has run all jobs", lambda: len(program.lines()) >= len(expected))
         program.wait_for("a job is a dead letter", lambda: bool(trial.read("dlq.jobs")))
