@@ -23,6 +23,7 @@ use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 use crate::request_steps::{client_change, forward, throttle};
+use crate::status::deleted_queues::UnfinishedQueues;
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -33,7 +34,32 @@ pub async fn handle(
     if !broker.config.get(broker_keys::DELETE_TOPIC_ENABLE) {
         return decide(broker, context, request).await;
     }
-    forward::forward_to_controller(broker, context, request, decide).await
+    let queues = UnfinishedQueues::of_topics(&broker, &to_count(&broker, &context, &request)).await;
+    let response = forward::forward_to_controller(broker, context, request, decide).await;
+    let deleted = response.responses.iter().filter(|result| result.error_code.is_none());
+    deleted.filter_map(|result| result.name.as_ref()).for_each(|name| queues.log(Some(name)));
+    response
+}
+
+/// Returns the topics that the client may delete, unless the node that received the request has
+/// counted their queues.
+fn to_count(broker: &Broker, context: &RequestContext, request: &DeleteTopicsRequest) -> Vec<Uuid> {
+    if context.peer.is_forwarded {
+        return Vec::new();
+    }
+    let image = broker.metadata.image_owned();
+    let names = request.topic_names.iter().chain(request.topics.iter().flat_map(|it| &it.name));
+    let mut ids: OrdSet<Uuid> = request.topics.iter().map(|it| it.topic_id).collect();
+    ids.extend(names.filter_map(|name| Some(image.topic(name)?.id())));
+    let may_delete = |resource: AclResource<'_>| {
+        broker.security.authorizer.sees(&context.peer.requester, AclOperation::Delete, resource)
+    };
+    let is_allowed = |id: &Uuid| {
+        image.topic_by_id(*id).is_some_and(|it| {
+            may_delete(AclResource::Cluster) || may_delete(AclResource::Topic(it.name()))
+        })
+    };
+    ids.into_iter().filter(is_allowed).collect()
 }
 
 async fn decide(

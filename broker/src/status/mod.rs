@@ -7,6 +7,7 @@
 mod blocked_consumers;
 mod clock_check;
 mod controller_report;
+pub mod deleted_queues;
 mod disk_latency;
 pub mod group_lag;
 mod group_samples;
