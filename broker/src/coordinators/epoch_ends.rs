@@ -20,7 +20,7 @@ use super::resources::CoordinatorResources;
 
 /// The longest time for which a leader that hangs delays a commit or a fetch of offsets.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// How long commits do not query a leader after a timeout. A connection's requests wait for each
+/// How long commits do not query a leader that is silent. A connection's requests wait for each
 /// other, so a timeout for each commit would hold up the client's heartbeats.
 const SILENCE_PAUSE: Duration = Duration::from_secs(5);
 const VERSION: i16 = 4;
@@ -33,14 +33,18 @@ pub(super) struct EpochQuery {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// When a query of each leader has last timed out.
+/// When each leader has last failed to respond.
 #[derive(Default)]
 pub(super) struct SilentLeaders(Mutex<OrdMap<NodeId, Instant>>);
 
 impl SilentLeaders {
-    /// Awaits a leader's response, and remembers a timeout.
-    async fn wait<T>(&self, leader: NodeId, response: impl Future<Output = T>) -> Option<T> {
-        let response = timeout(TIMEOUT, response).await.ok();
+    /// Awaits a leader's response, and remembers its absence.
+    async fn wait<T>(
+        &self,
+        leader: NodeId,
+        response: impl Future<Output = Option<T>>,
+    ) -> Option<T> {
+        let response = timeout(TIMEOUT, response).await.ok().flatten();
         if response.is_none() {
             self.0.lock().insert(leader, Instant::now());
         }
@@ -62,12 +66,15 @@ pub struct EpochEnds {
 impl EpochEnds {
     /// Returns how far the logs reach into which a client commits these offsets without a leader
     /// epoch. A local replica usually saves the request to the leader.
+    ///
+    /// Without a leader that responds, the log is taken to reach every offset. That is when records
+    /// are about to be lost, and a needless setback only repeats some.
     pub async fn for_commit(&self, offsets: Vec<(TopicIdPartition, Offset)>) -> LogEnds {
         let (image, mut ends) = (self.resources.metadata.image_owned(), LogEnds::new());
         if image.milena_version() < EVIDENCE_LEVEL {
             return ends;
         }
-        let mut queries = OrdSet::new();
+        let (mut queries, mut remote) = (OrdSet::new(), Vec::new());
         for (partition, offset) in offsets.into_iter().filter(|it| it.1 > Offset::ZERO) {
             let found = image.partition(partition.topic_id, partition.partition);
             let Some((leader, epoch)) = found.map(|it| (it.leader, it.leader_epoch)) else {
@@ -77,13 +84,21 @@ impl EpochEnds {
             let current = replica.filter(|it| it.reader().latest_epoch() == Some(epoch));
             let is_leader = leader == self.node;
             let local = current.and_then(|it| local_end(it.reader().offsets(), is_leader, offset));
-            match local {
-                Some(end) => _ = ends.insert(partition, (epoch, end)),
-                None if self.silent.contains(leader) => {}
-                None => _ = queries.insert(EpochQuery { partition, epoch, leader_epoch: epoch }),
+            if let Some(end) = local {
+                ends.insert(partition, (epoch, end));
+                continue;
+            }
+            remote.push((partition, leader, epoch));
+            if !self.silent.contains(leader) {
+                queries.insert(EpochQuery { partition, epoch, leader_epoch: epoch });
             }
         }
         let found = self.find(queries).await.into_iter();
+        for (partition, leader, epoch) in remote {
+            if leader == NodeId::NONE || self.silent.contains(leader) {
+                ends.insert(partition, (epoch, Offset(i64::MAX)));
+            }
+        }
         ends.extend(found.map(|(query, end)| (query.partition, (query.epoch, end))));
         ends
     }
@@ -118,7 +133,7 @@ impl EpochEnds {
         image: &MetadataImage,
         leader: NodeId,
         queries: &OrdMap<TopicIdPartition, EpochQuery>,
-    ) -> Vec<(EpochQuery, Offset)> {
+    ) -> Option<Vec<(EpochQuery, Offset)>> {
         let mut topics: OrdMap<_, OffsetForLeaderEpochTopic> = OrdMap::new();
         for (key, query) in queries {
             let Some(found) = image.topic_by_id(key.topic_id) else { continue };
@@ -132,16 +147,16 @@ impl EpochEnds {
         }
         let topics = topics.into_values().collect();
         let request = OffsetForLeaderEpochRequest { replica_id: NodeId::NONE, topics };
-        let response = self.leaders.send(leader, &request, VERSION).await;
+        let response = self.leaders.send(leader, &request, VERSION).await?;
         let mut ends = Vec::new();
-        for topic in response.unwrap_or_default().topics {
+        for topic in response.topics {
             let Some(id) = image.topic(&topic.topic).map(|it| it.id()) else { continue };
             for found in topic.partitions.iter().filter(|it| it.error_code.is_none()) {
                 let query = queries.get(&TopicIdPartition::new(id, found.partition));
                 ends.extend(query.map(|query| (*query, found.end_offset)));
             }
         }
-        ends
+        Some(ends)
     }
 }
 
@@ -176,8 +191,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_leader_is_skipped_for_a_while_after_a_timeout() {
         let silent = SilentLeaders::default();
-        assert_eq!(silent.wait(NodeId(1), pending::<i32>()).await, None);
-        assert_eq!(silent.wait(NodeId(2), ready(7)).await, Some(7));
+        assert_eq!(silent.wait(NodeId(1), pending::<Option<i32>>()).await, None);
+        assert_eq!(silent.wait(NodeId(2), ready(Some(7))).await, Some(7));
         assert!(silent.contains(NodeId(1)));
         assert!(!silent.contains(NodeId(2)));
         tokio::time::advance(SILENCE_PAUSE).await;

@@ -59,8 +59,9 @@ impl PositionChecks {
     /// Returns whether the coordinator had nothing to check.
     async fn check_shard(&self, shard: &GroupShard) -> Result<bool, ErrorCode> {
         let reply = shard.call(GroupRequest::ListUnchecked).await?;
-        let UncheckedPositions { offsets, share_groups } =
+        let UncheckedPositions { offsets, share_groups, setbacks } =
             reply.try_into().expect("a coordinator responds to the request that it got");
+        setbacks.into_iter().for_each(|it| self.ends.resources.setbacks.restore(it));
         let is_idle = offsets.is_empty() && share_groups.is_empty();
         self.check_offsets(shard, offsets).await?;
         for group in share_groups {

@@ -4,27 +4,26 @@
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
-use milena_base::collections::OrdMap;
-use milena_protocol::ids::Offset;
+use milena_base::collections::{OrdMap, OrdSet};
+use milena_coordinators::group::Setback;
+use milena_coordinators::losses::is_recent;
+use milena_protocol::codec::Text;
+use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::partition::TopicPartition;
 use milena_reports::health::ProblemKind;
+use milena_runtime::system::clock::WallClock;
 use milena_runtime::telemetry::problems::{Failure, ProblemBoard, ProblemSource};
 use milena_runtime::telemetry::scrape::MetricType;
 use milena_runtime::telemetry::scrape::page::{FeatureMetrics, MetricsPage};
 use parking_lot::Mutex;
-use tokio::time::Instant;
-
-/// How long health warns of a partition after its last setback.
-const REPORTED_FOR: Duration = Duration::from_secs(24 * 3600);
 
 pub struct Setbacks {
     problems: Arc<ProblemSource>,
-    /// The number since the node's start, by group and topic.
+    /// The number that this node has found or restored, by group and topic.
     counts: Mutex<OrdMap<(String, String), u64>>,
-    /// The first lost offset of each partition's latest one.
-    recent: Mutex<OrdMap<TopicPartition, (Offset, Instant)>>,
+    /// Their times, by partition, first lost offset and group.
+    recent: Mutex<OrdMap<(TopicPartition, Offset, Text), Timestamp>>,
 }
 
 impl Setbacks {
@@ -34,20 +33,30 @@ impl Setbacks {
     }
 
     /// Reports that a group had passed these offsets, whose records are lost.
-    pub fn note(&self, group: &str, partition: TopicPartition, lost: Range<Offset>) {
+    pub fn note(&self, group: &Text, partition: TopicPartition, lost: Range<Offset>) {
         let (from, to) = (lost.end, lost.start);
-        warn!(group, %partition, %from, %to, "the log has lost records; the group goes back");
-        *self.counts.lock().entry((group.to_owned(), partition.topic.to_string())).or_default() +=
-            1;
-        self.recent.lock().insert(partition, (to, Instant::now()));
-        self.report();
+        warn!(%group, %partition, %from, %to, "the log has lost records; the group goes back");
+        self.restore(Setback { group: group.clone(), partition, to, at: WallClock.now() });
+    }
+
+    /// Reports a stored setback, unless it is known or old.
+    pub fn restore(&self, Setback { group, partition, to, at }: Setback) {
+        if !is_recent(at, WallClock.now()) {
+            return;
+        }
+        let series = (group.to_string(), partition.topic.to_string());
+        if self.recent.lock().insert((partition, to, group), at).is_none() {
+            *self.counts.lock().entry(series).or_default() += 1;
+            self.report();
+        }
     }
 
     /// Passes the recent setbacks to the health check, and forgets the others.
     pub fn report(&self) {
-        let mut recent = self.recent.lock();
-        recent.retain(|_, (_, at)| at.elapsed() < REPORTED_FOR);
-        let failures = recent.iter().map(|(at, (offset, _))| {
+        let (mut recent, now) = (self.recent.lock(), WallClock.now());
+        recent.retain(|_, at| is_recent(*at, now));
+        let losses: OrdSet<_> = recent.keys().map(|(at, offset, _)| (at, offset)).collect();
+        let failures = losses.into_iter().map(|(at, offset)| {
             let cause = format!("a group had passed lost records from offset {offset} on");
             Failure::of_partition(&at.topic, at.partition, &cause).permanent()
         });

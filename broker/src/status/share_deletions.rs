@@ -1,7 +1,8 @@
 //! Finds the records that are deleted or lost while their share group has no workers.
 //!
 //! Only the group's coordinator knows its partitions, and only their leaders count and store a
-//! deletion. So the coordinator queries a leader that should load the group's state.
+//! deletion. So the coordinator queries a leader that should load the group's state, or
+//! report its stored losses.
 
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use futures_util::future::join_all;
 use milena_base::collections::OrdSet;
 use milena_cluster::metadata::image::TopicImage;
 use milena_coordinators::group::{GroupRequest, Reply, SharePartitions};
+use milena_coordinators::losses::is_recent;
 use milena_coordinators::share::coordinator::TOPIC;
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
@@ -73,10 +75,10 @@ async fn leaders_to_query(
     let stored = summaries(broker, group, topic, &partitions).await;
     let leaders = partitions.iter().zip(stored).filter_map(|(index, stored)| {
         let (found, range) = (topic.partition(*index)?, ranges.get(&named(index))?);
-        let log = range.first..range.end;
-        stored?
-            .needs_load(found.leader_epoch, log, &broker.metadata.image())
-            .then_some(found.leader)
+        let (log, stored) = (range.first..range.end, stored?);
+        let is_due = stored.needs_load(found.leader_epoch, log, &broker.metadata.image())
+            || is_recent(stored.last_loss_at, broker.clock.now());
+        is_due.then_some(found.leader)
     });
     leaders.collect()
 }

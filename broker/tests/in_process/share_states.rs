@@ -120,6 +120,7 @@ fn accepted(offset: i64) -> ShareStateChange {
         start: None,
         delivery_complete_count: None,
         batches: vec![batch],
+        losses: Vec::new(),
     }
 }
 

@@ -7,5 +7,6 @@
 
 pub mod group;
 pub mod key_migration;
+pub mod losses;
 pub mod share;
 pub mod transaction;

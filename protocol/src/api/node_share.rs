@@ -1,4 +1,4 @@
-//! Three APIs of share groups as nodes send and decode them, with tagged fields that only Milena
+//! Four APIs of share groups as nodes send and decode them, with tagged fields that only Milena
 //! knows. Apache Kafka and earlier releases skip these fields.
 //!
 //! The types in the modules of these APIs are released, so they cannot gain a field.
@@ -9,7 +9,9 @@ use super::describe_share_group_offsets::describe_offsets;
 use super::read_share_group_state::read_state;
 use super::read_share_group_state_summary::read_summary;
 use super::request;
+use super::write_share_group_state::write_state;
 use crate::codec::Text;
+use crate::coordinator_record::share_state::ShareLoss;
 use crate::error_code::ErrorCode;
 use crate::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
 use crate::message;
@@ -18,6 +20,11 @@ read_state! {
     /// A time by which the last delivery of these records had failed; −1 if unknown, or if the
     /// group has no retry backoff.
     failed_at: Timestamp [0.., tag 10000, default Timestamp::NONE],
+}
+
+write_state! {
+    /// Each replaces the stored one of its kind.
+    losses: Vec<ShareLoss> [0.., tag 10000],
 }
 
 read_summary! {
@@ -35,6 +42,7 @@ read_summary! {
     finished_ranges: Bytes [0.., tag 10031],
     /// Whether the log had reached the start offset in the leader epoch.
     is_start_reached: bool [0.., tag 10050],
+    losses: Vec<ShareLoss> [0.., tag 10051],
 }
 
 describe_offsets! {
@@ -93,6 +101,7 @@ impl WaitingRecords {
 }
 
 request!(ReadShareGroupState, ReadShareGroupStateRequest => ReadShareGroupStateResponse);
+request!(WriteShareGroupState, WriteShareGroupStateRequest => WriteShareGroupStateResponse);
 request!(
     ReadShareGroupStateSummary,
     ReadShareGroupStateSummaryRequest => ReadShareGroupStateSummaryResponse

@@ -109,7 +109,7 @@ pub const ALL: &[Api] = &[
     Api::of::<super::update_raft_voter::UpdateRaftVoterRequest>(),
     Api::of::<super::initialize_share_group_state::InitializeShareGroupStateRequest>(),
     Api::of::<super::node_share::ReadShareGroupStateRequest>(),
-    Api::of::<super::write_share_group_state::WriteShareGroupStateRequest>(),
+    Api::of::<super::node_share::WriteShareGroupStateRequest>(),
     Api::of::<super::delete_share_group_state::DeleteShareGroupStateRequest>(),
     Api::of::<super::node_share::ReadShareGroupStateSummaryRequest>(),
     Api::of::<super::streams_group_heartbeat::StreamsGroupHeartbeatRequest>(),

@@ -8,7 +8,8 @@ use crate::error_code::ErrorCode;
 use crate::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 use crate::message;
 
-message! {
+/// Declares the API, with further fields for each partition of the request.
+macro_rules! write_state { ($($fields:tt)*) => { message! {
     /// The changes.
     pub struct WriteShareGroupStateRequest: 0..=1, flexible 0 {
         group_id: Text [0..],
@@ -30,6 +31,7 @@ message! {
         delivery_complete_count: i32 [1.., default -1],
         /// The states of ranges of records.
         state_batches: Vec<WriteShareGroupStateBatch> [0..],
+        $($fields)*
     }
 
     /// The state of a range of records.
@@ -58,6 +60,9 @@ message! {
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
     }
-}
+} } }
+pub(super) use write_state;
+
+write_state! {}
 
 request!(WriteShareGroupState, WriteShareGroupStateRequest => WriteShareGroupStateResponse);

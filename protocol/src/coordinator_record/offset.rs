@@ -47,8 +47,14 @@ message! {
         expire_timestamp: Timestamp [1..=1, default Timestamp::NONE],
         topic_id: Uuid [4.., tag 0],
         /// A leader epoch in which the log had reached the offset; −1 if that is unknown, or the
-        /// client has committed an epoch. Only Milena knows this field.
+        /// client has committed an epoch. Only Milena knows this field and the following ones.
         reached_in: LeaderEpoch [4.., tag 10000, default LeaderEpoch::NONE],
+        /// Replaces `expire_timestamp`, whose version has no tagged fields.
+        expires_at: Timestamp [4.., tag 10001, default Timestamp::NONE],
+        /// When the group was found to have passed lost records; −1 unless that was recent.
+        set_back_at: Timestamp [4.., tag 10002, default Timestamp::NONE],
+        /// The first offset of those records.
+        set_back_to: Offset [4.., tag 10003, default Offset::NONE],
     }
 
     /// Key of a classic group (2).

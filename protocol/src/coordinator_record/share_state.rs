@@ -30,6 +30,18 @@ message! {
         state_batches: Vec<ShareSnapshotStateBatch> [0..],
         /// Whether a leader has stored the start offset. Only Milena knows this field.
         is_start_reached: bool [0.., tag 10000],
+        /// Only Milena knows this field.
+        losses: Vec<ShareLoss> [0.., tag 10001],
+    }
+
+    /// The latest drops of one reason, or the latest setback, of a share partition.
+    pub struct ShareLoss {
+        /// The number of the reason, or 0 for a setback.
+        kind: i8 [0..],
+        /// The records dropped since the last day without a drop, or a setback's first lost offset.
+        value: i64 [0..],
+        /// When it last happened.
+        at: Timestamp [0..],
     }
 
     /// The state of a range of records.
@@ -61,6 +73,8 @@ message! {
         delivery_complete_count: i32 [0.., tag 0, default -1],
         /// The states of ranges of records.
         state_batches: Vec<ShareUpdateStateBatch> [0..],
+        /// Each replaces the earlier one of its kind. Only Milena knows this field.
+        losses: Vec<ShareLoss> [0.., tag 10001],
     }
 
     /// The state of a range of records.
@@ -74,3 +88,5 @@ message! {
         delivery_count: i16 [0..],
     }
 }
+
+impl Eq for ShareLoss {}

@@ -32,6 +32,7 @@ ABSENT_METRICS = {
     "milena_share_dropped_records_total",
     "milena_share_removed_records",
     "milena_share_failing_copies",
+    "milena_consumergroup_setbacks_total",
     "milena_network_path_fault",
 }
 

@@ -12,10 +12,8 @@ use milena_protocol::api::delete_share_group_state::DeleteShareGroupStateRequest
 use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
 use milena_protocol::api::initialize_share_group_state::InitializeShareGroupStateRequest;
 use milena_protocol::api::node_share::{
-    ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest,
-};
-use milena_protocol::api::write_share_group_state::{
-    WriteShareGroupStateRequest, WriteShareGroupStateTopic,
+    ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
+    WriteShareGroupStateTopic,
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
@@ -56,6 +54,7 @@ fn complete(first: i64, last: i64, state: DeliveryState) -> ShareStateChange {
         start: None,
         delivery_complete_count: Some(3),
         batches: vec![StateBatch { first, last, state, delivery_count: 1, failed_at: None }],
+        losses: Vec::new(),
     }
 }
 

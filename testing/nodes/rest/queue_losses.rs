@@ -10,6 +10,7 @@ use milena_harness::client::connect;
 use milena_harness::command::CommandLine;
 use milena_harness::process::broker::{keyed, until, until_some};
 use milena_harness::process::cluster::Cluster;
+use milena_harness::process::shell::Shell;
 use milena_harness::rest_client::call;
 use milena_harness::settings::HTTP;
 use serde_json::{Value, json};
@@ -48,18 +49,17 @@ fn receive(cluster: &Cluster, group: &str) -> Vec<Value> {
 
 /// Sums the dropped records of all nodes.
 fn dropped(cluster: &Cluster, reason: &str) -> i64 {
-    let labels = format!(r#"consumergroup="workers",topic="jobs",reason="{reason}""#);
-    let series = format!("milena_share_dropped_records_total{{{labels}}} ");
-    let counts = cluster.up().filter_map(|node| {
-        let page = call(node, "GET", "/metrics", "").body;
-        page.lines().find_map(|line| line.strip_prefix(&series)?.parse::<i64>().ok())
-    });
+    let start = r#"milena_share_dropped_records_total{consumergroup="workers",topic="jobs","#;
+    let end = format!(r#"reason="{reason}"}} "#);
+    let pages: String = cluster.up().map(|node| call(node, "GET", "/metrics", "").body).collect();
+    let series = pages.lines().filter_map(|line| line.strip_prefix(start)?.split_once(&end));
+    let counts = series.map(|(_, count)| count.parse::<i64>().unwrap());
     counts.sum()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_jobs_are_counted_and_reported_and_a_seek_is_only_counted() {
-    let cluster = start(1, &[]);
+    let mut cluster = start(1, &[]);
     configure(&cluster, "share.delivery.count.limit=2");
     cluster.write("jobs", keyed(&["a=1", "b=2", "c=3"]));
     let (mut worker, records) = take(&cluster).await;
@@ -76,6 +76,69 @@ async fn failed_jobs_are_counted_and_reported_and_a_seek_is_only_counted() {
     let finding = "jobs-0: 2 records dropped (delivery_limit), 1 record dropped (rejected)";
     cluster.until_prints("cluster health", finding);
     assert!(!cluster.run("cluster health").contains("(seek)"));
+
+    cluster.node(1).restart();
+    cluster.until_prints("cluster health", finding);
+    let counts = ["rejected", "delivery_limit", "seek"].map(|reason| dropped(&cluster, reason));
+    assert_eq!(counts, [1, 2, 4], "without a worker");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_leader_continues_the_count_of_dropped_jobs() {
+    let cluster = Cluster::live(3, &[HTTP]);
+    cluster.until_created("jobs", 1, 1, &[]);
+    cluster.until_success("group seek workers --share --topic jobs --to beginning");
+    for leader in 1..=3 {
+        cluster.reassign("jobs", &[leader]);
+        until("the reassignment", || cluster.replicas("jobs") == [&[leader][..]]);
+        cluster.write("jobs", keyed(&["a=1"]));
+        let (mut worker, records) = take(&cluster).await;
+        worker.acknowledge(&records[0], Acknowledgement::Reject);
+        worker.close().await.unwrap();
+        cluster.until_propagated();
+        assert_eq!(dropped(&cluster, "rejected"), i64::from(leader));
+    }
+}
+
+#[test]
+fn a_deleted_queue_logs_its_unfinished_jobs() {
+    let shell = Shell::with_topic("jobs -p 1");
+    shell.run("cluster loggers set milena_broker::status=warn --broker 1");
+    shell.run_with_input("topic produce jobs", "1\n2\n3\n");
+    shell.run("group seek workers --share --topic jobs --to 1");
+    shell.run("group seek others --share --topic jobs --to 0");
+    shell.run("group delete workers");
+    shell.run("topic delete jobs");
+    for queue in ["group=workers topic=jobs records=2", "group=others topic=jobs records=3"] {
+        until(queue, || shell.log().contains(queue));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_that_takes_one_job_of_a_batch_can_renew_its_lock() {
+    let settings = [
+        "group.share.min.record.lock.duration.ms=1000",
+        "group.share.record.lock.duration.ms=2000",
+    ];
+    let cluster = start(1, &settings);
+    cluster.write("jobs", keyed(&["a=1", "b=2"]));
+    let client = connect(cluster.address()).await;
+    let mut worker =
+        ShareConsumer::join(&client, ["jobs"], ShareOptions::new("workers")).limit_fetches(1);
+    let held = worker.poll(TIMEOUT).await.unwrap();
+    assert_eq!(held.len(), 1);
+    // The second job is locked later, and comes back first.
+    loop {
+        worker.renew(&held).await.unwrap();
+        let jobs = worker.poll(Duration::from_millis(100)).await.unwrap();
+        assert!(jobs.iter().all(|job| job.offset != held[0].offset));
+        if let Some(job) = jobs.first().filter(|job| job.delivery_count > 1) {
+            worker.acknowledge(job, Acknowledgement::Accept);
+            break;
+        }
+    }
+    worker.acknowledge(&held[0], Acknowledgement::Accept);
+    worker.close().await.unwrap();
 }
 
 #[test]

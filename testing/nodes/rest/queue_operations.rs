@@ -105,7 +105,7 @@ async fn any_node_retries_and_skips_the_job_that_blocks_a_key() {
     cluster.assert_fails("queue skip jobs -g workers -o 4", &["no job at offset 4"]);
     cluster.assert_fails("queue skip jobs -g nobody -o 3", &["no such share group"]);
     let metrics = call(cluster.leader("jobs"), "GET", "/metrics", "").body;
-    assert_contains(&metrics, &[r#"topic="jobs",reason="skipped"} 3"#]);
+    assert_contains(&metrics, &[r#"topic="jobs",partition="0",reason="skipped"} 3"#]);
     assert!(!cluster.run("cluster health").contains("workers"));
 }
 

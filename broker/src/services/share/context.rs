@@ -6,10 +6,13 @@ use std::sync::atomic::AtomicUsize;
 use milena_cluster::configs::{ConfigResolver, StaticValues};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::ClockReading;
+use milena_coordinators::group::Setback;
+use milena_coordinators::losses::SETBACK;
 use milena_coordinators::share::partition::ShareSettings;
-use milena_coordinators::share::state::{SharePartitionKey, ShareStateChange};
+use milena_coordinators::share::state::{SharePartitionKey, ShareStateChange, ShareStateSummary};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::NodeId;
+use milena_protocol::ids::{NodeId, Offset};
+use milena_protocol::partition::TopicPartition;
 use milena_replication::replicas::partition::Partition;
 use milena_runtime::metadata::MetadataCache;
 use milena_runtime::system::clock::{SteadyClock, WallClock};
@@ -55,7 +58,24 @@ impl ShareContext {
         if let Some(end) = change.batches.last().map(|batch| batch.span().end).max(change.start) {
             partition.sync_below(end.min(partition.reader().offsets().log_end_offset)).await?;
         }
-        self.states.write(key, change).await
+        let losses = self.drops.losses(key);
+        self.states.write(key, ShareStateChange { losses, ..change }).await
+    }
+
+    /// Reads the summary of a share partition that this broker leads, and reports its losses.
+    pub(super) async fn restore_losses(
+        &self,
+        key: &SharePartitionKey,
+        partition: &Partition,
+    ) -> Result<ShareStateSummary, ErrorCode> {
+        let stored = self.states.read_head(key, partition.leader_epoch()).await?;
+        self.drops.restore(key, &stored.losses);
+        if let Some(loss) = stored.losses.iter().find(|loss| loss.kind == SETBACK) {
+            let partition = TopicPartition::new(partition.topic().clone(), key.partition);
+            let (group, to) = (key.group.clone(), Offset(loss.value));
+            self.setbacks.restore(Setback { group, partition, to, at: loss.at });
+        }
+        Ok(stored.summary())
     }
 
     pub fn resolver<'a>(&'a self, image: &'a MetadataImage) -> ConfigResolver<'a> {

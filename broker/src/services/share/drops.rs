@@ -1,17 +1,21 @@
 //! Counts and logs the records that share groups have dropped. The counts outlive their share
-//! partitions, which may be unloaded before an operator looks.
+//! partitions, which may be unloaded before an operator looks. Each write of a state stores them,
+//! and the next leader continues from there.
 
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
+use milena_base::collections::OrdMap;
+use milena_cluster::metadata::image::{EVIDENCE_LEVEL, MetadataImage};
+use milena_coordinators::losses::is_recent;
 use milena_coordinators::share::partition::{DropReason, DroppedRecords};
 use milena_coordinators::share::state::SharePartitionKey;
+use milena_protocol::coordinator_record::share_state::ShareLoss;
+use milena_protocol::ids::{NodeId, Timestamp};
 use milena_replication::replicas::planted::QueueBug;
+use milena_runtime::system::clock::WallClock;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// How long a share partition is reported after its last drop.
-const REPORTED_FOR: Duration = Duration::from_secs(24 * 3600);
 /// The least time between two log lines for one share partition and reason.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -21,16 +25,14 @@ pub struct DropCounts(Mutex<OrdMap<(SharePartitionKey, DropReason), DropHistory>
 pub(super) struct DropCount {
     pub(super) key: SharePartitionKey,
     pub(super) reason: DropReason,
-    pub(super) total: i64,
     /// Those since the last day without a drop.
-    pub(super) recent: i64,
+    pub(super) records: i64,
 }
 
 #[derive(Default)]
 struct DropHistory {
-    total: i64,
-    recent: i64,
-    dropped_at: Option<Instant>,
+    /// The records, and when the last was dropped.
+    count: Option<(i64, Timestamp)>,
     logged_at: Option<Instant>,
     unlogged: Option<DroppedRecords>,
 }
@@ -49,9 +51,8 @@ impl DropCounts {
         }
         let mut all = self.0.lock();
         let history = all.entry((key.clone(), dropped.reason)).or_default();
-        history.total = history.total.saturating_add(dropped.records);
-        history.recent = history.recent().saturating_add(dropped.records);
-        history.dropped_at = Some(Instant::now());
+        let before = history.recent().map_or(0, |(records, _)| records);
+        history.count = Some((before.saturating_add(dropped.records), WallClock.now()));
         if let Some(DroppedRecords { span, records, .. }) = history.unlogged.take() {
             dropped.span = span.start.min(dropped.span.start)..span.end.max(dropped.span.end);
             dropped.records = dropped.records.saturating_add(records);
@@ -60,32 +61,54 @@ impl DropCounts {
         history.log_if_due(key);
     }
 
-    /// Logs what the rate limit has held back, and forgets the queues without a recent drop. Their
-    /// partitions go together, because a counter that falls looks as if it had restarted.
-    pub(super) fn upkeep(&self) {
-        let (mut all, mut active) = (self.0.lock(), OrdSet::new());
-        for ((key, _), history) in all.iter_mut() {
-            history.log_if_due(key);
-            active.extend((history.recent() > 0).then(|| (key.group.clone(), key.topic_id)));
+    /// Continues the stored counts of a share partition.
+    pub(super) fn restore(&self, key: &SharePartitionKey, losses: &[ShareLoss]) {
+        let (mut all, now) = (self.0.lock(), WallClock.now());
+        for loss in losses.iter().filter(|loss| is_recent(loss.at, now)) {
+            let Some(reason) = DropReason::from_number(loss.kind) else { continue };
+            let history = all.entry((key.clone(), reason)).or_default();
+            let (records, at) = history.recent().unwrap_or((loss.value, loss.at));
+            history.count = Some((records.max(loss.value), at.max(loss.at)));
         }
-        all.retain(|(key, _), _| active.contains(&(key.group.clone(), key.topic_id)));
     }
 
-    pub(super) fn all(&self) -> Vec<DropCount> {
+    /// Returns the counts to store with a change of a share partition.
+    pub(super) fn losses(&self, key: &SharePartitionKey) -> Vec<ShareLoss> {
         let all = self.0.lock();
-        let counts = all.iter().map(|((key, reason), history)| DropCount {
-            key: key.clone(),
-            reason: *reason,
-            total: history.total,
-            recent: history.recent(),
+        let own = all.range((key.clone(), DropReason::DeliveryLimit)..);
+        let losses = own.take_while(|(it, _)| it.0 == *key).filter_map(|((_, reason), history)| {
+            history.recent().map(|(value, at)| ShareLoss { kind: *reason as i8, value, at })
+        });
+        losses.collect()
+    }
+
+    /// Logs what the rate limit has held back, and forgets the counts without a recent drop.
+    pub(super) fn upkeep(&self) {
+        self.0.lock().retain(|(key, _), history| {
+            history.log_if_due(key);
+            history.recent().is_some()
+        });
+    }
+
+    /// Returns the counts, except the stored ones that another leader reports.
+    pub(super) fn all(&self, node: NodeId, image: &MetadataImage) -> Vec<DropCount> {
+        let is_own = |key: &SharePartitionKey| {
+            let leader = image.partition(key.topic_id, key.partition).map(|it| it.leader);
+            image.milena_version() < EVIDENCE_LEVEL
+                || leader.is_some_and(|leader| leader == node || leader == NodeId::NONE)
+        };
+        let all = self.0.lock();
+        let counts = all.iter().filter_map(|((key, reason), history)| {
+            let (records, _) = history.count.filter(|_| is_own(key))?;
+            Some(DropCount { key: key.clone(), reason: *reason, records })
         });
         counts.collect()
     }
 }
 
 impl DropHistory {
-    fn recent(&self) -> i64 {
-        if self.dropped_at.is_some_and(|at| at.elapsed() < REPORTED_FOR) { self.recent } else { 0 }
+    fn recent(&self) -> Option<(i64, Timestamp)> {
+        self.count.filter(|(_, at)| is_recent(*at, WallClock.now()))
     }
 
     fn log_if_due(&mut self, key: &SharePartitionKey) {

@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_cluster::configs::{ShareOffsetReset, group_keys};
+use milena_coordinators::losses::SETBACK;
 use milena_coordinators::share::partition::{AppendTimes, SharePartition, SharePartitionStart};
 use milena_coordinators::share::state::{
     SharePartitionKey, ShareState, ShareStateChange, is_recordable_start,
 };
+use milena_protocol::coordinator_record::share_state::ShareLoss;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::partition::TopicPartition;
@@ -68,7 +70,7 @@ async fn read_state(
     if partition.is_mirror() {
         return states.read(key, epoch).await;
     }
-    let stored = states.summary(key, epoch).await?;
+    let stored = context.restore_losses(key, partition).await?;
     let written_in = stored.leader_epoch.max(LeaderEpoch(0)).min(epoch);
     // Any release that has key order and delivery times stores the epoch of a reset too.
     let is_reached =
@@ -86,6 +88,13 @@ async fn read_state(
             if !partition.is_leading() || partition.leader_epoch() != epoch {
                 return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
             }
+            // Before the reset, which leaves no other trace of the loss.
+            let losses =
+                vec![ShareLoss { kind: SETBACK, value: end.0, at: context.wall_clock.now() }];
+            let unchanged = state.change_of(Vec::new());
+            states
+                .write(key, ShareStateChange { leader_epoch: read_in, losses, ..unchanged })
+                .await?;
             // Only a reset removes batches. A failure after it repeats records, and skips none.
             let start = state.start.unwrap_or_default().min(end);
             states.initialize(key, state.state_epoch, Some(start)).await?;
@@ -100,6 +109,10 @@ async fn read_state(
         }
         read_in = epoch;
     };
+    // The previous leader may have stored more drops until the read fenced it.
+    if stored.leader_epoch < epoch {
+        context.restore_losses(key, partition).await?;
+    }
     // Records that a seek has passed can be lost too.
     let log_end = partition.reader().offsets().log_end_offset;
     if !is_start_reached
@@ -134,6 +147,7 @@ async fn begin_group(
         start: Some(start),
         delivery_complete_count: Some(0),
         batches: Vec::new(),
+        losses: Vec::new(),
     };
     mark.apply(&change);
     context.store(key, partition, change).await?;

@@ -539,6 +539,8 @@ impl LiveSharePartition {
                         replies.extend(state.replies.remove(id).zip(Some(*result)));
                     }
                     ShareOutput::Write(change) => state.mark.apply(change),
+                    // Under the lock, so that the write which ends the records has their count.
+                    ShareOutput::Dropped(it) => self.context.drops.note(&self.key, it.clone()),
                     ShareOutput::Retire(code) => state.ended = Some(*code),
                     _ => {}
                 }
@@ -565,10 +567,11 @@ impl LiveSharePartition {
                 ShareOutput::WriteLetters(letters) => {
                     tasks::spawn(Arc::clone(self).write_letters(letters));
                 }
-                ShareOutput::Dropped(dropped) => self.context.drops.note(&self.key, dropped),
                 ShareOutput::Wake if QueueBug::WakeUpLost.is_planted() => {}
                 ShareOutput::Wake => self.waiters.wake_for_news(),
-                ShareOutput::Acknowledged(..) | ShareOutput::Retire(_) => {}
+                ShareOutput::Acknowledged(..)
+                | ShareOutput::Retire(_)
+                | ShareOutput::Dropped(_) => {}
             }
         }
         acquired

@@ -119,7 +119,8 @@ impl SharePartitions {
     }
 
     /// Steps or loads a share partition whose start offset the log has passed, which counts the
-    /// deleted records and stores the new start. Also loads one whose start needs a check.
+    /// deleted records and stores the new start. Also loads one whose start needs a check, and
+    /// reports the stored losses of one that is not loaded.
     pub async fn count_deletions(self: &Arc<Self>, key: SharePartitionKey, led: Arc<Partition>) {
         let offsets = led.reader().offsets();
         let (log_start, epoch) = (offsets.log_start_offset, led.leader_epoch());
@@ -131,7 +132,7 @@ impl SharePartitions {
             if live.inspect(|it| it.start()) < log_start {
                 live.refresh().await;
             }
-        } else if let Ok(stored) = self.context.states.summary(&key, epoch).await
+        } else if let Ok(stored) = self.context.restore_losses(&key, &led).await
             && stored.needs_load(
                 epoch,
                 log_start..offsets.log_end_offset,

@@ -104,7 +104,16 @@ impl SharePersister {
         key: &SharePartitionKey,
         leader_epoch: LeaderEpoch,
     ) -> Result<ShareStateSummary, ErrorCode> {
-        Ok(self.call_coordinator(&self.clients.summary, key, (leader_epoch, 0)).await?.summary())
+        Ok(self.read_head(key, leader_epoch).await?.summary())
+    }
+
+    /// As [`Self::summary`], with the losses.
+    pub(super) async fn read_head(
+        &self,
+        key: &SharePartitionKey,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<ShareState, ErrorCode> {
+        self.call_coordinator(&self.clients.summary, key, (leader_epoch, 0)).await
     }
 
     /// Reads the start offset and the finished ranges, or only their digest if they exceed

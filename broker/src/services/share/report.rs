@@ -24,8 +24,8 @@ const MAX_BLOCKERS: usize = 5;
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Selection<'a> = &'a (dyn Fn(&SharePartitionKey) -> bool + Sync);
-/// The dropped records by group, topic and reason.
-type DropTotals = OrdMap<(Text, Text, DropReason), i64>;
+/// The dropped records by group, topic, partition and reason.
+type DropTotals = OrdMap<(Text, Text, i32, DropReason), i64>;
 
 impl ShareGroups {
     /// Reports on a group in the partitions of a topic that this broker leads.
@@ -76,10 +76,9 @@ impl ShareGroups {
     pub fn drop_totals(&self) -> DropTotals {
         let (context, mut totals) = (self.partitions.context(), DropTotals::new());
         let image = context.metadata.image_owned();
-        for DropCount { key, reason, total, .. } in context.drops.all() {
+        for DropCount { key, reason, records } in context.drops.all(context.node, &image) {
             let Some(topic) = image.topic_by_id(key.topic_id) else { continue };
-            let sum = totals.entry((key.group, topic.name().clone(), reason)).or_default();
-            *sum = sum.saturating_add(total);
+            totals.insert((key.group, topic.name().clone(), key.partition.0, reason), records);
         }
         totals
     }
@@ -90,8 +89,9 @@ impl ShareGroups {
         for live in self.indexed(selects) {
             found.insert(live.key().clone(), status(&live, max_blockers));
         }
-        for DropCount { key, reason, recent: records, .. } in context.drops.all() {
-            if records == 0 || reason.is_deliberate() || !selects(&key) {
+        let image = context.metadata.image_owned();
+        for DropCount { key, reason, records } in context.drops.all(context.node, &image) {
+            if reason.is_deliberate() || !selects(&key) {
                 continue;
             }
             let status = found.entry(key).or_default();
@@ -101,7 +101,6 @@ impl ShareGroups {
                 status.discarded.push(DiscardedRecords { reason: reason.label().into(), records });
             }
         }
-        let image = context.metadata.image_owned();
         let reports = found.into_iter().filter_map(|(key, status)| {
             let topic = image.topic_by_id(key.topic_id)?.name().to_string();
             Some(QueueReport {
@@ -187,9 +186,14 @@ impl FeatureMetrics for QueueMetrics {
         })?;
         let help = "Records that ended without being accepted, and without a dead letter";
         let mut family = page.family("milena_share_dropped_records", help, MetricType::Counter)?;
-        for ((group, topic, reason), records) in &self.drops {
-            let (group, topic, reason) = (group.as_str(), topic.as_str(), reason.label());
-            let labels = [("consumergroup", group), ("topic", topic), ("reason", reason)];
+        for ((group, topic, partition, reason), records) in &self.drops {
+            let partition = partition.to_string();
+            let labels = [
+                ("consumergroup", group.as_str()),
+                ("topic", topic.as_str()),
+                ("partition", partition.as_str()),
+                ("reason", reason.label()),
+            ];
             family.add(&labels, *records)?;
         }
         let help = "Partitions whose due records cannot be copied to the target topic";

@@ -10,10 +10,10 @@ use milena_coordinators::group::{
     GroupCoordinator, GroupRequest, ShareStatesChange, ShareStatesEffect, ShareStatesReport,
 };
 use milena_coordinators::share::partition::{DropReason, DroppedRecords};
-use milena_coordinators::share::state::SharePartitionKey;
+use milena_coordinators::share::state::{SharePartitionKey, ShareStateChange};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::Offset;
+use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::partition::TopicIdPartition;
 use milena_runtime::system::tasks;
 
@@ -90,13 +90,27 @@ async fn change_one(
         StateChange::Create(state_epoch, start) => {
             let passed = passed_records(context, &key, start).await?;
             context.states.initialize(&key, state_epoch, start).await?;
-            if let Some(passed) = passed {
-                context.drops.note(&key, passed);
+            if let Some(passed) = passed.filter(|it| it.records > 0) {
+                // The seek has taken effect, so it must not fail for its count.
+                let _ = count_seek(context, &key, passed).await;
             }
             Ok(())
         }
         StateChange::Delete => context.states.delete(&key).await,
     }
+}
+
+/// Stores the count of a seek, which the partition's leader then reports.
+async fn count_seek(
+    context: &ShareContext,
+    key: &SharePartitionKey,
+    passed: DroppedRecords,
+) -> Result<(), ErrorCode> {
+    let stored = context.states.read_head(key, LeaderEpoch::NONE).await;
+    context.drops.restore(key, stored.as_ref().map_or(&[][..], |it| &it.losses[..]));
+    context.drops.note(key, passed);
+    let losses = context.drops.losses(key);
+    context.states.write(key, ShareStateChange { losses, ..stored?.change_of(Vec::new()) }).await
 }
 
 /// Returns the unfinished records before a new start offset.

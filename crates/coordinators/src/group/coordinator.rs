@@ -378,8 +378,10 @@ impl CoordinatorMachine for GroupCoordinator {
             }
             GroupRequest::Fetch(request, waits) => Reply::Fetch(self.fetch(request, waits)),
             GroupRequest::FetchChecked(request, waits) => self.fetch_checked(request, waits),
-            GroupRequest::ListUnchecked => Reply::Unchecked(self.unchecked_positions()),
-            GroupRequest::FinishChecks(ends) => Reply::Lost(self.finish_checks(ends, outputs)),
+            GroupRequest::ListUnchecked => Reply::Unchecked(self.unchecked_positions(now.wall)),
+            GroupRequest::FinishChecks(ends) => {
+                Reply::Lost(self.finish_checks(now.wall, ends, outputs))
+            }
             GroupRequest::StartAddedPartitions(id) => {
                 self.step_share(&id, outputs, |it, topics, _| {
                     it.start_added_partitions(now, topics)

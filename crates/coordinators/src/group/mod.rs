@@ -34,7 +34,7 @@ pub use decision::{GroupDecision, GroupError};
 pub use membership::{HeartbeatBudget, MemberState, MembershipSettings, OffsetCommitter};
 pub use request::{
     CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest, OffsetCheck,
-    OffsetCommitResults, Reply, SharePartitions, UncheckedPositions,
+    OffsetCommitResults, Reply, Setback, SharePartitions, UncheckedPositions,
 };
 pub use request_context::{GroupRequestContext, LogEnds};
 pub use settings::GroupSettings;

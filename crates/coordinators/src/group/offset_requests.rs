@@ -28,6 +28,7 @@ use super::record::{self, OffsetRecordWriter};
 use super::registry::HostedGroup;
 use super::request::{OffsetCommitResults, Reply};
 use super::request_context::{GroupRequestContext, LogEnds};
+use crate::losses::is_recent;
 
 /// The first version of OffsetCommit with its own error for a missing group.
 const NAMES_MISSING_GROUPS: i16 = 9;
@@ -231,7 +232,7 @@ impl GroupCoordinator {
             });
             let decide = |commit: &PartitionCommit| {
                 let record = writer.as_mut().map_err(|code| *code).and_then(|writer| {
-                    let value = self.stored(now, &commits, *topic_id, commit)?;
+                    let value = self.stored(now, &commits, (topic, *topic_id), commit)?;
                     // The texts came from a request with the same limits, so this does not fail.
                     writer.record(commit.partition, &value).map_err(|_| ErrorCode::INVALID_REQUEST)
                 });
@@ -259,7 +260,7 @@ impl GroupCoordinator {
         &self,
         now: ClockReading,
         commits: &OffsetCommitBatch<'_>,
-        topic_id: Uuid,
+        (topic, topic_id): (&Text, Uuid),
         commit: &PartitionCommit,
     ) -> Result<OffsetCommitValue, ErrorCode> {
         if self.is_too_large(commit) {
@@ -267,13 +268,23 @@ impl GroupCoordinator {
         }
         let log_end = commits.log_ends.get(&TopicIdPartition::new(topic_id, commit.partition));
         let reached = log_end.filter(|(_, end)| commit.offset <= *end);
+        let place = TopicPartition::new(topic.clone(), commit.partition);
+        let before = self.offsets.get(&commits.group, &place).map(|it| &it.value);
+        let setback = before.filter(|it| is_recent(it.set_back_at, now.wall));
+        let (expire_timestamp, expires_at) = match reached.is_some() || setback.is_some() {
+            true => (Timestamp::NONE, commits.expires_at),
+            false => (commits.expires_at, Timestamp::NONE),
+        };
         Ok(OffsetCommitValue {
+            set_back_at: setback.map_or(Timestamp::NONE, |it| it.set_back_at),
+            set_back_to: setback.map_or(Offset::NONE, |it| it.set_back_to),
             reached_in: reached.map_or(LeaderEpoch::NONE, |(epoch, _)| *epoch),
             offset: commit.offset,
             leader_epoch: commit.leader_epoch,
             metadata: commit.metadata.clone(),
             commit_timestamp: now.wall,
-            expire_timestamp: commits.expires_at,
+            expire_timestamp,
+            expires_at,
             topic_id,
         })
     }

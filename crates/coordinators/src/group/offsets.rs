@@ -193,8 +193,9 @@ impl GroupOffsets {
         let undecided = self.undecided_places(group);
         let is_over = |committed: &StoredOffset| {
             let value = &committed.value;
-            if value.expire_timestamp != Timestamp::NONE {
-                return now >= value.expire_timestamp;
+            let expires_at = value.expire_timestamp.max(value.expires_at);
+            if expires_at != Timestamp::NONE {
+                return now >= expires_at;
             }
             let from = value.commit_timestamp.max(since.unwrap_or(Timestamp::NONE));
             now.0.saturating_sub(from.0) >= retention_ms

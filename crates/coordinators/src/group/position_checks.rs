@@ -12,14 +12,15 @@ use milena_cluster::mirror::ledger;
 use milena_protocol::api::offset_fetch::OffsetFetchRequestGroup;
 use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::offset::{OffsetCommitKey, OffsetCommitValue};
-use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 
 use super::coordinator::{GroupCoordinator, GroupOutputs, append};
 use super::offsets::StoredOffset;
 use super::record;
 use super::registry::HostedGroup;
-use super::request::{OffsetCheck, Reply, UncheckedPositions};
+use super::request::{OffsetCheck, Reply, Setback, UncheckedPositions};
+use crate::losses::is_recent;
 
 impl GroupCoordinator {
     /// Responds as [`Self::fetch`] does, unless some of the offsets need a check first.
@@ -34,11 +35,11 @@ impl GroupCoordinator {
         }
         match offsets.is_empty() {
             true => Reply::Fetch(response),
-            false => Reply::Unchecked(UncheckedPositions { offsets, share_groups: Vec::new() }),
+            false => Reply::Unchecked(UncheckedPositions { offsets, ..Default::default() }),
         }
     }
 
-    pub(super) fn unchecked_positions(&mut self) -> UncheckedPositions {
+    pub(super) fn unchecked_positions(&mut self, now: Timestamp) -> UncheckedPositions {
         let topics = &self.topics;
         self.overwritten.retain(|(_, key), check| {
             let Some(found) = topics.partition(key.topic_id, key.partition) else { return false };
@@ -46,15 +47,22 @@ impl GroupCoordinator {
             true
         });
         let mut offsets = Vec::from_iter(self.overwritten.values().cloned());
+        let mut setbacks = Vec::new();
         for group in self.offsets.groups() {
-            let stored = self.offsets.of_group(group);
-            offsets.extend(stored.filter_map(|(place, it)| due_check(topics, group, place, it)));
+            for (place, stored) in self.offsets.of_group(group) {
+                offsets.extend(due_check(topics, group, place, stored));
+                let (to, at) = (stored.value.set_back_to, stored.value.set_back_at);
+                if is_recent(at, now) {
+                    let partition = TopicPartition::new(place.topic.detach(), place.partition);
+                    setbacks.push(Setback { group: group.detach(), partition, to, at });
+                }
+            }
         }
         let share_groups = self.groups.iter().filter_map(|(id, group)| match group {
             HostedGroup::Share(it) if !it.states()?.added(topics).is_empty() => Some(id.clone()),
             _ => None,
         });
-        UncheckedPositions { offsets, share_groups: share_groups.collect() }
+        UncheckedPositions { offsets, share_groups: share_groups.collect(), setbacks }
     }
 
     /// Keeps the check of an offset that a commit replaces, so that its loss is still reported.
@@ -70,10 +78,11 @@ impl GroupCoordinator {
     /// back, and stays unchecked.
     pub(super) fn finish_checks(
         &mut self,
+        now: Timestamp,
         ends: Vec<(OffsetCheck, Offset)>,
         outputs: &mut GroupOutputs,
     ) -> Vec<(OffsetCheck, Offset)> {
-        let mut losses = OrdMap::new();
+        let (mut losses, mut changed) = (OrdMap::new(), OrdMap::new());
         for (check, end) in ends {
             let TopicIdPartition { topic_id, partition } = check.partition;
             // A mirror gets the same records again.
@@ -94,13 +103,16 @@ impl GroupCoordinator {
                 Some(stored) if is_lost => {
                     let (offset, reached_in) = (end, check.leader_epoch);
                     let value = OffsetCommitValue { offset, reached_in, ..stored.value.clone() };
-                    let (group, topic) = (check.group.clone(), place.topic);
-                    // The fields come from a record, so they are not too long.
-                    let record =
-                        record::offset(OffsetCommitKey { group, topic, partition }, &value);
-                    append(record.into_iter().collect(), OnFailure::Reject, outputs);
+                    changed.insert((check.group.clone(), place), (value, end));
                 }
                 Some(stored) => stored.checked_in = stored.checked_in.max(check.leader_epoch),
+                // The later offset stays, and only notes the loss.
+                None if was_overwritten && is_lost && !has_pending => {
+                    if let Some(later) = self.offsets.get(&check.group, &place) {
+                        let value = later.value.clone();
+                        changed.entry((check.group.clone(), place)).or_insert((value, end));
+                    }
+                }
                 None if was_overwritten => {}
                 None => continue,
             }
@@ -108,6 +120,12 @@ impl GroupCoordinator {
                 self.overwritten.remove(&key);
             }
             losses.extend(is_lost.then_some((key, (check, end))));
+        }
+        for ((group, TopicPartition { topic, partition }), (value, set_back_to)) in changed {
+            let value = OffsetCommitValue { set_back_at: now, set_back_to, ..value };
+            // The fields come from a record, so they are not too long.
+            let record = record::offset(OffsetCommitKey { group, topic, partition }, &value);
+            append(record.into_iter().collect(), OnFailure::Reject, outputs);
         }
         losses.into_values().collect()
     }

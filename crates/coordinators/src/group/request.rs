@@ -32,8 +32,8 @@ use milena_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use milena_protocol::api::txn_offset_commit::TxnOffsetCommitRequest;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
-use milena_protocol::partition::TopicIdPartition;
+use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 
 use super::request_context::GroupRequestContext;
 use super::states_change::ShareStatesReport;
@@ -114,6 +114,18 @@ pub struct UncheckedPositions {
     pub offsets: Vec<OffsetCheck>,
     /// The share groups that have no state for an added partition.
     pub share_groups: Vec<Text>,
+    /// The recent ones, which an earlier coordinator may have found.
+    pub setbacks: Vec<Setback>,
+}
+
+/// A group had passed records that a partition has lost.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Setback {
+    pub group: Text,
+    pub partition: TopicPartition,
+    /// The first lost offset.
+    pub to: Offset,
+    pub at: Timestamp,
 }
 
 /// Partitions of a share group, by topic id.

@@ -69,6 +69,7 @@ impl ShareState {
                 start: start.take(),
                 delivery_complete_count: i32::try_from(count).ok(),
                 batches,
+                losses: Vec::new(),
             })
         })
     }

@@ -8,6 +8,7 @@ use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::image::{EVIDENCE_LEVEL, MetadataImage};
 use milena_protocol::api::node_share::WaitingRecords;
 use milena_protocol::codec::Text;
+use milena_protocol::coordinator_record::share_state::ShareLoss;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
 
 /// Identifies a share partition: a topic partition as one share group sees it.
@@ -137,6 +138,8 @@ pub struct ShareState {
     pub retries: Option<WaitingRecords>,
     /// Only a reading for a mirror or a backup has them, in place of the batches.
     pub finished: Option<FinishedRanges>,
+    /// At most one of each kind. A reset keeps them. Of the responses, only a summary has them.
+    pub losses: Vec<ShareLoss>,
 }
 
 impl ShareState {
@@ -150,6 +153,7 @@ impl ShareState {
         batches: Vec::new(),
         retries: None,
         finished: None,
+        losses: Vec::new(),
     };
 
     /// Returns a change that adds these batches, and leaves all else as it is.
@@ -160,6 +164,7 @@ impl ShareState {
             start: None,
             delivery_complete_count: self.delivery_complete_count,
             batches,
+            losses: Vec::new(),
         }
     }
 
@@ -171,6 +176,7 @@ impl ShareState {
             is_start_reached: self.is_start_reached,
             delivery_complete_count: self.delivery_complete_count,
             retries: self.retries,
+            last_loss_at: self.losses.iter().map(|it| it.at).max().unwrap_or(Timestamp::NONE),
         }
     }
 }
@@ -189,6 +195,7 @@ pub struct ShareStateSummary {
     pub delivery_complete_count: Option<i32>,
     /// As in [`ShareState`].
     pub retries: Option<WaitingRecords>,
+    pub last_loss_at: Timestamp,
 }
 
 impl ShareStateSummary {
@@ -225,4 +232,6 @@ pub struct ShareStateChange {
     pub delivery_complete_count: Option<i32>,
     /// The changed offsets with their new state: sorted, not overlapping.
     pub batches: Vec<StateBatch>,
+    /// Each replaces the stored one of its kind.
+    pub losses: Vec<ShareLoss>,
 }

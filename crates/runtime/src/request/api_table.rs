@@ -220,7 +220,7 @@ macro_rules! with_api_rows {
             => respond_later(share_state::handle);
         node_share::ReadShareGroupStateRequest 0..=0, Broker, [ClusterAction Cluster]
             => respond_later(share_state::handle);
-        write_share_group_state::WriteShareGroupStateRequest 0..=1, Broker, [ClusterAction Cluster]
+        node_share::WriteShareGroupStateRequest 0..=1, Broker, [ClusterAction Cluster]
             => start_share_write;
         delete_share_group_state::DeleteShareGroupStateRequest 0..=0, Broker,
             [ClusterAction Cluster]

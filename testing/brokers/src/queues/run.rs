@@ -5,17 +5,16 @@ use std::io;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use milena_broker::api::Broker;
 use milena_broker::server::QueueBug;
-use milena_client::admin::Admin;
+use milena_client::admin::{Admin, LevelChange};
+use milena_cluster::metadata::image::{EVIDENCE_LEVEL, MILENA_VERSION};
 use milena_nemesis::queue_clients::{QueueRecorder, draw_settings};
 use milena_seeds::Rng;
 use tokio::time::sleep;
 
-use super::queue::{allow_queues, broker_settings};
+use super::queue::broker_settings;
 use super::wakeups::{self, EVENTS, LONG_POLL};
 use super::workload;
 use crate::check::InvariantViolation;
@@ -77,7 +76,7 @@ pub fn simulate(
     let clock = || turmoil::since_epoch().unwrap_or_default();
     let recorder = Rc::new(QueueRecorder::new(workload::plan_of(seed), clock));
     sim.client(CLIENTS, run_clients(seed, recorder.clone(), progress.clone(), history.clone()));
-    let (mut processes, mut rng) = (Vec::new(), Rng::new(seed));
+    let mut rng = Rng::new(seed);
     let (mut plan, mut began_at) = (faults_for_seed(seed, shape), None);
     let violation = loop {
         match sim.step() {
@@ -86,7 +85,7 @@ pub fn simulate(
             Ok(true) => break check_indexes(&faults.hosts).err(),
             Err(error) => break Some(error.to_string()),
         }
-        read_drops(&faults.hosts, &mut processes, &recorder);
+        read_drops(&faults.hosts, &recorder);
         if progress.phase() != RunPhase::Faulty {
             continue;
         }
@@ -120,15 +119,12 @@ pub fn simulate(
     Ok(SimulationOutcome { seen, violation: violation.map(InvariantViolation) })
 }
 
-/// Reads the counts after every step, so that none ends with its process.
-fn read_drops(hosts: &[SimulatedHost], seen: &mut Vec<Weak<Broker>>, recorder: &QueueRecorder) {
+/// Reads the counts after every step, because a new leader shows them only after a while.
+fn read_drops(hosts: &[SimulatedHost], recorder: &QueueRecorder) {
     for broker in hosts.iter().filter_map(SimulatedHost::broker) {
-        let process = Arc::downgrade(&broker);
-        let index = seen.iter().position(|it| it.ptr_eq(&process)).unwrap_or(seen.len());
-        seen.extend((index == seen.len()).then_some(process));
-        for ((group, _, reason), count) in broker.share.drop_totals() {
+        for ((group, _, partition, reason), count) in broker.share.drop_totals() {
             let labels = (group.as_str(), reason.label());
-            recorder.note_drops(&format!("process {index}"), labels, count as usize);
+            recorder.note_drops(&partition.to_string(), labels, count as usize);
         }
     }
 }
@@ -164,7 +160,9 @@ async fn run_clients(
     let admin = Admin::new(connect().await);
     await_health(&admin, &[]).await;
     set_features(&admin, None).await?;
-    allow_queues(&admin).await?;
+    // From this level on, a new leader continues the counts of dropped jobs.
+    let level = (MILENA_VERSION.to_owned(), EVIDENCE_LEVEL);
+    admin.update_features(&[level], LevelChange::Upgrade, false).await?;
     workload::run(admin.client(), &recorder, &progress, &history, Rng::new(!seed)).await?;
     await_health(&admin, &[("__share_group_state", 2)]).await;
     let (client, mut missed) = (connect().await, Vec::new());

@@ -55,9 +55,9 @@ impl QueueRecorder {
     }
 
     /// Records a series of `milena_share_dropped_records_total`, unless it is of another queue.
-    pub fn note_drops(&self, process: &str, (group, reason): (&str, &str), count: usize) {
+    pub fn note_drops(&self, partition: &str, (group, reason): (&str, &str), count: usize) {
         if let Some((group, reason)) = self.plan.kind_of(group).zip(DropReason::parse(reason)) {
-            self.history.lock().drops.entry(group).or_default().note(process, reason, count);
+            self.history.lock().drops.entry(group).or_default().note(partition, reason, count);
         }
     }
 

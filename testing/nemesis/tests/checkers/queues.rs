@@ -65,11 +65,11 @@ impl Case {
         self.with(|it| it.dead_letters.insert((DeadLetters, (0, 0)), copy))
     }
 
-    /// The counts of the only group, each from a process of its own.
+    /// The counts of the only group, each from a partition of its own.
     fn with_drops(mut self, reasons: &[DropReason]) -> Self {
         let group = *self.0.deliveries.keys().next().unwrap();
-        for (process, reason) in reasons.iter().enumerate() {
-            self.0.drops.entry(group).or_default().note(&process.to_string(), *reason, 1);
+        for (partition, reason) in reasons.iter().enumerate() {
+            self.0.drops.entry(group).or_default().note(&partition.to_string(), *reason, 1);
         }
         Self(self.0, QueueRules { has_drop_counts: true, ..self.1 })
     }

@@ -6,6 +6,11 @@ use milena_harness::process::broker::until;
 use milena_harness::process::cluster::Cluster;
 use milena_harness::rest_client::call;
 use milena_harness::settings::HTTP;
+use milena_protocol::api::offset_commit::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Offset;
 
 use super::support::{RECORDS, cut_power, delete_files, filled, log_of, split, write};
 
@@ -19,6 +24,21 @@ const SETTINGS: [&str; 5] = [
 
 fn commit(cluster: &mut Cluster, node: i32, group: &str, offset: i64) {
     commit_without_membership(&mut cluster.node(node).connect(), group, ("orders", 0, offset));
+}
+
+/// Commits with a retention time of an hour, which only old versions of the request have.
+fn commit_with_retention(cluster: &mut Cluster, node: i32, group: &str, offset: i64) {
+    let partition =
+        OffsetCommitRequestPartition { committed_offset: Offset(offset), ..Default::default() };
+    let (name, partitions) = ("orders".into(), vec![partition]);
+    let request = OffsetCommitRequest {
+        group_id: group.into(),
+        retention_time_ms: 3_600_000,
+        topics: vec![OffsetCommitRequestTopic { name, partitions, ..Default::default() }],
+        ..Default::default()
+    };
+    let response = cluster.node(node).connect().ask(&request, 2);
+    assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::NONE);
 }
 
 #[track_caller]
@@ -46,8 +66,8 @@ fn assert_reported(cluster: &mut Cluster, node: i32, group: &str, offset: i64) {
     assert_contains(&call(node, "GET", "/metrics", "").body, &[&series]);
 }
 
-/// Runs `work` while `orders` has five more records than [`RECORDS`] on broker 2 alone. Then broker
-/// 3 is elected, and gets ten others. Broker 4 has all coordinators, and no replica of `orders`.
+/// Runs `work` while `orders` has five more records than [`RECORDS`] on broker 2 alone, which it
+/// must stop. Then broker 3 is elected, and gets ten others. Broker 4 has only the coordinators.
 fn lose_records_in_an_unclean_election(work: impl FnOnce(&mut Cluster)) -> Cluster {
     let mut cluster = filled(split(3, &SETTINGS), &[("unclean.leader.election.enable", "true")]);
     cluster.run("group seek workers --share --topic orders --to 0");
@@ -59,7 +79,6 @@ fn lose_records_in_an_unclean_election(work: impl FnOnce(&mut Cluster)) -> Clust
     cluster.node(3).stop();
     write(&cluster, "orders", 5);
     work(&mut cluster);
-    cluster.node(2).stop();
     cluster.node(3).start();
     write(&cluster, "orders", 10);
     cluster
@@ -74,8 +93,14 @@ fn start_after_power_cut(cluster: &mut Cluster) {
 
 #[test]
 fn a_plain_share_group_gets_the_offsets_that_an_unclean_election_reuses() {
-    let mut cluster = lose_records_in_an_unclean_election(|it| _ = accept(it, 4, RECORDS + 5));
+    let mut cluster = lose_records_in_an_unclean_election(|cluster| {
+        accept(cluster, 4, RECORDS + 5);
+        cluster.node(2).stop();
+    });
     assert_eq!(accept(&mut cluster, 4, 1), RECORDS);
+    assert_reported(&mut cluster, 3, "workers", RECORDS);
+    cluster.node(3).restart();
+    assert_eq!(accept(&mut cluster, 4, 1), RECORDS + 1);
     assert_reported(&mut cluster, 3, "workers", RECORDS);
 }
 
@@ -84,10 +109,15 @@ fn a_coordinator_without_a_replica_sets_a_group_back_after_an_unclean_election()
     let mut cluster = lose_records_in_an_unclean_election(|cluster| {
         commit(cluster, 4, "readers", RECORDS + 5);
         commit(cluster, 4, "beyond", RECORDS + 6);
+        commit_with_retention(cluster, 4, "expiring", RECORDS + 5);
+        cluster.node(2).stop();
+        commit(cluster, 4, "late", RECORDS + 5);
     });
     // Without a request of the group.
     assert_reported(&mut cluster, 4, "readers", RECORDS);
-    assert_committed(&mut cluster, 4, "readers", RECORDS);
+    for group in ["readers", "expiring", "late"] {
+        assert_committed(&mut cluster, 4, group, RECORDS);
+    }
     assert_committed(&mut cluster, 4, "beyond", RECORDS + 6);
 }
 
@@ -104,6 +134,9 @@ fn a_group_that_commits_without_a_leader_epoch_is_set_back_after_a_power_cut() {
     write(&cluster, "orders", RECORDS);
     assert_committed(&mut cluster, 1, "readers", 12);
     assert_committed(&mut cluster, 1, "slow", 12);
+    assert_reported(&mut cluster, 1, "readers", 12);
+    commit(&mut cluster, 1, "readers", 13);
+    cluster.node(1).restart();
     assert_reported(&mut cluster, 1, "readers", 12);
 }
 

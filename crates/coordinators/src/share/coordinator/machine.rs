@@ -17,7 +17,7 @@ use milena_cluster::coordinator::{
     OnFailure, ProducerIdentity, ReplayedRecord, RequestTicket,
 };
 use milena_cluster::finished_ranges::FinishedRanges;
-use milena_cluster::metadata::image::{MetadataImage, SNAPSHOT_PARTS_LEVEL};
+use milena_cluster::metadata::image::{EVIDENCE_LEVEL, MetadataImage, SNAPSHOT_PARTS_LEVEL};
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
@@ -129,7 +129,7 @@ impl ShareCoordinator {
         &self,
         key: &SharePartitionKey,
         stored: &StoredState,
-        change: ShareStateChange,
+        mut change: ShareStateChange,
         now: Timestamp,
         outputs: &mut Outputs,
     ) -> Result<(), ErrorCode> {
@@ -140,6 +140,8 @@ impl ShareCoordinator {
         if change.state_epoch < state.state_epoch {
             return Err(ErrorCode::FENCED_STATE_EPOCH);
         }
+        let stores_losses = self.metadata.milena_version() >= EVIDENCE_LEVEL;
+        change.losses.retain(|loss| stores_losses && !state.losses.contains(loss));
         let is_snapshot_due = stored.is_snapshot_smaller(change.batches.len())
             || stored.updates >= self.settings.updates_per_snapshot;
         // An update record does not store the state epoch, so a higher one waits for a snapshot.
@@ -240,6 +242,7 @@ fn initialize(
         leader_epoch: before.map_or(leader_epoch, |before| before.leader_epoch.max(leader_epoch)),
         start,
         delivery_complete_count: start.map(|_| 0),
+        losses: before.map(|before| before.losses.clone()).unwrap_or_default(),
         ..ShareState::ABSENT
     };
     let epoch = stored.map_or(0, StoredState::next_epoch);

@@ -50,6 +50,7 @@ pub fn snapshot(
         write_timestamp: written_at,
         state_batches: state.batches.iter().map(Into::into).collect(),
         is_start_reached: state.is_start_reached,
+        losses: state.losses.clone(),
     };
     let value = record::value(VALUE_VERSION, &value).expect(WRITABLE);
     CoordinatorRecord { key: snapshot_key(key), value: Some(value) }
@@ -66,6 +67,7 @@ pub fn update(
         start_offset: change.start.unwrap_or(Offset::NONE),
         delivery_complete_count: change.delivery_complete_count.unwrap_or(-1),
         state_batches: change.batches.iter().map(Into::into).collect(),
+        losses: change.losses.clone(),
     };
     let SharePartitionKey { group, topic_id, partition } = key.clone();
     let key = ShareUpdateKey { group_id: group, topic_id, partition };
@@ -116,6 +118,7 @@ impl From<ShareSnapshotValue> for ShareSnapshot {
             batches: readable(value.state_batches),
             retries: None,
             finished: None,
+            losses: value.losses,
         };
         Self { epoch: value.snapshot_epoch, created_at: value.create_timestamp, state }
     }
@@ -129,6 +132,7 @@ impl From<ShareUpdateValue> for ShareStateChange {
             start: offset(value.start_offset),
             delivery_complete_count: count(value.delivery_complete_count),
             batches: readable(value.state_batches),
+            losses: value.losses,
         }
     }
 }

@@ -190,6 +190,8 @@ impl StoredState {
         state.start = change.start.or(state.start);
         state.is_start_reached |= change.start.is_some();
         state.delivery_complete_count = change.delivery_complete_count;
+        state.losses.retain(|known| change.losses.iter().all(|it| it.kind != known.kind));
+        state.losses.extend(change.losses);
         self.merge(change.batches, written_at);
     }
 

@@ -7,7 +7,6 @@ use milena_protocol::api::Request;
 use milena_protocol::api::delete_share_group_state::*;
 use milena_protocol::api::initialize_share_group_state::*;
 use milena_protocol::api::node_share::*;
-use milena_protocol::api::write_share_group_state::*;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
@@ -190,6 +189,7 @@ share_state_api!(
             batches,
             retries: None,
             finished: None,
+            losses: Vec::new(),
         })
     },
 );
@@ -208,6 +208,7 @@ share_state_api!(
         start_offset: change.start.unwrap_or(Offset::NONE),
         delivery_complete_count: change.delivery_complete_count.unwrap_or(-1),
         state_batches: change.batches.iter().map(Into::into).collect(),
+        losses: change.losses,
         ..Default::default()
     },
     read_ask: |wire: WriteShareGroupStatePartition| Ok(ShareStateChange {
@@ -216,6 +217,7 @@ share_state_api!(
         start: offset(wire.start_offset)?,
         delivery_complete_count: count(wire.delivery_complete_count),
         batches: batches(wire.state_batches)?,
+        losses: wire.losses,
     }),
     write_answer: |()| WriteShareGroupStatePartitionResult::default(),
     read_answer: |_| Ok(()),
@@ -265,6 +267,7 @@ share_state_api!(
             last_retry_at: retries.last_due_at,
             finished_digest: summary.finished.as_ref().map_or(-1, |it| it.digest),
             finished_ranges: summary.finished.unwrap_or_default().packed,
+            losses: summary.losses,
             ..Default::default()
         }
     },
@@ -277,6 +280,7 @@ share_state_api!(
         retries: WaitingRecords::new(wire.retry_records, wire.first_retry_at, wire.last_retry_at),
         batches: Vec::new(),
         finished: FinishedRanges::from_wire(wire.finished_digest, wire.finished_ranges),
+        losses: wire.losses,
     }),
 );
 

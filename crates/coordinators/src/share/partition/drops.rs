@@ -4,25 +4,33 @@ use std::ops::Range;
 
 use milena_protocol::ids::Offset;
 
+/// The numbers are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DropReason {
     /// It reached the delivery limit in a group without a dead-letter topic.
-    DeliveryLimit,
+    DeliveryLimit = 1,
     /// A member rejected it in such a group.
-    Rejected,
+    Rejected = 2,
     /// Retention or a trim deleted it.
-    Deleted,
+    Deleted = 3,
     /// Compaction removed it, or a member acknowledged it as a gap.
-    Compacted,
+    Compacted = 4,
     /// It waited for a dead letter that was never written.
-    DeadLetterFailed,
-    Skipped,
-    Purged,
+    DeadLetterFailed = 5,
+    Skipped = 6,
+    Purged = 7,
     /// The start offset of its group was set past it.
-    Seek,
+    Seek = 8,
 }
 
 impl DropReason {
+    pub fn from_number(number: i8) -> Option<Self> {
+        use DropReason::*;
+        let all =
+            [DeliveryLimit, Rejected, Deleted, Compacted, DeadLetterFailed, Skipped, Purged, Seek];
+        all.into_iter().find(|reason| *reason as i8 == number)
+    }
+
     /// Its name in metrics, reports and the log.
     pub const fn label(self) -> &'static str {
         match self {

@@ -79,6 +79,7 @@ impl<R: ShareRules> SharePartition<R> {
             start: Some(start),
             delivery_complete_count: i32::try_from(finished).ok(),
             batches,
+            losses: Vec::new(),
         }));
     }
 

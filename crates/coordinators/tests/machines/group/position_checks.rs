@@ -98,6 +98,12 @@ fn finish(world: &mut CoordinatorFixture, checks: Vec<OffsetCheck>, end: i64) ->
     lost.len()
 }
 
+/// Returns the first lost offsets that a new coordinator lists.
+fn stored_setbacks(world: &mut CoordinatorFixture) -> Vec<i64> {
+    world.crash();
+    world.unchecked().setbacks.iter().map(|it| it.to.0).collect()
+}
+
 #[test]
 fn an_offset_is_set_back_only_if_its_epoch_ends_below_it() {
     for (end, losses, expected) in [(77, 1, 77), (0, 1, 0), (90, 0, 90), (95, 0, 90), (-1, 0, 90)] {
@@ -122,7 +128,17 @@ fn a_commit_before_the_check_stays_and_does_not_hide_the_loss() {
     let checks = world.unchecked().offsets;
     assert_eq!(finish(&mut world, checks, 77), 1);
     assert_eq!(fetch(&mut world), Some(300));
-    assert_eq!(world.unchecked(), UncheckedPositions::default());
+    assert_eq!(world.unchecked().offsets, []);
+    assert_eq!(stored_setbacks(&mut world), [77]);
+}
+
+#[test]
+fn the_next_coordinator_knows_of_a_setback_after_further_commits() {
+    let mut world = after_an_election(90);
+    let checks = world.unchecked().offsets;
+    finish(&mut world, checks, 77);
+    commit(&mut world, 80);
+    assert_eq!(stored_setbacks(&mut world), [77]);
 }
 
 #[test]
@@ -136,6 +152,6 @@ fn a_setback_waits_for_the_end_of_a_transaction_with_an_offset() {
         let checks = world.unchecked().offsets;
         assert_eq!(finish(&mut world, checks, 90), 1, "the loss is still reported");
         assert_eq!(fetch(&mut world), Some(expected));
-        assert_eq!(world.unchecked(), UncheckedPositions::default());
+        assert_eq!(world.unchecked().offsets, []);
     }
 }

@@ -87,6 +87,7 @@ impl StateStore {
             batches,
             retries: None,
             finished: None,
+            losses: Vec::new(),
         }
     }
 }

@@ -91,6 +91,7 @@ pub fn change(state_epoch: i32, leader_epoch: i32) -> ShareStateChange {
         start: None,
         delivery_complete_count: Some(1),
         batches: vec![batch],
+        losses: Vec::new(),
     }
 }
 
@@ -183,6 +184,7 @@ impl ShareStateSimulation {
                 start,
                 delivery_complete_count: None,
                 batches: random_batches(&mut self.rng),
+                losses: Vec::new(),
             }),
         };
         match self.ask(key, ask.clone()) {

@@ -21,7 +21,8 @@ pub(super) struct DroppedJob {
     pub(super) during: Range<u64>,
 }
 
-/// The last count that each process has shown, for one group.
+/// The highest count that each partition has shown, for one group. A new leader that does not
+/// continue the count therefore leaves it too low.
 #[derive(Clone, Debug, Default)]
 pub struct DropCounts(BTreeMap<(DropReason, String), usize>);
 
@@ -40,8 +41,9 @@ impl DropReason {
 }
 
 impl DropCounts {
-    pub fn note(&mut self, process: &str, reason: DropReason, count: usize) {
-        self.0.insert((reason, process.to_owned()), count);
+    pub fn note(&mut self, partition: &str, reason: DropReason, count: usize) {
+        let highest = self.0.entry((reason, partition.to_owned())).or_default();
+        *highest = count.max(*highest);
     }
 
     pub fn total(&self, reasons: &[DropReason]) -> usize {
