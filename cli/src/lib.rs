@@ -28,6 +28,7 @@ mod mirror;
 mod near_names;
 mod outage;
 mod output;
+mod platform;
 mod producer_options;
 mod profile;
 mod queue;

@@ -5,7 +5,7 @@ const NODE_CRATES: [&str; 4] =
     ["broker/src/", "http/src/", "crates/replication/src/", "crates/runtime/src/"];
 
 /// Paths within these crates that need no guard.
-const EXEMPT: [&str; 21] = [
+const EXEMPT: [&str; 17] = [
     // They run before or beside the runtime's tasks.
     "config/",
     "controller/",
@@ -22,11 +22,7 @@ const EXEMPT: [&str; 21] = [
     "telemetry/otlp/settings/",
     // They read only the kernel's own files.
     "system/entropy.rs",
-    "system/local_hosts.rs",
-    "system/memory.rs",
-    "system/thread_work.rs",
-    "system/threads.rs",
-    "telemetry/process.rs",
+    "system/platform/",
     // They implement the guards.
     "system/blocking.rs",
     "system/blocking_calls.rs",

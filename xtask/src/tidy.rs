@@ -15,13 +15,15 @@ use crate::{arrows, features};
 /// The maximum line width.
 const MAX_COLUMNS: usize = 100;
 /// The only files with unsafe code.
-const UNSAFE_FILES: [&str; 7] = [
+const UNSAFE_FILES: [&str; 9] = [
     "storage/src/disk/map/mod.rs",
     "storage/src/disk/map/arenas.rs",
     "storage/src/disk/map/page_cache.rs",
     "storage/src/disk/map/buffer.rs",
     "storage/src/disk/map/coherence.rs",
     "storage/src/disk/map/lines.rs",
+    "storage/src/disk/map/platform/linux.rs",
+    "storage/src/disk/map/posix.rs",
     "storage/src/disk/map/sigbus.rs",
 ];
 /// The calls that `milena_base::sort` replaces.

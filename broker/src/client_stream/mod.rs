@@ -19,9 +19,8 @@ use milena_auth::rustls::{Error as TlsError, ServerConfig, ServerConnection};
 use milena_auth::tls::subject;
 use milena_client::tcp::{self, TcpStream};
 use milena_runtime::limits::memory_plan::SocketLimits;
+use milena_runtime::system::platform;
 use milena_storage::{FileView, ensure_intact, send_views};
-use nix::sys::socket::setsockopt;
-use nix::{libc, setsockopt_impl, sockopt_impl};
 use rustix::net::{SendAncillaryBuffer, SendFlags};
 use tokio::io::Interest;
 
@@ -34,9 +33,6 @@ const READ_BYTES: usize = 128 * 1024;
 
 /// More than the largest TLS record, of which `rustls` may hold a part.
 const TLS_RECORD_BYTES: usize = 32 * 1024;
-
-sockopt_impl!(ReceiveLowWater, SetOnly, libc::SOL_SOCKET, libc::SO_RCVLOWAT, usize);
-sockopt_impl!(UnsentLowWater, SetOnly, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, usize);
 
 thread_local! {
     /// Encrypted bytes between the socket and `rustls`. It is empty between two calls.
@@ -89,7 +85,7 @@ impl ClientStream {
             Self::Plain(stream) => (stream, bytes),
             Self::Tls(stream) => (&stream.socket, bytes.saturating_sub(TLS_RECORD_BYTES).max(1)),
         };
-        tcp::of_system(socket).is_some_and(|it| setsockopt(it, ReceiveLowWater, &bytes).is_ok())
+        tcp::of_system(socket).is_some_and(|it| platform::set_receive_low_water(it, bytes))
     }
 
     /// Limits the buffers of the kernel and of TLS. Options that the system rejects are skipped.
@@ -99,7 +95,7 @@ impl ClientStream {
         }
         let Some(system) = tcp::of_system(self.socket()) else { return };
         if let Some(bytes) = limits.unsent_bytes {
-            let _ = setsockopt(system, UnsentLowWater, &bytes);
+            platform::limit_unsent_bytes(system, bytes);
         }
         if let Some(bytes) = limits.receive_bytes {
             let _ = rustix::net::sockopt::set_socket_recv_buffer_size(system, bytes);
@@ -401,7 +397,7 @@ fn write_available(
 ) -> io::Result<usize> {
     let Some(system) = tcp::of_system(socket) else { return socket.try_write_vectored(slices) };
     let mut flags = SendFlags::NOSIGNAL;
-    flags.set(SendFlags::MORE, has_more);
+    flags.set(platform::SEND_MORE, has_more);
     system.try_io(Interest::WRITABLE, || {
         Ok(match slices {
             [only] => rustix::net::send(system, only, flags)?,

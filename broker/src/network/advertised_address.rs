@@ -5,7 +5,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
 use milena_runtime::config::{Config, HostPort};
-use milena_runtime::system::local_hosts::local_addresses;
+use milena_runtime::system::platform::local_addresses;
 
 use crate::network::listener::BoundListener;
 

@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use milena_runtime::system::platform::read_proc;
 use milena_storage::OpenDirectoryError;
 use milena_storage::disk::create_data_directory;
 use rustix::fs::Access;
@@ -70,11 +71,9 @@ fn explain_conflict(path: &Path, error: io::Error) -> io::Error {
 
 /// An empty mount point looks like a replaced disk, and would fill the file system below it.
 fn check_mounted(path: &Path) -> io::Result<()> {
-    let (Ok(fstab), Ok(mounts), Ok(path)) = (
-        fs::read_to_string("/etc/fstab"),
-        fs::read_to_string("/proc/self/mounts"),
-        std::path::absolute(path),
-    ) else {
+    let (Ok(fstab), Some(mounts), Ok(path)) =
+        (fs::read_to_string("/etc/fstab"), read_proc("self/mounts"), std::path::absolute(path))
+    else {
         return Ok(());
     };
     let Some(point) = find_missing_mount(&path, &fstab, &mounts) else { return Ok(()) };

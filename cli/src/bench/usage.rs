@@ -1,9 +1,8 @@
 //! CPU time and memory of other processes.
 
-use std::time::Duration;
+use milena_runtime::system::platform::read_proc;
 
-use nix::time::clock_getcpuclockid;
-use nix::unistd::Pid;
+use crate::platform;
 
 /// The resources that one or more processes have used so far.
 #[derive(Clone, Copy, Debug)]
@@ -17,11 +16,9 @@ pub struct ProcessUsage {
 impl ProcessUsage {
     /// Reads the resource usage of a process; `None` if it has exited.
     pub fn read(pid: u32) -> Option<Self> {
-        // The times in `/proc/PID/stat` have a resolution of 10 ms, too coarse for short runs.
-        let clock = clock_getcpuclockid(Pid::from_raw(i32::try_from(pid).ok()?)).ok()?;
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+        let status = read_proc(&format!("{pid}/status"))?;
         Some(Self {
-            cpu_seconds: Duration::from(clock.now().ok()?).as_secs_f64(),
+            cpu_seconds: platform::cpu_time_of(pid)?.as_secs_f64(),
             rss_bytes: bytes_field(&status, "VmRSS:")?,
         })
     }

@@ -18,6 +18,7 @@ use super::settings::ignored_variables;
 use crate::lock::guard::Guard;
 use crate::lock::signals::{Signals, is_from_keyboard, signal_exit_code};
 use crate::output::{CliError, CliResult};
+use crate::platform;
 
 const NO_DEADLINE: Duration = Duration::from_secs(u32::MAX as u64);
 
@@ -49,7 +50,8 @@ pub async fn run(line: &[OsString], cluster: &DevCluster, signals: &mut Signals)
 
 /// Runs `milena WORDS FILE`, which prints its own errors.
 pub async fn load_file(words: &[&str], file: &Path, bootstrap: &str) -> CliResult {
-    let mut line: Vec<_> = ["/proc/self/exe"].iter().chain(words).map(OsString::from).collect();
+    let mut line = vec![platform::own_executable()?.into_os_string()];
+    line.extend(words.iter().map(OsString::from));
     line.push(file.into());
     let (_guard, mut child) = start(&line, &|command| {
         command.stdout(Stdio::null());

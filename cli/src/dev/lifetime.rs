@@ -1,10 +1,10 @@
 //! Notices that the program which started `milena dev` has ended, or is done with it.
 
-use std::os::unix::fs::FileTypeExt as _;
 use std::os::unix::process::parent_id;
 use std::time::Duration;
-use std::{fs, io, thread};
+use std::{io, thread};
 
+use rustix::fs::{FileType, fstat};
 use tokio::sync::oneshot;
 
 /// The signal for a parent's death would not do: it comes when the spawning thread ends.
@@ -20,8 +20,8 @@ pub async fn parent_exit(parent: u32) {
 /// Completes when a pipe or socket at standard input closes. Other input, such as `/dev/null`,
 /// says nothing about the parent.
 pub async fn input_end() -> io::Result<()> {
-    let kind = fs::metadata("/proc/self/fd/0").map(|input| input.file_type());
-    if !kind.is_ok_and(|kind| kind.is_fifo() || kind.is_socket()) {
+    let kind = fstat(io::stdin()).map(|input| FileType::from_raw_mode(input.st_mode));
+    if !matches!(kind, Ok(FileType::Fifo | FileType::Socket)) {
         return std::future::pending().await;
     }
     let (sender, ended) = oneshot::channel();

@@ -19,12 +19,13 @@ use milena_http::StartupServer;
 use milena_reports::dev::node_channel::{NodeMessage, encode_line};
 use milena_runtime::config::{Config, ConfigSources};
 use milena_runtime::system::{descriptors, log_output, workers};
-use rustix::process::{Signal, getpid, kill_process, set_parent_process_death_signal};
+use rustix::process::{Signal, getpid, kill_process};
 use serde::{Deserialize, Serialize};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 
 use super::directory;
+use crate::platform;
 
 /// The first argument of a node's process.
 pub const COMMAND: &str = "dev-node";
@@ -51,16 +52,14 @@ pub struct Launch {
 }
 
 /// Returns the command that starts a node's process.
-pub fn command(temporary: Option<&Path>) -> Command {
-    // This path stays valid when the binary is replaced or removed.
-    let mut command = Command::new("/proc/self/exe");
+pub fn command(temporary: Option<&Path>) -> io::Result<Command> {
+    let mut command = Command::new(platform::own_executable()?);
     command.arg0("milena").arg(COMMAND).args(temporary);
-    command
+    Ok(command)
 }
 
 pub fn main() -> ExitCode {
-    // Otherwise `ps` and `top` would show "exe".
-    let _ = std::fs::write("/proc/self/comm", "milena");
+    platform::restore_process_name();
     let temporary = std::env::args_os().nth(2).map(PathBuf::from);
     let line = io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
     let Ok(launch) = serde_json::from_str(&line) else {
@@ -117,7 +116,7 @@ fn serve(launch: Launch, temporary: Option<&Path>) -> Result<(), Box<dyn std::er
 /// Ends the node when standard input closes.
 fn tie_to_parent(temporary: Option<PathBuf>) -> io::Result<()> {
     // A frozen node has to wake up for that, and survive the SIGHUP that stopped orphans get.
-    set_parent_process_death_signal(Some(Signal::CONT))?;
+    platform::resume_on_parent_exit()?;
     drop(signal(SignalKind::hangup())?);
     let watch = move || {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
@@ -138,7 +137,7 @@ fn tie_to_parent(temporary: Option<PathBuf>) -> io::Result<()> {
 fn stand_by(temporary: &Path) {
     // This discards a pending SIGSTOP, which would outlast the signal for the parent's death.
     let _ = kill_process(getpid(), Signal::CONT);
-    let error = command(Some(temporary)).exec();
+    let error = command(Some(temporary)).map_or_else(|error| error, |mut it| it.exec());
     log_output::write_last(&format!("milena: cannot remove {}: {error}\n", temporary.display()));
 }
 

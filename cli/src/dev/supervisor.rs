@@ -119,7 +119,7 @@ impl Supervisor {
 
     fn spawn(&self, index: usize) -> io::Result<NodeProcess> {
         let (socket, theirs) = UnixStream::pair()?;
-        let mut command = node::command(self.temporary.as_deref());
+        let mut command = node::command(self.temporary.as_deref())?;
         for name in ignored_variables() {
             command.env_remove(name);
         }

@@ -6,14 +6,13 @@
 //! the command's code, and only after all descendants have ended.
 
 use std::ffi::OsString;
-use std::fs::File;
 use std::io::{self, ErrorKind, PipeWriter, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
 use std::time::Duration;
 
 use clap::Args;
-use nix::time::ClockId;
+use milena_storage::posix::duplicate_descriptor;
 use rustix::io::{FdFlags, fcntl_setfd, ioctl_fionbio};
 use rustix::process::{Pid, Signal, WaitOptions, getpgrp, kill_process, setpgid, wait};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
@@ -22,10 +21,10 @@ use tokio::process::{Child, Command};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{Instant, sleep};
 
-use super::processes::Descendants;
 use super::signals::{Signals, signal_exit_code};
 use crate::connect::block_on;
 use crate::output::{CliResult, print_failure};
+use crate::platform::{self, Descendants, since_boot};
 
 /// Timers stop while the machine is suspended, so the clock is read this often.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -59,7 +58,7 @@ impl Guard {
         fcntl_setfd(&reader, FdFlags::empty())?;
         ioctl_fionbio(&writer, true)?;
         let group = if has_terminal { getpgrp().as_raw_nonzero().get() } else { 0 };
-        let mut guard = Command::new("/proc/self/exe");
+        let mut guard = Command::new(platform::own_executable()?);
         guard.arg0("milena").arg("lock-guard");
         guard.args([reader.as_raw_fd().to_string(), group.to_string()]).arg("--").args(command);
         configure(&mut guard);
@@ -104,7 +103,7 @@ pub fn run(arguments: &GuardArguments) -> CliResult<u8> {
         let mut exits = unix::signal(SignalKind::child())?;
         // qemu-user may lack subreapers. `milena lock` has failed then, but `milena dev` can run.
         let descendants = Descendants::adopt().unwrap_or_default();
-        let pipe = File::open(format!("/proc/self/fd/{}", arguments.orders))?;
+        let pipe = duplicate_descriptor(arguments.orders)?;
         nix::unistd::close(arguments.orders).map_err(io::Error::from)?;
         let mut orders = BufReader::new(Receiver::from_file(pipe)?).lines();
         let code = match next_order(&mut orders).await {
@@ -168,8 +167,4 @@ async fn next_order(orders: &mut Orders) -> Option<Order> {
         ("signal", number) => Signal::from_named_raw(number.parse().ok()?).map(Order::Forward),
         _ => None,
     }
-}
-
-fn since_boot() -> Duration {
-    ClockId::CLOCK_BOOTTIME.now().expect("Linux has this clock").into()
 }

@@ -1,7 +1,6 @@
 //! `milena lock NAME -- COMMAND`: runs a command while it holds a ZooKeeper lock.
 
 pub mod guard;
-mod processes;
 mod recipe;
 mod run;
 pub mod signals;

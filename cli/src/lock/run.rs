@@ -17,11 +17,11 @@ use tokio::process::Child;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::guard::Guard;
-use super::processes::{Descendants, descendants_of};
 use super::recipe::{Contender, Holder};
 use super::signals::{Signals, is_from_keyboard, signal_exit_code};
 use crate::connect::block_on;
 use crate::output::{CliError, CliResult, print_failure, print_stderr};
+use crate::platform::{Descendants, descendants_of};
 use crate::time::{seconds, timeout_seconds};
 use crate::zookeeper::error::SessionError;
 use crate::zookeeper::path;

@@ -5,6 +5,7 @@ use std::future::poll_fn;
 use std::io;
 use std::task::Poll;
 
+use milena_storage::posix::is_signal_ignored;
 use rustix::process::{Signal, getpgrp};
 use rustix::termios::tcgetpgrp;
 use tokio::signal::unix::{self, SignalKind};
@@ -17,10 +18,9 @@ pub struct Signals(Vec<(Signal, unix::Signal)>);
 
 impl Signals {
     pub fn listen() -> io::Result<Self> {
-        let ignored = ignored_mask();
         let mut streams = Vec::new();
         // A handler would undo `nohup`, for the command too.
-        for signal in FORWARDED.into_iter().filter(|it| (ignored >> (it.as_raw() - 1)) & 1 == 0) {
+        for signal in FORWARDED.into_iter().filter(|it| !is_signal_ignored(it.as_raw())) {
             streams.push((signal, unix::signal(SignalKind::from_raw(signal.as_raw()))?));
         }
         Ok(Self(streams))
@@ -37,13 +37,6 @@ impl Signals {
         })
         .await
     }
-}
-
-/// Returns the signals that this process ignores, with signal 1 as the lowest bit.
-fn ignored_mask() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0)
 }
 
 /// Returns a shell's exit code for a process that a signal has ended.

@@ -14,7 +14,6 @@
 use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::io;
-use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -23,14 +22,13 @@ use milena_base::collections::OrdSet;
 use milena_base::sort::StableSort;
 use milena_protocol::partition::TopicPartition;
 use parking_lot::Mutex;
-use rustix::fs::{Advice, fadvise};
 
 use super::idle_logs::{self, IDLE_SECONDS, IdleBudget, UNCHANGED_SECONDS};
 use super::slow_logs::SlowLogs;
 use super::sync_pace::{SYNC_EACH_LOGS, SyncPace};
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::map::budget::excess_maps;
-use crate::disk::{Disk, is_unsupported};
+use crate::disk::{Disk, is_unsupported, platform};
 use crate::environment::background::BackgroundPacer;
 use crate::environment::checkpoint_store::CheckpointFile;
 use crate::environment::read_ahead::ReadAheadRequest;
@@ -685,7 +683,7 @@ fn evict_in_steps(path: &Path, pacer: &mut BackgroundPacer) {
         && let Ok(file) = File::open(path)
     {
         for start in (0..size).step_by(EVICT_STEP_BYTES as usize) {
-            let _ = fadvise(&file, start, NonZero::new(EVICT_STEP_BYTES), Advice::DontNeed);
+            platform::evict(&file, start, EVICT_STEP_BYTES);
             pacer.pause();
         }
     }

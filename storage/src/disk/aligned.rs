@@ -2,7 +2,7 @@
 
 use std::fs::File;
 
-use rustix::fs::{AtFlags, StatxFlags};
+use super::platform;
 
 /// The alignment of the memory, position and length of a direct write, in bytes.
 pub(crate) const BLOCK_BYTES: usize = 4096;
@@ -37,6 +37,5 @@ pub(crate) fn sector_aligned(scratch: &mut Vec<u8>, len: usize) -> &mut [u8] {
 
 /// Returns whether the kernel reports that a file's direct I/O needs more than [`BLOCK_BYTES`].
 pub(crate) fn needs_larger_blocks(file: &File) -> bool {
-    let stat = rustix::fs::statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN);
-    stat.is_ok_and(|it| it.stx_dio_offset_align.max(it.stx_dio_mem_align) as usize > BLOCK_BYTES)
+    platform::direct_alignment(file).is_some_and(|bytes| bytes > BLOCK_BYTES)
 }

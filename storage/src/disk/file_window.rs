@@ -5,14 +5,14 @@
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use milena_base::collections::OrdSet;
-use rustix::fs::OFlags;
 use rustix::io::Errno;
 
 use super::aligned::BLOCK_BYTES;
+use super::platform;
 
 /// The smallest read, unless the file is shorter.
 pub(crate) const WINDOW_BYTES: usize = 1 << 20;
@@ -106,8 +106,7 @@ impl FileWindow {
 
 /// Opens a file for direct IO, if a first read succeeds that way.
 fn open_direct(path: &Path) -> Option<File> {
-    let flags = OFlags::DIRECT.bits().cast_signed();
-    let file = File::options().read(true).custom_flags(flags).open(path).ok()?;
+    let file = platform::open_direct_to_read(path)?;
     let mut probe = [0; 2 * BLOCK_BYTES];
     let skew = probe.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
     file.read_at(probe.get_mut(skew..skew + BLOCK_BYTES)?, 0).ok()?;

@@ -5,14 +5,13 @@ pub(crate) mod aligned;
 pub mod checkpoint;
 pub(crate) mod descriptors;
 mod fault;
-mod file_systems;
 pub(crate) mod file_window;
-mod kernel_version;
 #[allow(unsafe_code, reason = "mapping files is unsafe; the module's head says why it holds")]
 pub(crate) mod map;
 mod mount_identity;
 mod operations;
 pub(crate) mod paths;
+pub(crate) mod platform;
 mod real;
 pub(crate) mod small_file;
 pub mod state_file;

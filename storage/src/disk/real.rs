@@ -4,15 +4,12 @@ use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, IoSlice};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt, OpenOptionsExt as _};
 use std::path::Path;
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
-use super::file_systems::{EXT4, XFS, identify};
-use super::kernel_version;
 use super::operations::{DirectoryEntry, Disk, DiskInodes, DiskSpace, OpenMode};
+use super::platform;
 use super::test_host::hide_usage_if_requested;
 use super::unsupported::is_unsupported;
 
@@ -21,9 +18,6 @@ use super::unsupported::is_unsupported;
 const FILE_MODE: u32 = 0o660;
 /// The same for directories.
 const DIRECTORY_MODE: u32 = 0o770;
-
-/// The file systems on which direct writes are tested: ext4 and XFS.
-const DIRECT_FILE_SYSTEMS: [u32; 2] = [EXT4, XFS];
 
 /// A [`Disk`] backed by system calls, with fallbacks for those that the system lacks.
 #[derive(Clone, Copy, Debug, Default)]
@@ -40,7 +34,7 @@ impl Disk for RealDisk {
             OpenMode::Replace => options.write(true).create(true).truncate(true),
         };
         // Updating the access time can wait for the disk, even within `mmap`.
-        match options.custom_flags(libc::O_NOATIME).open(path) {
+        match options.custom_flags(platform::NO_ACCESS_TIME).open(path) {
             // Only the file's owner may prevent it.
             Err(error) if error.raw_os_error() == Some(libc::EPERM) => {
                 options.custom_flags(0).open(path)
@@ -50,10 +44,7 @@ impl Disk for RealDisk {
     }
 
     fn open_direct(&self, path: &Path) -> io::Result<File> {
-        if identify(path, &DIRECT_FILE_SYSTEMS)?.is_none() {
-            return Err(Errno::OPNOTSUPP.into());
-        }
-        OpenOptions::new().read(true).write(true).custom_flags(libc::O_DIRECT).open(path)
+        platform::open_direct(path)
     }
 
     fn write_at(&self, file: &File, bytes: &[u8], position: u64) -> io::Result<()> {
@@ -79,8 +70,7 @@ impl Disk for RealDisk {
     }
 
     fn copy_range(&self, from: &File, to: &File, position: u64, len: usize) -> io::Result<usize> {
-        let (mut read_at, mut write_at) = (position, position);
-        match rustix::fs::copy_file_range(from, Some(&mut read_at), to, Some(&mut write_at), len) {
+        match platform::copy_range(from, to, position, len) {
             // Not supported between these file systems.
             Err(error) if error == Errno::XDEV || is_unsupported(&error.into()) => {}
             Err(Errno::INTR) => {}
@@ -98,7 +88,7 @@ impl Disk for RealDisk {
             return Ok(());
         }
         loop {
-            match rustix::fs::fallocate(file, FallocateFlags::empty(), start, len) {
+            match platform::allocate(file, start, len) {
                 Ok(()) => return Ok(()),
                 Err(Errno::INTR) => {}
                 Err(error) if is_unsupported(&error.into()) => {
@@ -132,10 +122,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_all_since_open(&self, directory: &File, _path: &Path) -> io::Result<()> {
-        if !*SYNCFS_REPORTS_ERRORS {
-            return Err(Errno::OPNOTSUPP.into());
-        }
-        Ok(rustix::fs::syncfs(directory)?)
+        platform::sync_file_system(directory)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -228,10 +215,6 @@ fn sync_data(file: &File) -> io::Result<()> {
         synced => synced,
     }
 }
-
-/// Whether `syncfs` reports writeback errors, which it does since Linux 5.8.
-static SYNCFS_REPORTS_ERRORS: LazyLock<bool> =
-    LazyLock::new(|| kernel_version::is_at_least((5, 8)));
 
 #[cfg(test)]
 mod tests {

@@ -10,10 +10,9 @@ use std::ops::Range;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 
-use rustix::fs::Advice;
-
 use super::aligned::{MAX_SECTOR_BYTES, sector_aligned};
 use super::operations::Disk;
+use super::platform;
 use super::unsupported::is_unsupported;
 
 /// The largest folio of the page cache, which is kept or dropped as a whole.
@@ -69,9 +68,8 @@ impl<'a> VerifiedWriter<'a> {
             _ => {
                 self.direct = None;
                 self.disk.sync_data(self.file).map_err(not_stored)?;
-                let len = (found.len() as u64).try_into().ok();
                 // Pages that stay, because they are mapped, were at least written again.
-                let _ = rustix::fs::fadvise(self.file, start, len, Advice::DontNeed);
+                platform::evict(self.file, start, found.len() as u64);
                 let target = found.get_mut(wanted.clone()).unwrap_or_default();
                 self.file.read_exact_at(target, position).map(|()| wanted.end)
             }

@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use milena_protocol::ids::Offset;
 
+use crate::disk::platform;
 use crate::log::reader::LogReader;
 use crate::log::state::LogState;
 
@@ -52,9 +53,9 @@ impl FileView {
             let file = state.environment.descriptors.get(segment.file_id)?;
             map.is_of(&file).then_some((segment, file, position as u64))
         });
-        let Some((segment, file, mut position)) = source else { return Ok(None) };
+        let Some((segment, file, position)) = source else { return Ok(None) };
         segment.sent_end.fetch_max(position + rest.len() as u64, Ordering::SeqCst);
-        match rustix::fs::sendfile(socket, &*file, Some(&mut position), rest.len()) {
+        match platform::send_file(socket, &file, position, rest.len()) {
             Ok(sent @ 1..) => Ok(Some(sent)),
             Err(rustix::io::Errno::AGAIN) => Err(io::ErrorKind::WouldBlock.into()),
             // Writing the view tells a failed file from a failed socket, and reports it.

@@ -8,6 +8,7 @@ use milena_base::sort::StableSort;
 use milena_replication::replicas::ReplicaManager;
 use milena_reports::format::counts::counted;
 use milena_reports::format::names::{Name, NameKind};
+use milena_runtime::system::platform::{read_proc, read_proc_link};
 use milena_runtime::system::thread_work::{self, ThreadWork, Work, WorkKind};
 use milena_runtime::system::threads::waits_for_device;
 use milena_runtime::telemetry::stalls::Stall;
@@ -109,8 +110,8 @@ fn waits(count: usize) -> String {
 
 /// Describes a thread that waits for the disk.
 pub fn on_disk(work: &ThreadWork) -> String {
-    let file = std::fs::read_link(format!("/proc/self/fd/{}", work.subject));
-    let file = file.map_or_else(|_| " a file".to_owned(), |p| format!(" {}", marked_path(&p)));
+    let file = read_proc_link(&format!("self/fd/{}", work.subject));
+    let file = file.map_or_else(|| " a file".to_owned(), |p| format!(" {}", marked_path(&p)));
     let (thread, what) = (thread_name(work.thread), work.work.words());
     format!("{THE_DISK} does not respond: {thread} is waiting to {what}{file}")
 }
@@ -135,7 +136,7 @@ fn marked_path(path: &Path) -> String {
 
 /// Formats the name and id of a thread of this process.
 pub fn thread_name(id: u32) -> String {
-    let name = std::fs::read_to_string(format!("/proc/self/task/{id}/comm")).unwrap_or_default();
+    let name = read_proc(&format!("self/task/{id}/comm")).unwrap_or_default();
     format!("thread {} ({id})", name.trim())
 }
 

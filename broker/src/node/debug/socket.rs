@@ -6,13 +6,13 @@
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::net::Shutdown;
-use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::FileTypeExt as _;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use milena_runtime::system::platform;
 use rustix::fs::Mode;
 use socket2::{Domain, SockAddr, SockRef, Socket, Type};
 
@@ -52,7 +52,7 @@ pub fn open(directory: &Path, broker: &Arc<Broker>) -> io::Result<DebugSocket> {
     // The file is created with this mode, so it is never accessible to other users.
     rustix::fs::fchmod(&socket, Mode::RUSR | Mode::WUSR)?;
     let parent = File::open(directory)?;
-    socket.bind(&address(&parent)?)?;
+    socket.bind(&address(&parent, directory)?)?;
     socket.listen(MAX_WAITING)?;
     let socket = DebugSocket { listener: Arc::new(UnixListener::from(socket)), path };
     let (listener, broker) = (Arc::clone(&socket.listener), Arc::downgrade(broker));
@@ -64,8 +64,8 @@ pub fn open(directory: &Path, broker: &Arc<Broker>) -> io::Result<DebugSocket> {
 
 /// Returns the socket's address relative to an open directory, whose full path might be too long
 /// for a socket address.
-fn address(directory: &File) -> io::Result<SockAddr> {
-    SockAddr::unix(format!("/proc/self/fd/{}/{NAME}", directory.as_raw_fd()))
+fn address(directory: &File, path: &Path) -> io::Result<SockAddr> {
+    SockAddr::unix(platform::short_path(directory, path).join(NAME))
 }
 
 fn serve(listener: &UnixListener, broker: &Weak<Broker>) {
@@ -93,7 +93,7 @@ pub fn exists(directory: &Path) -> bool {
 /// When the directory has no socket, or the node does not respond within seconds.
 pub fn request_report(directory: &Path) -> io::Result<NodeReport> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
-    socket.connect_timeout(&address(&File::open(directory)?)?, TIMEOUT)?;
+    socket.connect_timeout(&address(&File::open(directory)?, directory)?, TIMEOUT)?;
     let stream = UnixStream::from(socket);
     stream.set_read_timeout(Some(TIMEOUT))?;
     let mut json = Vec::new();

@@ -4,6 +4,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use milena_runtime::system::platform::{list_proc, read_proc, read_proc_link};
 use nix::time::ClockId;
 
 use crate::bench::usage::{ProcessUsage, bytes_field};
@@ -21,7 +22,7 @@ pub fn listening_at(address: &str) -> Option<u32> {
     if here.ip() != there.ip() {
         return None;
     }
-    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(std::fs::read_to_string);
+    let tables = ["net/tcp", "net/tcp6"].map(read_proc);
     let inode = tables.iter().flatten().find_map(|table| listening_socket(table, there))?;
     owner_of(&format!("socket:[{inode}]"))
 }
@@ -39,14 +40,10 @@ fn listening_socket(table: &str, address: SocketAddr) -> Option<u64> {
 
 /// Returns the process that has a socket open.
 fn owner_of(socket: &str) -> Option<u32> {
-    let processes = std::fs::read_dir("/proc").ok()?;
-    processes.flatten().find_map(|process| {
-        let pid: u32 = process.file_name().to_str()?.parse().ok()?;
-        let mut files = std::fs::read_dir(process.path().join("fd")).ok()?.flatten();
-        let has_it = files.any(|file| {
-            std::fs::read_link(file.path()).is_ok_and(|target| target == Path::new(socket))
-        });
-        has_it.then_some(pid)
+    list_proc("")?.into_iter().find(|pid| {
+        let descriptors = list_proc(&format!("{pid}/fd")).into_iter().flatten();
+        let mut files = descriptors.filter_map(|it| read_proc_link(&format!("{pid}/fd/{it}")));
+        files.any(|target| target == Path::new(socket))
     })
 }
 
@@ -76,7 +73,7 @@ pub fn wait_until_idle(brokers: &[u32], limit: Duration) {
 pub fn machine_cpu_seconds() -> Option<f64> {
     /// `USER_HZ`, which is the same on all supported architectures.
     const TICKS_PER_SECOND: f64 = 100.0;
-    let stat = std::fs::read_to_string("/proc/stat").ok()?;
+    let stat = read_proc("stat")?;
     let now = Duration::from(ClockId::CLOCK_MONOTONIC.now().ok()?).as_secs_f64();
     let cores = stat.lines().filter(|line| line.starts_with("cpu")).count().checked_sub(1)?;
     let fields = stat.lines().next()?.split_whitespace().skip(1);
@@ -87,7 +84,7 @@ pub fn machine_cpu_seconds() -> Option<f64> {
 }
 
 fn unwritten_bytes() -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/meminfo").ok()?;
+    let text = read_proc("meminfo")?;
     Some(bytes_field(&text, "Dirty:")? + bytes_field(&text, "Writeback:")?)
 }
 

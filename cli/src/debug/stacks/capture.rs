@@ -7,36 +7,14 @@ use std::fmt;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt as _;
-use std::time::{Duration, Instant};
 
 use milena_runtime::system::threads::{ThreadState, UNINTERRUPTIBLE};
 use nix::errno::Errno;
-use nix::sys::ptrace;
-use nix::sys::signal::Signal;
-use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
-use nix::unistd::Pid;
+
+use crate::platform::{Registers, StoppedThread};
 
 /// The maximum number of bytes copied from a stack.
 const MAX_STACK_BYTES: usize = 256 << 10;
-/// A thread that has not stopped within this time is blocked in the kernel.
-const TIMEOUT: Duration = Duration::from_millis(50);
-
-/// The registers needed to unwind a stack.
-#[derive(Clone, Copy, Debug)]
-pub struct Registers {
-    /// The instruction pointer.
-    pub instruction: u64,
-    /// The stack pointer.
-    pub stack: u64,
-    /// The frame pointer, if it is known.
-    pub frame: Option<u64>,
-    /// The return address on aarch64; 0 on other architectures.
-    #[cfg_attr(
-        not(target_arch = "aarch64"),
-        expect(dead_code, reason = "it has no such register")
-    )]
-    pub link: u64,
-}
 
 /// The state of a thread while it was stopped.
 #[derive(Debug)]
@@ -128,52 +106,4 @@ fn registers_in_kernel(process: u32, thread: u32) -> Option<Registers> {
     let mut next = || u64::from_str_radix(fields.next()?.strip_prefix("0x")?, 16).ok();
     let (instruction, stack) = (next()?, next()?);
     Some(Registers { instruction, stack, frame: None, link: 0 })
-}
-
-/// A thread that stays stopped until this is dropped.
-struct StoppedThread {
-    id: Pid,
-    /// A signal that was about to be delivered to the thread.
-    signal: Option<Signal>,
-}
-
-impl StoppedThread {
-    /// Stops a thread. Returns `None` if it is blocked in the kernel and does not stop.
-    fn seize(thread: u32) -> Result<Option<Self>, Errno> {
-        let id = Pid::from_raw(i32::try_from(thread).map_err(|_| Errno::ESRCH)?);
-        ptrace::seize(id, ptrace::Options::empty())?;
-        ptrace::interrupt(id)?;
-        let began_at = Instant::now();
-        loop {
-            match waitpid(id, Some(WaitPidFlag::WNOHANG | WaitPidFlag::__WALL))? {
-                WaitStatus::StillAlive if began_at.elapsed() > TIMEOUT => return Ok(None),
-                WaitStatus::StillAlive => std::thread::yield_now(),
-                WaitStatus::Stopped(_, signal) => {
-                    return Ok(Some(Self { id, signal: Some(signal) }));
-                }
-                WaitStatus::Exited(..) | WaitStatus::Signaled(..) => return Err(Errno::ESRCH),
-                _ => return Ok(Some(Self { id, signal: None })),
-            }
-        }
-    }
-
-    #[cfg(target_arch = "x86_64")]
-    fn registers(&self) -> Result<Registers, Errno> {
-        let all = ptrace::getregs(self.id)?;
-        Ok(Registers { instruction: all.rip, stack: all.rsp, frame: Some(all.rbp), link: 0 })
-    }
-
-    #[cfg(target_arch = "aarch64")]
-    fn registers(&self) -> Result<Registers, Errno> {
-        let all = ptrace::getregs(self.id)?;
-        let [.., frame, link] = all.regs;
-        Ok(Registers { instruction: all.pc, stack: all.sp, frame: Some(frame), link })
-    }
-}
-
-impl Drop for StoppedThread {
-    fn drop(&mut self) {
-        // Fails only if the thread was killed.
-        let _ = ptrace::detach(self.id, self.signal);
-    }
 }

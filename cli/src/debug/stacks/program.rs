@@ -13,7 +13,8 @@ use object::{
     Object as _, ObjectSection as _, ObjectSegment as _, ObjectSymbol as _, ReadCache, SegmentFlags,
 };
 
-use super::capture::{Registers, Snapshot};
+use super::capture::Snapshot;
+use crate::platform::Registers;
 
 /// The files mapped into a process, with an unwinder for their code.
 pub struct Program {

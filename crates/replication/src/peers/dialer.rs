@@ -14,7 +14,7 @@ use milena_protocol::ids::{NodeId, Uuid};
 use milena_runtime::config::Config;
 use milena_runtime::security::NodeDirectory;
 use milena_runtime::system::log_suppressor::LogSuppressor;
-use milena_runtime::system::retransmissions::limit_retransmissions;
+use milena_runtime::system::platform::limit_retransmissions;
 use parking_lot::Mutex;
 
 use super::connect_timeouts::ConnectTimeouts;

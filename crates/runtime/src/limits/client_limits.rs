@@ -20,7 +20,7 @@ use crate::request::ConnectionPeer;
 use crate::security::password_throttle::PasswordThrottle;
 use crate::system::blocking_calls::check_may_block;
 use crate::system::descriptors::DescriptorAllocation;
-use crate::system::memory;
+use crate::system::platform::memory;
 
 /// The limits in force.
 #[derive(Debug)]

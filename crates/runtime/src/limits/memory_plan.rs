@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use milena_cluster::configs::broker_keys;
 
-use crate::system::memory;
+use crate::system::platform::memory;
 
 /// Shares are fractions with this denominator.
 const WHOLE: usize = 256;

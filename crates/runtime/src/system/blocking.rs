@@ -8,7 +8,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::{JoinError, JoinHandle};
 
 use super::erased::Erased;
-use super::memory;
+use super::platform::memory;
 
 /// The pool has a thread for this much of the node's memory. Its stacks take a small part of that.
 const BYTES_PER_THREAD: usize = 1 << 20;

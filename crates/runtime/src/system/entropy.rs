@@ -5,7 +5,8 @@ use std::fs::File;
 use std::io::Read;
 
 use milena_protocol::ids::Uuid;
-use rustix::rand::{GetRandomFlags, getrandom};
+
+use super::platform;
 
 /// Derives an id from a text: its 128-bit FNV-1a hash as a version 8 UUID (RFC 9562).
 pub fn uuid_of(text: &str) -> Uuid {
@@ -45,8 +46,8 @@ fn fill(bytes: &mut [u8; 16]) -> usize {
         *bytes = ((u128::from(high) << 64) | u128::from(low)).to_be_bytes();
         return bytes.len();
     }
-    getrandom(&mut bytes[..], GetRandomFlags::empty())
+    platform::fill_random(bytes)
         // A sandbox may forbid the call and allow the file.
-        .or_else(|_| File::open("/dev/urandom")?.read(&mut bytes[..]))
+        .map_or_else(|| File::open("/dev/urandom")?.read(&mut bytes[..]), Ok)
         .expect("the system gives entropy once it has booted")
 }

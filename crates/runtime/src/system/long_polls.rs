@@ -13,11 +13,9 @@ use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use nix::errno::Errno;
-use nix::time::{ClockId, ClockNanosleepFlags, clock_nanosleep};
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeMetrics};
 
-use super::stranded_tasks;
+use super::{platform, stranded_tasks};
 
 /// How long the sockets may go unpolled, and the least CPU time between two samples.
 const LONG_POLL: Duration = Duration::from_micros(400);
@@ -44,13 +42,9 @@ pub(super) fn build_monitored(builder: &mut Builder) -> io::Result<Runtime> {
 fn run(runtime: &Weak<Handle>, sockets: &SocketPolling) {
     let mut workers = WorkerSamples::default();
     loop {
-        let clock = ClockId::CLOCK_PROCESS_CPUTIME_ID;
-        match clock_nanosleep(clock, ClockNanosleepFlags::empty(), &LONG_POLL.into()) {
-            Ok(_) | Err(Errno::EINTR) => {}
-            Err(error) => {
-                warn!(%error, "cannot use the CPU clock, so a long request may delay all others");
-                return;
-            }
+        if let Err(error) = platform::sleep_on_cpu_clock(LONG_POLL) {
+            warn!(%error, "cannot use the CPU clock, so a long request may delay all others");
+            return;
         }
         let Some(runtime) = runtime.upgrade() else { return };
         let is_stuck = workers.is_any_stuck(&runtime.metrics());

@@ -7,10 +7,11 @@
 
 use std::ffi::OsStr;
 use std::io;
-use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
+
+use super::platform;
 
 /// The variable that names the manager's socket.
 const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
@@ -45,7 +46,7 @@ fn notify(message: &[u8]) {
 fn send(socket: &OsStr, message: &[u8]) -> io::Result<()> {
     // A name that begins with `@` is an abstract socket of Linux, which has no file.
     let address = match socket.as_bytes().strip_prefix(b"@") {
-        Some(name) => SocketAddr::from_abstract_name(name)?,
+        Some(name) => platform::abstract_address(name)?,
         None => SocketAddr::from_pathname(socket)?,
     };
     UnixDatagram::unbound()?.send_to_addr(message, &address)?;

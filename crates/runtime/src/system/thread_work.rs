@@ -9,6 +9,8 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
+use super::platform;
+
 macro_rules! works {
     ($($(#[$doc:meta])* $name:ident $words:literal,)*) => {
         /// A thread's current activity.
@@ -100,7 +102,7 @@ thread_local! {
 
 fn register() -> Arc<ThreadWords> {
     let words = Arc::new(ThreadWords {
-        thread: read_thread_id().unwrap_or(0),
+        thread: platform::thread_id().unwrap_or(0),
         lock: AtomicU64::new(0),
         disk: AtomicU64::new(0),
     });
@@ -108,10 +110,6 @@ fn register() -> Arc<ThreadWords> {
     threads.retain(|thread| thread.strong_count() > 0);
     threads.push(Arc::downgrade(&words));
     words
-}
-
-fn read_thread_id() -> Option<u32> {
-    std::fs::read_link("/proc/thread-self").ok()?.file_name()?.to_str()?.parse().ok()
 }
 
 /// Returns this thread's kernel id, or 0 if it is unavailable.

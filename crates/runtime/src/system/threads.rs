@@ -1,6 +1,6 @@
 //! Reads the thread states of a process from `/proc`. This also works for unresponsive processes.
 
-use std::fs;
+use super::platform::{list_proc, read_proc};
 
 /// The state of a thread that waits for a disk or another device, and cannot be interrupted.
 pub const UNINTERRUPTIBLE: char = 'D';
@@ -22,8 +22,8 @@ pub struct ThreadState {
 
 impl ThreadState {
     fn read(process: &str, id: u32) -> Option<Self> {
-        let file = |name: &str| fs::read_to_string(format!("/proc/{process}/task/{id}/{name}"));
-        let status = file("status").ok()?;
+        let file = |name: &str| read_proc(&format!("{process}/task/{id}/{name}"));
+        let status = file("status")?;
         let field = |name: &str| {
             let mut lines = status.lines().filter_map(|line| line.split_once(':'));
             lines.find(|(key, _)| *key == name).map(|(_, value)| value.trim())
@@ -38,7 +38,7 @@ impl ThreadState {
             state: field("State")?.chars().next()?,
             switches: switches.iter().filter_map(|name| field(name)?.parse::<u64>().ok()).sum(),
             cpu_ticks: times.filter_map(|time| time.parse::<u64>().ok()).sum(),
-            waits_in: file("wchan").ok().filter(|it| it != "0").unwrap_or_default(),
+            waits_in: file("wchan").filter(|it| it != "0").unwrap_or_default(),
         })
     }
 }
@@ -58,14 +58,12 @@ pub fn waiting_for_devices() -> Vec<ThreadState> {
 
 /// Whether a thread of this process waits for a device.
 pub fn waits_for_device(id: u32) -> bool {
-    let stat = fs::read(format!("/proc/self/task/{id}/stat")).unwrap_or_default();
-    let name_end = stat.iter().rposition(|byte| *byte == b')').unwrap_or(0);
-    stat.get(name_end + 2).is_some_and(|state| char::from(*state) == UNINTERRUPTIBLE)
+    let stat = read_proc(&format!("self/task/{id}/stat")).unwrap_or_default();
+    stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(UNINTERRUPTIBLE))
 }
 
-fn ids(process: &str) -> impl Iterator<Item = u32> {
-    let entries = fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten();
-    entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
+fn ids(process: &str) -> impl Iterator<Item = u32> + use<> {
+    list_proc(&format!("{process}/task")).into_iter().flatten()
 }
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
 //! Metrics of this process from the operating system. Those that `/proc` does not have are left
 //! out.
 
-use std::fs;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
+
+use crate::system::platform::{list_proc, read_proc};
 
 /// The metrics that Prometheus calls `process_…`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,9 +34,9 @@ pub struct ProcessMetrics {
 impl ProcessMetrics {
     /// Reads the current values.
     pub fn read() -> Self {
-        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let io = fs::read_to_string("/proc/self/io").unwrap_or_default();
-        let machine = fs::read_to_string("/proc/meminfo").unwrap_or_default();
+        let status = read_proc("self/status").unwrap_or_default();
+        let io = read_proc("self/io").unwrap_or_default();
+        let machine = read_proc("meminfo").unwrap_or_default();
         let find = |text: &str, name: &str| -> Option<u64> {
             let line = text.lines().find_map(|line| line.strip_prefix(name))?;
             line.split_whitespace().next()?.parse().ok()
@@ -46,9 +47,8 @@ impl ProcessMetrics {
             resident_bytes: field("VmRSS:").map(|kib| kib * 1024),
             virtual_bytes: field("VmSize:").map(|kib| kib * 1024),
             // One descriptor is that of the directory itself.
-            open_descriptors: fs::read_dir("/proc/self/fd")
-                .ok()
-                .map(|entries| (entries.count() as u64).saturating_sub(1)),
+            open_descriptors: list_proc("self/fd")
+                .map(|open| (open.len() as u64).saturating_sub(1)),
             max_descriptors: getrlimit(Resource::Nofile).current,
             threads: field("Threads:"),
             disk_read_bytes: find(&io, "read_bytes:"),

@@ -25,7 +25,7 @@ use milena_protocol::record::batch::CRC_POSITION;
 use crate::disk::file_window::{FileWindow, ReadSource};
 use crate::disk::paths::unused_name;
 use crate::disk::verified_writes::{VerifiedWriter, pieces};
-use crate::disk::{Disk, OpenMode};
+use crate::disk::{Disk, OpenMode, platform};
 use crate::health::as_data_loss;
 use crate::log::quarantine;
 use crate::segment::SegmentFileKind;
@@ -138,7 +138,7 @@ fn write_segment(
     delivery: &mut Delivery,
 ) -> io::Result<()> {
     // Read-ahead would fill the page cache with the zeros that follow.
-    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::Random);
+    platform::disable_read_ahead(file);
     let mut writer = VerifiedWriter::new(disk, file, path);
     for entry in entries {
         let len = file.metadata()?.len();

@@ -1,12 +1,13 @@
 //! Latency, pauses and hangs, which block the thread that calls the disk.
 
 use std::fs::File;
-use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
+
+use crate::disk::platform;
 
 /// Only ends a test that hangs.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -35,19 +36,11 @@ impl CallTarget<'_> {
     fn is_below(self, directory: &Path) -> bool {
         let resolved = match self {
             Self::Path(path) => return path.starts_with(directory),
-            Self::File(it) => std::fs::read_link(format!("/proc/self/fd/{}", it.as_raw_fd())).ok(),
-            Self::Address(address) => mapped_file(address),
+            Self::File(it) => platform::path_of(it),
+            Self::Address(address) => platform::mapped_file(address),
         };
         resolved.zip(directory.canonicalize().ok()).is_some_and(|(path, it)| path.starts_with(it))
     }
-}
-
-fn mapped_file(address: usize) -> Option<PathBuf> {
-    std::fs::read_to_string("/proc/self/maps").ok()?.lines().find_map(|line| {
-        let mut bounds = line.split(['-', ' ']).map(|hex| usize::from_str_radix(hex, 16).ok());
-        let (range, path) = (bounds.next()??..bounds.next()??, line.get(line.find('/')?..)?);
-        range.contains(&address).then(|| path.into())
-    })
 }
 
 /// How long a call waits, unless the stall is dropped first.

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::registry;
+use crate::disk::platform;
 
 /// The kernel's default `vm.max_map_count`. A higher one does not raise the budget, because a
 /// writer's map takes up to `segment.bytes` of the address space.
@@ -12,8 +13,7 @@ const MAX_MAP_COUNT: usize = 65_530;
 
 /// Half of the limit. The rest is for bursts, the write buffer, the allocator and threads.
 static BUDGET: LazyLock<AtomicUsize> = LazyLock::new(|| {
-    let limit = std::fs::read_to_string("/proc/sys/vm/max_map_count").ok();
-    let limit = limit.and_then(|text| text.trim().parse().ok()).unwrap_or(MAX_MAP_COUNT);
+    let limit = platform::max_map_count().unwrap_or(MAX_MAP_COUNT);
     AtomicUsize::new(limit.min(MAX_MAP_COUNT) / 2)
 });
 

@@ -25,7 +25,7 @@ use memmap2::{Advice, MmapOptions, MmapRaw, UncheckedAdvice};
 
 use super::registry::Registration;
 use super::views::PAGE_BYTES;
-use super::{MapError, SegmentMap, sigbus, system_page_bytes};
+use super::{MapError, SegmentMap, platform, sigbus, system_page_bytes};
 
 /// The size of a slot's entry in the table.
 pub(crate) const ENTRY_BYTES: usize = 512;
@@ -81,7 +81,7 @@ impl MappedBuffer {
     pub(crate) fn keep_in_memory(&self, count: usize) {
         let BufferMap { slots, slot_bytes, filled, .. } = &*self.0;
         for index in 0..count.min(filled.len()) {
-            let _ = slots.raw.advise_range(Advice::PopulateRead, index * slot_bytes, *slot_bytes);
+            let _ = platform::populate(&slots.raw, index * slot_bytes, *slot_bytes);
         }
     }
 }
@@ -135,7 +135,7 @@ pub(crate) fn map_slots(
         filled: (0..count).map(|_| AtomicUsize::new(0)).collect(),
     });
     // Huge pages make attaching and direct writes cheaper, where the kernel has them.
-    let _ = map.slots.raw.advise(Advice::HugePage);
+    let _ = platform::use_huge_pages(&map.slots.raw);
     let _ = map.slots.raw.advise(Advice::Random);
     let slots = (0..count).map(|index| FreeSlot(Slot { map: Arc::clone(&map), index })).collect();
     Ok((MappedBuffer(map), slots))
@@ -215,7 +215,7 @@ impl FreeSlot {
     /// Brings the slot's pages into memory, and makes them writable. Blocks; best effort.
     pub(crate) fn populate(&mut self) {
         let (raw, range) = (&self.0.map.slots.raw, self.range());
-        if raw.advise_range(Advice::PopulateRead, range.start, range.len()).is_ok() {
+        if platform::populate(raw, range.start, range.len()).is_ok() {
             // A store would split a huge page that is mapped for reading.
             let unmap = UncheckedAdvice::DontNeed;
             // SAFETY: the mapping is shared, so the next access finds the same bytes.

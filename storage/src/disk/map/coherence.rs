@@ -7,41 +7,19 @@
 
 use std::fs::File;
 use std::io;
-use std::num::NonZero;
-use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::FileExt as _;
 
 use memmap2::{MmapOptions, UncheckedAdvice};
-use rustix::fs::{Advice, fadvise};
 
 use super::page_cache::LOAD_BLOCK_BYTES;
-use super::{MapError, MapWriter, READ_ATTEMPTS, SegmentMap};
+use super::{MapError, MapWriter, READ_ATTEMPTS, SegmentMap, platform};
 use crate::disk::Disk;
-use crate::disk::file_systems::{BTRFS, EXT4, OVERLAY, TMPFS, XFS, identify_file};
-
-/// `struct fiemap`: a start, a length, and four 32-bit fields for flags and counts.
-type ExtentQuery = [u64; 4];
+use crate::disk::platform::evict;
 
 /// Whether the maps of a writable file and its system calls are known to use the same pages. A
 /// probe could only disprove it, because a loss depends on when pages are written back.
 pub(crate) fn has_unified_cache(disk: &dyn Disk, file: &File) -> bool {
-    if let Some(simulated) = disk.simulated_unified_cache() {
-        return simulated;
-    }
-    match identify_file(file, &[EXT4, XFS, BTRFS, TMPFS, OVERLAY]) {
-        // An overlay uses the pages of its upper layer, whose type it hides. No share has extents.
-        Ok(Some(OVERLAY)) => reports_extents(file),
-        Ok(Some(_)) => true,
-        Ok(None) | Err(_) => false,
-    }
-}
-
-fn reports_extents(file: &File) -> bool {
-    // `FS_IOC_FIEMAP`.
-    let request = libc::_IOWR::<ExtentQuery>(u32::from(b'f'), 11);
-    let mut query: ExtentQuery = [0, 1, 0, 0];
-    // SAFETY: the query requests no extents, so the kernel writes only to the query itself.
-    unsafe { libc::ioctl(file.as_raw_fd(), request, &raw mut query) == 0 }
+    disk.simulated_unified_cache().unwrap_or_else(|| platform::has_unified_cache(file))
 }
 
 /// Fails if the file system cannot map files for writing, or if its maps miss later writes.
@@ -96,7 +74,7 @@ impl MapWriter {
             }
             // SAFETY: the mapping is shared, and the file has the same published bytes.
             let _ = unsafe { raw.unchecked_advise_range(UncheckedAdvice::DontNeed, first, len) };
-            let _ = fadvise(file, first as u64, NonZero::new(len as u64), Advice::DontNeed);
+            evict(file, first as u64, len as u64);
         }
         Err(MapError::Io(outdated_map()))
     }

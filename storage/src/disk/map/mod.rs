@@ -28,6 +28,8 @@ pub(crate) mod buffer;
 pub(crate) mod coherence;
 pub(crate) mod lines;
 pub(crate) mod page_cache;
+mod platform;
+pub mod posix;
 mod registry;
 mod residency;
 mod sigbus;
@@ -36,7 +38,6 @@ pub(crate) mod views;
 use std::fs::File;
 use std::io::{self, IoSlice, Write};
 use std::ops::Range;
-use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
 use std::sync::{Arc, LazyLock, OnceLock};
@@ -46,6 +47,7 @@ use memmap2::{Advice, MmapOptions, MmapRaw};
 
 use crate::disk::{Disk, is_unsupported};
 use crate::error::StorageError;
+pub(crate) use platform::{start_write_back, write_back, write_back_next};
 use registry::Registration;
 use residency::Residency;
 use views::PAGE_BYTES;
@@ -269,7 +271,7 @@ impl SegmentMap {
         // In steps, for the same reason as `populate`.
         let read = range.clone().step_by(FAULT_STEP_BYTES).try_for_each(|start| {
             let step = FAULT_STEP_BYTES.min(range.end - start);
-            self.raw.advise_range(Advice::PopulateRead, start, step)
+            platform::populate(&self.raw, start, step)
         });
         match read {
             // Linux before 5.14.
@@ -316,7 +318,7 @@ impl SegmentMap {
             let step = POPULATE_STEP_BYTES.min(range.end - start);
             // After a failure (an old kernel, or a trimmed file) the writer takes the page faults
             // itself.
-            if self.raw.advise_range(Advice::PopulateRead, start, step).is_err() {
+            if platform::populate(&self.raw, start, step).is_err() {
                 return;
             }
         }
@@ -328,41 +330,6 @@ pub(crate) fn allocate(disk: &dyn Disk, file: &File, range: Range<usize>) -> io:
     disk.allocate(file, range.start as u64, range.end as u64)?;
     // `is_intact` touches this page. A page fault would read far more than the one page.
     let _ = file.read_at(&mut [0], range.end as u64 - 1);
-    Ok(())
-}
-
-/// Has the kernel begin to write a file's dirty pages. Only a later sync reports the outcome.
-pub(crate) fn start_write_back(file: &File) {
-    // SAFETY: the call takes no pointer, and `file` keeps the descriptor open.
-    unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
-}
-
-/// Writes a file's dirty pages and waits for them, without a journal commit or a cache flush.
-pub(crate) fn write_back(file: &File) -> io::Result<()> {
-    let flags = libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
-    // SAFETY: the call takes no pointer, and `file` keeps the descriptor open.
-    match unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, flags) } {
-        0 => Ok(()),
-        _ => Err(io::Error::last_os_error()),
-    }
-}
-
-/// Has the kernel begin to write the dirty pages in `next`, and waits for those in `running`.
-/// A later sync does not report a failure again.
-pub(crate) fn write_back_next(
-    file: &File,
-    running: Range<u64>,
-    next: Range<u64>,
-) -> io::Result<()> {
-    let steps = [(next, libc::SYNC_FILE_RANGE_WRITE), (running, libc::SYNC_FILE_RANGE_WAIT_AFTER)];
-    // A length of 0 would mean the rest of the file.
-    for (range, flags) in steps.into_iter().filter(|(range, _)| !range.is_empty()) {
-        let (start, len) = (range.start.cast_signed(), (range.end - range.start).cast_signed());
-        // SAFETY: the call takes no pointer, and `file` keeps the descriptor open.
-        if unsafe { libc::sync_file_range(file.as_raw_fd(), start, len, flags) } != 0 {
-            return Err(io::Error::last_os_error());
-        }
-    }
     Ok(())
 }
 

@@ -11,8 +11,7 @@ use std::sync::atomic::Ordering;
 use memmap2::{Advice, MmapOptions, MmapRaw, UncheckedAdvice};
 
 use super::registry::Registration;
-use super::{SegmentMap, system_page_bytes};
-use crate::disk::kernel_version;
+use super::{SegmentMap, platform, system_page_bytes};
 
 /// The size of a huge page, in which [`SegmentMap::load_blocks`] reads.
 pub(crate) const LOAD_BLOCK_BYTES: usize = 2 << 20;
@@ -21,10 +20,10 @@ const PAGES_PER_QUERY: usize = 1024;
 /// A position beyond the end of every segment, so that its page is never cached.
 const ABSENT_POSITION: u64 = 1 << 33;
 
-/// Whether `MADV_HUGEPAGE` makes a fault read a whole block, which it does since Linux 5.18. With
-/// pages above 4 KiB, a huge page has 32 MiB or more, and a fault would read that or a single page.
+/// Whether huge pages make a fault read a whole block. With pages above 4 KiB, a huge page has
+/// 32 MiB or more, and a fault would read that or a single page.
 static FAULTS_READ_BLOCKS: LazyLock<bool> =
-    LazyLock::new(|| system_page_bytes() == 4096 && kernel_version::is_at_least((5, 18)));
+    LazyLock::new(|| system_page_bytes() == 4096 && platform::faults_read_huge_pages());
 
 thread_local! {
     /// The device, owners and mode of the last file for which [`reports_evictions`] held.
@@ -57,7 +56,7 @@ impl SegmentMap {
             let (address, len) = (self.raw.as_mut_ptr().wrapping_add(start), step.min(end - start));
             // SAFETY: the range is page-aligned and inside the mapping, and `pages` has a byte for
             // each of its pages.
-            let result = unsafe { libc::mincore(address.cast(), len, pages.as_mut_ptr()) };
+            let result = unsafe { libc::mincore(address.cast(), len, pages.as_mut_ptr().cast()) };
             let reported = pages.iter().take(len.div_ceil(page_bytes));
             result == 0 && reported.fold(1, |all, page| all & page) == 1
         })
@@ -77,7 +76,7 @@ impl SegmentMap {
         let loader = self.loader.get().map(|it| &it.1).filter(|raw| range.end <= raw.len());
         let raw = loader.ok_or(io::ErrorKind::InvalidInput)?;
         let (start, len) = (range.start, range.len());
-        let loaded = raw.advise_range(Advice::PopulateRead, start, len);
+        let loaded = platform::populate(raw, start, len);
         // SAFETY: the range is inside the loader's map, to whose bytes nothing refers.
         loaded.and(unsafe { raw.unchecked_advise_range(UncheckedAdvice::DontNeed, start, len) })
     }
@@ -109,7 +108,7 @@ fn reports_evictions(file: &File) -> bool {
 fn map_for_loading(file: &File, len: usize) -> io::Result<Box<(Registration, MmapRaw)>> {
     let raw = MmapOptions::new().len(len).map_raw_read_only(file)?;
     // Without `Random` the kernel reads further, into bytes that may still be written.
-    if *FAULTS_READ_BLOCKS && raw.advise(Advice::HugePage).is_ok() {
+    if *FAULTS_READ_BLOCKS && platform::use_huge_pages(&raw).is_ok() {
         raw.advise(Advice::Random)?;
     }
     // The registration counts against the budget of maps, and is dropped first.

@@ -11,6 +11,7 @@ use std::ffi::{c_int, c_void};
 use std::sync::{Once, OnceLock};
 use std::{io, mem, ptr};
 
+use super::platform::{PAGE_FAULT_CODES, errno_location};
 use super::{registry, views};
 
 /// Bytes that are replaced at once; a multiple of every page size. Single pages could exceed
@@ -62,13 +63,13 @@ extern "C" fn handle(signal: c_int, info: *mut libc::siginfo_t, context: *mut c_
     // SAFETY: the location of `errno` is valid for as long as this thread lives. With
     // `SA_SIGINFO` the kernel passes a valid `info`, whose address is used only for faults.
     let (errno, code, address) =
-        unsafe { (*libc::__errno_location(), (*info).si_code, (*info).si_addr().addr()) };
-    let is_fault = matches!(code, libc::BUS_ADRERR | libc::BUS_OBJERR | libc::BUS_MCEERR_AR);
+        unsafe { (*errno_location(), (*info).si_code, (*info).si_addr().addr()) };
+    let is_fault = PAGE_FAULT_CODES.contains(&code);
     if !(is_fault && contain_fault(address)) {
         call_previous(signal, info, context, is_fault || code == libc::BUS_ADRALN);
     }
     // SAFETY: as above.
-    unsafe { *libc::__errno_location() = errno };
+    unsafe { *errno_location() = errno };
 }
 
 /// Returns false if the address is not in one of our mappings, or its pages cannot be replaced.

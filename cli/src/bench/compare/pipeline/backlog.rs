@@ -11,13 +11,14 @@ use milena_client::admin::Admin;
 use milena_client::client::Client;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::record::Compression;
-use rustix::fs::{Advice, fadvise};
+use milena_runtime::system::platform::read_proc;
 use tokio::time::Instant;
 
 use crate::bench::compare::load::RECORD_BYTES;
 use crate::bench::compare::worker::{PreparedFetch, until_ready};
 use crate::bench::prepared::{BatchShape, PreparedProduce};
 use crate::output::{CliError, CliResult};
+use crate::platform;
 
 /// The consumer's rate. It is fixed, so that it puts the same load on every broker.
 const BYTES_PER_SECOND: f64 = 100e6;
@@ -81,7 +82,7 @@ fn evict_segments(directory: &Path) -> std::io::Result<()> {
         if path.extension().is_some_and(|extension| extension == "log") {
             let file = File::open(path)?;
             file.sync_data()?;
-            fadvise(&file, 0, None, Advice::DontNeed)?;
+            platform::evict(&file)?;
         }
     }
     Ok(())
@@ -90,7 +91,7 @@ fn evict_segments(directory: &Path) -> std::io::Result<()> {
 /// Returns how many bytes the processes have read from disk so far.
 pub fn disk_read_bytes(pids: &[u32]) -> Option<u64> {
     let of_process = |pid: &u32| {
-        let text = std::fs::read_to_string(format!("/proc/{pid}/io")).ok()?;
+        let text = read_proc(&format!("{pid}/io"))?;
         text.lines().find_map(|line| line.strip_prefix("read_bytes: "))?.parse::<u64>().ok()
     };
     pids.iter().map(of_process).sum()

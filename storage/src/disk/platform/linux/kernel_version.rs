@@ -1,7 +1,7 @@
 //! The version of the running kernel.
 
 /// Returns whether the kernel is at least this version, or true if its release cannot be parsed.
-pub(super) fn is_at_least(version: (u32, u32)) -> bool {
+pub(crate) fn is_at_least(version: (u32, u32)) -> bool {
     is_since(&rustix::system::uname().release().to_string_lossy(), version)
 }
 

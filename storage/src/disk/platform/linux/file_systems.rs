@@ -8,20 +8,20 @@ use std::path::Path;
 
 use rustix::fs::{Mode, OFlags};
 
-pub(super) const EXT4: u32 = 0xef53;
-pub(super) const XFS: u32 = 0x5846_5342;
-pub(super) const BTRFS: u32 = 0x9123_683e;
-pub(super) const TMPFS: u32 = 0x0102_1994;
-pub(super) const OVERLAY: u32 = 0x794c_7630;
+pub(crate) const EXT4: u32 = 0xef53;
+pub(crate) const XFS: u32 = 0x5846_5342;
+pub(crate) const BTRFS: u32 = 0x9123_683e;
+pub(crate) const TMPFS: u32 = 0x0102_1994;
+pub(crate) const OVERLAY: u32 = 0x794c_7630;
 
 /// As [`identify_file`], for a path.
-pub(super) fn identify(path: &Path, wanted: &[u32]) -> io::Result<Option<u32>> {
+pub(crate) fn identify(path: &Path, wanted: &[u32]) -> io::Result<Option<u32>> {
     let handle = rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
     identify_file(&File::from(handle), wanted)
 }
 
 /// Returns which of the `wanted` file systems holds a file.
-pub(super) fn identify_file(file: &File, wanted: &[u32]) -> io::Result<Option<u32>> {
+pub(crate) fn identify_file(file: &File, wanted: &[u32]) -> io::Result<Option<u32>> {
     // The type of the field differs between targets, and the values have 32 bits.
     let reported = rustix::fs::fstatfs(file)?.f_type as u32;
     Ok((wanted.contains(&reported) && is_confirmed(reported, file)?).then_some(reported))

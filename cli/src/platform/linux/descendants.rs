@@ -1,4 +1,4 @@
-//! The descendants of a process, which must all end with the lock.
+//! The descendants of a process, which must all end with its lock or its cluster.
 //!
 //! A child subreaper adopts its orphaned descendants, so none can hide by forking twice or by
 //! starting a session or a process group.

@@ -1,0 +1,47 @@
+//! Linux's interfaces for other processes.
+
+mod descendants;
+mod stopped_thread;
+
+use std::fs::{self, File};
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use nix::time::{ClockId, clock_getcpuclockid};
+use nix::unistd::Pid;
+use rustix::fs::{Advice, fadvise};
+use rustix::process::{Signal, set_parent_process_death_signal};
+
+pub use self::descendants::{Descendants, descendants_of};
+pub use self::stopped_thread::StoppedThread;
+
+/// Returns a path that starts this program, even if its binary has been replaced or removed.
+pub fn own_executable() -> io::Result<PathBuf> {
+    Ok("/proc/self/exe".into())
+}
+
+/// Names a process that was started through [`own_executable`], which `ps` would show as "exe".
+pub fn restore_process_name() {
+    let _ = fs::write("/proc/self/comm", "milena");
+}
+
+/// Makes this process continue if it is stopped when its parent exits.
+pub fn resume_on_parent_exit() -> io::Result<()> {
+    Ok(set_parent_process_death_signal(Some(Signal::CONT))?)
+}
+
+/// Reads a clock that all processes share, and that advances while the machine is suspended.
+pub fn since_boot() -> Duration {
+    ClockId::CLOCK_BOOTTIME.now().expect("Linux has this clock").into()
+}
+
+/// Returns the CPU time of a process. That in `/proc/PID/stat` has a resolution of only 10 ms.
+pub fn cpu_time_of(pid: u32) -> Option<Duration> {
+    Some(clock_getcpuclockid(Pid::from_raw(i32::try_from(pid).ok()?)).ok()?.now().ok()?.into())
+}
+
+/// Drops the clean, unmapped pages of a file from the page cache.
+pub fn evict(file: &File) -> io::Result<()> {
+    Ok(fadvise(file, 0, None, Advice::DontNeed)?)
+}
