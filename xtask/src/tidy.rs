@@ -26,6 +26,8 @@ const UNSAFE_FILES: [&str; 9] = [
     "storage/src/disk/map/posix.rs",
     "storage/src/disk/map/sigbus.rs",
 ];
+/// The only code of the product that names Linux's own files. `milena debug` runs only there.
+const LINUX_FOLDERS: [&str; 2] = ["/platform/linux", "cli/src/debug/"];
 /// The calls that `milena_base::sort` replaces.
 const STABLE_SORTS: [&str; 3] = [".sort()", ".sort_by(", ".sort_by_key("];
 
@@ -120,6 +122,8 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
     let may_name_services = source.name.strip_prefix("broker/src/").is_none_or(|file| {
         file.starts_with("services/") || SERVICE_REGISTRATIONS.iter().any(|it| file.starts_with(it))
     });
+    let is_portable = arrows::LAYERS.iter().any(|layer| source.name.starts_with(layer))
+        && !LINUX_FOLDERS.iter().any(|folder| source.name.contains(folder));
     let mut tests = TestRegion::Outside;
     let mut is_clock_paused = false;
     let mut blocking_calls = BlockingCallRule::for_file(&source.name);
@@ -145,6 +149,9 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
         }
         if !in_tests && let Some(violation) = blocking_calls.violation(code) {
             fault(violation);
+        }
+        if !in_tests && is_portable && ["\"/proc", "\"/sys/"].iter().any(|it| code.contains(it)) {
+            fault("macOS has no /proc or /sys: read them through a `platform` module");
         }
         if !may_name_services && code.contains("services::") {
             fault("a service is named only where it is registered: move this to its folder");
@@ -251,6 +258,13 @@ mod tests {
         assert_eq!(found("broker/tests/a.rs", "fell_asleep(log); fn sleep() {}"), 0);
         assert_eq!(found("broker/tests/a.rs", "std::thread::sleep(POLL_PAUSE);"), 0);
         assert_eq!(found("broker/src/a.rs", &"x".repeat(101)), 1);
+    }
+
+    #[test]
+    fn only_the_linux_side_names_its_files() {
+        let read = "read(\"/proc/stat\");";
+        assert_eq!(found("cli/src/bench/a.rs", read), 1);
+        assert_eq!(found("cli/src/platform/linux/a.rs", read), 0);
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! Measures a broker's resource use as it grows to ten times the usual size. Each step runs in ten
 //! equal parts. If the last takes more CPU time than the first, some cost grows superlinearly.
 
+#[path = "../../../cli/src/platform/linux/usage.rs"]
+mod platform;
 mod requests;
 mod transactions;
 #[path = "../../../cli/src/bench/usage.rs"]

@@ -21,7 +21,7 @@ use milena_client::tcp::{self, TcpStream};
 use milena_runtime::limits::memory_plan::SocketLimits;
 use milena_runtime::system::platform;
 use milena_storage::{FileView, ensure_intact, send_views};
-use rustix::net::{SendAncillaryBuffer, SendFlags};
+use rustix::net::SendAncillaryBuffer;
 use tokio::io::Interest;
 
 /// Encrypted bytes that may wait for the socket.
@@ -396,8 +396,7 @@ fn write_available(
     has_more: bool,
 ) -> io::Result<usize> {
     let Some(system) = tcp::of_system(socket) else { return socket.try_write_vectored(slices) };
-    let mut flags = SendFlags::NOSIGNAL;
-    flags.set(platform::SEND_MORE, has_more);
+    let flags = platform::send_flags(has_more);
     system.try_io(Interest::WRITABLE, || {
         Ok(match slices {
             [only] => rustix::net::send(system, only, flags)?,

@@ -260,7 +260,8 @@ fn open_directory(
              records, other replicas restore them, or `milena cluster health` reports the loss"
         );
     }
-    if !directory.is_kernel_known() {
+    // Elsewhere it is never known, and an operator cannot change that.
+    if milena_runtime::system::platform::IS_LINUX && !directory.is_kernel_known() {
         warn!(
             path = %path.display(),
             "cannot distinguish a kill from a reboot, so a start after a kill counts as one after \

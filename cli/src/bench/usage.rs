@@ -1,7 +1,5 @@
 //! CPU time and memory of other processes.
 
-use milena_runtime::system::platform::read_proc;
-
 use crate::platform;
 
 /// The resources that one or more processes have used so far.
@@ -16,7 +14,7 @@ pub struct ProcessUsage {
 impl ProcessUsage {
     /// Reads the resource usage of a process; `None` if it has exited.
     pub fn read(pid: u32) -> Option<Self> {
-        let status = read_proc(&format!("{pid}/status"))?;
+        let status = platform::status_of(pid)?;
         Some(Self {
             cpu_seconds: platform::cpu_time_of(pid)?.as_secs_f64(),
             rss_bytes: bytes_field(&status, "VmRSS:")?,

@@ -19,6 +19,7 @@ use self::names::NameStyle;
 use self::process::{ProcessReport, find_brokers};
 use self::report::ReportStyle;
 use crate::output::{CliError, CliResult};
+use crate::platform::require_linux;
 use crate::table::Table;
 
 /// The maximum number of table rows printed to the screen.
@@ -38,6 +39,7 @@ pub struct Debug {
 
 /// Writes the report.
 pub fn run(debug: &Debug, out: &mut impl Write) -> CliResult {
+    require_linux("milena debug")?;
     let pid = match debug.pid {
         Some(pid) => pid,
         None => match find_brokers().as_slice() {

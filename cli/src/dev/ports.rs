@@ -7,6 +7,7 @@ use tokio::net::{TcpListener, TcpSocket};
 
 use super::arguments::{Dev, SecurityProtocol};
 use crate::output::{CliError, CliResult};
+use crate::platform;
 
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 const BACKLOG: u32 = 1024;
@@ -74,7 +75,7 @@ impl ClusterPorts {
             registry: listen(public, arguments.registry_port, "--registry-port")?,
             console: listen(public, arguments.console_port, "--console-port")?,
             control: listen(public, arguments.control_port, "--control-port")?,
-            reserved,
+            reserved: platform::keep_reserved(reserved),
         })
     }
 }

@@ -102,13 +102,16 @@ pub fn run(arguments: &GuardArguments) -> CliResult<u8> {
         let _ignored = Signals::listen()?;
         let mut exits = unix::signal(SignalKind::child())?;
         // qemu-user may lack subreapers. `milena lock` has failed then, but `milena dev` can run.
-        let descendants = Descendants::adopt().unwrap_or_default();
+        let mut descendants = Descendants::adopt().unwrap_or_default();
         let pipe = duplicate_descriptor(arguments.orders)?;
         nix::unistd::close(arguments.orders).map_err(io::Error::from)?;
         let mut orders = BufReader::new(Receiver::from_file(pipe)?).lines();
         let code = match next_order(&mut orders).await {
             Some(Order::Until(deadline)) if since_boot() < deadline => match spawn(arguments) {
-                Ok(command) => watch(command, deadline, &mut orders, &mut exits).await,
+                Ok(command) => {
+                    descendants.track(command);
+                    watch(command, deadline, &mut orders, &mut exits).await
+                }
                 Err(code) => Some(code),
             },
             _ => None,

@@ -21,7 +21,7 @@ use super::recipe::{Contender, Holder};
 use super::signals::{Signals, is_from_keyboard, signal_exit_code};
 use crate::connect::block_on;
 use crate::output::{CliError, CliResult, print_failure, print_stderr};
-use crate::platform::{Descendants, descendants_of};
+use crate::platform::{Descendants, descendants_of, require_linux};
 use crate::time::{seconds, timeout_seconds};
 use crate::zookeeper::error::SessionError;
 use crate::zookeeper::path;
@@ -60,6 +60,7 @@ fn lock_path(name: &str) -> Result<String, String> {
 
 /// Runs the command under the lock, and returns the exit code.
 pub fn run(lock: &Lock) -> CliResult<u8> {
+    require_linux("milena lock")?;
     block_on(async {
         let session_timeout = Duration::from_secs(lock.session_timeout);
         let options = SessionOptions { session_timeout, ..lock.servers.options()? };

@@ -8,6 +8,7 @@ use rustix::io::Errno;
 /// EINVAL for unknown flags), a file system (EOPNOTSUPP) or in a sandbox (EPERM). This does not
 /// indicate a disk failure.
 pub(crate) fn is_unsupported(error: &io::Error) -> bool {
-    let code = Errno::from_io_error(error);
-    matches!(code, Some(Errno::NOSYS | Errno::INVAL | Errno::OPNOTSUPP | Errno::PERM))
+    // ENOTSUP differs from EOPNOTSUPP on macOS.
+    let codes = [Errno::NOSYS, Errno::INVAL, Errno::OPNOTSUPP, Errno::NOTSUP, Errno::PERM];
+    Errno::from_io_error(error).is_some_and(|code| codes.contains(&code))
 }

@@ -88,6 +88,7 @@ impl MarkTable {
     }
 
     pub(super) fn sync(&self, disk: &dyn Disk) -> io::Result<()> {
+        self.lines.prepare_sync()?;
         disk.sync_data(&self.file)
     }
 

@@ -136,8 +136,8 @@ fn marked_path(path: &Path) -> String {
 
 /// Formats the name and id of a thread of this process.
 pub fn thread_name(id: u32) -> String {
-    let name = read_proc(&format!("self/task/{id}/comm")).unwrap_or_default();
-    format!("thread {} ({id})", name.trim())
+    let name = read_proc(&format!("self/task/{id}/comm"));
+    name.map_or_else(|| format!("thread {id}"), |name| format!("thread {} ({id})", name.trim()))
 }
 
 #[cfg(test)]

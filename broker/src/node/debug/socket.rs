@@ -6,6 +6,7 @@
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::net::Shutdown;
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileTypeExt as _;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
@@ -13,7 +14,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use milena_runtime::system::platform;
-use rustix::fs::Mode;
 use socket2::{Domain, SockAddr, SockRef, Socket, Type};
 
 use super::sections::NodeReport;
@@ -49,10 +49,8 @@ pub fn open(directory: &Path, broker: &Arc<Broker>) -> io::Result<DebugSocket> {
         fs::remove_file(&path)?;
     }
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
-    // The file is created with this mode, so it is never accessible to other users.
-    rustix::fs::fchmod(&socket, Mode::RUSR | Mode::WUSR)?;
     let parent = File::open(directory)?;
-    socket.bind(&address(&parent, directory)?)?;
+    platform::bind_for_owner(socket.as_fd(), &platform::short_path(&parent, directory).join(NAME))?;
     socket.listen(MAX_WAITING)?;
     let socket = DebugSocket { listener: Arc::new(UnixListener::from(socket)), path };
     let (listener, broker) = (Arc::clone(&socket.listener), Arc::downgrade(broker));
@@ -60,12 +58,6 @@ pub fn open(directory: &Path, broker: &Arc<Broker>) -> io::Result<DebugSocket> {
         .name("debug".to_owned())
         .spawn(move || serve(&listener, &broker))?;
     Ok(socket)
-}
-
-/// Returns the socket's address relative to an open directory, whose full path might be too long
-/// for a socket address.
-fn address(directory: &File, path: &Path) -> io::Result<SockAddr> {
-    SockAddr::unix(platform::short_path(directory, path).join(NAME))
 }
 
 fn serve(listener: &UnixListener, broker: &Weak<Broker>) {
@@ -93,7 +85,9 @@ pub fn exists(directory: &Path) -> bool {
 /// When the directory has no socket, or the node does not respond within seconds.
 pub fn request_report(directory: &Path) -> io::Result<NodeReport> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
-    socket.connect_timeout(&address(&File::open(directory)?, directory)?, TIMEOUT)?;
+    let parent = File::open(directory)?;
+    let address = SockAddr::unix(platform::short_path(&parent, directory).join(NAME))?;
+    socket.connect_timeout(&address, TIMEOUT)?;
     let stream = UnixStream::from(socket);
     stream.set_read_timeout(Some(TIMEOUT))?;
     let mut json = Vec::new();

@@ -28,6 +28,9 @@ impl Descendants {
         Ok(Self { inherited: descendants_of(getpid(), &[]) })
     }
 
+    /// Names the command that this process has started. A subreaper finds it anyway.
+    pub fn track(&mut self, _command: Pid) {}
+
     /// Kills and reaps all of them. It waits for those that it may not kill.
     pub async fn kill_all(&self) {
         // A scan can miss a process that is forking, but not its ancestor that is a child of this

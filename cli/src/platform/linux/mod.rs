@@ -2,19 +2,32 @@
 
 mod descendants;
 mod stopped_thread;
+mod usage;
 
 use std::fs::{self, File};
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use nix::time::{ClockId, clock_getcpuclockid};
-use nix::unistd::Pid;
+use nix::time::ClockId;
 use rustix::fs::{Advice, fadvise};
 use rustix::process::{Signal, set_parent_process_death_signal};
+use tokio::net::TcpSocket;
 
 pub use self::descendants::{Descendants, descendants_of};
 pub use self::stopped_thread::StoppedThread;
+pub use self::usage::{cpu_time_of, status_of};
+use crate::output::CliResult;
+
+/// Fails on other systems, with a message that names the `command`.
+pub fn require_linux(_command: &str) -> CliResult {
+    Ok(())
+}
+
+/// Returns the bound sockets that may stay open while a node listens on their ports.
+pub fn keep_reserved(sockets: Vec<TcpSocket>) -> Vec<TcpSocket> {
+    sockets
+}
 
 /// Returns a path that starts this program, even if its binary has been replaced or removed.
 pub fn own_executable() -> io::Result<PathBuf> {
@@ -34,11 +47,6 @@ pub fn resume_on_parent_exit() -> io::Result<()> {
 /// Reads a clock that all processes share, and that advances while the machine is suspended.
 pub fn since_boot() -> Duration {
     ClockId::CLOCK_BOOTTIME.now().expect("Linux has this clock").into()
-}
-
-/// Returns the CPU time of a process. That in `/proc/PID/stat` has a resolution of only 10 ms.
-pub fn cpu_time_of(pid: u32) -> Option<Duration> {
-    Some(clock_getcpuclockid(Pid::from_raw(i32::try_from(pid).ok()?)).ok()?.now().ok()?.into())
 }
 
 /// Drops the clean, unmapped pages of a file from the page cache.

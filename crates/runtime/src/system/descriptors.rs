@@ -8,6 +8,8 @@ use std::io;
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use super::platform::MAX_DESCRIPTOR_LIMIT;
+
 /// Reserved for listeners, checkpoints and connections to other nodes.
 const RESERVED_DESCRIPTORS: usize = 128;
 /// Further descriptors of logs, for segments that are being rolled, read or compacted.
@@ -64,9 +66,11 @@ impl DescriptorAllocation {
 /// Raises the limit as far as this process may. The default of a shell is low for the sake of
 /// programs that use `select`.
 pub fn raise_limit() {
-    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let highest = maximum.into_iter().chain(MAX_DESCRIPTOR_LIMIT).min();
+    let current = current.zip(highest).map(|(current, highest)| current.max(highest));
     // If this fails, the old limit remains.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    let _ = setrlimit(Resource::Nofile, Rlimit { current, maximum });
 }
 
 /// Whether an operation failed because no descriptor is left.

@@ -10,7 +10,7 @@ use memmap2::{Advice, MmapOptions, MmapRaw};
 use milena_protocol::record::batch::crc32c;
 
 use super::registry::Registration;
-use super::sigbus;
+use super::{platform, sigbus};
 
 /// The size of a line: one cache line, which never spans two sectors.
 pub(crate) const LINE_BYTES: usize = 64;
@@ -89,6 +89,11 @@ impl MappedLines {
         for (bytes, word) in line.as_chunks().0.iter().zip(self.words(index)) {
             word.store(u64::from_ne_bytes(*bytes), Ordering::Relaxed);
         }
+    }
+
+    /// Makes the next sync of the file include every store so far. Blocks.
+    pub(crate) fn prepare_sync(&self) -> io::Result<()> {
+        platform::prepare_sync(&self.raw)
     }
 
     /// Whether every store so far has reached the file's pages.

@@ -97,9 +97,9 @@ impl SegmentMap {
 fn reports_evictions(file: &File) -> bool {
     let absent = MmapOptions::new().offset(ABSENT_POSITION).len(1).map_raw_read_only(file);
     absent.is_ok_and(|map| {
-        let mut page = 1;
+        let mut page = 1_u8;
         // SAFETY: the mapping is one page, which is not accessed, and `page` is its byte.
-        let result = unsafe { libc::mincore(map.as_mut_ptr().cast(), 1, &raw mut page) };
+        let result = unsafe { libc::mincore(map.as_mut_ptr().cast(), 1, (&raw mut page).cast()) };
         result == 0 && page & 1 == 0
     })
 }

@@ -1,8 +1,15 @@
-//! Queries of POSIX about the process. They are here because they need unsafe code.
+//! Queries of POSIX about the process and its machine, which need unsafe code.
 
 use std::fs::File;
 use std::os::fd::{FromRawFd as _, RawFd};
 use std::{io, mem, ptr};
+
+/// Returns the memory of the machine, in bytes.
+pub fn physical_memory_bytes() -> Option<usize> {
+    // SAFETY: no preconditions.
+    let query = |name| usize::try_from(unsafe { libc::sysconf(name) }).ok();
+    query(libc::_SC_PHYS_PAGES)?.checked_mul(query(libc::_SC_PAGESIZE)?)
+}
 
 /// Returns whether the process ignores a signal, as under `nohup`.
 pub fn is_signal_ignored(signal: i32) -> bool {

@@ -1,5 +1,11 @@
 //! The calls on files that differ between operating systems.
 
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod linux;
+#[cfg(any(not(target_os = "linux"), feature = "portable"))]
+mod portable;
 
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(crate) use linux::*;
+#[cfg(any(not(target_os = "linux"), feature = "portable"))]
+pub(crate) use portable::*;

@@ -1,5 +1,11 @@
 //! What differs between operating systems about a process, its machine and its sockets.
 
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod linux;
+#[cfg(any(not(target_os = "linux"), feature = "portable"))]
+mod portable;
 
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub use linux::*;
+#[cfg(any(not(target_os = "linux"), feature = "portable"))]
+pub use portable::*;

@@ -34,6 +34,12 @@ pub(crate) fn faults_read_huge_pages() -> bool {
     kernel_version::is_at_least((5, 18))
 }
 
+/// Makes the next sync of a file include the stores to its map, which on Linux it always does.
+#[inline]
+pub(crate) fn prepare_sync(_raw: &MmapRaw) -> io::Result<()> {
+    Ok(())
+}
+
 /// Whether the maps of a writable file and its system calls are known to use the same pages.
 pub(crate) fn has_unified_cache(file: &File) -> bool {
     match identify_file(file, &[EXT4, XFS, BTRFS, TMPFS, OVERLAY]) {

@@ -14,9 +14,14 @@ use rustix::rand::{GetRandomFlags, getrandom};
 
 pub use self::addresses::local_addresses;
 pub use self::sockets::{
-    SEND_MORE, abstract_address, limit_retransmissions, limit_unsent_bytes, set_receive_low_water,
-    short_path,
+    abstract_address, bind_for_owner, limit_retransmissions, limit_unsent_bytes, send_flags,
+    set_receive_low_water, short_path,
 };
+
+/// Whether this is the Linux side, which has `/proc` and can identify a page cache.
+pub const IS_LINUX: bool = true;
+/// The highest soft limit on descriptors that the system accepts below the hard one.
+pub const MAX_DESCRIPTOR_LIMIT: Option<u64> = None;
 
 const PROC: &str = "/proc";
 

@@ -2,21 +2,26 @@
 
 use std::fs::File;
 use std::io;
-use std::os::fd::AsRawFd as _;
+use std::os::fd::{AsRawFd as _, BorrowedFd};
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use nix::sys::socket::setsockopt;
 use nix::{libc, setsockopt_impl, sockopt_impl};
-use rustix::net::SendFlags;
+use rustix::fs::Mode;
+use rustix::net::{SendFlags, SocketAddrUnix};
 use tokio::net::TcpStream;
-
-/// Lets the last packet of a send wait for the next send.
-pub const SEND_MORE: SendFlags = SendFlags::MORE;
 
 sockopt_impl!(ReceiveLowWater, SetOnly, libc::SOL_SOCKET, libc::SO_RCVLOWAT, usize);
 sockopt_impl!(UnsentLowWater, SetOnly, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, usize);
+
+/// The flags of a send that raises no SIGPIPE. With `has_more`, its last packet may wait for the
+/// next send.
+#[inline]
+pub fn send_flags(has_more: bool) -> SendFlags {
+    if has_more { SendFlags::NOSIGNAL | SendFlags::MORE } else { SendFlags::NOSIGNAL }
+}
 
 /// Makes a socket readable only once this many bytes have arrived. Returns whether it did.
 #[inline]
@@ -40,6 +45,13 @@ pub fn limit_retransmissions(socket: &TcpStream) {
 /// Returns the address of a Unix socket that has no file.
 pub fn abstract_address(name: &[u8]) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(name)
+}
+
+/// Binds a Unix socket to a path, at which only this user and root can connect.
+pub fn bind_for_owner(socket: BorrowedFd<'_>, path: &Path) -> io::Result<()> {
+    // The file is created with this mode, so it is never accessible to other users.
+    rustix::fs::fchmod(socket, Mode::RUSR | Mode::WUSR)?;
+    Ok(rustix::net::bind(socket, &SocketAddrUnix::new(path)?)?)
 }
 
 /// Returns a path of a directory that fits into a socket's address, while `directory` is open.
