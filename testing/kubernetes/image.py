@@ -50,5 +50,5 @@ def check_manual() -> None:
         text = page.read_text()
         bare = re.findall(r'(?<![\w/])milena:\d+\.\d\S*|with_name\("milena"\)', text)
         assert not bare, f"{page}: Docker looks for {bare} in Docker Hub"
-        for line in re.findall(r"^docker run .*", text, re.MULTILINE):
+        for line in re.findall(r"^docker run .*", text.replace("\\\n", ""), re.MULTILINE):
             assert "--pull never" in line and IMAGE in line, f"{page}: {line}"

@@ -84,7 +84,7 @@ class Pod:
         self.path = f"{CORE}/pods/{self.name}"
         [self.container] = pod["spec"]["containers"]
         assert "initContainers" not in pod["spec"]
-        assert pod["spec"]["securityContext"]["runAsUser"] == USER
+        assert pod["spec"]["securityContext"].get("runAsUser", USER) == USER
         assert self.container["securityContext"]["readOnlyRootFilesystem"]
         self.sandbox = Sandbox(kubelet.machine, self.name)
         self.reported: tuple[str, bool] | None = None

@@ -1,4 +1,4 @@
-"""Scenarios without TLS: restarts of every kind, scaling, and a single node."""
+"""Scenarios without TLS: restarts of every kind, scaling, a single node and feature levels."""
 
 import time
 
@@ -147,3 +147,30 @@ def single(release: Release) -> None:
     assert budgets[NAME]["status"]["disruptionsAllowed"] == 1, "a single node blocks drains"
     release.check_nodes()
     load.verify()
+
+
+def features(release: Release) -> None:
+    def levels() -> tuple[int, int]:
+        listed = release.report("cluster info")["features"]
+        feature = next(it for it in listed if it["name"] == "milena.version")
+        return feature["finalized"], feature["supported"]["max"]
+
+    # The namespace enforces the restricted Pod Security Standard.
+    release.install({"replicas": 1, "openshift": True})
+    level, newest = levels()
+    assert level == newest, f"a new cluster has level {level}"
+    print("ok: a new cluster starts at the newest level, also with the values for OpenShift")
+
+    release.helm.run("uninstall", NAME)
+    until("the end of all pods", lambda: not release.api.items(f"{CORE}/pods"), 90)
+    claims = f"{CORE}/persistentvolumeclaims"
+    release.api.expect("DELETE", claims)
+    until("the end of the volume", lambda: not release.api.items(claims))
+    release.install({"replicas": 1, "featureLevel": newest - 1})
+    for given, expected in [(None, newest - 1), (newest, newest)]:
+        before = release.pod(0)
+        release.upgrade({"featureLevel": given, "config": {"num.partitions": expected}})
+        release.until_replaced(before)
+        release.until_settled()
+        assert levels()[0] == expected, f"featureLevel {given} has led to {levels()}"
+    print("ok: an upgrade raises the level only with featureLevel")

@@ -9,14 +9,14 @@ from pathlib import Path
 from compose import compose
 from control_plane import CHART, CHART_SOURCES, Helm
 from image import check_image
-from machine import REPOSITORY, Json, Machine, run
-from operations import outages, rolls, scaling, single
+from machine import REPOSITORY, VERSION, Json, Machine, run
+from operations import features, outages, rolls, scaling, single
 from release import NAME, Release
 from restore import restore
 from secure import VALUES, secure
 
 INSTALLATIONS = {
-    suite.__name__: suite for suite in [rolls, outages, scaling, single, secure, restore]
+    suite.__name__: suite for suite in [rolls, outages, scaling, single, features, secure, restore]
 }
 RESTORE: Json = {"tieredStorage": {"url": "file:///tier"}, "restore": {"clusterId": "old"}}
 # These have the type of a password, but are public.
@@ -61,6 +61,7 @@ def values(helm: Helm) -> None:
     print("ok: valid values render the same each time, and invalid ones are rejected")
     check_image(helm)
     check_job_pods(helm)
+    check_dependency(helm)
     check_openshift(helm)
     check_registry(helm)
     check_feature_level(helm)
@@ -90,6 +91,20 @@ def check_job_pods(helm: Helm) -> None:
     assert each("annotations") == [{"c": "d"}] * 3
     assert each("affinity") == [on_machines] * 3
     print("ok: the pods of jobs have the labels, annotations and affinity of the values")
+
+
+def check_dependency(helm: Helm) -> None:
+    parent = helm.scratch / "parent"
+    (parent / "charts").mkdir(parents=True)
+    copy = shutil.copytree if CHART.is_dir() else shutil.copyfile
+    copy(CHART, parent / "charts" / CHART.name)
+    dependency = {"name": "milena", "version": VERSION, "condition": "milena.enabled"}
+    chart = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [dependency]}
+    (parent / "Chart.yaml").write_text(json.dumps(chart))
+    for own, is_rendered in [({}, True), ({"enabled": True}, True), ({"enabled": False}, False)]:
+        rendered = helm.run("template", "shop", parent, values={"milena": own, "global": {"a": 1}})
+        assert ("kind: StatefulSet" in rendered) == is_rendered, own
+    print("ok: a parent chart turns this one on and off with `enabled`")
 
 
 def check_openshift(helm: Helm) -> None:
