@@ -304,6 +304,7 @@ fn a_voter_that_lost_its_disk_votes_with_another() {
         voters.iter().any(|voter| has_moved(voter.replica_id, voter.replica_directory_id))
     });
     cluster.until_voters(&[1, 2, 3]);
+    assert!(quorum(&mut connection).observers.is_empty(), "the lost disk is listed");
 }
 
 /// The metadata still assigns its replicas to a directory that no longer exists.

@@ -104,6 +104,10 @@ impl QuorumLeader {
         for key in voters.keys().into_iter().filter(|key| key.id != self.me.id) {
             let observer = self.observers.keys().find(|known| known.matches(&key)).copied();
             let known = observer.and_then(|observer| self.observers.remove(&observer));
+            if known.is_some() {
+                // Forgets the disk that it replaces. One in use returns with its next fetch.
+                self.observers.retain(|other, _| other.id != key.id);
+            }
             self.voters.entry(key.id).or_insert(known.unwrap_or(ReplicaProgress::unknown(key)));
         }
         self.pending_epoch_notices.retain(|id, _| voters.voter(*id).is_some());

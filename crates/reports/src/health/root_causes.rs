@@ -146,6 +146,7 @@ impl<'a> RootCauses<'a> {
             Finding::new(&OUT_OF_SYNC, details.collect())
         } else if kind == LAGGING_VOTERS.id {
             let voters = lagging_voters(self.quorum?).into_iter().filter(is_available);
+            let voters = voters.filter(|node| !self.is_replacing_its_disk(*node));
             let details = voters.map(|id| format!("Node {id} has not caught up with the leader"));
             Finding::new(&LAGGING_VOTERS, details.collect())
         } else {
@@ -153,6 +154,12 @@ impl<'a> RootCauses<'a> {
         };
         let consequences = self.partitions_caused_by(kind).iter().map(consequence).collect();
         (unexplained.count > 0).then(|| Cause { consequences, ..Cause::from(&unexplained) })
+    }
+
+    /// Whether only a voter's former disk lags, which the finding about joining voters explains.
+    fn is_replacing_its_disk(&self, voter: NodeId) -> bool {
+        let mut reports = self.survey.reports.iter();
+        reports.any(|(node, report)| *node == voter && report.observations.is_joining_voters)
     }
 
     /// Returns the findings about the partitions whose problems follow from one kind of finding.

@@ -226,6 +226,14 @@ fn a_lost_quorum_is_blamed_on_the_network_only_if_all_brokers_respond() {
 }
 
 #[test]
+fn a_voter_with_a_new_disk_is_one_cause() {
+    let joining = NodeObservations { is_joining_voters: true, ..NodeObservations::default() };
+    let cluster = Cluster::healthy().with_voters([0, 0, 9_000], [0, 0, 9_000]);
+    let diagnosis = cluster.with_report(3, observing(joining)).diagnose(&[]);
+    assert_eq!(titles(&diagnosis), ["1 node is waiting to become a voter"]);
+}
+
+#[test]
 fn a_cluster_is_not_healthy_before_every_broker_has_responded() {
     let mut cluster = Cluster::healthy();
     cluster.survey.pending.push(NodeId(3));
