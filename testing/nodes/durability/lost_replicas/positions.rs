@@ -14,12 +14,15 @@ use milena_protocol::ids::Offset;
 
 use super::support::{RECORDS, cut_power, delete_files, filled, log_of, split, write};
 
-const SETTINGS: [&str; 5] = [
+const SETTINGS: [&str; 7] = [
     HTTP,
     "min.insync.replicas=1",
     "offsets.topic.num.partitions=1",
     "share.coordinator.state.topic.num.partitions=1",
     "share.coordinator.state.topic.min.isr=1",
+    // The controller would otherwise add the replicas again that a test removes.
+    "offsets.topic.replication.factor=1",
+    "share.coordinator.state.topic.replication.factor=1",
 ];
 
 fn commit(cluster: &mut Cluster, node: i32, group: &str, offset: i64) {
