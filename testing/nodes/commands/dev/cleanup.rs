@@ -47,6 +47,16 @@ fn sigkill_ends_the_descendants_of_the_command() {
 }
 
 #[test]
+fn sigkill_ends_the_process_group_of_the_command() {
+    // Without a terminal, the command leads a group.
+    let mut command = Command::new("setsid");
+    command.args([milena(), "dev", "--json", "--", "sh", "-c", "sleep 600 & echo forked; wait"]);
+    let dev = Dev::launch(&mut command);
+    until("the command runs", || dev.process.stdout().contains("forked"));
+    kill_and_await_cleanup(dev);
+}
+
+#[test]
 fn sigkill_of_the_parent_leaves_nothing() {
     in_parallel(["", "-- sleep 600"], |command| {
         let script = format!("\"$0\" dev --json {command} < /dev/null & wait");

@@ -18,6 +18,7 @@ fn a_killed_node_restarts_with_its_port_and_records() {
     assert_exit(&dev.output("fault freeze 1"), 1, &["restart it first"]);
     assert_eq!(dev.run("fault restart 1"), "node 1 is running\n");
     assert_eq!(until_produced(&mut dev.connect(1), "t", batch(&[1])), Offset(1));
+    dev.until_success("cluster health");
 }
 
 #[test]
