@@ -35,6 +35,30 @@ jobs:
       - run: .ci/run
         timeout-minutes: 60
 
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 45
+    # Until it has passed once, it must not hold up a release.
+    continue-on-error: true
+    env:
+      RUSTUP_TOOLCHAIN: 1.95.0
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo build --locked && echo "$PWD/target/debug" >> "$GITHUB_PATH"
+      - run: milena dev --detach --nodes 3 --topic orders >> "$GITHUB_ENV"
+      - name: Produce and consume
+        run: |
+          echo tea | milena topic produce orders
+          [[ $(milena topic consume orders --group billing --exit) == tea ]]
+          milena cluster health
+      - run: milena dev --stop
+        if: always()
+
   dependencies:
     runs-on: ubuntu-24.04
     steps:
