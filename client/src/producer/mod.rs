@@ -27,6 +27,7 @@ mod send;
 mod sender;
 mod shared;
 mod statistics;
+mod topic_map;
 mod transact;
 mod transaction;
 mod transactions;

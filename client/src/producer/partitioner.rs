@@ -2,13 +2,13 @@
 //! default. Without a key, records go to one partition for a while, then to another (KIP-480,
 //! KIP-794).
 
-use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use milena_base::entropy::JitterSource;
 use milena_protocol::ids::PartitionIndex;
 
 use super::options::ProducerOptions;
+use super::topic_map::TopicMap;
 use crate::metadata::Topic;
 
 /// Returns the partition of a key, out of `count`. Uses Kafka's murmur2 hash, so that all clients
@@ -42,7 +42,7 @@ pub fn murmur2(bytes: &[u8]) -> u32 {
 /// The current partition of each topic for records without a key.
 #[derive(Debug, Default)]
 pub(super) struct StickyPartitioner {
-    topics: HashMap<Arc<str>, StickyPartition>,
+    topics: TopicMap<Arc<str>, StickyPartition>,
     entropy: JitterSource,
     draws: u64,
 }

@@ -89,6 +89,11 @@ impl BatchBuilder {
         self.options.base_sequence = base_sequence;
     }
 
+    /// Allocates memory for `bytes` more bytes of records, so that appending does not move them.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.records.reserve(bytes);
+    }
+
     /// The number of records.
     pub fn record_count(&self) -> i32 {
         self.count

@@ -18,7 +18,7 @@
 //! A batch that is larger than the topic allows is split in half, down to single records. The
 //! halves replace it and share its sequences, so that later batches keep theirs.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -36,6 +36,7 @@ use super::delivery::{BatchOutcome, Delivered, Delivery};
 use super::options::ProducerOptions;
 use super::record::NewRecord;
 use super::statistics::ProducerStatistics;
+use super::topic_map::TopicMap;
 use crate::consumer::Key;
 use crate::error::{ClientError, Refused};
 use crate::metadata::Topic;
@@ -50,7 +51,7 @@ pub struct ProducerIdentity {
 /// The queues of all partitions that were written to.
 #[derive(Debug, Default)]
 pub struct RecordAccumulator {
-    lanes: HashMap<Key, PartitionQueue>,
+    lanes: TopicMap<Key, PartitionQueue>,
     /// Partitions with something to send, each once; the one that has waited longest comes first.
     active: VecDeque<Key>,
     flushing: usize,
@@ -314,13 +315,18 @@ impl PartitionQueue {
         options: &ProducerOptions,
     ) -> (Delivery, bool) {
         let cost = record.cost();
-        let fits = self.queue.back().is_some_and(|batch| {
-            !batch.is_full && batch.builder.uncompressed_bytes() + cost <= options.batch_bytes
-        });
+        let open = self.queue.back().filter(|batch| !batch.is_full);
+        let overflows = open
+            .is_some_and(|batch| batch.builder.uncompressed_bytes() + cost > options.batch_bytes);
+        let fits = open.is_some() && !overflows;
         if !fits {
             self.begin_batch(options);
         }
         let Some(batch) = self.queue.back_mut() else { unreachable!("a batch was just begun") };
+        // A busy partition will fill this batch too. The batches of a slow one stay small.
+        if overflows {
+            batch.builder.reserve(options.batch_bytes);
+        }
         let index = batch.append(record);
         match &mut batch.memory {
             Some(held) => held.merge(memory),
