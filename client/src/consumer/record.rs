@@ -98,7 +98,8 @@ pub(super) fn read(
 ) -> Result<FetchedPartition, String> {
     let bytes = response.records.as_ref().map(|records| records.0.clone()).unwrap_or_default();
     let mut aborted = AbortedProducers::new(response, options.isolation);
-    let mut reading = RecordCollector { key, from, options, records: Vec::new() };
+    let records = Vec::with_capacity(expected_records(&bytes));
+    let mut reading = RecordCollector { key, from, options, records };
     let (mut next, mut last_epoch, mut transactional) = (from, None, Vec::new());
     let mut batches = Batches::new(&bytes);
     for batch in batches.by_ref() {
@@ -129,6 +130,17 @@ pub(super) fn read(
     let diverges_at = Some(response.diverging_epoch.end_offset).filter(|end| *end >= Offset::ZERO);
     let records = reading.records;
     Ok(FetchedPartition { records, next, last_epoch, diverges_at, ends, transactional })
+}
+
+/// Returns the number of records that the batches declare, but no more than their bytes can hold
+/// without compression.
+fn expected_records(bytes: &[u8]) -> usize {
+    const MIN_RECORD_BYTES: usize = 7;
+    let count = |batch: Batch<'_>| {
+        let declared = usize::try_from(batch.record_count()).unwrap_or(0);
+        declared.min(batch.records_bytes().len() / MIN_RECORD_BYTES)
+    };
+    Batches::new(bytes).map(count).sum()
 }
 
 /// Describes what is wrong with the bytes after the last complete batch; `None` if there are none.
@@ -188,11 +200,14 @@ impl RecordCollector<'_> {
                 continue;
             }
             let share = |bytes: Option<&[u8]>| bytes.map(|bytes| plain.slice_ref(bytes));
-            let headers = record
-                .headers()
-                .map(|header| header.map(|(name, value)| (name.into_owned(), share(value))));
-            let headers =
-                headers.collect::<Result<Vec<_>, _>>().map_err(|error| error.to_string())?;
+            let mut headers = Vec::new();
+            // Most records have none, and the iterator is not inlined.
+            if record.header_count() > 0 {
+                for header in record.headers() {
+                    let (name, value) = header.map_err(|error| error.to_string())?;
+                    headers.push((name.into_owned(), share(value)));
+                }
+            }
             let created = batch.base_timestamp().0.saturating_add(record.timestamp_delta);
             self.records.push(ConsumedRecord {
                 topic: Arc::clone(&self.key.0),

@@ -411,8 +411,12 @@ impl Consumer {
     }
 
     pub(crate) fn drain_ready(&mut self) -> Vec<ConsumedRecord> {
-        let count = self.options.max_poll_records.max(1).min(self.ready.len());
-        let records: Vec<ConsumedRecord> = self.ready.drain(..count).collect();
+        let limit = self.options.max_poll_records.max(1);
+        let records: Vec<ConsumedRecord> = if self.ready.len() <= limit {
+            std::mem::take(&mut self.ready).into()
+        } else {
+            self.ready.drain(..limit).collect()
+        };
         let is_same = |a: &ConsumedRecord, b: &ConsumedRecord| {
             a.partition == b.partition && a.topic == b.topic
         };
@@ -639,7 +643,12 @@ impl Consumer {
                     assigned.transactional.extend(partition.transactional);
                     assigned.waiting += partition.records.len();
                     assigned.catch_up();
-                    self.ready.extend(partition.records);
+                    if self.ready.is_empty() {
+                        // Takes over the allocation instead of copying the records.
+                        self.ready = partition.records.into();
+                    } else {
+                        self.ready.extend(partition.records);
+                    }
                 }
                 Err(error) => trouble = self.recover_partition(&wanted, error).or(trouble),
             }
