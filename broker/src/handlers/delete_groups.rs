@@ -12,7 +12,6 @@ use milena_runtime::security::AclOperation;
 
 use crate::broker::Broker;
 use crate::request_steps::{client_change, groups};
-use crate::status::deleted_queues::UnfinishedQueues;
 
 /// Deletes groups, each by its own coordinator.
 pub async fn handle(
@@ -49,10 +48,8 @@ async fn delete(
             continue;
         }
         let requested = GroupRequest::Delete(group_id.clone());
-        let mut queues = UnfinishedQueues::default();
         let deleted = match groups::check(broker, context, AclOperation::Delete, &group_id) {
             Ok(()) => {
-                queues = UnfinishedQueues::of_group(broker, &group_id).await;
                 groups::change_group(broker, context, &group_id, requested, "possibly deleted")
                     .await
             }
@@ -63,9 +60,6 @@ async fn delete(
             error_code,
             error_message: None,
         }));
-        if results.last().is_some_and(|it| it.error_code.is_none()) {
-            queues.log(None);
-        }
     }
     DeleteGroupsResponse { results, ..Default::default() }
 }

@@ -19,7 +19,6 @@ use milena_runtime::security::AclOperation;
 
 use crate::broker::Broker;
 use crate::request_steps::{client_change, groups, resolve};
-use crate::status::deleted_queues::UnfinishedQueues;
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -73,13 +72,9 @@ async fn delete(
     let (topics, denied): (Vec<_>, Vec<_>) = request.topics.into_iter().partition(may_read);
     let request =
         GroupRequest::DeleteShareOffsets(DeleteShareGroupOffsetsRequest { topics, ..request });
-    let queues = UnfinishedQueues::of_group(broker, &group).await;
     let requested =
         groups::change_group(broker, context, &group, request, "offsets possibly deleted").await;
     let mut response: DeleteShareGroupOffsetsResponse = requested.unwrap_or_else(rejected);
-    for topic in response.responses.iter().filter(|topic| topic.error_code.is_none()) {
-        queues.log(Some(&topic.topic_name));
-    }
     if response.error_code.is_none() {
         response.responses.extend(denied.into_iter().map(denied_topic));
     }

@@ -37,7 +37,7 @@ pub async fn handle(
     let queues = UnfinishedQueues::of_topics(&broker, &to_count(&broker, &context, &request)).await;
     let response = forward::forward_to_controller(broker, context, request, decide).await;
     let deleted = response.responses.iter().filter(|result| result.error_code.is_none());
-    deleted.filter_map(|result| result.name.as_ref()).for_each(|name| queues.log(Some(name)));
+    deleted.filter_map(|result| result.name.as_ref()).for_each(|name| queues.log(name));
     response
 }
 

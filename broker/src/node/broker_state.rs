@@ -1,6 +1,6 @@
 //! Builds the state that all connections of a broker share.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use milena_cluster::configs::{ConfigResolver, RecordValidation, broker_keys};
@@ -35,6 +35,7 @@ use crate::services::registry::SchemaRegistry;
 use crate::services::share::{ShareGroups, state_changes};
 use crate::services::tiering::Tiering;
 use crate::services::zookeeper::ZooKeeperService;
+use crate::status::deleted_queues;
 
 /// Creates the parts of a broker to which metadata is applied, in their initial state.
 pub(super) fn publish_targets(config: &Config, resources: &NodeResources) -> PublishTargets {
@@ -97,7 +98,9 @@ pub(super) fn new_broker(
     let tracer = tracer(config);
     let zookeeper = ZooKeeperService::new(node_id, config, coordinators.clone());
     let share = ShareGroups::new(node_id, config, &coordinators, tiering.clone());
-    let change_states = state_changes::changer(share.partitions.clone());
+    let built = Arc::new(OnceLock::new());
+    let on_deletion = deleted_queues::state_observer(built.clone());
+    let change_states = state_changes::changer(share.partitions.clone(), on_deletion);
     let shared = coordinators.clone();
     let coordinators =
         Coordinators::new(node_id, config, coordinators, tracer.clone(), change_states);
@@ -108,7 +111,7 @@ pub(super) fn new_broker(
     let mirrors =
         Mirrors::new(node_id, &link.cluster_id, config, &metadata, &replicas, &share.states);
     let diagnostics = Diagnostics::new(&metadata, &metrics);
-    Broker::new(Subsystems {
+    let broker = Broker::new(Subsystems {
         node_id,
         cluster_id: link.cluster_id.clone(),
         replicas,
@@ -143,7 +146,9 @@ pub(super) fn new_broker(
         faults: Default::default(),
         clock: WallClock,
         config: config.clone(),
-    })
+    });
+    built.get_or_init(|| Arc::downgrade(&broker));
+    broker
 }
 
 /// The tracer, if traces are exported.

@@ -114,6 +114,19 @@ fn a_deleted_queue_logs_its_unfinished_jobs() {
     }
 }
 
+#[test]
+fn an_expired_group_logs_its_unfinished_jobs() {
+    let shell = Shell::start_with(&[
+        "milena.share.group.retention.ms=0",
+        "offsets.retention.check.interval.ms=50",
+    ]);
+    shell.run("cluster loggers set milena_broker::status=warn --broker 1");
+    shell.run("queue create jobs -p 1");
+    shell.run_with_input("topic produce jobs", "1\n2\n3\n");
+    shell.run("topic consume jobs --share jobs --count 1");
+    until("the expiry", || shell.log().contains("group=jobs topic=jobs records=2"));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_that_takes_one_job_of_a_batch_can_renew_its_lock() {
     let settings = [

@@ -2,20 +2,22 @@
 //! the outcome to the group coordinator.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use milena_base::collections::OrdMap;
 use milena_cluster::mirror::ledger;
 use milena_coordinators::group::{
     GroupCoordinator, GroupRequest, ShareStatesChange, ShareStatesEffect, ShareStatesReport,
 };
 use milena_coordinators::share::partition::{DropReason, DroppedRecords};
-use milena_coordinators::share::state::{SharePartitionKey, ShareStateChange};
+use milena_coordinators::share::state::{SharePartitionKey, ShareStateChange, ShareStateSummary};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::partition::TopicIdPartition;
 use milena_runtime::system::tasks;
+use tokio::time::timeout;
 
 use super::context::ShareContext;
 use super::partitions::SharePartitions;
@@ -24,14 +26,21 @@ use crate::coordinators::CoordinatorShard;
 
 /// The maximum number of concurrent state changes per group.
 const MAX_CONCURRENT: usize = 1000;
+/// How long a deletion waits to read what the state has left unfinished.
+const SUMMARY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The last summaries of a group's deleted states.
+type DeletedStates = Vec<(TopicIdPartition, ShareStateSummary)>;
+type DeletionObserver = Arc<dyn Fn(Text, DeletedStates) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// Returns the callback with which group coordinators change states. Each change runs in its own
 /// task.
 pub fn changer(
     partitions: Arc<SharePartitions>,
+    on_deletion: DeletionObserver,
 ) -> impl Fn(Arc<CoordinatorShard<GroupCoordinator>>, ShareStatesEffect) {
     move |shard, effect| {
-        tasks::spawn(change(partitions.clone(), shard, effect));
+        tasks::spawn(change(partitions.clone(), on_deletion.clone(), shard, effect));
     }
 }
 
@@ -44,6 +53,7 @@ enum StateChange {
 
 async fn change(
     partitions: Arc<SharePartitions>,
+    on_deletion: DeletionObserver,
     shard: Arc<CoordinatorShard<GroupCoordinator>>,
     effect: ShareStatesEffect,
 ) {
@@ -57,13 +67,23 @@ async fn change(
             partitions.into_iter().map(|partition| (partition, StateChange::Delete)).collect()
         }
     };
-    let mut failed = OrdMap::new();
+    let (mut failed, mut deleted) = (OrdMap::new(), DeletedStates::new());
     for some in changes.chunks(MAX_CONCURRENT) {
         let changed = some.iter().map(|(partition, change)| async {
-            let changed = change_one(partitions.context(), &group, *partition, *change).await;
-            Some((*partition, changed.err()?))
+            (*partition, change_one(partitions.context(), &group, *partition, *change).await)
         });
-        failed.extend(join_all(changed).await.into_iter().flatten());
+        for (partition, result) in join_all(changed).await {
+            match result {
+                Ok(last) => deleted.extend(last.map(|last| (partition, last))),
+                Err(code) => {
+                    failed.insert(partition, code);
+                }
+            }
+        }
+    }
+    // Before the response, after which the client may delete the topic too.
+    if !deleted.is_empty() {
+        on_deletion(group.clone(), deleted).await;
     }
     if let Some((_, code)) = failed.first_key_value() {
         let count = failed.len();
@@ -79,12 +99,13 @@ async fn change(
     }
 }
 
+/// Returns the last summary of a state that it deletes, if that can be read.
 async fn change_one(
     context: &ShareContext,
     group: &Text,
     TopicIdPartition { topic_id, partition }: TopicIdPartition,
     change: StateChange,
-) -> Result<(), ErrorCode> {
+) -> Result<Option<ShareStateSummary>, ErrorCode> {
     let key = SharePartitionKey { group: group.clone(), topic_id, partition };
     match change {
         StateChange::Create(state_epoch, start) => {
@@ -94,9 +115,14 @@ async fn change_one(
                 // The seek has taken effect, so it must not fail for its count.
                 let _ = count_seek(context, &key, passed).await;
             }
-            Ok(())
+            Ok(None)
         }
-        StateChange::Delete => context.states.delete(&key).await,
+        StateChange::Delete => {
+            let last = timeout(SUMMARY_TIMEOUT, context.states.summary(&key, LeaderEpoch::NONE));
+            let last = last.await.ok().and_then(Result::ok);
+            context.states.delete(&key).await?;
+            Ok(last)
+        }
     }
 }
 
