@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use milena_base::collections::OrdSet;
+use milena_cluster::configs::broker_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX as LETTER_PREFIX;
 use milena_cluster::configs::{
     ConfigDescription, ConfigResolver, describe_broker, describe_client_metrics, describe_group_of,
     describe_topic,
@@ -145,6 +146,10 @@ fn describe(
         }
         CLIENT_METRICS => describe_client_metrics(resolver, name, wanted),
         GROUP if name.is_empty() => return invalid("Group name must not be empty".into()),
+        // The creator of a queue needs it, and may not be allowed to describe a broker.
+        GROUP if matches!(wanted, Some([key]) if *key == LETTER_PREFIX.name()) => {
+            describe_broker(resolver, false, wanted)
+        }
         GROUP => describe_group_of(resolver, name, wanted),
         kind => return invalid(format!("Unsupported resource type: {kind}")),
     };

@@ -74,6 +74,15 @@ fn a_second_queue_of_a_group_has_jobs_before_its_first_worker() {
 }
 
 #[test]
+fn a_queue_uses_the_dead_letter_prefix_of_the_brokers() {
+    let cluster = Cluster::live(1, &["errors.deadletterqueue.topic.name.prefix=dead."]);
+    cluster.assert_prints("queue create jobs", &["dead letters in dead.jobs"]);
+    cluster.run("group config jobs --set errors.deadletterqueue.topic.name=dlq.jobs");
+    cluster.until_propagated();
+    cluster.assert_fails("queue create jobs", &["topic.name=dead.jobs"]);
+}
+
+#[test]
 fn apply_creates_a_queue_and_does_not_prune_it() {
     let cluster = Cluster::live(1, &[]);
     let file =

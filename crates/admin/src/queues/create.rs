@@ -9,7 +9,7 @@ use milena_client::admin::{
     Admin, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, NewTopic, Resource,
 };
 use milena_client::{ClientError, Refused};
-use milena_cluster::configs::{group_keys, topic_keys};
+use milena_cluster::configs::{broker_keys, group_keys, topic_keys};
 use milena_cluster::controller::features::SHARE_VERSION;
 use milena_cluster::metadata::image::{LETTER_HEADERS_LEVEL, MILENA_VERSION};
 use milena_cluster::metadata::topic_names::check_name;
@@ -114,8 +114,7 @@ pub async fn create(admin: &Admin, queue: &NewQueue) -> Result<QueueSetup, Opera
         let message = format!("{group} is a {kind} group; choose another group for the queue");
         return Err(OperationError::Invalid(message));
     }
-    let named = value(&current, group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name());
-    let letters = named.filter(|it| !it.is_empty()).map_or(format!("dlq.{topic}"), str::to_owned);
+    let letters = letter_topic(admin, topic, group, &current).await?;
     let mut plan = Plan::default();
     let wanted = group_settings(admin, queue, &letters).await?;
     let max_bytes = plan.add_topic(admin, queue, topic, topic_settings(queue)?).await?;
@@ -144,6 +143,28 @@ pub async fn create(admin: &Admin, queue: &NewQueue) -> Result<QueueSetup, Opera
     }
     let (topic, group) = (topic.clone(), group.clone());
     Ok(QueueSetup { topic, group, dead_letter_topic: letters, changes: plan.changes })
+}
+
+/// Returns the dead-letter topic that the group names, or else one that the brokers accept.
+async fn letter_topic(
+    admin: &Admin,
+    topic: &str,
+    group: &str,
+    current: &[ConfigEntry],
+) -> Result<String, OperationError> {
+    let key = broker_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX.name();
+    let found = admin.config_details(&ConfigResource::group(group), Some(key)).await?;
+    let prefix = found.first().and_then(|it| it.entry.value.as_deref()).unwrap_or_default();
+    let setting = group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name();
+    match value(current, setting).filter(|named| !named.is_empty()) {
+        Some(named) if named.starts_with(prefix) => Ok(named.to_owned()),
+        Some(named) => Err(OperationError::Invalid(format!(
+            "the brokers require a dead-letter topic that starts with {prefix}, but the group has \
+             {named}; run `milena group config {group} --set {setting}={prefix}{topic}`"
+        ))),
+        None if "dlq.".starts_with(prefix) => Ok(format!("dlq.{topic}")),
+        None => Ok(format!("{prefix}{topic}")),
+    }
 }
 
 fn value<'a>(settings: &'a [ConfigEntry], name: &str) -> Option<&'a str> {
