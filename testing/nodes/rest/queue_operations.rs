@@ -71,6 +71,11 @@ fn a_second_queue_of_a_group_has_jobs_before_its_first_worker() {
     cluster.run("queue create mails --group workers");
     send(&cluster, "mails", "early");
     cluster.assert_prints("queue purge mails --group workers --dry-run", &["1 job would be"]);
+    cluster.run("topic create older");
+    send(&cluster, "older", "early");
+    cluster.run("queue create older --group workers");
+    cluster.assert_prints("queue purge older --group workers --dry-run", &["1 job would be"]);
+    assert_eq!(cluster.json("queue create older --group workers")["changes"], json!([]));
 }
 
 #[test]

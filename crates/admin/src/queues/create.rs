@@ -109,8 +109,8 @@ pub async fn create(admin: &Admin, queue: &NewQueue) -> Result<QueueSetup, Opera
     let (topic, group) = (&queue.name, queue.group.as_ref().unwrap_or(&queue.name));
     check_name(topic).map_err(OperationError::Invalid)?;
     let current = admin.describe_group_configs(group).await?;
-    let existing = groups::find(admin, group).await?.map(|found| found.group.kind);
-    if let Some(kind) = existing.filter(|kind| *kind != SHARE) {
+    let kind = groups::find(admin, group).await?.map(|found| found.group.kind);
+    if let Some(kind) = kind.filter(|kind| *kind != SHARE) {
         let message = format!("{group} is a {kind} group; choose another group for the queue");
         return Err(OperationError::Invalid(message));
     }
@@ -118,8 +118,7 @@ pub async fn create(admin: &Admin, queue: &NewQueue) -> Result<QueueSetup, Opera
     let mut plan = Plan::default();
     let wanted = group_settings(admin, queue, &letters).await?;
     let max_bytes = plan.add_topic(admin, queue, topic, topic_settings(queue)?).await?;
-    // An existing group may have progress to keep, except in a new topic.
-    let sets_start = existing.is_none() || matches!(plan.steps.last(), Some(Step::Create(_)));
+    let sets_start = needs_start(admin, group, topic).await?;
     plan.add_topic(admin, queue, &letters, letter_settings(max_bytes)).await?;
     plan.configure(ConfigResource::group(group), &format!("group {group}"), &current, wanted);
     if sets_start {
@@ -138,7 +137,7 @@ pub async fn create(admin: &Admin, queue: &NewQueue) -> Result<QueueSetup, Opera
             step.send(admin, false).await.map_err(incomplete)?;
         }
         if sets_start {
-            start_group(admin, group, topic, existing.is_none()).await.map_err(incomplete)?;
+            start_group(admin, group, topic).await.map_err(incomplete)?;
         }
     }
     let (topic, group) = (topic.clone(), group.clone());
@@ -337,13 +336,15 @@ impl Step {
     }
 }
 
+/// Whether the group has no progress in the topic to keep, and no members that prevent a seek.
+async fn needs_start(admin: &Admin, group: &str, topic: &str) -> Result<bool, ClientError> {
+    let Some(found) = groups::find(admin, group).await? else { return Ok(true) };
+    Ok(found.group.members.is_empty()
+        && admin.share_group_partitions(group).await?.keys().all(|it| it.0 != topic))
+}
+
 /// Stores the start offsets, so that jobs count as lag and can be purged before any worker has run.
-async fn start_group(
-    admin: &Admin,
-    group: &str,
-    topic: &str,
-    is_new_group: bool,
-) -> Result<(), ClientError> {
+async fn start_group(admin: &Admin, group: &str, topic: &str) -> Result<(), ClientError> {
     let positions = &Positions::All(Position::Earliest);
     let request = ResetRequest { group, existing: None, is_share: true, topic, positions };
     let deadline = Instant::now() + admin.client().options().patience;
@@ -356,11 +357,7 @@ async fn start_group(
         sleep(RETRY_INTERVAL).await;
     };
     // A worker that was faster has started at the beginning too, and must keep its progress.
-    let has_started = match is_new_group {
-        true => groups::find(admin, group).await?.is_some(),
-        false => admin.share_group_partitions(group).await?.keys().any(|it| it.0 == topic),
-    };
-    if has_started {
+    if !needs_start(admin, group, topic).await? {
         return Ok(());
     }
     match plan.apply(admin).await {
