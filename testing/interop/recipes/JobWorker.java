@@ -2,9 +2,11 @@ import java.nio.ByteBuffer;
 import java.nio.charset.CharacterCodingException;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.apache.kafka.clients.consumer.AcknowledgeType;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
@@ -30,12 +32,27 @@ public class JobWorker {
         var bytes = new ByteBufferDeserializer();
         try (var worker = new KafkaShareConsumer<>(settings, bytes, bytes)) {
             worker.subscribe(List.of("jobs"));
-            while (!stopping.get()) {
+            var running = new HashMap<String, CompletableFuture<AcknowledgeType>>();
+            while (!stopping.get() || !running.isEmpty()) {
+                // After a renewal, the poll returns the same job again.
                 for (var job : worker.poll(Duration.ofSeconds(1))) {
-                    worker.acknowledge(job, work(job));
+                    var id = job.partition() + ":" + job.offset();
+                    int waitMs = worker.acquisitionLockTimeoutMs().orElse(30_000) / 3;
+                    var result = running
+                        .computeIfAbsent(id, it -> CompletableFuture.supplyAsync(() -> work(job)))
+                        .copy()
+                        .completeOnTimeout(AcknowledgeType.RENEW, waitMs, TimeUnit.MILLISECONDS)
+                        .join();
+                    worker.acknowledge(job, result);
+                    if (result != AcknowledgeType.RENEW) {
+                        running.remove(id);
+                    }
                 }
                 for (var error : worker.commitSync().values()) {
-                    error.ifPresent(it -> System.err.println("a job may run again: " + it));
+                    if (error.isPresent()) {
+                        System.err.println("a job may run again: " + error.get());
+                        running.clear();
+                    }
                 }
             }
         } finally {

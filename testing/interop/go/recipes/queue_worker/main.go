@@ -7,10 +7,14 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"time"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
+
+// A third of the default lock.
+const renewalInterval = 10 * time.Second
 
 func main() {
 	worker, err := kgo.NewClient(
@@ -40,11 +44,24 @@ func main() {
 			}
 		})
 		for job := range fetches.RecordsAll() {
-			job.Ack(work(job))
+			job.Ack(workAndRenew(job))
 		}
 		// Ctrl-C must not cancel the acknowledgements, so they do not use ctx.
 		if err := worker.FlushAcks(context.Background()); err != nil {
 			log.Print(err)
+		}
+	}
+}
+
+func workAndRenew(job *kgo.Record) kgo.AckStatus {
+	done := make(chan kgo.AckStatus)
+	go func() { done <- work(job) }()
+	for {
+		select {
+		case result := <-done:
+			return result
+		case <-time.After(renewalInterval):
+			job.Ack(kgo.AckRenew)
 		}
 	}
 }
