@@ -7,7 +7,9 @@
 use std::io::{BufRead, BufReader};
 
 use milena_protocol::record::compression::Decoder;
-use milena_protocol::record::record::{Record, RecordError, Records, offset_delta};
+use milena_protocol::record::record::{
+    Record, RecordError, Records, leading_records_below, offset_delta,
+};
 use milena_protocol::record::validate::MAX_PLAIN_BYTES;
 use milena_protocol::record::{Batch, Compression};
 
@@ -50,7 +52,12 @@ impl<'a> BatchRecordReader<'a> {
     /// than `room` bytes.
     pub fn next(&mut self, from: i64, room: usize) -> Result<Option<SizedRecord<'_>>, String> {
         while self.remaining > 0 {
-            self.remaining -= 1;
+            // A worker that takes one job at a time passes the earlier records in every call.
+            let before_last = self.remaining - 1;
+            let window = window_of(&mut self.input, self.codec)?;
+            let (passed, bytes) = leading_records_below(window, before_last, from);
+            self.input.consume(bytes);
+            self.remaining = before_last - passed;
             self.record.clear();
             let length = self.length()?;
             let prefix_bytes = self.record.len();
@@ -96,13 +103,8 @@ impl<'a> BatchRecordReader<'a> {
     /// Passes some bytes, and appends them to the current record if they are wanted.
     fn advance(&mut self, mut bytes: usize, are_wanted: bool) -> Result<(), String> {
         while bytes > 0 {
-            let part = match self.input.fill_buf() {
-                Ok([]) => return Err(RecordError::Truncated.to_string()),
-                Ok(window) => &window[..window.len().min(bytes)],
-                Err(error) => {
-                    return Err(Decoder::fault(self.codec, MAX_PLAIN_BYTES, &error).to_string());
-                }
-            };
+            let window = window_of(&mut self.input, self.codec)?;
+            let part = &window[..window.len().min(bytes)];
             if are_wanted {
                 self.record.extend_from_slice(part);
             }
@@ -114,12 +116,41 @@ impl<'a> BatchRecordReader<'a> {
     }
 }
 
+/// Returns the next decompressed bytes, of which there must be some.
+fn window_of(input: &mut impl BufRead, codec: Compression) -> Result<&[u8], String> {
+    match input.fill_buf() {
+        Ok([]) => Err(RecordError::Truncated.to_string()),
+        Ok(window) => Ok(window),
+        Err(error) => Err(Decoder::fault(codec, MAX_PLAIN_BYTES, &error).to_string()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use milena_protocol::ids::Timestamp;
     use milena_protocol::record::{BatchBuilder, BatchOptions};
 
     use super::*;
+
+    #[test]
+    fn a_read_can_start_at_any_record_of_a_batch_with_several_windows() {
+        for compression in [Compression::None, Compression::Zstd] {
+            let mut builder = BatchBuilder::new(BatchOptions { compression, ..Default::default() });
+            for index in 0..40 {
+                builder.append(Timestamp(7), None, Some(&[index; 5_000]), &[]);
+            }
+            let bytes = builder.build().expect("a batch");
+            let (batch, _) = Batch::parse(&bytes).expect("a batch");
+            for from in 0..=40 {
+                let mut reader = BatchRecordReader::of(&batch).expect("there is such a codec");
+                let first = match reader.next(from.into(), 100_000).expect("records") {
+                    Some(SizedRecord::Record(record)) => record.value.map(|value| value[0]),
+                    _ => None,
+                };
+                assert_eq!(first, (from < 40).then_some(from), "{compression:?}");
+            }
+        }
+    }
 
     #[test]
     fn records_come_out_one_by_one() {

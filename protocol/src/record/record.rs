@@ -286,6 +286,26 @@ pub fn offset_delta(front: &[u8]) -> Result<i32, RecordError> {
     cursor.varint()
 }
 
+/// Returns the number and the size in bytes of the records at the start of `bytes` whose offset
+/// deltas are below `delta`. It stops at `max_count`, and before an incomplete or invalid record.
+pub fn leading_records_below(bytes: &[u8], max_count: i32, delta: i64) -> (i32, usize) {
+    fn split_first(bytes: &[u8]) -> Option<(i32, &[u8])> {
+        let mut cursor = Cursor::new(bytes);
+        let length = cursor.length().ok()?;
+        let rest = bytes.get(bytes.len() - cursor.remaining()..)?;
+        let (record, after) = rest.split_at_checked(length)?;
+        Some((offset_delta(record).ok()?, after))
+    }
+    let (mut count, mut rest) = (0, bytes);
+    while count < max_count
+        && let Some((first, after)) = split_first(rest)
+        && i64::from(first) < delta
+    {
+        (count, rest) = (count + 1, after);
+    }
+    (count, bytes.len() - rest.len())
+}
+
 /// Iterates over the records in decompressed bytes.
 #[derive(Clone, Debug)]
 pub struct Records<'a> {
