@@ -40,7 +40,10 @@ public class JobWorker {
                     int waitMs = worker.acquisitionLockTimeoutMs().orElse(30_000) / 3;
                     var result = running
                         .computeIfAbsent(id, it -> CompletableFuture.supplyAsync(() -> work(job)))
-                        .copy()
+                        .exceptionally(error -> {
+                            error.printStackTrace();
+                            return AcknowledgeType.RELEASE;
+                        })
                         .completeOnTimeout(AcknowledgeType.RENEW, waitMs, TimeUnit.MILLISECONDS)
                         .join();
                     worker.acknowledge(job, result);

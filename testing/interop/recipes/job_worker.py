@@ -3,6 +3,7 @@
 import signal
 import sys
 import threading
+import traceback
 
 from confluent_kafka import AcknowledgeType, KafkaException, Message, ShareConsumer
 
@@ -19,6 +20,17 @@ def work(job: Message) -> AcknowledgeType:
     return AcknowledgeType.ACCEPT
 
 
+def attempt(job: Message) -> AcknowledgeType:
+    # A job with an error could not be read from its batch.
+    if job.error():
+        return AcknowledgeType.RELEASE
+    try:
+        return work(job)
+    except Exception:
+        traceback.print_exc()
+        return AcknowledgeType.RELEASE
+
+
 stopping = threading.Event()
 signal.signal(signal.SIGINT, lambda *_: stopping.set())
 
@@ -33,8 +45,7 @@ with ShareConsumer(settings) as worker:
     while not stopping.is_set():
         try:
             for job in worker.poll(1):
-                # A job with an error could not be read from its batch.
-                worker.acknowledge(job, AcknowledgeType.RELEASE if job.error() else work(job))
+                worker.acknowledge(job, attempt(job))
             for error in worker.commit_sync().values():
                 if error:
                     print(f"a job may run again: {error}", file=sys.stderr)
