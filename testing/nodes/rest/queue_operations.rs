@@ -60,9 +60,18 @@ fn creating_a_queue_again_changes_only_what_its_options_name() {
     cluster.assert_prints("queue create jobs --backoff 1s", &["backoff.ms = 1000 (was 7)"]);
     cluster.assert_prints("queue purge jobs --dry-run", &["0 jobs would be purged"]);
     cluster.assert_fails("queue create jobs -p 3", &["is 2, not 3"]);
+    cluster.assert_fails("queue create jobs -r 2", &["replication factor is 1, not 2"]);
     cluster.assert_fails("queue create jobs -c retention.ms=1h", &["can delete its records"]);
     cluster.run("group seek readers --topic jobs --to beginning");
     cluster.assert_fails("queue create jobs --group readers", &["choose another group"]);
+}
+
+#[test]
+fn a_queue_gets_a_second_group_only_if_that_is_named() {
+    let cluster = with_queue(Cluster::live(1, &[]));
+    cluster.assert_fails("queue create jobs --attempts 3", &["has the share group workers"]);
+    cluster.assert_prints("queue create jobs --group jobs", &["share group jobs"]);
+    cluster.assert_prints("queue create jobs --attempts 3", &["limit = 3"]);
 }
 
 #[test]

@@ -110,11 +110,19 @@ pub async fn create(admin: &Admin, queue: &NewQueue) -> Result<QueueSetup, Opera
     check_name(topic).map_err(OperationError::Invalid)?;
     let current = admin.describe_group_configs(group).await?;
     let kind = groups::find(admin, group).await?.map(|found| found.group.kind);
+    let is_new_default_group = queue.group.is_none() && kind.is_none();
     if let Some(kind) = kind.filter(|kind| *kind != SHARE) {
         let message = format!("{group} is a {kind} group; choose another group for the queue");
         return Err(OperationError::Invalid(message));
     }
     let letters = letter_topic(admin, topic, group, &current).await?;
+    // The options are probably meant for the existing group, and a second one would get no workers.
+    if is_new_default_group && let Some(other) = other_group(admin, group, &letters).await {
+        return Err(OperationError::Invalid(format!(
+            "queue {topic} has the share group {other}; name that group to change the queue, or \
+             the group {group} to add a second one that also receives every job"
+        )));
+    }
     let mut plan = Plan::default();
     let wanted = group_settings(admin, queue, &letters).await?;
     let max_bytes = plan.add_topic(admin, queue, topic, topic_settings(queue)?).await?;
@@ -164,6 +172,23 @@ async fn letter_topic(
         None if "dlq.".starts_with(prefix) => Ok(format!("dlq.{topic}")),
         None => Ok(format!("{prefix}{topic}")),
     }
+}
+
+/// Returns another share group with this dead-letter topic, as far as the caller can see one.
+async fn other_group(admin: &Admin, group: &str, letters: &str) -> Option<String> {
+    admin.describe_topic(letters).await.ok()?;
+    let setting = group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name();
+    let listed = admin.list_groups().await.ok()?;
+    for other in listed {
+        if other.kind != SHARE || other.group == group {
+            continue;
+        }
+        let settings = admin.describe_group_configs(&other.group).await.unwrap_or_default();
+        if value(&settings, setting) == Some(letters) {
+            return Some(other.group);
+        }
+    }
+    None
 }
 
 fn value<'a>(settings: &'a [ConfigEntry], name: &str) -> Option<&'a str> {
@@ -250,7 +275,7 @@ impl Plan {
             (queue.partitions.filter(|_| is_for_jobs), format!("topic {name}"));
         let bytes = |text: Option<&str>| text?.parse::<i32>().ok();
         let new_bytes = bytes(wanted.iter().find(|it| it.0 == size).map(|it| it.1.as_str()));
-        let count = match admin.describe_topic(name).await {
+        let existing = match admin.describe_topic(name).await {
             Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
                 let topic = NewTopic {
                     partitions: partitions.unwrap_or(-1),
@@ -269,8 +294,12 @@ impl Plan {
                 self.steps.push(Step::Create(topic));
                 return Ok(bytes(value(&future, size)));
             }
-            described => described?.partitions.len(),
+            described => described?,
         };
+        let count = existing.partitions.len();
+        // A partition that is being reassigned has additional replicas.
+        let replicas = existing.partitions.iter().map(|it| it.replicas.len()).min().unwrap_or(0);
+        let factor = queue.replication_factor.filter(|_| is_for_jobs);
         let resource = Resource::Topic(name.to_owned());
         let current = admin.describe_configs(&resource, false).await?;
         let old_bytes = bytes(value(&current, size));
@@ -279,7 +308,11 @@ impl Plan {
             Some((key, value, _)) => Some(format!("{key}={value} can delete its records")),
             None => partitions
                 .filter(|it| usize::try_from(*it) != Ok(count))
-                .map(|other| format!("its number of partitions is {count}, not {other}")),
+                .map(|other| format!("its number of partitions is {count}, not {other}"))
+                .or_else(|| {
+                    let other = factor.filter(|it| usize::try_from(*it) != Ok(replicas))?;
+                    Some(format!("its replication factor is {replicas}, not {other}"))
+                }),
         };
         if let Some(conflict) = conflict {
             let step = "change that with `milena topic alter`";
