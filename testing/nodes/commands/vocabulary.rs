@@ -112,6 +112,8 @@ fn other_words_point_to_ours() {
         ("topic produce t --value hello", "echo VALUE | milena topic produce"),
         ("topic create t --retention 7d", "use --set retention.ms="),
         ("topic create t --set partitions=3", "--partitions COUNT"),
+        ("queue create q --retention 3d", "use --config retention.ms="),
+        ("queue redrive q", "use milena topic dead-letters"),
         ("topic list localhost:9093", "use --bootstrap"),
         ("topic list --port 9093", "use --bootstrap"),
         ("topic delete t --dry-run", "has no dry run"),
