@@ -3,6 +3,7 @@
 use std::sync::OnceLock;
 
 use clap::ArgMatches;
+use milena_admin::queues::CREATE_PERMISSIONS;
 use milena_client::{ClientError, Refused};
 use milena_cluster::configs::queues::{SCHEDULE_GROUP, names_copy_permissions};
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
@@ -16,6 +17,10 @@ const GROUP: ErrorCode = ErrorCode::GROUP_AUTHORIZATION_FAILED;
 const CLUSTER: ErrorCode = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
 const TRANSACTION: ErrorCode = ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
 
+const DEAD_LETTER_TOPICS: &str = "READ on the dead-letter topic and on __milena_dead_letters, and \
+    for --send-back WRITE on the original topics, and WRITE and at first CREATE on \
+    __milena_dead_letters";
+
 /// What a command needs after an error. The first row that starts the command's name applies.
 const PERMISSIONS: &[(&str, ErrorCode, &str)] = &[
     ("topic create", TOPIC, "CREATE on the topic"),
@@ -28,12 +33,16 @@ const PERMISSIONS: &[(&str, ErrorCode, &str)] = &[
     ("topic produce", CLUSTER, "WRITE on the topic"),
     ("topic consume", TOPIC, "READ on the topic"),
     ("topic consume", GROUP, "READ on the group"),
+    ("topic dead-letters", TOPIC, DEAD_LETTER_TOPICS),
+    ("topic dead-letters", TRANSACTION, "WRITE on the transactional id milena-dead-letters-TOPIC"),
     ("group describe", GROUP, "DESCRIBE on the group"),
     ("group describe", TOPIC, "DESCRIBE on the group's topics"),
     ("group seek", GROUP, "READ on the group"),
     ("group seek", TOPIC, "READ on the topic"),
     ("group config", GROUP, "DESCRIBE_CONFIGS on the group, and ALTER_CONFIGS for changes"),
     ("group delete", GROUP, "DELETE on the group"),
+    ("queue create", GROUP, CREATE_PERMISSIONS),
+    ("queue create", TOPIC, CREATE_PERMISSIONS),
     ("queue", GROUP, "DELETE on the group"),
     ("queue", TOPIC, "READ on the topic"),
     ("txn list", TRANSACTION, "DESCRIBE on all transactional ids, to rule out running ones"),

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_admin::queues::{self, CREATE_PERMISSIONS, NewQueue, QueueSetup};
+use milena_admin::queues::{self, NewQueue, QueueSetup};
 use milena_reports::format::controls::escape_controls;
 
 use crate::connect::Connect;
@@ -72,10 +72,9 @@ pub fn run(arguments: Create, out: &mut impl Write) -> CliResult {
         config: arguments.configs.into_iter().collect(),
         validate_only: arguments.dry_run,
     };
-    let setup = arguments.connect.run(async |admin| {
-        let created = await_controller(&admin, queues::create(&admin, &queue)).await;
-        created.map_err(|error| error.with_permission(CREATE_PERMISSIONS))
-    })?;
+    let setup = arguments
+        .connect
+        .run(async |admin| await_controller(&admin, queues::create(&admin, &queue)).await)?;
     if arguments.json {
         return Ok(write_json(&setup, out)?);
     }

@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::http::StatusCode;
 use futures_util::FutureExt as _;
+use milena_admin::OperationError;
 use milena_admin::queues::{self, CREATE_PERMISSIONS, JobSelection, NewQueue, QueueSetup};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_protocol::api::ApiKey;
@@ -51,8 +52,10 @@ impl HttpRequestContext {
     pub async fn create_queue(&self, queue: &NewQueue) -> Result<QueueSetup, Failure> {
         let permission = (AclOperation::Create, AclResource::Topic(&queue.name));
         let created = queues::create(&self.admin(), queue).boxed().await;
+        // That error says that a part of the queue exists.
+        let is_incomplete = matches!(created, Err(OperationError::Incomplete(..)));
         created.map_err(|error| match self.failure(error, permission) {
-            denial if denial.status() == StatusCode::FORBIDDEN => {
+            denial if denial.status() == StatusCode::FORBIDDEN && !is_incomplete => {
                 Failure::forbidden(format!("creating a queue needs {CREATE_PERMISSIONS}"))
             }
             failure => failure,

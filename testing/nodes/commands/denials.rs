@@ -55,6 +55,31 @@ fn a_denied_producer_stops_when_it_stops_reporting_failures() {
 }
 
 #[test]
+fn a_queue_is_not_created_in_part() {
+    let shell = Shell::start();
+    shell.run("acl add bob all --topic dlq. --group q --prefixed");
+    for (queue, granted, denied) in
+        [("q1", "describe-configs", "reading q1"), ("q2", "read", "the settings of topic q2")]
+    {
+        shell.run(&format!("acl add bob create describe {granted} --topic {queue}"));
+        shell.until_prints("acl list", queue);
+        let output = shell.output_as("bob", &format!("queue create {queue}"));
+        assert_exit(&output, 1, &[denied, "this needs CREATE, DESCRIBE_CONFIGS and READ"]);
+        assert!(!shell.run("topic list").contains(queue));
+    }
+}
+
+#[test]
+fn dead_letters_name_their_permissions() {
+    let shell = Shell::with_topic("t");
+    let (list, send_back) = ("topic dead-letters t", "topic dead-letters t --send-back");
+    assert_exit(&shell.output_as("bob", list), 1, &["this needs READ on the dead-letter topic"]);
+    shell.run("acl add bob all --topic *");
+    until(list, || shell.output_as("bob", list).status.success());
+    assert_exit(&shell.output_as("bob", send_back), 1, &["this needs WRITE on the transactional"]);
+}
+
+#[test]
 fn export_and_apply_name_their_permission() {
     let shell = with_visible_topic();
     shell.write("new", "[[topic]]\nname = 'new'\n");

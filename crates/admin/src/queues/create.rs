@@ -13,7 +13,11 @@ use milena_cluster::configs::{broker_keys, group_keys, topic_keys};
 use milena_cluster::controller::features::SHARE_VERSION;
 use milena_cluster::metadata::image::{LETTER_HEADERS_LEVEL, MILENA_VERSION};
 use milena_cluster::metadata::topic_names::check_name;
+use milena_protocol::api::describe_producers::{
+    DescribeProducersRequest, DescribeProducersTopicRequest,
+};
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::PartitionIndex;
 use milena_reports::format::duration::parse_duration;
 use milena_reports::format::setting::remove_unit;
 use serde::{Deserialize, Serialize};
@@ -37,6 +41,7 @@ const BACKOFF_MS: &str = "10000";
 const LETTER_HEADER_BYTES: i32 = 65_536;
 /// No failure, because several instances of an application may create their queue at once.
 const EXISTS: ErrorCode = ErrorCode::TOPIC_ALREADY_EXISTS;
+const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 
 /// A queue. Durations have a unit, as in `30s` or `15m`.
 #[derive(Clone, Debug, Default, Deserialize, ToSchema)]
@@ -130,6 +135,7 @@ pub async fn create(admin: &Admin, queue: &NewQueue) -> Result<QueueSetup, Opera
     plan.add_topic(admin, queue, &letters, letter_settings(max_bytes)).await?;
     plan.configure(ConfigResource::group(group), &format!("group {group}"), &current, wanted);
     if sets_start {
+        check_read(admin, topic).await?;
         plan.note("add", format!("share group {group}, from the beginning of {topic}"));
     }
     // The topic comes last, so that a worker that waits for it finds all settings.
@@ -285,6 +291,10 @@ impl Plan {
                 };
                 let future = match admin.new_topic_configs(topic.clone()).await {
                     Err(error) if error.code() == Some(EXISTS) => Vec::new(),
+                    // Without the topic's limit, the dead letter of a large job might not fit.
+                    Ok(future) if future.is_empty() => {
+                        return Err(denial(format!("the settings of {owner}")).into());
+                    }
                     future => future?,
                 };
                 self.note("add", owner.clone());
@@ -374,6 +384,22 @@ async fn needs_start(admin: &Admin, group: &str, topic: &str) -> Result<bool, Cl
     let Some(found) = groups::find(admin, group).await? else { return Ok(true) };
     Ok(found.group.members.is_empty()
         && admin.share_group_partitions(group).await?.keys().all(|it| it.0 != topic))
+}
+
+/// Checks the permission on the topic that [`start_group`] needs, whose request has no dry run.
+/// DescribeProducers needs the same one, whether or not the topic exists.
+async fn check_read(admin: &Admin, topic: &str) -> Result<(), ClientError> {
+    let partition_indexes = vec![PartitionIndex(0)];
+    let topics = vec![DescribeProducersTopicRequest { name: topic.into(), partition_indexes }];
+    let response = admin.client().ask_any(&DescribeProducersRequest { topics }).await?;
+    match response.topics.iter().flat_map(|it| &it.partitions).any(|it| it.error_code == DENIED) {
+        true => Err(denial(format!("reading {topic}"))),
+        false => Ok(()),
+    }
+}
+
+fn denial(what: String) -> ClientError {
+    Refused { code: DENIED, message: None }.of(what)
 }
 
 /// Stores the start offsets, so that jobs count as lag and can be purged before any worker has run.
