@@ -33,6 +33,11 @@ impl<'a> Visibility<'a> {
         Self { authorizer, requester, image, sees_all, placeholders: OrdMap::new() }
     }
 
+    /// The metadata whose topics [`Self::redact`] finds.
+    pub fn image(&self) -> &MetadataImage {
+        &self.image
+    }
+
     /// Whether nothing needs to be hidden.
     pub fn sees_all(&self) -> bool {
         self.sees_all

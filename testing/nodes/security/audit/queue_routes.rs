@@ -106,6 +106,21 @@ fn the_denial_of_a_target_names_the_missing_permissions() {
 }
 
 #[test]
+fn health_hides_the_name_of_a_missing_dead_letter_topic() {
+    let node = start();
+    node.run("group config workers --set errors.deadletterqueue.topic.name=dlq.secret");
+    node.allow("alice", "DESCRIBE", "CLUSTER", "kafka-cluster");
+    let reject = json!({"action": "reject", "receipts": [receipt_of_alice(&node)]});
+    node.call("alice", "POST", &path(&node, "acknowledge"), &reject.to_string());
+    let page = until_some("the finding", || {
+        let page = node.call("alice", "GET", "/console", "").body;
+        page.contains("cannot write its dead letters").then_some(page)
+    });
+    assert!(!page.contains("dlq.secret"), "{page}");
+    node.until_prints("cluster health", "topic dlq.secret does not exist");
+}
+
+#[test]
 fn a_topic_that_workers_have_left_does_not_hide_their_group() {
     let node = start();
     node.create("other");
