@@ -24,9 +24,11 @@ const MARGIN_MS: i64 = 120_000;
 /// The header of a letter can name any topic.
 const NO_TOPIC: [ErrorCode; 2] =
     [ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, ErrorCode::INVALID_TOPIC_EXCEPTION];
+/// The prefix that brokers by default require of a share group's dead-letter topic.
+const DEFAULT_PREFIX: &str = "dlq.";
 
-/// Returns those of the topics that have notes, or take the dead letters of share groups. It omits
-/// what the client cannot find out, for example without permission.
+/// Returns those of the topics that have notes, or take the dead letters of share groups. If the
+/// client cannot read a topic's settings, for example without permission, the name decides.
 pub fn find_topics<'a>(client: &'a Client, names: &'a [&'a str]) -> BoxedFuture<'a, Vec<&'a str>> {
     Box::pin(async move {
         let admin = Admin::new(client.clone());
@@ -36,7 +38,8 @@ pub fn find_topics<'a>(client: &'a Client, names: &'a [&'a str]) -> BoxedFuture<
         let mut topics = topics.unwrap_or_default();
         topics.retain(|topic| noted.contains_key(&topic.id));
         let has_letters = |name: &&str| {
-            settings.get(*name).is_some_and(|it| it.eq_ignore_ascii_case("true"))
+            let is_enabled = settings.get(*name).map(|it| it.eq_ignore_ascii_case("true"));
+            is_enabled.unwrap_or(name.starts_with(DEFAULT_PREFIX))
                 || topics.iter().any(|topic| *topic.name == **name)
         };
         names.iter().copied().filter(has_letters).collect()

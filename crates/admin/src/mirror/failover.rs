@@ -7,6 +7,7 @@ use milena_client::admin::Admin;
 use milena_client::dead_letters::recovery;
 use milena_cluster::mirror::commands::MirrorCommand;
 use milena_cluster::mirror::ledger::KnownLag;
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 use milena_reports::format::counts::counted;
 use serde::Serialize;
@@ -23,6 +24,11 @@ use crate::error::OperationError;
 
 /// How long the search for dead letters that were sent back may take.
 const LETTERS_TIMEOUT: Duration = Duration::from_secs(10);
+/// A producer that may write to no topic gets the second.
+const DENIALS: [ErrorCode; 2] =
+    [ErrorCode::TOPIC_AUTHORIZATION_FAILED, ErrorCode::CLUSTER_AUTHORIZATION_FAILED];
+const LETTERS_DENIED: &str = "the search for their records needs READ on that topic and on the \
+    original topics, and READ, WRITE and at first CREATE on __milena_dead_letters";
 
 /// What a failover has done. Repeating the failover returns it again.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
@@ -141,6 +147,9 @@ async fn note_resent_letters(
     for name in names {
         match timeout_at(deadline, recovery::note_resent(client, name, since)).await {
             Ok(Ok(())) => {}
+            Ok(Err(error)) if error.code().is_some_and(|it| DENIALS.contains(&it)) => {
+                warnings.push(warning(name, LETTERS_DENIED));
+            }
             Ok(Err(error)) => warnings.push(warning(name, &error.to_string())),
             Err(_) => warnings.push(warning(name, "the search for their records has timed out")),
         }

@@ -11,6 +11,7 @@ use super::fixture::start;
 use super::link::NAME;
 use crate::queue_work::send;
 
+const OPEN: &str = "allow.everyone.if.no.acl.found=true";
 const LIST: &str = "topic dead-letters dlq.t";
 const JOBS: &str = "topic consume t --offset beginning --exit --format %s,";
 
@@ -88,10 +89,23 @@ async fn a_failover_marks_the_letters_whose_records_are_ahead_of_the_notes() {
 
 #[test]
 fn a_link_that_may_not_read_the_notes_reports_it_and_can_be_promoted() {
-    let old = source(&[AUTHORIZER, "allow.everyone.if.no.acl.found=true"]);
+    // The differing default is a further warning about the same topic.
+    let old = source(&[AUTHORIZER, OPEN, "log.roll.ms=99000"]);
     let new = start(1, &[]);
     old.run("acl add alice read --topic __milena_dead_letters");
     follow(&new, "create", &old);
-    new.until_prints(&format!("mirror status {NAME}"), "READ on the topic __milena_dead_letters");
+    let warning = "READ on the topic __milena_dead_letters; it is copied without segment.ms";
+    new.until_prints(&format!("mirror status {NAME}"), warning);
     new.run(&format!("mirror promote {NAME}"));
+}
+
+#[test]
+fn a_failover_that_may_not_search_for_sent_letters_warns() {
+    let (old, new) = (source(&[]), start(1, &[AUTHORIZER, OPEN]));
+    follow(&new, "create", &old);
+    new.run("acl add alice read --topic __milena_dead_letters");
+    new.run("acl add ANONYMOUS describe --topic dlq.t");
+    new.until_prints("acl list", "dlq.t");
+    let warning = ["Dead letters in dlq.t", "needs READ on that topic"];
+    new.assert_prints(&format!("mirror failover {NAME} --yes"), &warning);
 }

@@ -73,7 +73,11 @@ impl NoteCopier {
         }
         if is_denied {
             for name in mirrors.into_iter().filter(has_letters).map(|it| it.image.name()) {
-                report.topic_warnings.entry(name.to_string()).or_insert_with(|| DENIED.to_owned());
+                let warning = report.topic_warnings.entry(name.to_string()).or_default();
+                if !warning.contains(DENIED) {
+                    let separator = if warning.is_empty() { "" } else { "; " };
+                    *warning = format!("{DENIED}{separator}{warning}");
+                }
             }
             return Ok(LetterNotes::new());
         }
