@@ -31,6 +31,16 @@ pub(super) struct Outcome<'a> {
 }
 
 impl Outcome<'_> {
+    /// Adds the number of sent letters to a rejection that stops the others.
+    fn add_progress(&self, mut error: ClientError) -> ClientError {
+        if let ClientError::Refused { what, .. } = &mut error
+            && self.sent > 0
+        {
+            *what = format!("after {} sent back: {what}", self.sent);
+        }
+        error
+    }
+
     /// Returns the number of sent letters, or the first rejection.
     pub(super) fn into_result(self) -> Result<usize, ClientError> {
         let (sent, left) = (self.sent, self.rejected.len());
@@ -99,7 +109,8 @@ impl LetterSender {
                 }
             }
             for (target, letters) in batches {
-                self.send_to(target, &letters, outcome).await?;
+                let sent = self.send_to(target, &letters, outcome).await;
+                sent.map_err(|error| outcome.add_progress(error))?;
             }
         }
         Ok(())
