@@ -12,7 +12,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::partition::TopicPartition;
 use milena_reports::health::ProblemKind;
-use milena_runtime::system::clock::WallClock;
+use milena_runtime::system::trusted_clock::TrustedClock;
 use milena_runtime::telemetry::problems::{Failure, ProblemBoard, ProblemSource};
 use milena_runtime::telemetry::scrape::MetricType;
 use milena_runtime::telemetry::scrape::page::{FeatureMetrics, MetricsPage};
@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 
 pub struct Setbacks {
     problems: Arc<ProblemSource>,
+    clock: Arc<TrustedClock>,
     /// The number that this node has found or restored, by group and topic.
     counts: Mutex<OrdMap<(String, String), u64>>,
     /// Their times, by partition, first lost offset and group.
@@ -27,21 +28,22 @@ pub struct Setbacks {
 }
 
 impl Setbacks {
-    pub fn new(board: &ProblemBoard) -> Self {
+    pub fn new(board: &ProblemBoard, clock: Arc<TrustedClock>) -> Self {
         let problems = board.source(ProblemKind::GroupSetback, "position check");
-        Self { problems, counts: Mutex::default(), recent: Mutex::default() }
+        Self { problems, clock, counts: Mutex::default(), recent: Mutex::default() }
     }
 
     /// Reports that a group had passed these offsets, whose records are lost.
     pub fn note(&self, group: &Text, partition: TopicPartition, lost: Range<Offset>) {
         let (from, to) = (lost.end, lost.start);
         warn!(%group, %partition, %from, %to, "the log has lost records; the group goes back");
-        self.restore(Setback { group: group.clone(), partition, to, at: WallClock.now() });
+        let at = self.clock.corrected_time();
+        self.restore(Setback { group: group.clone(), partition, to, at });
     }
 
     /// Reports a stored setback, unless it is known or old.
     pub fn restore(&self, Setback { group, partition, to, at }: Setback) {
-        if !is_recent(at, WallClock.now()) {
+        if !is_recent(at, self.clock.corrected_time()) {
             return;
         }
         let series = (group.to_string(), partition.topic.to_string());
@@ -53,7 +55,7 @@ impl Setbacks {
 
     /// Passes the recent setbacks to the health check, and forgets the others.
     pub fn report(&self) {
-        let (mut recent, now) = (self.recent.lock(), WallClock.now());
+        let (now, mut recent) = (self.clock.corrected_time(), self.recent.lock());
         recent.retain(|_, at| is_recent(*at, now));
         let losses: OrdSet<_> = recent.keys().map(|(at, offset, _)| (at, offset)).collect();
         let failures = losses.into_iter().map(|(at, offset)| {

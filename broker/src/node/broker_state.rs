@@ -83,7 +83,7 @@ pub(super) fn new_broker(
         metadata: metadata.clone(),
         replicas: replicas.clone(),
         controller: Arc::new(to_controller()),
-        setbacks: Arc::new(Setbacks::new(&metrics.observed.problems)),
+        setbacks: Arc::new(Setbacks::new(&metrics.observed.problems, metadata.clock().clone())),
     };
     let has_topic = config.get(broker_keys::MILENA_AUDIT_TOPIC).is_some();
     let audit = if has_topic {

@@ -56,7 +56,7 @@ fn resources(root: &Path) -> CoordinatorResources {
         metadata: Arc::new(MetadataCache::new(image)),
         replicas,
         controller: Arc::new(ActiveController::disconnected(NodeId(1))),
-        setbacks: Arc::new(crate::coordinators::Setbacks::new(&Default::default())),
+        setbacks: Arc::new(crate::coordinators::Setbacks::new(&Default::default(), Arc::default())),
     }
 }
 

@@ -2,6 +2,7 @@
 //! partitions, which may be unloaded before an operator looks. Each write of a state stores them,
 //! and the next leader continues from there.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::collections::OrdMap;
@@ -12,15 +13,17 @@ use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::coordinator_record::share_state::ShareLoss;
 use milena_protocol::ids::{NodeId, Timestamp};
 use milena_replication::replicas::planted::QueueBug;
-use milena_runtime::system::clock::WallClock;
+use milena_runtime::system::trusted_clock::TrustedClock;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The least time between two log lines for one share partition and reason.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-#[derive(Default)]
-pub struct DropCounts(Mutex<OrdMap<(SharePartitionKey, DropReason), DropHistory>>);
+pub struct DropCounts {
+    histories: Mutex<OrdMap<(SharePartitionKey, DropReason), DropHistory>>,
+    clock: Arc<TrustedClock>,
+}
 
 pub(super) struct DropCount {
     pub(super) key: SharePartitionKey,
@@ -38,6 +41,10 @@ struct DropHistory {
 }
 
 impl DropCounts {
+    pub(super) fn new(clock: Arc<TrustedClock>) -> Self {
+        Self { histories: Mutex::default(), clock }
+    }
+
     pub(super) fn note(&self, key: &SharePartitionKey, mut dropped: DroppedRecords) {
         if dropped.records <= 0 {
             return;
@@ -49,10 +56,10 @@ impl DropCounts {
             }
             _ => {}
         }
-        let mut all = self.0.lock();
+        let (now, mut all) = (self.clock.corrected_time(), self.histories.lock());
         let history = all.entry((key.clone(), dropped.reason)).or_default();
-        let before = history.recent().map_or(0, |(records, _)| records);
-        history.count = Some((before.saturating_add(dropped.records), WallClock.now()));
+        let before = history.recent(now).map_or(0, |(records, _)| records);
+        history.count = Some((before.saturating_add(dropped.records), now));
         if let Some(DroppedRecords { span, records, .. }) = history.unlogged.take() {
             dropped.span = span.start.min(dropped.span.start)..span.end.max(dropped.span.end);
             dropped.records = dropped.records.saturating_add(records);
@@ -63,30 +70,31 @@ impl DropCounts {
 
     /// Continues the stored counts of a share partition.
     pub(super) fn restore(&self, key: &SharePartitionKey, losses: &[ShareLoss]) {
-        let (mut all, now) = (self.0.lock(), WallClock.now());
+        let (now, mut all) = (self.clock.corrected_time(), self.histories.lock());
         for loss in losses.iter().filter(|loss| is_recent(loss.at, now)) {
             let Some(reason) = DropReason::from_number(loss.kind) else { continue };
             let history = all.entry((key.clone(), reason)).or_default();
-            let (records, at) = history.recent().unwrap_or((loss.value, loss.at));
+            let (records, at) = history.recent(now).unwrap_or((loss.value, loss.at));
             history.count = Some((records.max(loss.value), at.max(loss.at)));
         }
     }
 
     /// Returns the counts to store with a change of a share partition.
     pub(super) fn losses(&self, key: &SharePartitionKey) -> Vec<ShareLoss> {
-        let all = self.0.lock();
+        let all = self.histories.lock();
         let own = all.range((key.clone(), DropReason::DeliveryLimit)..);
         let losses = own.take_while(|(it, _)| it.0 == *key).filter_map(|((_, reason), history)| {
-            history.recent().map(|(value, at)| ShareLoss { kind: *reason as i8, value, at })
+            history.count.map(|(value, at)| ShareLoss { kind: *reason as i8, value, at })
         });
         losses.collect()
     }
 
     /// Logs what the rate limit has held back, and forgets the counts without a recent drop.
     pub(super) fn upkeep(&self) {
-        self.0.lock().retain(|(key, _), history| {
+        let now = self.clock.corrected_time();
+        self.histories.lock().retain(|(key, _), history| {
             history.log_if_due(key);
-            history.recent().is_some()
+            history.recent(now).is_some()
         });
     }
 
@@ -97,7 +105,7 @@ impl DropCounts {
             image.milena_version() < EVIDENCE_LEVEL
                 || leader.is_some_and(|leader| leader == node || leader == NodeId::NONE)
         };
-        let all = self.0.lock();
+        let all = self.histories.lock();
         let counts = all.iter().filter_map(|((key, reason), history)| {
             let (records, _) = history.count.filter(|_| is_own(key))?;
             Some(DropCount { key: key.clone(), reason: *reason, records })
@@ -107,8 +115,8 @@ impl DropCounts {
 }
 
 impl DropHistory {
-    fn recent(&self) -> Option<(i64, Timestamp)> {
-        self.count.filter(|(_, at)| is_recent(*at, WallClock.now()))
+    fn recent(&self, now: Timestamp) -> Option<(i64, Timestamp)> {
+        self.count.filter(|(_, at)| is_recent(*at, now))
     }
 
     fn log_if_due(&mut self, key: &SharePartitionKey) {
@@ -121,6 +129,32 @@ impl DropHistory {
             info!(share_partition = %key, reason, records, offsets, "records were dropped");
         } else {
             warn!(share_partition = %key, reason, records, offsets, "records were dropped");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_cluster::time::ClockReading;
+    use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
+    use milena_runtime::system::clock::WallClock;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_count_continues_while_the_clock_is_wrong_by_days() {
+        for error_ms in [-200_000_000, 200_000_000] {
+            let clock = Arc::new(TrustedClock::default());
+            let wall = Timestamp(WallClock.now().0 - error_ms);
+            clock.compare(&[Some(ClockReading { instant: clock.instant(), wall }); 2]);
+            let (drops, reason) = (DropCounts::new(clock), DropReason::Rejected);
+            let (group, partition) = ("workers".into(), PartitionIndex(0));
+            let key = SharePartitionKey { group, topic_id: Uuid::ZERO, partition };
+            drops.restore(&key, &[ShareLoss { kind: reason as i8, value: 5, at: wall }]);
+            drops.upkeep();
+            drops.note(&key, DroppedRecords { reason, span: Offset(7)..Offset(8), records: 1 });
+            let stored = drops.losses(&key);
+            assert_eq!((stored[0].value, is_recent(stored[0].at, wall)), (6, true));
         }
     }
 }

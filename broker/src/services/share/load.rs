@@ -89,8 +89,8 @@ async fn read_state(
                 return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
             }
             // Before the reset, which leaves no other trace of the loss.
-            let losses =
-                vec![ShareLoss { kind: SETBACK, value: end.0, at: context.wall_clock.now() }];
+            let at = context.metadata.clock().corrected_time();
+            let losses = vec![ShareLoss { kind: SETBACK, value: end.0, at }];
             let unchanged = state.change_of(Vec::new());
             states
                 .write(key, ShareStateChange { leader_epoch: read_in, losses, ..unchanged })

@@ -15,6 +15,7 @@ use super::context::ShareContext;
 use super::coordinators::share_coordinators;
 use super::dead_letter_recovery::write_pending_dead_letters;
 use super::dead_letter_writer::DeadLetterWriter;
+use super::drops::DropCounts;
 use super::partitions::SharePartitions;
 use super::persister::SharePersister;
 use super::proxies::ProxyMembers;
@@ -59,7 +60,7 @@ impl ShareGroups {
             setbacks: resources.setbacks.clone(),
             clock: SteadyClock::default(),
             wall_clock: WallClock,
-            drops: Default::default(),
+            drops: DropCounts::new(metadata.clock().clone()),
             index_bytes: Default::default(),
             excerpts: Default::default(),
         }));

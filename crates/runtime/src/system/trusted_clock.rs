@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Instant;
 
-use milena_cluster::clock_trust::{ClockTrust, TrustedTime};
+use milena_cluster::clock_trust::{ClockDoubt, ClockTrust, TrustedTime};
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::ids::Timestamp;
 use parking_lot::Mutex;
@@ -42,6 +42,13 @@ impl TrustedClock {
     pub fn undoubted_time(&self) -> Option<Timestamp> {
         let time = self.check();
         time.doubt.is_none().then_some(time.expiry)
+    }
+
+    /// Returns the time without the error that the wall clock is known to have, for reports that
+    /// must outlast a jump in either direction.
+    pub fn corrected_time(&self) -> Timestamp {
+        let time = self.check();
+        if matches!(time.doubt, Some(ClockDoubt::Ahead(_))) { time.expiry } else { time.stamp }
     }
 
     /// Returns the time to record on something whose age counts from now. While the wall clock is
