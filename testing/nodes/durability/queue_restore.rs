@@ -140,7 +140,8 @@ fn a_resent_job_is_uploaded_before_its_mark() {
     let (site, old) = with_sent_letter();
     old.run("tier flush dlq");
     old.kill();
-    site.restore("new");
+    let missing = site.restore("new")["missing"].to_string();
+    assert!(!missing.contains("__milena_dead_letters"), "{missing}");
     let new = site.start("new", &SETTINGS);
     assert_eq!(new.run(SEND_BACK), "1 record sent back\n");
     assert_eq!(finish_letters(&new), "one,two,");

@@ -41,6 +41,8 @@ pub const LETTER_HEADERS_LEVEL: i16 = 6;
 /// The level of `milena.version` from which the backup says which dead letters were sent back.
 /// Earlier releases would restore that as a share group.
 pub const LETTER_NOTES_LEVEL: i16 = 6;
+/// The topic in which clients note which dead letters they have sent back.
+pub const LETTER_NOTES_TOPIC: &str = "__milena_dead_letters";
 /// The level of `milena.version` from which a topic may be protected from deletion. A controller
 /// of an earlier release would delete it.
 pub const DELETION_PROTECTION_LEVEL: i16 = 6;
@@ -349,7 +351,7 @@ impl TopicImage {
 
     /// Also true for the notes of dead letters, which clients create and write.
     pub fn is_listed_as_internal(&self) -> bool {
-        self.is_internal() || self.name.as_str() == "__milena_dead_letters"
+        self.is_internal() || self.name.as_str() == LETTER_NOTES_TOPIC
     }
 
     pub fn partitions(&self) -> impl ExactSizeIterator<Item = (PartitionIndex, &PartitionImage)> {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::topic_keys;
-use milena_cluster::metadata::image::{LETTER_NOTES_LEVEL, ZOOKEEPER_TOPIC};
+use milena_cluster::metadata::image::{LETTER_NOTES_LEVEL, LETTER_NOTES_TOPIC, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::{
     BucketOwner, Checkpoints, Fence, SavedCluster, SavedOffset, SavedTopic, TierPartition, Writer,
 };
@@ -148,8 +148,9 @@ pub async fn prepare_restore(
     let times = checks.values().map(|check| check.complete_at(&checkpoints));
     let times = times.chain(tree.complete_at(&checkpoints));
     report.restorable_as_of = checkpoints.restorable_as_of(times).filter(|_| has_offsets);
+    let has_notes = cluster.metadata.required_level() >= LETTER_NOTES_LEVEL;
     for topic in &mut cluster.metadata.topics {
-        report.add_topic(topic, &checks);
+        report.add_topic(topic, &checks, has_notes);
     }
     report.add_unsaved(&cluster, stored);
     match tree {
@@ -173,7 +174,6 @@ pub async fn prepare_restore(
         saved.finished = saved.finished.below(end);
     }
     skip_producer_ids(&mut cluster);
-    let has_notes = cluster.metadata.required_level() >= LETTER_NOTES_LEVEL;
     let noted_at = report.restorable_as_of.filter(|_| has_notes);
     Ok((RestorePlan { cluster, offsets, share_offsets, noted_at }, report))
 }
@@ -274,6 +274,7 @@ impl RestoreReport {
         &mut self,
         topic: &mut SavedTopic,
         checks: &OrdMap<TierPartition, PartitionCheck>,
+        has_notes: bool,
     ) {
         let mut restored = RestoredTopic {
             name: topic.name.clone(),
@@ -283,7 +284,8 @@ impl RestoreReport {
             records_bytes: 0,
             max_timestamp: Timestamp::NONE,
         };
-        if !restored.is_tiered {
+        let is_saved_with_offsets = has_notes && topic.name.as_str() == LETTER_NOTES_TOPIC;
+        if !restored.is_tiered && !is_saved_with_offsets {
             self.missing.push(format!("the records of {}, which is not tiered", topic.name));
         }
         let copy_disable = topic.overrides.get(topic_keys::REMOTE_LOG_COPY_DISABLE.name());
