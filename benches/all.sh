@@ -126,6 +126,7 @@ step disk-waits 1800 bench_disk_waits "$logs/disk-waits"
 step balancer 600 "$python" benches/balancer.py "$MILENA"
 step transactions 600 benches/transactions.sh milena baseline
 step queues 1200 benches/queues.sh cost members schedule http ${BASELINE:+--previous "$BASELINE"}
+step clients 1800 benches/clients.sh
 step registry 900 testing/interop/registry/run benchmark "$MILENA" --part requests --part start \
   --schemas 100000
 step validation 600 testing/interop/registry/run benchmark "$MILENA" --part validation
