@@ -9,7 +9,7 @@ use crate::consumer::ConsumedRecord;
 use crate::producer::{NewRecord, partition_of_key};
 
 /// The header on a resent record that identifies the dead letter it came from.
-pub const SENT_BACK: &str = "milena.sent-back";
+pub const SENT_BACK: &str = milena_protocol::record::sent_back::SENT_BACK_HEADER;
 
 /// A record that an application wrote to a dead-letter topic.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,6 +15,7 @@ pub mod rebuild;
 pub mod record;
 pub mod run;
 pub mod schema_validation;
+pub mod sent_back;
 mod snappy;
 pub mod validate;
 mod zstd_context;

@@ -5,9 +5,10 @@ use milena_protocol::ids::{NodeId, Offset};
 use milena_protocol::record::Batch;
 use milena_protocol::record::control::ControlType;
 use milena_protocol::record::record::Records;
+use milena_protocol::record::sent_back::is_plainly_sent_back;
 
 use crate::configs::{ConfigResolver, topic_keys};
-use crate::metadata::image::{ConfigResource, INTERNAL_TOPICS, PartitionImage};
+use crate::metadata::image::{ConfigResource, INTERNAL_TOPICS, LETTER_NOTES_TOPIC, PartitionImage};
 
 /// Why a batch of a transaction is synced on all in-sync replicas before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,6 +18,9 @@ pub enum SyncReason {
     /// A marker that could not be restored. Only a commit that bumps the producer's epoch can be,
     /// because the epoch then identifies the transaction to its coordinator.
     Marker,
+    /// Dead letters that are sent back, or the note of that. Without the note they would be sent
+    /// twice, and without the records never.
+    SentBack,
 }
 
 impl SyncReason {
@@ -37,7 +41,10 @@ impl SyncReason {
         if topic == "__consumer_offsets" && has_synced_topic() {
             return Some(Self::Offsets);
         }
-        (attributes.is_control() && (!is_commit(batch) || keeps_epoch())).then_some(Self::Marker)
+        if attributes.is_control() {
+            return (!is_commit(batch) || keeps_epoch()).then_some(Self::Marker);
+        }
+        (topic == LETTER_NOTES_TOPIC || is_plainly_sent_back(batch)).then_some(Self::SentBack)
     }
 }
 
@@ -99,5 +106,29 @@ impl FollowerSync {
     #[inline]
     pub fn end(&self, log_end: Offset) -> Offset {
         self.end.min(log_end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::ids::Timestamp;
+    use milena_protocol::record::sent_back::SENT_BACK_HEADER;
+    use milena_protocol::record::{BatchBuilder, BatchOptions};
+
+    use super::*;
+
+    fn reason(topic: &str, header: &str) -> Option<SyncReason> {
+        let options = BatchOptions { is_transactional: true, ..Default::default() };
+        let mut builder = BatchBuilder::new(options);
+        builder.append(Timestamp(0), None, Some(b"job"), &[("app", None), (header, Some(b"1"))]);
+        let bytes = builder.build().unwrap();
+        SyncReason::of(topic, &Batch::parse(&bytes).unwrap().0, || false, || false)
+    }
+
+    #[test]
+    fn both_parts_of_a_send_back_are_synced_and_other_records_are_not() {
+        assert_eq!(reason("jobs", SENT_BACK_HEADER), Some(SyncReason::SentBack));
+        assert_eq!(reason(LETTER_NOTES_TOPIC, "other"), Some(SyncReason::SentBack));
+        assert_eq!(reason("jobs", "other"), None);
     }
 }

@@ -38,6 +38,7 @@ impl Partition {
             None => false,
             Some(SyncReason::Offsets) => !DurabilityBug::OffsetsNotSynced.is_planted(),
             Some(SyncReason::Marker) => !DurabilityBug::MarkerNotSynced.is_planted(),
+            Some(SyncReason::SentBack) => true,
         }
     }
 
