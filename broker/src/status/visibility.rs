@@ -1,8 +1,6 @@
 //! Removes from a node's reports the topics, groups and transactional ids that the requester
 //! may not describe. Problems keep their entries, so that health checks still fail.
 
-use milena_cluster::configs::group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME;
-use milena_cluster::metadata::image::ConfigResource;
 use milena_reports::format::names::{Name, NameKind, rewrite_names};
 use milena_reports::health::{BrokerReport, HiddenPartition, NodeObservations};
 use milena_reports::history::Samples;
@@ -56,11 +54,6 @@ pub fn hide_in_problems(view: &mut Visibility<'_>, problems: &mut NodeObservatio
         problem.filter(&|topic| view.sees(AclResource::Topic(topic)));
         problem.cause = view.redact(&problem.cause);
     }
-    for (group, held) in &mut problems.held_letters {
-        if let Some(topic) = missing_letter_topic(view, group) {
-            held.why = held.why.replace(&topic, &view.name(AclResource::Topic(&topic)));
-        }
-    }
     hide_in_tier_problems(view, &mut problems.tier);
     hide_in_mirror_problems(view, &mut problems.mirrors);
     let (losses, offline) = (&mut problems.replica_losses, &mut problems.offline_storage);
@@ -106,11 +99,4 @@ pub fn hide_in_problems(view: &mut Visibility<'_>, problems: &mut NodeObservatio
             Name(kind, &name).to_string()
         });
     }
-}
-
-/// Returns a group's dead-letter topic if it does not exist, so that redaction cannot find it.
-fn missing_letter_topic(view: &Visibility<'_>, group: &str) -> Option<String> {
-    let (image, key) = (view.image(), ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name());
-    let topic = image.config_entry(ConfigResource::GROUP, group, key)?;
-    (!topic.is_empty() && image.topic(topic).is_none()).then(|| topic.to_owned())
 }

@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
+use milena_base::collections::{OrdMap, OrdSet};
+use milena_cluster::configs::group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 
 use super::authorizer::{AclOperation, AclResource, Authorizer};
@@ -18,6 +19,8 @@ pub struct Visibility<'a> {
     sees_all: bool,
     /// The number of each hidden name, so that different names stay different.
     placeholders: OrdMap<String, usize>,
+    /// The dead-letter topics of all groups, once a redaction has needed them. They may not exist.
+    letter_topics: Option<OrdSet<String>>,
 }
 
 impl<'a> Visibility<'a> {
@@ -30,12 +33,14 @@ impl<'a> Visibility<'a> {
         // That permission allows reading the metadata log and all internal topics.
         let sees_all =
             authorizer.sees(requester, AclOperation::ClusterAction, AclResource::Cluster);
-        Self { authorizer, requester, image, sees_all, placeholders: OrdMap::new() }
-    }
-
-    /// The metadata whose topics [`Self::redact`] finds.
-    pub fn image(&self) -> &MetadataImage {
-        &self.image
+        Self {
+            authorizer,
+            requester,
+            image,
+            sees_all,
+            placeholders: OrdMap::new(),
+            letter_topics: None,
+        }
     }
 
     /// Whether nothing needs to be hidden.
@@ -94,7 +99,7 @@ impl<'a> Visibility<'a> {
             let ends = word.rmatch_indices(['-', '.']).map(|(end, _)| end);
             let mut prefixes =
                 std::iter::once(word.len()).chain(ends).map(|end| piece.split_at(end));
-            match prefixes.find(|(name, _)| self.image.topic(name).is_some()) {
+            match prefixes.find(|(name, _)| self.is_topic(name)) {
                 Some((topic, rest)) => {
                     redacted.push_str(&self.name(AclResource::Topic(topic)));
                     redacted.push_str(rest);
@@ -103,6 +108,16 @@ impl<'a> Visibility<'a> {
             }
         }
         redacted
+    }
+
+    /// Whether a topic with this name exists, or a group's settings name it.
+    fn is_topic(&mut self, name: &str) -> bool {
+        let letter_topics = self.letter_topics.get_or_insert_with(|| {
+            let key = ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name();
+            let topics = self.image.configs().filter_map(|(_, settings)| settings.get(key));
+            topics.filter(|topic| !topic.is_empty()).map(ToString::to_string).collect()
+        });
+        self.image.topic(name).is_some() || letter_topics.contains(name)
     }
 }
 
