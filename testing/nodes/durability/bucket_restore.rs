@@ -1,7 +1,7 @@
 //! A cluster, or one deleted topic, restored from a bucket in a directory.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use milena_harness::command::{
@@ -77,6 +77,22 @@ impl Site {
         let is_uploaded = |topic: &Value| topic["offsets"] == 3;
         until("the records are uploaded", || {
             self.saved()["topics"].as_array().is_some_and(|topics| topics.iter().any(is_uploaded))
+        });
+    }
+
+    /// Pauses a node while it holds no lock of the bucket, which would block other writers.
+    fn pause(&self, node: &Process) {
+        fn is_locked(folder: &Path) -> bool {
+            fs::File::open(folder.join(".lock")).is_ok_and(|lock| lock.try_lock().is_err())
+                || files_ending(folder, "").iter().any(|entry| is_locked(entry))
+        }
+        until("a pause without a lock", || {
+            node.pause();
+            let holds_lock = is_locked(&self.path("bucket"));
+            if holds_lock {
+                node.resume();
+            }
+            !holds_lock
         });
     }
 
@@ -426,7 +442,7 @@ fn a_drill_on_a_copy_changes_nothing_for_an_original_that_is_down() {
 /// Starts a copy of a running node that cannot know that it is one, as from a snapshot on another
 /// machine. It uploads a fourth record.
 fn start_copy(site: &Site, original: &Process) -> Process {
-    original.pause();
+    site.pause(original);
     copy(site, "original", "copy");
     fs::remove_file(site.path("copy/bucket-writer")).unwrap();
     let copy = site.start("copy", &FREQUENT_TASKS);
