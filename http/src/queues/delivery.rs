@@ -24,6 +24,9 @@ use crate::records::decoding::RecordDecoder;
 use crate::records::read::{PAGE_BYTES, PAGE_PERMITS, reserve_memory};
 use crate::records::record_view::{ShownData, ShownRecord};
 
+/// Enough for one small record.
+const SMALL_RESPONSE_BYTES: usize = 1000;
+
 /// Records that are locked for the caller.
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "it documents the JSON that is written in parts")]
@@ -84,9 +87,10 @@ impl Delivery {
         decodes: bool,
         is_binary: bool,
     ) -> Self {
-        let lock_ms = poll.worker.settings().lock_duration.as_millis();
-        let head = format!(r#"{{"kind":"KafkaShareRecordList","lock_duration_ms":{lock_ms}"#);
-        let mut json = head.into_bytes();
+        let lock_ms = poll.worker.lock_duration().as_millis();
+        let mut json = Vec::with_capacity(SMALL_RESPONSE_BYTES);
+        json.extend(br#"{"kind":"KafkaShareRecordList","lock_duration_ms":"#);
+        serde_json::to_writer(&mut json, &lock_ms).expect("plain data");
         json.extend(br#","unacknowledged":"#);
         serde_json::to_writer(&mut json, failed).expect("plain data");
         json.extend(br#","data":["#);

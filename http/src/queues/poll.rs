@@ -89,7 +89,12 @@ impl QueuePoll {
         let deleted = || Failure::from_error_code(ErrorCode::UNKNOWN_TOPIC_ID, None);
         let topic = image.topic_by_id(self.topic_id).ok_or_else(deleted)?;
         let mut leaders: Vec<NodeId> = topic.partitions().map(|(_, it)| it.leader).collect();
-        let (first, mut seen) = (random_u64() as usize % leaders.len().max(1), OrdSet::new());
+        // Drawing a number takes a system call.
+        if leaders.iter().all(|leader| *leader == leaders[0]) {
+            leaders.truncate(1);
+            return Ok(leaders);
+        }
+        let (first, mut seen) = (random_u64() as usize % leaders.len(), OrdSet::new());
         leaders.rotate_left(first);
         leaders.retain(|leader| seen.insert(*leader));
         Ok(leaders)

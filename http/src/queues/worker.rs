@@ -4,6 +4,8 @@
 //! offset (8), and a CRC-32C (4) that also covers the group and the principal. The checksum only
 //! makes the error clear: the leader compares all of them with the record's lock.
 
+use std::time::Duration;
+
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use bytes::{Buf, BufMut};
@@ -71,6 +73,11 @@ impl Worker {
     pub fn settings(&self) -> ShareSettings {
         let broker = &self.call.broker;
         ShareSettings::of(&broker.resolver(&broker.metadata.image()), &self.group)
+    }
+
+    pub fn lock_duration(&self) -> Duration {
+        let broker = &self.call.broker;
+        ShareSettings::lock_duration_of(&broker.resolver(&broker.metadata.image()), &self.group)
     }
 
     pub fn acknowledgement(

@@ -48,7 +48,6 @@ impl ShareSettings {
         // The copy to a target gives up no record, and cannot be aborted later.
         Self {
             delivery_limit: i16::MAX,
-            lock_duration: Duration::from_secs(600),
             is_committed_only: true,
             backoff: RetryBackoff {
                 initial: Duration::from_millis(500),
@@ -58,6 +57,18 @@ impl ShareSettings {
             },
             ..configured
         }
+    }
+
+    /// Returns [`Self::lock_duration`] without resolving the other settings.
+    pub fn lock_duration_of(resolver: &ConfigResolver<'_>, group: &str) -> Duration {
+        if group == SCHEDULE_GROUP {
+            return Duration::from_secs(600);
+        }
+        resolver
+            .group_override(group, group_keys::SHARE_RECORD_LOCK_DURATION_MS)
+            .unwrap_or_else(|| resolver.broker(broker_keys::GROUP_SHARE_RECORD_LOCK_DURATION_MS))
+            .min(resolver.broker(broker_keys::GROUP_SHARE_MAX_RECORD_LOCK_DURATION_MS))
+            .max(resolver.broker(broker_keys::GROUP_SHARE_MIN_RECORD_LOCK_DURATION_MS))
     }
 
     fn configured(resolver: &ConfigResolver<'_>, group: &str) -> Self {
@@ -71,17 +82,12 @@ impl ShareSettings {
             .unwrap_or_else(|| resolver.broker(broker_keys::GROUP_SHARE_DELIVERY_COUNT_LIMIT))
             .min(resolver.broker(broker_keys::GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT))
             .max(resolver.broker(broker_keys::GROUP_SHARE_MIN_DELIVERY_COUNT_LIMIT));
-        let lock_duration = resolver
-            .group_override(group, group_keys::SHARE_RECORD_LOCK_DURATION_MS)
-            .unwrap_or_else(|| resolver.broker(broker_keys::GROUP_SHARE_RECORD_LOCK_DURATION_MS))
-            .min(resolver.broker(broker_keys::GROUP_SHARE_MAX_RECORD_LOCK_DURATION_MS))
-            .max(resolver.broker(broker_keys::GROUP_SHARE_MIN_RECORD_LOCK_DURATION_MS));
         let may_renew = resolver.group_override(group, group_keys::SHARE_RENEW_ACKNOWLEDGE_ENABLE);
         let isolation = resolver.group_override(group, group_keys::SHARE_ISOLATION_LEVEL);
         Self {
             max_record_locks: i64::from(locks),
             delivery_limit: i16::try_from(limit).unwrap_or(i16::MAX),
-            lock_duration,
+            lock_duration: Self::lock_duration_of(resolver, group),
             may_renew: may_renew.unwrap_or(true),
             is_committed_only: isolation.is_some_and(|level| level == "read_committed"),
             has_dead_letters: dead_letter_topic(resolver, group).is_some(),
