@@ -1,9 +1,12 @@
-"""Trains the optimizer on transactions, consumer groups and share groups: train.py BROKER"""
+"""Trains the optimizer on transactions, groups and queues: train.py BROKER HTTP_ADDRESS"""
 
+import json
 import sys
 import time
 from collections.abc import Iterator
+from http.client import HTTPConnection
 from itertools import count
+from typing import Any
 
 from confluent_kafka import Consumer, Producer, ShareConsumer
 
@@ -69,7 +72,37 @@ def work_queue(broker: str) -> None:
         sys.exit("the share group received no record")
 
 
+def work_over_http(address: str) -> None:
+    """Produces jobs, and acknowledges them alone or with the next receive."""
+    connection = HTTPConnection(address, timeout=TIMEOUT)
+
+    def call(path: str, body: object = None) -> Any:
+        method, content = ("GET", None) if body is None else ("POST", json.dumps(body).encode())
+        connection.request(method, path, content, {"Content-Type": "application/json"})
+        response = connection.getresponse()
+        text = response.read().decode()
+        if response.status >= 300:
+            sys.exit(f"{path}: {text}")
+        return json.loads(text)
+
+    cluster = f"/v3/clusters/{call('/v3/clusters')['data'][0]['cluster_id']}"
+    call(f"{cluster}/queues", {"name": "mails", "group": "senders"})
+    group = f"{cluster}/share-groups/senders/records"
+    receipts: list[str] = []
+    for number in rounds():
+        value = {"type": "JSON", "data": {"number": number, "text": "v" * 310}}
+        call(f"{cluster}/topics/mails/records", {"value": value})
+        if number % 8 < 2:
+            continue
+        if receipts and number % 3 == 0:
+            call(f"{group}:acknowledge", {"receipts": receipts})
+            receipts = []
+        wanted = {"topic_name": "mails", "max_records": 5, "acknowledge": {"receipts": receipts}}
+        receipts = [record["receipt"] for record in call(f"{group}:receive", wanted)["data"]]
+
+
 if __name__ == "__main__":
     transform(sys.argv[1], "classic")
     transform(sys.argv[1], "consumer")
     work_queue(sys.argv[1])
+    work_over_http(sys.argv[2])

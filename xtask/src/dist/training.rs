@@ -41,7 +41,7 @@ const PRODUCE_LOADS: [&str; 11] = [
 /// The options of each `milena bench latency`, whose consumer waits at the end of the log.
 const LATENCY_LOADS: [&str; 2] =
     ["--partitions=2 --size=230 --rate=7000", "--partitions=60 --size=900 --rate=20000 --linger=2"];
-/// Transactions, consumer groups and share groups, with librdkafka.
+/// Transactions, consumer groups and share groups with librdkafka, and a queue over HTTP.
 const APPLICATIONS: &str = "packaging/profile/train.py";
 
 /// An instrumented binary, and the directory for its data and counters.
@@ -73,10 +73,15 @@ pub fn record(root: &Path, binary: &Path, profdata: &Path, profile: &Path) -> Ta
 impl Training<'_> {
     fn single_node(&self) -> TaskResult {
         let address = format!("127.0.0.1:{}", free_port()?);
-        let node = self.start("single", &format!("PLAINTEXT://{address}"), &[])?;
+        let http = format!("127.0.0.1:{}", free_port()?);
+        let setting = format!("--set=http.listeners=http://{http}");
+        let node = self.start("single", &format!("PLAINTEXT://{address}"), &[&setting])?;
         self.run_loads(&address, 1, &[])?;
         let applications = ExternalProgram::new(packages::python(&self.place)?, LIMIT);
-        applications.arg(self.place.root.join(APPLICATIONS)).arg(&address).run_for_stdout()?;
+        applications
+            .arg(self.place.root.join(APPLICATIONS))
+            .args([&address, &http])
+            .run_for_stdout()?;
         // A killed process writes no counters.
         node.stop()
     }
