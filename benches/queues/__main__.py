@@ -31,6 +31,7 @@ def main() -> None:
     add("--records", type=int, default=1_000_000, help="cost, waiting and http: the backlog")
     add("--rounds", type=int, default=5, help="cost: the rounds, of which the median counts")
     add("--warm-up", type=int, default=45, help="cost: the seconds that warm Kafka up; 0 omits it")
+    add("--profile", action="store_true", help="http: divide Milena's CPU time with perf")
     add("--codec", default="none", help="the producer's compression")
     add("--scheduled", default="1000000,10000000", help="schedule: the records of each run")
     add("--due-rate", type=int, default=5000, help="schedule: the records that are due a second")

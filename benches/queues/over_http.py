@@ -8,7 +8,9 @@ Over HTTP they go with the next receive, so a round is one call. In NATS it is t
 import socket
 import subprocess
 from argparse import Namespace
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
+
+from together.purposes import profiling
 
 from launcher import Process, free_port, until
 
@@ -35,7 +37,9 @@ def measure_http(options: Namespace, load: JavaLoad) -> None:
             shape |= {"group": new_group(cluster), "records": options.records}
             for name, (server, url) in servers.items():
                 before = server.cpu_seconds()
-                count, seconds, median, p99 = pull(url=url, **shape)
+                is_profiled = options.profile and server is not nats
+                with profiling([server.process.pid], print) if is_profiled else nullcontext():
+                    count, seconds, median, p99 = pull(url=url, **shape)
                 print(
                     f"http, {workers} workers, {batch} per call, {name}: "
                     f"{count / seconds:,.0f} records/s, "

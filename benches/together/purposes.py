@@ -22,6 +22,7 @@ RUNTIME = "Runtime, connections and others"
 USER = {
     "Encryption and decompression": r"aesni|ring_core|ring::|rustls|ZSTD_|HUF_|FSE_|LZ4",
     "Allocation, copies and comparisons": r"alloc\b|free\b|_chunk|^__mem|^<?(bytes|alloc)::",
+    "HTTP and JSON": r"^<*(hyper|http|axum|tower|matchit|serde|base64|milena_http)",
     "Encoding, decoding and checksums": r"^<*milena_protocol|crc",
     "Storage and replication": r"^<*milena_(storage|replication|cluster::replica)",
     "Coordinators, handlers and metadata": (
@@ -63,5 +64,5 @@ def profiling(pids: Iterable[int], report: Callable[[str], None]) -> Iterator[No
         script = ["perf", "script", "-i", data, "-F", "ip,sym", "--no-inline"]
         script += ["--pid", ",".join(map(str, pids))]
         counts = count_purposes(subprocess.check_output(script, text=True))
-    shares = (f"{it} {counts[it] / max(counts.total(), 1):.0%}" for it in PURPOSES)
+    shares = (f"{it} {counts[it] / counts.total():.0%}" for it in PURPOSES if counts[it])
     report(f"{counts.total()} samples: {'; '.join(shares)}")
