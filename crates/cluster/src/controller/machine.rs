@@ -7,7 +7,7 @@ use std::time::Duration;
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, ProducerId, Uuid};
+use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, ProducerId, Timestamp, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, ProducerIdsRecord};
 use milena_protocol::partition::TopicIdPartition;
 
@@ -17,9 +17,13 @@ use crate::eligibility::BrokerReports;
 use crate::metadata::delta::ReplayError;
 use crate::metadata::image::{BrokerImage, MetadataImage};
 use crate::metadata::topic_names::ambiguous_metric_name;
+use crate::tier::BucketOwner;
 
 /// The number of producer ids in one block (KIP-730).
 pub const PRODUCER_ID_BLOCK: i64 = 1000;
+/// Two copies of a cluster with a bucket get the same block once in this many allocations. A
+/// hundred million allocations keep the ids below 2⁵³, which JSON numbers represent exactly.
+const BLOCK_CHOICES: i64 = 1 << 16;
 
 #[derive(Clone, Debug)]
 pub struct ControllerDecision<A> {
@@ -144,19 +148,25 @@ impl Controller {
         broker: NodeId,
     ) -> ControllerDecision<Result<(i64, i64), ControllerError>> {
         let epoch = self.image.broker(broker).map_or(BrokerEpoch(-1), |broker| broker.epoch);
-        self.allocate_producer_ids_to(broker, epoch)
+        self.allocate_producer_ids_to(broker, epoch, Timestamp(0))
     }
 
     /// Allocates the next block of producer ids to a broker with this epoch (KIP-730).
+    ///
+    /// A cluster with a bucket first skips a number of blocks that depends on the time. If it was
+    /// started from a snapshot, it would otherwise repeat the ids of the records that were uploaded
+    /// since, and drop the first batch of a new producer as a retry.
     pub fn allocate_producer_ids_to(
         &self,
         broker: NodeId,
         epoch: BrokerEpoch,
+        now: Timestamp,
     ) -> ControllerDecision<Result<(i64, i64), ControllerError>> {
         if let Err(error) = self.registered(broker, epoch) {
             return ControllerDecision { records: Vec::new(), response: Err(error) };
         }
-        let first = self.image.next_producer_id().0;
+        let skipped = BucketOwner::of(&self.image).map_or(0, |_| now.0.rem_euclid(BLOCK_CHOICES));
+        let first = self.image.next_producer_id().0.saturating_add(skipped * PRODUCER_ID_BLOCK);
         let Some(end) = first.checked_add(PRODUCER_ID_BLOCK) else {
             let message = "producer ids are exhausted";
             let error = ControllerError::new(ErrorCode::UNKNOWN_SERVER_ERROR, message);

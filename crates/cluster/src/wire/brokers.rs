@@ -257,11 +257,11 @@ impl ControllerApi for AllocateProducerIdsRequest {
 
     fn decide_result(
         &self,
-        _: ClockReading,
+        now: ClockReading,
         controller: &Controller,
         _: &mut BrokerSessions,
     ) -> ControllerDecision<Result<(i64, i64), ControllerError>> {
-        controller.allocate_producer_ids_to(self.broker_id, self.broker_epoch)
+        controller.allocate_producer_ids_to(self.broker_id, self.broker_epoch, now.wall)
     }
 
     fn to_response(&self, (first, end): (i64, i64)) -> AllocateProducerIdsResponse {

@@ -36,7 +36,7 @@ const CONCURRENT_REQUESTS: usize = 64;
 /// The old cluster may have used leader epochs and producer ids since it last saved its metadata,
 /// and clients remember them.
 const EPOCH_MARGIN: i32 = 10_000;
-const PRODUCER_ID_MARGIN: i64 = 1_000_000_000;
+const PRODUCER_ID_MARGIN: i64 = 1_000_000_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestoreMode {
