@@ -5,11 +5,13 @@
 use milena_client::share::{ShareConsumer, ShareOptions};
 use milena_harness::TIMEOUT;
 use milena_harness::client::{block_on, connect};
-use milena_harness::command::{CommandLine, assert_exit, milena_line, stdout_of};
+use milena_harness::command::{CommandLine, assert_contains, assert_exit, milena_line, stdout_of};
 use milena_harness::files::unpack;
 use milena_harness::process::Process;
 use milena_harness::process::broker::until;
 use milena_harness::registry_client::REGISTRY;
+use milena_harness::rest_client::metric;
+use milena_harness::settings::HTTP;
 use milena_harness::zookeeper_client::{self, LISTENER};
 use serde_json::{Value, json};
 
@@ -74,6 +76,39 @@ fn a_bucket_of_format_5_is_restored_whole() {
     let broker = site.start("restored", &SERVICES);
     check_backed_up_state(&broker);
     check_queues(&broker);
+}
+
+#[test]
+fn format_6_opens_whole() {
+    let site = Site::in_directory(unpack("format-6"));
+    check_directory(&site);
+    let broker = site.start("data", &[&SERVICES[..], &[HTTP]].concat());
+    let labels = r#"consumergroup="mail",topic="mail",partition="0",reason="skipped""#;
+    let dropped = format!("milena_share_dropped_records_total{{{labels}}}");
+    until("the dropped job is counted", || metric(&broker, &dropped) == 1.0);
+    check_queues(&broker);
+    check_dead_letters(&broker);
+}
+
+#[test]
+fn a_bucket_of_format_6_is_restored_whole() {
+    let site = Site::in_directory(unpack("format-6"));
+    site.restore("restored");
+    let broker = site.start("restored", &SERVICES);
+    check_backed_up_state(&broker);
+    check_queues(&broker);
+    check_dead_letters(&broker);
+}
+
+/// Only the letter that had not been sent back is sent back, and both have their headers.
+fn check_dead_letters(broker: &Process) {
+    broker.run("topic dead-letters dlq.mail --send-back");
+    let jobs = broker.run("topic consume mail -e --committed --offset 3 -f %s:%h\\n");
+    let header = "by=shop,milena.sent-back=dlq.mail-0";
+    assert_eq!(jobs, format!("sent back:{header}@0\ndead:{header}@1\n"));
+    assert_eq!(committed_offset(broker, "mail"), 3);
+    assert_contains(&broker.run("group config mail"), &["600000"]);
+    assert_exit(&broker.output("topic delete mail"), 1, &["protected from deletion"]);
 }
 
 /// No record is lost, repeated, early or out of order, for a group or a target topic.
