@@ -36,7 +36,7 @@ macro_rules! node_requests {
 }
 node_requests!(
     allocate_producer_ids::AllocateProducerIdsRequest.broker_id,
-    alter_partition::AlterPartitionRequest.broker_id,
+    node_alter_partition::AlterPartitionRequest.broker_id,
     assign_replicas_to_dirs::AssignReplicasToDirsRequest.broker_id,
     node_heartbeat::BrokerHeartbeatRequest.broker_id,
     broker_registration::BrokerRegistrationRequest.broker_id,

@@ -372,7 +372,8 @@ fn start_background_tasks(
     orphaned_tokens::spawn_job(broker);
     maintenance::spawn_tasks(logs, tasks, jobs);
     let peers = broker.peers.questions.apart();
-    tasks.spawn("tiering", tiering::drive_partitions(broker.tiering.clone(), peers));
+    let controller = active_controller(broker);
+    tasks.spawn("tiering", tiering::drive_partitions(broker.tiering.clone(), peers, controller));
     tiering::spawn_jobs(&broker.tiering, jobs);
     let (replicas, controller) = (broker.replicas.clone(), active_controller(broker));
     directory_assignments::spawn_job(broker.node_id, replicas, controller, jobs);

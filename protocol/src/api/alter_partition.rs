@@ -8,7 +8,8 @@ use crate::error_code::ErrorCode;
 use crate::ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use crate::message;
 
-message! {
+/// Declares the request, with further fields for each partition.
+macro_rules! alter_request { ($($each:tt)*) => { message! {
     /// The changes.
     pub struct AlterPartitionRequest: 2..=3, flexible 0 {
         broker_id: NodeId [0..],
@@ -32,8 +33,14 @@ message! {
         leader_recovery_state: i8 [1..],
         /// Incremented on every change to the partition.
         partition_epoch: i32 [0..],
+        $($each)*
     }
+} } }
+pub(super) use alter_request;
 
+alter_request! {}
+
+message! {
     /// A replica and its broker epoch.
     pub struct AlterPartitionBrokerState {
         broker_id: NodeId [3..],

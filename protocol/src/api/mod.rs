@@ -71,6 +71,7 @@ pub mod list_offsets;
 pub mod list_partition_reassignments;
 pub mod list_transactions;
 pub mod metadata;
+pub mod node_alter_partition;
 pub mod node_fetch;
 pub mod node_heartbeat;
 pub mod node_reassignments;

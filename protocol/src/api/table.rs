@@ -80,7 +80,7 @@ pub const ALL: &[Api] = &[
     Api::of::<super::begin_quorum_epoch::BeginQuorumEpochRequest>(),
     Api::of::<super::end_quorum_epoch::EndQuorumEpochRequest>(),
     Api::of::<super::describe_quorum::DescribeQuorumRequest>(),
-    Api::of::<super::alter_partition::AlterPartitionRequest>(),
+    Api::of::<super::node_alter_partition::AlterPartitionRequest>(),
     Api::of::<super::update_features::UpdateFeaturesRequest>(),
     Api::of::<super::envelope::EnvelopeRequest>(),
     Api::of::<super::fetch_snapshot::FetchSnapshotRequest>(),

@@ -46,3 +46,14 @@ pub fn unpack(name: &str) -> tempfile::TempDir {
     assert!(status.unwrap().success());
     directory
 }
+
+/// Makes the next node on a data directory find that the machine has restarted, so that it may
+/// have lost its page cache.
+pub fn simulate_reboot(directory: &Path) {
+    let witness = directory.join("loss-witness");
+    let text = fs::read_to_string(&witness).unwrap();
+    let (body, _) = text.split_at(text.rfind("crc=").unwrap());
+    let other = body.replace("boot.id=", "boot.id=another-");
+    let crc = crc32fast::hash(other.as_bytes());
+    fs::write(&witness, format!("{other}crc={crc:08x}\n")).unwrap();
+}

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use milena_harness::command::{assert_contains, milena_unprivileged, stderr, stdout};
-use milena_harness::files::{copy_directory, files_ending};
+use milena_harness::files::{copy_directory, files_ending, simulate_reboot};
 use milena_harness::milena;
 use milena_harness::process::broker::{Broker, batch};
 use milena_harness::process::{NodeProcess, Process, add_serve_arguments, serve};
@@ -155,12 +155,7 @@ fn a_restart_of_the_machine_begins_a_new_leader_epoch() {
     assert_eq!(epoch(&mut broker), 0);
     let mut broker = broker.restart(&[]);
     assert_eq!(epoch(&mut broker), 0, "the kernel kept what was written");
-    let witness = broker.directory.path().join("loss-witness");
-    let text = std::fs::read_to_string(&witness).unwrap();
-    let (body, _) = text.split_at(text.rfind("crc=").unwrap());
-    let other = body.replace("boot.id=", "boot.id=another-");
-    let crc = crc32fast::hash(other.as_bytes());
-    std::fs::write(&witness, format!("{other}crc={crc:08x}\n")).unwrap();
+    simulate_reboot(broker.directory.path());
     let mut broker = broker.restart(&[]);
     assert_eq!(epoch(&mut broker), 1);
 }

@@ -8,7 +8,7 @@ use milena_harness::command::{
     CommandLine, assert_contains, failed, joining, milena_line, outcome, stderr, stdout, stdout_of,
     succeeded,
 };
-use milena_harness::files::{copy_directory, files_ending, flip, unpack};
+use milena_harness::files::{copy_directory, files_ending, flip, simulate_reboot, unpack};
 use milena_harness::milena;
 use milena_harness::process::broker::until;
 use milena_harness::process::{Process, cluster};
@@ -440,10 +440,13 @@ fn a_drill_on_a_copy_changes_nothing_for_an_original_that_is_down() {
 }
 
 /// Starts a copy of a running node that cannot know that it is one, as from a snapshot on another
-/// machine. It uploads a fourth record.
-fn start_copy(site: &Site, original: &Process) -> Process {
+/// machine. It uploads a fourth record, in a later leader epoch if it `has_rebooted`.
+fn start_copy(site: &Site, original: &Process, has_rebooted: bool) -> Process {
     site.pause(original);
     copy(site, "original", "copy");
+    if has_rebooted {
+        simulate_reboot(&site.path("copy"));
+    }
     fs::remove_file(site.path("copy/bucket-writer")).unwrap();
     let copy = site.start("copy", &FREQUENT_TASKS);
     copy.run_with_input("topic produce orders", "drill\n");
@@ -454,22 +457,59 @@ fn start_copy(site: &Site, original: &Process) -> Process {
 
 #[test]
 fn an_idle_leader_notices_a_copy_and_does_not_adopt_its_records() {
-    let site = Site::filled("original", &[]).0;
+    for has_rebooted in [false, true] {
+        let site = Site::filled("original", &[]).0;
+        let original = site.start("original", &[]);
+        // It returns once the leader has compared its log with the bucket.
+        original.run("tier flush");
+        drop(start_copy(&site, &original, has_rebooted));
+        until("a report", || problems(&original).contains("orders-0: "));
+        original.run("cluster config set milena.tier.overwrite.bucket=true");
+        original.run("tier flush");
+        assert_eq!(site.saved()["topics"][0]["offsets"], 3, "rebooted: {has_rebooted}");
+        assert_eq!(records(&original), "0=a,1=b,2=c,");
+    }
+}
+
+/// Starts a snapshot that lacks the last record in the bucket, writes one more, and returns the
+/// records of a restore.
+fn records_after_snapshot(has_original_rebooted: bool) -> String {
+    let (site, original) = Site::filled("original", &[]);
+    original.kill();
+    copy(&site, "original", "snapshot");
+    if has_original_rebooted {
+        simulate_reboot(&site.path("original"));
+    }
     let original = site.start("original", &[]);
-    // It returns once the leader has compared its log with the bucket.
+    original.run_with_input("topic produce orders", "d\n");
     original.run("tier flush");
-    drop(start_copy(&site, &original));
-    until("a report", || problems(&original).contains("orders-0: "));
-    original.run("cluster config set milena.tier.overwrite.bucket=true");
-    until("the original's records", || site.saved()["topics"][0]["offsets"] == 3);
-    assert_eq!(records(&original), "0=a,1=b,2=c,");
+    original.kill();
+
+    fs::remove_file(site.path("snapshot/bucket-writer")).unwrap();
+    let snapshot = site.start("snapshot", &[]);
+    snapshot.run("tier flush");
+    snapshot.run_with_input("topic produce orders", "e\n");
+    snapshot.run("tier flush");
+    snapshot.kill();
+    site.restore("new");
+    records(&site.start("new", &[]))
+}
+
+#[test]
+fn a_confirmed_snapshot_does_not_repeat_the_producer_ids_in_the_bucket() {
+    assert_eq!(records_after_snapshot(false), "0=a,1=b,2=c,3=d,4=e,");
+}
+
+#[test]
+fn a_confirmed_snapshot_continues_a_bucket_that_has_a_later_leader_epoch() {
+    assert_eq!(records_after_snapshot(true), "0=a,1=b,2=c,3=d,4=e,");
 }
 
 #[test]
 fn a_copy_of_a_node_replaces_no_record_of_the_original() {
     let (site, original) = Site::filled("original", &FREQUENT_TASKS);
     original.run("topic alter orders --set local.retention.bytes=0");
-    let copy = start_copy(&site, &original);
+    let copy = start_copy(&site, &original, false);
     original.run_with_input("topic produce orders", "real\n");
     let until_reported = |node: &Process, expected: &str| {
         until("a failing health check", || {

@@ -18,6 +18,7 @@ use super::remote_log::RemoteLog;
 use super::scrub::BucketScrubber;
 use super::state::Tiering;
 use super::switch_off;
+use crate::controller::active_controller::ActiveController;
 
 /// How often unused blocks are dropped from the cache.
 const CACHE_INTERVAL: Duration = Duration::from_secs(15);
@@ -51,8 +52,13 @@ impl Job for CacheEviction {
 
 /// Starts and wakes the tasks of partitions as their roles and settings change, until the runtime
 /// shuts down.
-pub async fn drive_partitions(tiering: Arc<Tiering>, peers: BrokerConnectionPool) {
+pub async fn drive_partitions(
+    tiering: Arc<Tiering>,
+    peers: BrokerConnectionPool,
+    controller: ActiveController,
+) {
     tiering.peers.get_or_init(|| peers);
+    tiering.controller.get_or_init(|| controller);
     let warning = Arc::default();
     loop {
         for key in tiering.replicas.shared().tier_changes().take().await {

@@ -12,6 +12,7 @@ use milena_cluster::tier::{
 };
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_runtime::system::entropy;
+use milena_runtime::system::retries::MAX_BACKOFF;
 use milena_tier::backup::check_owner;
 use milena_tier::{TierError, TierWriter, load_manifest};
 use tokio::time::Instant;
@@ -24,7 +25,7 @@ use super::planted::TieringBug;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
 use super::upload::Uploader;
-use super::{compare, cut, mirror_cut, switch_off};
+use super::{compare, cut, fence, mirror_cut, switch_off};
 
 /// How often the bucket is searched for objects whose upload took effect after it had failed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 3600);
@@ -111,6 +112,13 @@ impl TierLeader {
         }
         match result {
             Ok(pause) => Ok(pause),
+            // Without a writer, the claim itself has failed, so this node holds its token.
+            Err(TieringError::Bucket(TierError::Rejected(ChangeError::Fenced(stored))))
+                if self.writer.is_none()
+                    && fence::catch_up(tiering, log, self.fence(tiering), stored).await =>
+            {
+                Ok(MAX_BACKOFF)
+            }
             Err(error) => Err(self.recover(tiering, log, error).await),
         }
     }

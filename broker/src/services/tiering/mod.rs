@@ -11,6 +11,7 @@
 //! | `reader`, `search` | read both tiers by offset and by timestamp |
 //! | `driver` | runs one task for each tiered partition |
 //! | `leader` | claims a manifest, applies retention, and deletes objects |
+//! | `fence` | raises a leader epoch that is behind the manifest's |
 //! | `outdated` | protects the objects that an earlier manifest does not list |
 //! | `compare` | checks that the bucket has the records of a log, and not another's |
 //! | `epochs` | repairs the leader epochs of records that have left the disk |
@@ -34,6 +35,7 @@ mod cut;
 mod driver;
 mod epochs;
 mod error;
+mod fence;
 mod flush;
 mod follower;
 mod leader;

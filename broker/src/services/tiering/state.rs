@@ -30,6 +30,7 @@ use super::origin::{DirectoryOrigin, TokenState};
 use super::quota::TransferQuota;
 use super::remote_log::RemoteLog;
 use super::status::PartitionTierStatus;
+use crate::controller::active_controller::ActiveController;
 
 /// The size of all objects that are being uploaded at one time, in MiB. The data directories have
 /// equal parts, so that one that hangs cannot hold it all, but at least one object each.
@@ -58,8 +59,9 @@ pub struct Tiering {
     static_values: StaticValues,
     pub(super) replicas: Arc<ReplicaManager>,
     pub(super) clock: Arc<TrustedClock>,
-    /// Set before the first task of a partition starts.
+    /// Both are set before the first task of a partition starts.
     pub(super) peers: OnceLock<BrokerConnectionPool>,
+    pub(super) controller: OnceLock<ActiveController>,
     bucket: Option<Bucket>,
     pub(super) partitions: RwLock<HashMap<TopicIdPartition, Arc<RemoteLog>>>,
     pub(super) copy_quota: TransferQuota,
@@ -90,6 +92,7 @@ impl Tiering {
             replicas,
             clock,
             peers: OnceLock::new(),
+            controller: OnceLock::new(),
             bucket: url.map(|url| open_bucket(&url, config)).transpose()?,
             partitions: RwLock::default(),
             copy_quota: TransferQuota::default(),

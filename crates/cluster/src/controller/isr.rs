@@ -7,13 +7,14 @@
 use milena_base::collections::OrdSet;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, Uuid};
-use milena_protocol::metadata_record::{MetadataRecord, PartitionChangeRecord};
+use milena_protocol::metadata_record::{MetadataRecord, PartitionChangeRecord, PartitionRecord};
 
 use super::elections::{PartitionTarget, change};
 use super::features::ELIGIBLE_LEADERS;
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::eligibility::{Duty, Verdict};
 use crate::metadata::image::{PartitionImage, TopicImage};
+use crate::mirror::epochs::MAX_SOURCE_EPOCH;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrChange {
@@ -25,6 +26,8 @@ pub struct IsrChange {
     /// The proposed ISR, each replica with its broker epoch if the proposer knows it.
     pub isr: Vec<(NodeId, Option<BrokerEpoch>)>,
     pub is_recovering: bool,
+    /// If it is above `leader_epoch`, the leader continues in it, and the ISR stays.
+    pub min_leader_epoch: LeaderEpoch,
 }
 
 /// A partition's state after a proposal.
@@ -37,6 +40,18 @@ pub struct LeaderAndIsr {
     pub leader_recovery_state: i8,
     /// The partition epoch, which the next proposal has to name.
     pub partition_epoch: i32,
+}
+
+impl From<&PartitionImage> for LeaderAndIsr {
+    fn from(partition: &PartitionImage) -> Self {
+        Self {
+            leader: partition.leader,
+            leader_epoch: partition.leader_epoch,
+            isr: partition.isr.clone(),
+            leader_recovery_state: partition.leader_recovery_state,
+            partition_epoch: partition.partition_epoch,
+        }
+    }
 }
 
 /// The result of each proposal, in order.
@@ -64,6 +79,12 @@ impl Controller {
                     return Err(ControllerError::new(ErrorCode::INVALID_REQUEST, message));
                 }
                 let (topic, partition) = self.check_isr_change(broker, wanted)?;
+                if wanted.min_leader_epoch > partition.leader_epoch {
+                    let leader_epoch = wanted.min_leader_epoch;
+                    records.push(raised(topic, wanted.partition, partition, leader_epoch));
+                    let partition_epoch = partition.partition_epoch + 1;
+                    return Ok(LeaderAndIsr { leader_epoch, partition_epoch, ..partition.into() });
+                }
                 let target = self.isr_target(topic, partition, wanted);
                 let changed = change(topic, wanted.partition, partition, &target);
                 let renewed = || renewed(topic, wanted.partition, partition);
@@ -174,6 +195,9 @@ fn check_epochs(
     if broker != partition.leader {
         return reject(ErrorCode::INVALID_REQUEST, "only the leader can propose an ISR");
     }
+    if wanted.min_leader_epoch > MAX_SOURCE_EPOCH {
+        return reject(ErrorCode::INVALID_REQUEST, "the leader epoch would soon overflow");
+    }
     if wanted.partition_epoch < partition.partition_epoch {
         return reject(
             ErrorCode::INVALID_UPDATE_VERSION,
@@ -220,6 +244,20 @@ pub(super) fn renewed(
     })
 }
 
+/// Returns the record that starts a later leader epoch, with the same leader.
+pub(super) fn raised(
+    topic: &TopicImage,
+    index: PartitionIndex,
+    partition: &PartitionImage,
+    leader_epoch: LeaderEpoch,
+) -> MetadataRecord {
+    MetadataRecord::Partition(PartitionRecord {
+        leader_epoch,
+        partition_epoch: partition.partition_epoch + 1,
+        ..partition.to_record(topic.id(), index)
+    })
+}
+
 /// The partition's new state. The change may complete a reassignment that moves the leadership to
 /// another broker; then the proposer gets an error and waits for the metadata.
 fn altered(
@@ -236,19 +274,13 @@ fn altered(
             "the partition's reassignment is complete, and another broker is now the leader";
         return Err(ControllerError::new(ErrorCode::NEW_LEADER_ELECTED, message));
     }
-    Ok(LeaderAndIsr {
-        leader: after.leader,
-        leader_epoch: after.leader_epoch,
-        isr: after.isr,
-        leader_recovery_state: after.leader_recovery_state,
-        partition_epoch: after.partition_epoch,
-    })
+    Ok((&after).into())
 }
 
 #[cfg(test)]
 mod tests {
     use milena_protocol::ids::Offset;
-    use milena_protocol::metadata_record::{PartitionRecord, TopicRecord};
+    use milena_protocol::metadata_record::TopicRecord;
 
     use super::*;
     use crate::controller::fixture::{broker_record, healthy_partition};
@@ -281,6 +313,7 @@ mod tests {
             partition_epoch: 9,
             isr: isr.iter().map(member).collect(),
             is_recovering: false,
+            min_leader_epoch: LeaderEpoch::NONE,
         }
     }
 
@@ -303,6 +336,22 @@ mod tests {
         let partition = controller.image().partition(TOPIC, PartitionIndex(0)).unwrap();
         assert_eq!(partition.isr, altered.isr);
         assert_eq!((partition.partition_epoch, partition.leader_epoch), (10, LeaderEpoch(7)));
+    }
+
+    #[test]
+    fn only_the_current_leader_continues_in_a_later_epoch() {
+        let raise = |epoch| IsrChange { min_leader_epoch: epoch, ..proposal(&[1, 2]) };
+        let (wanted, mut controller) = (raise(LeaderEpoch(10_007)), controller());
+        let former = IsrChange { leader_epoch: LeaderEpoch(6), ..wanted.clone() };
+        assert_eq!(code(1, former), ErrorCode::FENCED_LEADER_EPOCH);
+        assert_eq!(code(2, wanted.clone()), ErrorCode::INVALID_REQUEST);
+        assert_eq!(code(1, raise(LeaderEpoch(i32::MAX))), ErrorCode::INVALID_REQUEST);
+
+        let decided = controller.alter_partitions(NodeId(1), BrokerEpoch(101), &[wanted]);
+        controller.replay(Offset(50), LeaderEpoch(1), &decided.records).unwrap();
+        let after = controller.image().partition(TOPIC, PartitionIndex(0)).unwrap();
+        assert_eq!((after.leader, after.leader_epoch), (NodeId(1), LeaderEpoch(10_007)));
+        assert_eq!(decided.response.unwrap(), [Ok(after.into())]);
     }
 
     /// After a rejection, the leader must be able to rule out that a duplicate of its proposal is

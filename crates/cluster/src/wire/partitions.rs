@@ -1,13 +1,15 @@
 //! ElectLeaders (43) and AlterPartition (56).
 
 use milena_protocol::api::alter_partition::{
-    AlterPartitionBrokerState, AlterPartitionPartition, AlterPartitionPartitionResponse,
-    AlterPartitionRequest, AlterPartitionResponse, AlterPartitionTopic,
+    AlterPartitionBrokerState, AlterPartitionPartitionResponse, AlterPartitionResponse,
     AlterPartitionTopicResponse,
 };
 use milena_protocol::api::elect_leaders::{
     ElectLeadersPartitionResult, ElectLeadersRequest, ElectLeadersResponse,
     ElectLeadersTopicPartitions, ElectLeadersTopicResult,
+};
+use milena_protocol::api::node_alter_partition::{
+    AlterPartitionPartition, AlterPartitionRequest, AlterPartitionTopic,
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -38,6 +40,7 @@ fn proposals(request: &AlterPartitionRequest) -> Vec<IsrChange> {
             partition_epoch: it.partition_epoch,
             isr: members(it),
             is_recovering: it.leader_recovery_state == RECOVERING,
+            min_leader_epoch: it.min_leader_epoch,
         })
         .collect()
 }
@@ -75,6 +78,7 @@ pub fn alter_partition_request(
                 .collect(),
             leader_recovery_state: i8::from(wanted.is_recovering),
             partition_epoch: wanted.partition_epoch,
+            min_leader_epoch: wanted.min_leader_epoch,
         };
         match topics.last_mut().filter(|topic| topic.topic_id == wanted.topic_id) {
             Some(topic) => topic.partitions.push(partition),

@@ -22,7 +22,7 @@ use milena_cluster::eligibility::{BrokerReport, ReplicaCondition};
 use milena_cluster::metadata::image::{ConfigResource, EndpointImage};
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::codec::Text;
-use milena_protocol::ids::{BrokerEpoch, NodeId, Offset, PartitionIndex, Uuid};
+use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 
 /// Detects unintended changes to the controller's rules.
@@ -305,6 +305,7 @@ impl ScenarioRunner {
             partition_epoch: partition.partition_epoch,
             isr: ids(words[2]).into_iter().map(|id| (id, epoch(id))).collect(),
             is_recovering: false,
+            min_leader_epoch: LeaderEpoch::NONE,
         };
         let (leader, epoch) = (partition.leader, epoch(partition.leader).unwrap());
         let ControllerDecision { records, response } =
@@ -350,6 +351,7 @@ impl ScenarioRunner {
             partition_epoch: known.partition_epoch,
             isr: ids(words[2]).into_iter().map(|id| (id, None)).collect(),
             is_recovering: false,
+            min_leader_epoch: LeaderEpoch::NONE,
         };
         let epoch = self.node.image.broker(leader).unwrap().epoch;
         let decision =

@@ -17,9 +17,10 @@ use milena_cluster::controller::isr::{IsrChange, LeaderAndIsr};
 use milena_cluster::replica::{CommittedIsr, ProposalId};
 use milena_cluster::time::MonotonicTime;
 use milena_cluster::wire::{alter_partition_request, altered};
-use milena_protocol::api::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
+use milena_protocol::api::alter_partition::AlterPartitionResponse;
+use milena_protocol::api::node_alter_partition::AlterPartitionRequest;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{BrokerEpoch, PartitionIndex, Uuid};
+use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, PartitionIndex, Uuid};
 use milena_runtime::jobs::{Failure, Job, JobBoard, JobError, JobSpec, Step, Wake};
 use milena_runtime::system::blocking;
 use parking_lot::Mutex;
@@ -158,6 +159,7 @@ fn change(proposed: &PartitionProposal) -> IsrChange {
         partition_epoch: proposal.partition_epoch,
         isr: proposal.isr.clone(),
         is_recovering: proposal.is_recovering,
+        min_leader_epoch: LeaderEpoch::NONE,
     }
 }
 

@@ -151,7 +151,7 @@ macro_rules! with_api_rows {
             => respond_later(quorum::end_epoch);
         describe_quorum::DescribeQuorumRequest 0..=2, ActiveController, [Describe Cluster]
             => forward_or(describe_quorum::handle);
-        alter_partition::AlterPartitionRequest 2..=3, Controller, [ClusterAction Cluster]
+        node_alter_partition::AlterPartitionRequest 2..=3, Controller, [ClusterAction Cluster]
             => respond_later(controller_decision::handle_node_request);
         update_features::UpdateFeaturesRequest 0..=2, ActiveController, [Alter Cluster]
             => forward_or(update_features::handle);

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use milena_harness::files::copy_directory;
+use milena_harness::files::{copy_directory, simulate_reboot};
 use milena_harness::process::broker::{batch, produce, until};
 use milena_harness::process::cluster::Cluster;
 
@@ -15,14 +15,6 @@ fn three_nodes() -> Cluster {
     filled(Cluster::start_in(Path::new("/dev/shm"), 3, &settings), &[])
 }
 
-/// Makes the loss witness that of an earlier boot.
-fn reboot(cluster: &mut Cluster, node: i32) {
-    let witness = cluster.node(node).directory().join("loss-witness");
-    let text = fs::read_to_string(&witness).unwrap();
-    let body = text.split_once("crc=").unwrap().0.replace("boot.id=", "boot.id=earlier-");
-    fs::write(witness, format!("{body}crc={:08x}\n", crc32fast::hash(body.as_bytes()))).unwrap();
-}
-
 /// Returns a cluster whose leader has lost power after a write with `acks`, and is back in sync.
 fn after_power_cut_of_leader(acks: i16, settings: &[&str]) -> Cluster {
     let mut cluster = filled(split(2, settings), &[("min.insync.replicas", "1")]);
@@ -32,7 +24,7 @@ fn after_power_cut_of_leader(acks: i16, settings: &[&str]) -> Cluster {
     // Nothing is left to truncate, just as if later records had gone with the page cache.
     until_all_have(&cluster, "orders", RECORDS + 1);
     cluster.node(leader).kill();
-    reboot(&mut cluster, leader);
+    simulate_reboot(cluster.node(leader).directory());
     cluster.node(leader).start();
     until_all_have(&cluster, "orders", RECORDS + 1);
     cluster
@@ -65,7 +57,7 @@ fn two_of_three_stopped_nodes_serve_after_a_reboot() {
     let mut cluster = three_nodes();
     for node in 1..=3 {
         assert!(cluster.node(node).stop().success());
-        reboot(&mut cluster, node);
+        simulate_reboot(cluster.node(node).directory());
     }
     two_nodes_serve_in_new_mounts(cluster);
 }

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use milena_base::collections::{OrdMap, OrdSet};
-use milena_protocol::ids::{BrokerEpoch, Uuid};
+use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, Uuid};
 use milena_protocol::metadata_record::{FeatureLevelRecord, TopicRecord};
 use milena_seeds::quick_or_long;
 
@@ -126,6 +126,7 @@ impl ElectionModel {
             partition_epoch: partition.partition_epoch,
             isr: partition.isr.iter().chain([&id]).map(|id| (*id, Some(epoch_of(*id)))).collect(),
             is_recovering: false,
+            min_leader_epoch: LeaderEpoch::NONE,
         };
         let (leader, epoch) = (partition.leader, epoch_of(partition.leader));
         let decided = self.controller.alter_partitions(leader, epoch, &[change]);

@@ -3,8 +3,9 @@
 use milena_base::collections::OrdMap;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Timestamp, Uuid};
-use milena_protocol::metadata_record::{MetadataRecord, PartitionRecord};
+use milena_protocol::metadata_record::MetadataRecord;
 
+use crate::controller::isr;
 use crate::controller::machine::{Controller, ControllerDecision, ControllerError};
 use crate::metadata::image::{MILENA_VERSION, MIRROR_LEVEL, MetadataImage, TopicImage};
 use crate::mirror::commands::StoppedPartition;
@@ -117,11 +118,7 @@ impl<'a> LedgerEdit<'a> {
     ) -> Option<LeaderEpoch> {
         let partition = topic.partition(index)?;
         let leader_epoch = at_least.max(LeaderEpoch(partition.leader_epoch.0.saturating_add(1)));
-        self.records.push(MetadataRecord::Partition(PartitionRecord {
-            leader_epoch,
-            partition_epoch: partition.partition_epoch + 1,
-            ..partition.to_record(topic.id(), index)
-        }));
+        self.records.push(isr::raised(topic, index, partition, leader_epoch));
         Some(leader_epoch)
     }
 

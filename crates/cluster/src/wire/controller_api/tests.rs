@@ -1,11 +1,11 @@
 //! Encodes and decodes each request and response in every version.
 
-use milena_protocol::api::alter_partition::AlterPartitionRequest;
 use milena_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsPartition, AlterPartitionReassignmentsRequest,
     AlterPartitionReassignmentsTopic,
 };
 use milena_protocol::api::elect_leaders::{ElectLeadersRequest, ElectLeadersTopicPartitions};
+use milena_protocol::api::node_alter_partition::AlterPartitionRequest;
 use milena_protocol::api::node_heartbeat::BrokerHeartbeatRequest;
 use milena_protocol::api::node_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopic,
@@ -141,6 +141,7 @@ fn first_isr_change(isr: Vec<(NodeId, Option<BrokerEpoch>)>) -> IsrChange {
         partition_epoch: 0,
         isr,
         is_recovering: false,
+        min_leader_epoch: LeaderEpoch::NONE,
     }
 }
 

@@ -247,6 +247,7 @@ impl World {
             partition_epoch: partition.partition_epoch,
             isr: isr.iter().map(|id| (*id, Some(EPOCH))).collect(),
             is_recovering: false,
+            min_leader_epoch: LeaderEpoch::NONE,
         };
         let view = self.controller.with_reports(&self.sessions).into_owned();
         let view = if self.bug == Bug::HoldIsIgnored { &self.controller } else { &view };

@@ -6,7 +6,7 @@ use milena_cluster::controller::directories::DirectoryAssignment;
 use milena_cluster::controller::features::{FeatureSupport, SUPPORTED};
 use milena_cluster::controller::heartbeats::BrokerHeartbeat;
 use milena_cluster::controller::isr::IsrChange;
-use milena_protocol::ids::{NodeId, Uuid};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Uuid};
 
 use super::{ControllerMessage, ControllerSimulation};
 use crate::controller_sim::bugs::ControllerBugs;
@@ -170,6 +170,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
             partition_epoch: partition.partition_epoch,
             isr,
             is_recovering: false,
+            min_leader_epoch: LeaderEpoch::NONE,
         };
         let is_same = change.isr.len() == partition.isr.len()
             && change.isr.iter().all(|(id, _)| partition.isr.contains(id));

@@ -4,7 +4,7 @@ use milena_cluster::controller::heartbeats::BrokerHeartbeat;
 use milena_cluster::controller::isr::{IsrChange, LeaderAndIsr};
 use milena_cluster::replica::{IsrProposal, ReplicaRules};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
+use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Uuid};
 
 use super::{CONTROLLER, ReplicaEvent, ReplicaMessage, ReplicaSimulation, TICK};
 use crate::replica_sim::bugs::Bug;
@@ -86,6 +86,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             partition_epoch: proposal.partition_epoch,
             isr: isr.map(|(id, epoch)| (id, epoch.filter(|_| names_epochs))).collect(),
             is_recovering: proposal.is_recovering,
+            min_leader_epoch: LeaderEpoch::NONE,
         };
         let (response, is_changed) =
             self.register.decide(|machine| machine.alter_partitions(from, epoch, &[change]));
