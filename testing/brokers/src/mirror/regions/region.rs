@@ -20,6 +20,7 @@ use super::super::site::{CLIENT_TIMEOUT, Site};
 use super::model::{
     GROUPS, Item, Items, Model, OWN, PRESENT, QUEUES, QUOTA_USERS, REPARTITION, SCHEMAS, SELECTED,
 };
+use crate::clients::connect_with;
 use crate::progress::REST;
 use crate::registry_workload::call_registry;
 
@@ -60,7 +61,13 @@ pub(super) struct Region {
 
 impl Region {
     pub(super) async fn connect(site: &Rc<Site>, index: usize) -> Self {
-        let admin = Admin::new(site.connect(index).await);
+        let options = || {
+            let mut options = site.client_options(index);
+            // A broker checks a reversal with many round trips, within one request.
+            options.connection.request_timeout = CLIENT_TIMEOUT * 3;
+            options
+        };
+        let admin = Admin::new(connect_with(options).await);
         Self { site: Rc::clone(site), index, name: CLUSTER_NAMES[index], admin }
     }
 
