@@ -109,7 +109,9 @@ async fn confirm_empty(
     let (recorder, plan) = (queue.recorder, &queue.recorder.plan);
     for group in plan.groups.iter().map(|kind| plan.group(*kind)) {
         let positions = Admin::new(queue.client.clone()).share_group_offsets(&group).await?;
-        if !positions.values().map(|it| it.lag).eq((0..recorder.partitions()).map(|_| Some(0))) {
+        // A request that timed out may have added a partition.
+        let has_all = positions.len() >= recorder.partitions() as usize;
+        if !has_all || positions.values().any(|it| it.lag != Some(0)) {
             return Err(format!("all jobs are finished, but {group} has {positions:?}").into());
         }
     }

@@ -53,7 +53,8 @@ pub async fn create_groups(
     let starts = BTreeMap::from_iter(starts);
     for &kind in &plan.groups {
         let group = plan.group(kind);
-        if plan.grows {
+        // A group without positions has no jobs yet that a trim could drop.
+        if plan.grows || plan.is_trimmed {
             for (_, result) in admin.set_share_group_offsets(&group, &starts).await? {
                 result.map_err(|error| error.of(group.clone()))?;
             }
