@@ -84,7 +84,9 @@ async fn check_health(session: &Session, node: usize) -> Result<(), RunError> {
         for _ in 0..WRITES_TO_REFILL {
             let Err(rejection) = try_write(session, partition, &batch).await else { continue };
             let diagnosis = check_cluster(&session.admin).await?.diagnosis;
-            return if diagnosis.healthy { Err(rejection) } else { Ok(()) };
+            // Any lasting rejection fails the health check, but only this finding gives the cause.
+            let is_reported = diagnosis.findings.iter().any(|it| it.kind == "full disks");
+            return if is_reported { Ok(()) } else { Err(rejection) };
         }
         Err(format!("{partition} takes writes on a full disk").into())
     })
