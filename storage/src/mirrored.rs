@@ -49,12 +49,13 @@ impl Log {
     }
 
     /// Whether the records below `offset` would be incomplete without the later ones: compaction
-    /// may have removed keys that those superseded, or the disk starts after it.
+    /// may have removed keys that those superseded, or the disk lacks records that the bucket
+    /// loses by such a cut. Blocks.
     pub fn depends_on_tail(&self, offset: Offset) -> bool {
         let is_tiered = self.state.remote.is_tiered();
         let may_be_compacted = is_tiered || offset < self.state.active().base_offset;
         (self.config().cleanup.compact && may_be_compacted)
-            || (is_tiered && offset < self.local_start_offset())
+            || (is_tiered && self.first_affected_by_cut(offset) < self.local_start_offset())
     }
 
     /// The first offset that a cut at `offset` must keep: a transaction that is open there loses
@@ -69,12 +70,17 @@ impl Log {
     /// [depends on them](Self::depends_on_tail), it is quarantined too, and the log is left empty
     /// and incomplete. Blocks.
     ///
+    /// A tiered log also removes those whole transactions. Their objects record an outcome that
+    /// may change, so they must be copied and uploaded again.
+    ///
     /// # Errors
     /// When the disk fails or is full. No record is removed before it is kept.
     pub fn cut_tail(&mut self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
         if !self.depends_on_tail(offset) {
-            self.quarantine(self.first_affected_by_cut(offset), self.log_end_offset(), now)?;
-            return self.truncate_to(offset, now);
+            let first = self.first_affected_by_cut(offset);
+            self.quarantine(first, self.log_end_offset(), now)?;
+            let end = if self.state.remote.is_tiered() { first } else { offset };
+            return self.truncate_to(end, now);
         }
         self.quarantine(Offset::ZERO, self.log_end_offset(), now)?;
         self.mark_incomplete()?;

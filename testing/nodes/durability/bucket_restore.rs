@@ -4,6 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use milena_client::producer::NewRecord;
+use milena_harness::client::{connect, transactional_producer};
 use milena_harness::command::{
     CommandLine, assert_contains, failed, joining, milena_line, outcome, stderr, stdout, stdout_of,
     succeeded,
@@ -14,6 +16,7 @@ use milena_harness::process::broker::until;
 use milena_harness::process::{Process, cluster};
 use milena_harness::settings::{ANONYMOUS_ADMIN, AUTHORIZER};
 use serde_json::Value;
+use tokio::runtime::Builder;
 
 pub struct Site {
     root: tempfile::TempDir,
@@ -530,6 +533,40 @@ fn a_copy_of_a_node_replaces_no_record_of_the_original() {
     original.kill();
     site.restore("new");
     assert_eq!(records(&site.start("new", &[])), real);
+}
+
+#[test]
+fn a_transaction_that_a_copy_has_aborted_is_committed_once_the_bucket_is_overwritten() {
+    let (site, original) = Site::filled("original", &FREQUENT_TASKS);
+    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    let start_producer =
+        async |node: &Process| transactional_producer(&connect(&node.address).await, "p").await;
+    let producer = runtime.block_on(async {
+        let producer = start_producer(&original).await;
+        producer.begin_transaction().unwrap();
+        producer.send(NewRecord::new("orders").value("d")).await.unwrap().wait().await.unwrap();
+        producer
+    });
+    site.pause(&original);
+    copy(&site, "original", "copy");
+    simulate_reboot(&site.path("copy"));
+    fs::remove_file(site.path("copy/bucket-writer")).unwrap();
+    let copy = site.start("copy", &FREQUENT_TASKS);
+    // The next producer with this id aborts the transaction.
+    runtime.block_on(start_producer(&copy));
+    until("the copy's upload", || site.saved()["topics"][0]["offsets"] == 5);
+    drop(copy);
+
+    original.resume();
+    runtime.block_on(producer.commit_transaction()).unwrap();
+    until("a report", || problems(&original).contains("orders-0: "));
+    original.run("cluster config set milena.tier.overwrite.bucket=true");
+    let committed = "topic consume orders --offset beginning --exit --committed --format %s,";
+    until("the marker", || original.run(committed) == "a,b,c,d,");
+    original.run("tier flush");
+    original.kill();
+    site.restore("new");
+    assert_eq!(site.start("new", &[]).run(committed), "a,b,c,d,");
 }
 
 #[test]

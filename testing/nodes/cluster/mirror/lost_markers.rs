@@ -2,7 +2,7 @@
 
 use milena_client::producer::NewRecord;
 use milena_harness::client::{connect, transactional_producer};
-use milena_harness::command::{milena_line, stdout_of};
+use milena_harness::command::{CommandLine, milena_line, stdout_of};
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::{Cluster, Node};
 use tokio::runtime::Builder;
@@ -61,4 +61,32 @@ fn it_is_exported_after_it_has_left_the_disk() {
     until_offloaded(&old, 3);
     Link::reverse(&old, &new);
     assert_exported(&old.nodes[0]);
+}
+
+/// Reverses the link after the commit marker was uploaded. The other cluster has aborted.
+fn assert_aborted_after_reversal(replicas: usize, is_on_disk: bool) {
+    let (old, _bucket) = start_tiered(replicas);
+    let retain = |bytes| old.run(&format!("cluster config set log.local.retention.bytes={bytes}"));
+    retain(if is_on_disk { 1 << 30 } else { 0 });
+    let new = lose_marker(&old);
+    old.run("tier flush");
+    if !is_on_disk {
+        until_offloaded(&old, 3);
+    }
+    let end = write(&new, "t", "b=1") + 1;
+    Link::reverse(&old, &new).until_copied("t", end);
+    retain(0);
+    until_offloaded(&old, end);
+    assert_eq!(committed(&old, "t"), committed(&new, "t"));
+    assert!(!committed(&old, "t").contains("torn"));
+}
+
+#[test]
+fn a_reversal_aborts_it_if_only_the_bucket_has_it() {
+    assert_aborted_after_reversal(1, false);
+}
+
+#[test]
+fn a_reversal_aborts_it_in_the_bucket_while_the_disks_have_it_too() {
+    assert_aborted_after_reversal(3, true);
 }
