@@ -24,6 +24,17 @@ fn planted_bugs_are_found() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("panic in canary-panic: 0 "));
 }
 
+/// Each pass starts a node, and removes its directory.
+#[cfg(feature = "long")]
+#[test]
+fn the_nodes_of_earlier_passes_do_not_end_the_fuzzer() {
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_milena-fuzz"))
+        .args("--target connection --execs 500 --threads 1 --stack-mib 16 --seconds 20".split(' '))
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
 /// A finding must be reproducible from its seed.
 #[test]
 fn the_same_seed_does_the_same() {

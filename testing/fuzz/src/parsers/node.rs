@@ -113,6 +113,7 @@ impl RunningNode {
         let (stop, (ready, is_ready)) = (Arc::new(Notify::new()), mpsc::channel());
         let requested = stop.clone();
         let served = runtime.spawn_blocking(move || {
+            let controller = node.broker().controllers.local.clone();
             let stopped = || async {
                 requested.notified().await;
                 Ok(())
@@ -125,7 +126,14 @@ impl RunningNode {
                 ];
                 let _ = ready.send(ports.map(|it| SocketAddr::from(([127, 0, 0, 1], it.port))));
             });
-            tokio::runtime::Handle::current().block_on(served)
+            tokio::runtime::Handle::current().block_on(async {
+                let served = served.await;
+                // A controller that outlives its directory ends the process.
+                controller.stop();
+                let mut view = controller.watch();
+                while view.changed().await.is_ok() {}
+                served
+            })
         });
         let [kafka, http, registry] = is_ready.recv()?;
         Ok(Self { kafka, http, registry, stop, served, runtime, _directory: directory })
