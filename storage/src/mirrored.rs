@@ -48,14 +48,17 @@ impl Log {
         self.state.segments.is_damaged()
     }
 
-    /// Whether the records below `offset` would be incomplete without the later ones: compaction
-    /// may have removed keys that those superseded, or the disk lacks records that the bucket
-    /// loses by such a cut. Blocks.
+    /// Whether the records below `offset` would be incomplete without the later ones. Compaction
+    /// may have used those records, or the outcome of their markers. Or the disk lacks records
+    /// that the bucket loses by such a cut. Blocks.
     pub fn depends_on_tail(&self, offset: Offset) -> bool {
-        let is_tiered = self.state.remote.is_tiered();
-        let may_be_compacted = is_tiered || offset < self.state.active().base_offset;
-        (self.config().cleanup.compact && may_be_compacted)
-            || (is_tiered && self.first_affected_by_cut(offset) < self.local_start_offset())
+        let first = || self.first_affected_by_cut(offset);
+        match (self.state.remote.is_tiered(), self.config().cleanup.compact) {
+            (true, true) => true,
+            (true, false) => first() < self.local_start_offset(),
+            (false, true) => first() < self.state.active().base_offset,
+            (false, false) => false,
+        }
     }
 
     /// The first offset that a cut at `offset` must keep: a transaction that is open there loses

@@ -2,10 +2,13 @@
 
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::batch::{Batch, patch};
+use milena_protocol::record::control::ControlType;
 use milena_protocol::record::run::Batches;
 use milena_storage::{Log, LogConfig, RealDisk};
 
-use crate::support::keyed::{NO_PRODUCER, batches, compacted, keyed_batch, pair};
+use crate::support::keyed::{
+    NO_PRODUCER, batches, compacted, end, in_transaction, keyed_batch, pair, write,
+};
 use crate::support::{NOW, compact_once, new_log, read_all, start_log};
 
 /// A batch of the source with one record of the key `k`.
@@ -115,4 +118,21 @@ fn a_log_that_its_tail_has_compacted_is_kept_whole_and_copied_again() {
     drop((log, directory));
     let (_directory, log) = start_log(root.path(), RealDisk, compacted());
     assert_eq!((offsets(&log), quarantined_offsets(&log)), (vec![0, 1], vec![2]));
+}
+
+#[test]
+fn a_log_is_copied_again_if_compaction_has_used_the_outcome_of_a_marker_in_its_tail() {
+    for (marker, removed) in [(ControlType::Commit, 0), (ControlType::Abort, 1)] {
+        let (_root, directory, mut log) = new_log(compacted());
+        write(&mut log, NO_PRODUCER, &[pair("k", Some("old"))]);
+        write(&mut log, in_transaction(5, 0), &[pair("k", Some("new"))]);
+        write(&mut log, in_transaction(5, 1), &[pair("other", Some("new"))]);
+        log.roll(NOW).unwrap();
+        end(&mut log, 5, 0, marker);
+        directory.maintain().unwrap();
+        compact_once(&log, NOW).unwrap();
+        assert!(!offsets(&log).contains(&removed), "{marker:?} leaves {:?}", offsets(&log));
+        log.cut_tail(Offset(3), NOW).unwrap();
+        assert_eq!(log.log_end_offset(), Offset(0), "{marker:?}");
+    }
 }

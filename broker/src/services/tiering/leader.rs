@@ -571,7 +571,7 @@ async fn cut_bucket(
         );
     }
     let policy = tiering.resolve(|it| it.topic(partition.topic(), topic_keys::CLEANUP_POLICY));
-    if policy.compact || manifest.compacted_end > contradicted {
+    if policy.compact || manifest.compacted_end > end_offset {
         // Those records may have superseded earlier ones, so all that the disk has is uploaded.
         end_offset = end_offset.min(local_start);
         if end_offset > manifest.log_start {
