@@ -229,7 +229,7 @@ pub(super) fn check_quarantine(
 ) -> Result<u64, Failure> {
     let mut missing: BTreeSet<&[u8]> =
         source.batches_from(switch).map(|it| it.bytes()).collect_btree();
-    let count = missing.len() as u64;
+    let (count, mut searched) = (missing.len() as u64, Vec::new());
     for entry in replicas.flat_map(fs::read_dir).flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         // Unconfirmed batches expire.
@@ -237,11 +237,13 @@ pub(super) fn check_quarantine(
             for batch in Batches::new(&fs::read(entry.path())?) {
                 missing.remove(batch.bytes());
             }
+            searched.push(entry.path());
         }
     }
     match missing.first().and_then(|bytes| Batches::new(bytes).next()) {
         Some(batch) => {
-            Err(format!("offset {} is in no quarantined file", batch.base_offset()).into())
+            let (offset, epoch) = (batch.base_offset(), batch.leader_epoch());
+            Err(format!("offset {offset} of epoch {epoch} is in none of {searched:?}").into())
         }
         None => Ok(count),
     }
