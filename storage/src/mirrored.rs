@@ -49,14 +49,13 @@ impl Log {
     }
 
     /// Whether the records below `offset` would be incomplete without the later ones. Compaction
-    /// may have used those records, or the outcome of their markers. Or the disk lacks records
-    /// that the bucket loses by such a cut. Blocks.
+    /// may have used those records, or the outcome of their markers. Or the disk starts after
+    /// that offset. Blocks.
     pub fn depends_on_tail(&self, offset: Offset) -> bool {
-        let first = || self.first_affected_by_cut(offset);
         match (self.state.remote.is_tiered(), self.config().cleanup.compact) {
             (true, true) => true,
-            (true, false) => first() < self.local_start_offset(),
-            (false, true) => first() < self.state.active().base_offset,
+            (true, false) => offset < self.local_start_offset(),
+            (false, true) => self.first_affected_by_cut(offset) < self.state.active().base_offset,
             (false, false) => false,
         }
     }
@@ -73,17 +72,12 @@ impl Log {
     /// [depends on them](Self::depends_on_tail), it is quarantined too, and the log is left empty
     /// and incomplete. Blocks.
     ///
-    /// A tiered log also removes those whole transactions. Their objects record an outcome that
-    /// may change, so they must be copied and uploaded again.
-    ///
     /// # Errors
     /// When the disk fails or is full. No record is removed before it is kept.
     pub fn cut_tail(&mut self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
         if !self.depends_on_tail(offset) {
-            let first = self.first_affected_by_cut(offset);
-            self.quarantine(first, self.log_end_offset(), now)?;
-            let end = if self.state.remote.is_tiered() { first } else { offset };
-            return self.truncate_to(end, now);
+            self.quarantine(self.first_affected_by_cut(offset), self.log_end_offset(), now)?;
+            return self.truncate_to(offset, now);
         }
         self.quarantine(Offset::ZERO, self.log_end_offset(), now)?;
         self.mark_incomplete()?;

@@ -555,25 +555,11 @@ async fn cut_bucket(
         manifest.end_offset.plus(-1),
         milena_tier::layout::kept_manifest_key(log.id(), keep_until)
     );
-    // The objects of a transaction record its outcome, which may be another one in this log.
-    let reader = partition.reader().clone();
-    let (open, local_start) = on_disk(log.gate(), move || {
-        let offsets = reader.offsets();
-        let at = contradicted.clamp(offsets.local_start_offset, offsets.log_end_offset);
-        Ok((reader.producers_at(at)?.first_open_offset(), offsets.local_start_offset))
-    })
-    .await?;
-    let mut end_offset = contradicted.min(open.map_or(contradicted, |it| it.max(local_start)));
-    if let Some(first) = open.filter(|first| *first < end_offset) {
-        loss += &format!(
-            "; the transactions that began at offsets {first} to {} keep their uploaded outcome",
-            end_offset.plus(-1)
-        );
-    }
+    let mut end_offset = contradicted;
     let policy = tiering.resolve(|it| it.topic(partition.topic(), topic_keys::CLEANUP_POLICY));
-    if policy.compact || manifest.compacted_end > end_offset {
+    if policy.compact || manifest.compacted_end > contradicted {
         // Those records may have superseded earlier ones, so all that the disk has is uploaded.
-        end_offset = end_offset.min(local_start);
+        end_offset = end_offset.min(partition.reader().offsets().local_start_offset);
         if end_offset > manifest.log_start {
             loss += &format!("; compaction may have removed their keys below offset {end_offset}");
         }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use milena_cluster::configs::{broker_keys, topic_keys};
-use milena_cluster::mirror::role::PendingCut;
 use milena_cluster::tier::Manifest;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::run::Batches;
@@ -26,7 +25,6 @@ pub(super) async fn follow_cut(
     let manifest = Arc::clone(writer.manifest());
     let last_epoch = manifest.epochs.last().map_or(LeaderEpoch::NONE, |last| last.epoch);
     let Some(cut) = log.partition.pending_cut() else { return Ok(()) };
-    let cut = PendingCut { offset: first_affected(tiering, log, &manifest, cut).await?, ..cut };
     keep_on_disk(tiering, log, &manifest, cut.offset).await?;
     if !cut.applies_to(manifest.end_offset, last_epoch) {
         return Ok(());
@@ -41,38 +39,25 @@ pub(super) async fn follow_cut(
     Ok(())
 }
 
-/// Returns the start of the transactions that are open at the cut. Their objects record the
-/// outcome of markers that the cut replaces.
-async fn first_affected(
-    tiering: &Tiering,
-    log: &RemoteLog,
-    manifest: &Manifest,
-    cut: PendingCut,
-) -> Result<Offset, TieringError> {
-    // A log that has kept records has been cut to that offset already.
-    let kept_end = match log.partition.is_blank() {
-        true => Offset::ZERO,
-        false => log.partition.reader().offsets().log_end_offset,
-    };
-    let end = cut.offset.min(manifest.end_offset);
-    if end <= kept_end.max(manifest.log_start) {
-        return Ok(cut.offset);
-    }
-    let open = load_cut(tiering, log, manifest, end).await?.producers.first_open_offset();
-    Ok(open.map_or(cut.offset, |first| first.max(kept_end)))
-}
-
-/// Quarantines the uploaded records from `first` on that may have left every disk.
+/// Quarantines the uploaded records that may have left every disk: those from `cut` on, and those
+/// of the transactions that are open there.
 async fn keep_on_disk(
     tiering: &Tiering,
     log: &RemoteLog,
     manifest: &Manifest,
-    first: Offset,
+    cut: Offset,
 ) -> Result<(), TieringError> {
     let missing_end = match log.partition.is_blank() {
         true => manifest.end_offset,
         false => manifest.end_offset.min(log.partition.reader().offsets().local_start_offset),
     };
+    let mut first = cut.min(missing_end);
+    let may_have_open =
+        log.partition.is_blank() || log.partition.producer_states().has_undecided_records();
+    if may_have_open && first > manifest.log_start {
+        let producers = load_cut(tiering, log, manifest, first).await?.producers;
+        first = producers.first_open_offset().unwrap_or(first);
+    }
     let (mut next, now) = (first.max(manifest.log_start), WallClock.now());
     while next < missing_end {
         let slice = tiering.bucket()?.reader.read(manifest, next, READ_BYTES).await?;

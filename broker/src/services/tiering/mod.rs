@@ -19,6 +19,7 @@
 //! | `scrub` | verifies every object over time |
 //! | `flush` | uploads everything at once |
 //! | `upload` | copies records from the log into the bucket |
+//! | `outcomes` | corrects the outcome of a transaction whose marker was replaced |
 //! | `compaction` | compacts the objects in the bucket |
 //! | `follower` | learns what is uploaded, so that local retention can remove it |
 //! | `cut` | continues a log at the end of the bucket |
@@ -42,6 +43,7 @@ mod leader;
 mod metrics;
 mod mirror_cut;
 mod origin;
+mod outcomes;
 mod outdated;
 mod planted;
 mod quota;

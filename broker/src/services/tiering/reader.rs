@@ -166,7 +166,9 @@ impl Tiering {
         limit: ReadLimit,
     ) -> Option<TieredSlice> {
         let manifest = log.manifest().filter(|manifest| covers(manifest, from))?;
-        self.read_listed(&manifest, from, limit, Purpose::Serve).now_or_never()?.ok()
+        let read = self.read_listed(&manifest, from, limit, Purpose::Serve);
+        let (slice, mut aborted) = read.now_or_never()?.ok()?;
+        log.correct_outcomes(&slice.records, &mut aborted).then(|| remote_slice(slice, &aborted))
     }
 
     /// Loads the records at an offset after a delay, and then wakes the partition's waiters.
@@ -244,7 +246,7 @@ impl Tiering {
         purpose: Purpose,
     ) -> Result<TieredSlice, TieringError> {
         let mut manifest = self.manifest_covering(log, from).await?;
-        loop {
+        let (slice, mut aborted) = loop {
             match self.read_listed(&manifest, from, limit, purpose).await {
                 // Retention or compaction may have replaced the object.
                 Err(TieringError::Bucket(error)) if error.is_not_found() => {
@@ -254,9 +256,13 @@ impl Tiering {
                     }
                     manifest = self.manifest_covering(log, from).await?;
                 }
-                read => return read,
+                read => break read?,
             }
+        };
+        while !log.correct_outcomes(&slice.records, &mut aborted) {
+            log.load_outcomes().await;
         }
+        Ok(remote_slice(slice, &aborted))
     }
 
     /// Returns a manifest that lists an offset below the local start.
@@ -284,7 +290,7 @@ impl Tiering {
         mut from: Offset,
         limit: ReadLimit,
         purpose: Purpose,
-    ) -> Result<TieredSlice, TieringError> {
+    ) -> Result<(ReadSlice, Vec<AbortedRange>), TieringError> {
         let reader = &self.bucket()?.reader;
         let accepted_bytes = match purpose {
             Purpose::Serve if limit.at_least_one_batch => usize::MAX,
@@ -306,10 +312,13 @@ impl Tiering {
                     None => {}
                 }
             }
-            let aborted = Some(found.aborted.iter().map(aborted_transaction).collect());
-            return Ok(TieredSlice { slice: within(records, from, limit), aborted });
+            return Ok((within(records, from, limit), found.aborted));
         }
     }
+}
+
+fn remote_slice(slice: ReadSlice, aborted: &[AbortedRange]) -> TieredSlice {
+    TieredSlice { slice, aborted: Some(aborted.iter().map(aborted_transaction).collect()) }
 }
 
 fn covers(manifest: &Manifest, offset: Offset) -> bool {

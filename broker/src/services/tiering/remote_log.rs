@@ -21,6 +21,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::error::TieringError;
+use super::outcomes::LocalOutcomes;
 use super::status::{PartitionTierStatus, TransferCounts};
 
 /// How long a failed read is reported and repeated if no client reads that offset again.
@@ -75,6 +76,8 @@ pub(super) struct RemoteLogState {
     pub(super) pending_since: Option<Instant>,
     /// When the leader last had only committed records that are uploaded now.
     pub(super) complete_at: Option<Instant>,
+    /// What the disk says about the transactions that began in the bucket.
+    pub(super) outcomes: Option<Arc<LocalOutcomes>>,
     read_warning: LogSuppressor,
 }
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use milena_base::sort::StableSort;
 use milena_cluster::configs::{TopicTiering, broker_keys, topic_keys};
 use milena_cluster::tier::{AbortedRange, Change, UploadBacklog, UploadPlan, UploadPolicy};
-use milena_protocol::ids::Offset;
+use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::run::Batches;
 use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_storage::{
@@ -20,6 +20,7 @@ use milena_tier::store::{Unpaced, UploadPacer};
 use milena_tier::{MAX_OBJECT_BYTES, ObjectContent, TierWriter};
 
 use super::error::{TieringError, on_disk};
+use super::outcomes;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
 
@@ -46,8 +47,8 @@ impl UploadPacer for YieldingUpload {
 #[derive(Debug, Default)]
 pub(super) struct Uploader {
     backlog: UploadBacklog,
-    /// The producers as of the end of the last upload.
-    producers: Option<(Offset, ProducerSnapshot)>,
+    /// The producers as of the end of the last upload, and the log's latest epoch at that time.
+    producers: Option<((Offset, Option<LeaderEpoch>), ProducerSnapshot)>,
 }
 
 impl Uploader {
@@ -135,7 +136,12 @@ impl Uploader {
         // The object records the outcome of transactions whose markers may come after it.
         let synced = log.partition.sync_below(reader.offsets().high_watermark).await;
         synced.map_err(|code| TieringError::Log(format!("it cannot be synced: {code}")))?;
-        let known = self.producers.take().filter(|(offset, _)| *offset == from);
+        let latest_epoch = reader.latest_epoch();
+        let known = self.producers.take().filter(|(at, _)| *at == (from, latest_epoch));
+        let correction = match known {
+            Some(_) => None,
+            None => outcomes::correction(tiering, log, writer).await?,
+        };
         let expiration_ms = tiering.setting(broker_keys::PRODUCER_ID_EXPIRATION_MS);
         let now = tiering.clock.expiry_time();
         let (content, producers, pacer) = on_disk(log.gate(), move || {
@@ -164,6 +170,9 @@ impl Uploader {
             writer.check_claim().await?;
             return Ok(0);
         }
+        if let Some(correction) = correction {
+            writer.commit(&correction).await?;
+        }
         let offsets = from..content.end_offset;
         let mut object = writer.upload_paced(content, pacer).await?;
         assert_eq!(object.base_offset..object.end_offset, offsets, "an object has other offsets");
@@ -176,7 +185,7 @@ impl Uploader {
             object.max_timestamp = tiering.clock.stamp();
         }
         writer.commit(&Change::Append { objects: vec![object], epochs }).await?;
-        self.producers = Some((object.end_offset, producers));
+        self.producers = Some(((object.end_offset, latest_epoch), producers));
         Ok(object.records_bytes)
     }
 }

@@ -1,4 +1,9 @@
-//! Aborts uploaded transactions whose markers were lost with a leader's disk.
+//! Notes in a manifest, which override the outcome that objects record for a transaction.
+//!
+//! A leader aborts the uploaded transactions whose markers were lost with its disk, and notes the
+//! outcome of those whose markers were replaced.
+
+use std::ops::Range;
 
 use milena_protocol::ids::{Offset, ProducerId};
 
@@ -7,6 +12,39 @@ use super::manifest::{AbortedRange, Manifest};
 
 /// A producer, and the first offset of its open transaction, if it has one.
 type Transaction = (ProducerId, Option<Offset>);
+
+impl AbortedRange {
+    /// The note that a transaction is committed, although objects up to `last_offset` list it as
+    /// aborted. It names no producer, so a release that takes it for an abort hides no record.
+    pub fn committed(first_offset: Offset, last_offset: Offset) -> Self {
+        Self { producer_id: ProducerId::NONE, first_offset, last_offset }
+    }
+
+    pub fn overlaps(&self, offsets: &Range<Offset>) -> bool {
+        self.first_offset < offsets.end && self.last_offset >= offsets.start
+    }
+
+    /// Whether this note would leave a list of aborted transactions as it is.
+    pub fn agrees_with(&self, aborted: &[Self]) -> bool {
+        aborted.iter().find(|it| it.first_offset == self.first_offset) == self.as_abort()
+    }
+
+    fn as_abort(&self) -> Option<&Self> {
+        Some(self).filter(|it| it.producer_id != ProducerId::NONE)
+    }
+}
+
+/// Corrects the aborted transactions of the batches at `offsets`.
+pub fn apply_notes(
+    aborted: &mut Vec<AbortedRange>,
+    notes: &[AbortedRange],
+    offsets: &Range<Offset>,
+) {
+    for note in notes.iter().filter(|it| it.overlaps(offsets)) {
+        aborted.retain(|it| it.first_offset != note.first_offset);
+        aborted.extend(note.as_abort());
+    }
+}
 
 /// Whether a new leader aborts an open transaction that starts before its first local record.
 ///
@@ -49,6 +87,17 @@ mod tests {
         assert!(!aborts(open(2, 4)), "another producer");
         assert!(!aborts(open(1, 9)), "another transaction");
         assert!(!aborts((ProducerId(1), None)));
+    }
+
+    #[test]
+    fn a_note_replaces_the_outcome_of_its_transaction_only() {
+        let mut listed = vec![aborted(1, 4, 20), aborted(2, 5, 21), aborted(3, 6, 22)];
+        let committed = AbortedRange::committed(Offset(4), Offset(9));
+        let notes = [committed, aborted(2, 5, 12), aborted(4, 7, 13), aborted(5, 10, 14)];
+        assert!(!notes.iter().any(|note| note.agrees_with(&listed)));
+        apply_notes(&mut listed, &notes, &(Offset(8)..Offset(10)));
+        assert_eq!(listed, [aborted(3, 6, 22), aborted(2, 5, 12), aborted(4, 7, 13)]);
+        assert!(notes[..3].iter().all(|note| note.agrees_with(&listed)));
     }
 
     #[test]

@@ -36,7 +36,8 @@ pub enum Change {
     /// itself stays: with a new one the generations would start again, and an old writer would
     /// sweep its objects.
     Clear { log_start: Offset },
-    /// Notes the transactions that a leader aborts when it restarts its log at the manifest's end.
+    /// Notes the outcome of transactions that are open at the manifest's end, and replaces earlier
+    /// notes about them.
     Abort { transactions: Vec<AbortedRange> },
     /// Gives up the uncommitted objects of `generation`, so that a sweep can delete them.
     EndGeneration { generation: u64 },
@@ -103,6 +104,8 @@ impl Manifest {
                 }
             }
             Change::Abort { transactions } => {
+                let starts_at = |first| transactions.iter().any(|it| it.first_offset == first);
+                next.aborted.retain(|it| transactions.contains(it) || !starts_at(it.first_offset));
                 next.aborted.extend(transactions.iter().filter(|it| !self.aborted.contains(it)));
             }
             Change::EndGeneration { generation } => {

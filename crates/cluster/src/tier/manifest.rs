@@ -104,7 +104,8 @@ pub struct Manifest {
     /// In the order of their offsets.
     pub pages: Vec<ManifestPage>,
     /// Transactions that were open at `end_offset` when a leader continued from there without the
-    /// records that followed. The indexes of earlier objects do not list them.
+    /// records that followed. These notes override the indexes of earlier objects. One without a
+    /// producer says that its transaction is [committed](AbortedRange::committed).
     pub aborted: Vec<AbortedRange>,
 }
 

@@ -24,7 +24,7 @@ mod tests;
 mod token;
 mod verdict;
 
-pub use aborts::{abort_change, must_abort};
+pub use aborts::{abort_change, apply_notes, must_abort};
 pub use change::{Change, ChangeError, Writer};
 pub use checkpoint::{Checkpoint, Checkpoints};
 pub use lineage::{LocalLog, Reconciliation, has_later_epoch, reconcile, uploaded_end};

@@ -109,29 +109,33 @@ fn placeholder(id: ObjectId, offsets: Range<Offset>, max_timestamp: Timestamp) -
     TierObject { id, base_offset, end_offset, max_timestamp, index_bytes: 1, ..Default::default() }
 }
 
-/// The first offset of each open transaction, and whether an index lists it as aborted there.
+/// The first offset of each open transaction, and the one of its abort if an index lists that.
 #[derive(Default)]
-struct OpenTransactions(OrdMap<ProducerId, (Offset, bool)>);
+struct OpenTransactions(OrdMap<ProducerId, (Offset, Option<Offset>)>);
 
 impl OpenTransactions {
-    /// Returns the transactions that end in the next object, and that only the lost manifest had
-    /// listed as aborted.
+    /// Returns notes for the transactions that end in the next object, and whose markers contradict
+    /// the index of an earlier one.
     fn advance(&mut self, object: &FoundObject) -> Vec<AbortedRange> {
-        let (end, mut unlisted) = (object.entry.end_offset, Vec::new());
+        let (end, mut notes) = (object.entry.end_offset, Vec::new());
         for (&producer_id, &(last_offset, aborts)) in &object.first_markers {
-            if last_offset < end
-                && let Some((first_offset, false)) = self.0.remove(&producer_id)
-                && aborts
-            {
-                unlisted.push(AbortedRange { producer_id, first_offset, last_offset });
+            match (last_offset < end).then(|| self.0.remove(&producer_id)).flatten() {
+                Some((first_offset, None)) if aborts => {
+                    notes.push(AbortedRange { producer_id, first_offset, last_offset });
+                }
+                Some((_, Some(first))) if !aborts => {
+                    notes.push(AbortedRange::committed(first, last_offset));
+                }
+                _ => {}
             }
         }
         for (&producer_id, &first) in object.open.iter().filter(|(_, first)| **first < end) {
-            let lists = |it: &AbortedRange| {
+            let lists = |it: &&AbortedRange| {
                 it.producer_id == producer_id && (it.first_offset..it.last_offset).contains(&first)
             };
-            self.0.entry(producer_id).or_insert((first, object.aborted.iter().any(lists)));
+            let listed = object.aborted.iter().find(lists).map(|it| it.first_offset);
+            self.0.entry(producer_id).or_insert((first, listed));
         }
-        unlisted
+        notes
     }
 }

@@ -48,6 +48,15 @@ fn a_claim_fences_earlier_leaders_and_clusters() {
 }
 
 #[test]
+fn a_note_replaces_an_earlier_one_about_the_same_transaction() {
+    let (producer_id, first_offset) = (ProducerId(1), Offset(4));
+    let abort = AbortedRange { producer_id, first_offset, last_offset: Offset(25) };
+    let aborted = commit(&uploaded(), &Change::Abort { transactions: vec![abort] });
+    let note = AbortedRange::committed(first_offset, Offset(19));
+    assert_eq!(commit(&aborted, &Change::Abort { transactions: vec![note] }).aborted, [note]);
+}
+
+#[test]
 fn a_repeated_change_has_no_effect() {
     let old = vec![object(1, 0, 10).id, object(1, 10, 20).id];
     for change in [
@@ -210,6 +219,17 @@ fn a_rebuilt_manifest_lists_the_transactions_that_a_restore_has_aborted() {
     let (producer_id, first_offset, last_offset) = (ProducerId(1), Offset(1), Offset(10));
     let aborted = rebuilt(vec![first, second], false).manifest.aborted;
     assert_eq!(aborted, [AbortedRange { producer_id, first_offset, last_offset }]);
+}
+
+#[test]
+fn a_rebuilt_manifest_notes_a_commit_that_has_replaced_an_abort() {
+    let (mut first, mut second) = (found(1, 0, 10), found(2, 10, 20));
+    let (producer_id, first_offset) = (ProducerId(1), Offset(4));
+    first.open.insert(producer_id, first_offset);
+    first.aborted.push(AbortedRange { producer_id, first_offset, last_offset: Offset(10) });
+    second.first_markers.insert(producer_id, (Offset(12), false));
+    let notes = rebuilt(vec![first, second], false).manifest.aborted;
+    assert_eq!(notes, [AbortedRange::committed(first_offset, Offset(12))]);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_cluster::tier::{AbortedRange, Manifest, TierObject, TierPartition};
+use milena_cluster::tier::{AbortedRange, Manifest, TierObject, TierPartition, apply_notes};
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::Batch;
 use milena_protocol::record::batch::crc32c;
@@ -131,23 +131,27 @@ impl TierReader {
                     self.read_ahead(manifest.partition, &objects[position..], number + 1, window);
                 }
             }
-            let mut aborted: Vec<AbortedRange> = Vec::new();
-            let overlaps = |it: &&AbortedRange| {
-                it.first_offset < offsets.end && it.last_offset >= offsets.start
-            };
-            aborted.extend(index.aborted.iter().filter(overlaps));
-            for noted in manifest.aborted.iter().filter(overlaps) {
-                aborted.retain(|it| it.first_offset != noted.first_offset);
-                aborted.push(*noted);
-            }
             return Ok(Some(RemoteSlice {
                 records: block.slice(positions),
                 first_offset: offsets.start,
                 end_offset: offsets.end,
-                aborted,
+                aborted: aborted_among(manifest, &index, &offsets),
             }));
         }
         Ok(None)
+    }
+
+    /// Returns the aborted transactions that overlap an object of the manifest.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub async fn aborted(
+        &self,
+        manifest: &Manifest,
+        object: &TierObject,
+    ) -> Result<Vec<AbortedRange>, TierError> {
+        let index = self.index(Source { partition: manifest.partition, object: *object }).await?;
+        Ok(aborted_among(manifest, &index, &(object.base_offset..object.end_offset)))
     }
 
     /// Returns the first batch that ends after `from` and whose largest timestamp is at least
@@ -381,4 +385,14 @@ fn select_batches(
     let fitting = found.take_while(|(positions, _)| positions.end - start <= max_bytes);
     let (last_positions, last) = fitting.last().unwrap_or((first_positions, first));
     Some((start..last_positions.end, first.base_offset()..last.next_offset()))
+}
+
+fn aborted_among(
+    manifest: &Manifest,
+    index: &ObjectIndex,
+    offsets: &Range<Offset>,
+) -> Vec<AbortedRange> {
+    let mut aborted = index.aborted.iter().copied().filter(|it| it.overlaps(offsets)).collect();
+    apply_notes(&mut aborted, &manifest.aborted, offsets);
+    aborted
 }

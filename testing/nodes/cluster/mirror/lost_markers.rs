@@ -67,17 +67,21 @@ fn it_is_exported_after_it_has_left_the_disk() {
 fn assert_aborted_after_reversal(replicas: usize, is_on_disk: bool) {
     let (old, _bucket) = start_tiered(replicas);
     let retain = |bytes| old.run(&format!("cluster config set log.local.retention.bytes={bytes}"));
-    retain(if is_on_disk { 1 << 30 } else { 0 });
+    retain(if is_on_disk { -2 } else { 0 });
     let new = lose_marker(&old);
     old.run("tier flush");
     if !is_on_disk {
         until_offloaded(&old, 3);
     }
+    retain(-2);
+    old.run("topic alter t --set remote.log.copy.disable=true");
     let end = write(&new, "t", "b=1") + 1;
     Link::reverse(&old, &new).until_copied("t", end);
+    assert_eq!(committed(&old, "t"), committed(&new, "t"), "with the new marker on the disk");
+    old.run("topic alter t --set remote.log.copy.disable=false");
     retain(0);
     until_offloaded(&old, end);
-    assert_eq!(committed(&old, "t"), committed(&new, "t"));
+    assert_eq!(committed(&old, "t"), committed(&new, "t"), "with the new marker in the bucket");
     assert!(!committed(&old, "t").contains("torn"));
 }
 
