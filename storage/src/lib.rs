@@ -91,7 +91,7 @@ pub use index::leader_epochs::EpochEntry;
 pub use index::producers::{ActiveProducer, ProducerBatch};
 pub use log::admission::{AdmittedBatch, AppendOrigin, ContentCheck, single_batch};
 pub use log::copy_source::CopySource;
-pub use log::cut::{LogCut, ProducerSnapshot};
+pub use log::cut::{LogCut, OpenOutcomes, ProducerSnapshot};
 pub use log::damage::LogDamage;
 pub use log::evidence::IncompleteLog;
 pub use log::file_view::FileView;

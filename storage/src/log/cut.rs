@@ -6,9 +6,11 @@ use std::sync::Arc;
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::run::Batches;
 
-use crate::error::StorageError;
+use crate::error::{ReadError, StorageError};
+use crate::index::AbortedTransaction;
 use crate::index::leader_epochs::{EpochEntry, LeaderEpochHistory};
 use crate::index::producers::{ActiveProducer, ProducerStateManager, window};
+use crate::log::derived::aborted::AbortedSearch;
 use crate::log::derived::log_start;
 use crate::log::producer_replay;
 use crate::log::reader::LogReader;
@@ -72,7 +74,44 @@ pub struct LogCut {
     pub producers: ProducerSnapshot,
 }
 
+/// How the transactions that are open at an offset end. An offset is a transaction's first one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OpenOutcomes {
+    pub aborted: Vec<AbortedTransaction>,
+    pub committed: Vec<Offset>,
+    /// The earliest transaction that may have no marker yet.
+    pub undecided: Option<Offset>,
+}
+
 impl LogReader {
+    /// Returns the outcomes of the transactions that are open at a batch boundary in the local log.
+    /// Those from `stable_end` on count as undecided. Blocks.
+    ///
+    /// # Errors
+    /// If the producers or the aborted transactions cannot be read.
+    pub fn outcomes_at(&self, at: Offset, stable_end: Offset) -> Result<OpenOutcomes, ReadError> {
+        let state = self.state();
+        let alone = state.segments.lock();
+        state.ensure_available()?;
+        // An earlier state has transactions whose markers have left the disk.
+        let producers =
+            producer_replay::saved_since(&state, self.offsets().local_start_offset, at)?;
+        if let Some(doubt) = producers.doubt() {
+            return Err(state.doubt_error(doubt).into());
+        }
+        drop(alone);
+        let end = state.tail.first_undecided_offset().map_or(stable_end, |it| it.min(stable_end));
+        let open = producers.active().into_iter().filter_map(|it| it.transaction_start_offset);
+        let (mut committed, undecided): (Vec<_>, Vec<_>) = open.partition(|first| *first < end);
+        let mut aborted = match committed.is_empty() {
+            true => Vec::new(),
+            false => AbortedSearch { from: at, upper: at, records: None }.run(&state)?,
+        };
+        aborted.retain(|it| committed.contains(&it.first_offset));
+        committed.retain(|first| aborted.iter().all(|it| it.first_offset != *first));
+        Ok(OpenOutcomes { aborted, committed, undecided: undecided.into_iter().min() })
+    }
+
     /// Returns the producers as of a batch boundary in the local log. Blocks, and may read the
     /// batch headers of a whole segment.
     pub fn producers_at(&self, end: Offset) -> Result<ProducerSnapshot, StorageError> {

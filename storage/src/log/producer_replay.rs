@@ -144,11 +144,20 @@ pub(crate) fn first_known_from(
 
 /// The producers of an open log, as of `end`.
 pub(crate) fn as_of(state: &LogState, end: Offset) -> Result<ProducerStateManager, StorageError> {
+    saved_since(state, Offset(i64::MIN), end)
+}
+
+/// Like [`as_of`], without the states that were saved below `least`.
+pub(crate) fn saved_since(
+    state: &LogState,
+    least: Offset,
+    end: Offset,
+) -> Result<ProducerStateManager, StorageError> {
     let environment = &*state.environment;
     let entries = environment.check_io("list a log", environment.disk.list(&state.directory))?;
     let offsets_of = |wanted: SegmentFileKind| -> Vec<Offset> {
         let files = entries.iter().filter_map(|entry| SegmentFileKind::parse(&entry.name));
-        files.filter(|(_, kind)| *kind == wanted).map(|(offset, _)| offset).collect()
+        files.filter(|(at, kind)| *kind == wanted && *at >= least).map(|(at, _)| at).collect()
     };
     let windows = &offsets_of(SegmentFileKind::Producers);
     let snapshots = &offsets_of(SegmentFileKind::Snapshot);

@@ -214,3 +214,41 @@ fn a_timestamp_in_the_future_does_not_keep_an_uploaded_segment_on_the_disk() {
     log.apply_retention(seconds_from_now(60)).unwrap();
     assert_eq!(starts(&log), (0, 1));
 }
+
+/// Begins three transactions in the first segment. One is aborted, one committed, and one open.
+fn write_open_transactions(log: &mut Log) {
+    for producer in 0..3 {
+        keyed::write(log, in_transaction(producer, 0), &[pair("a", Some("1"))]);
+    }
+    log.roll(NOW).unwrap();
+    keyed::end(log, 0, 0, ControlType::Abort);
+    keyed::end(log, 1, 0, ControlType::Commit);
+    log.update_high_watermark(Offset(5));
+}
+
+#[test]
+fn only_a_transaction_with_a_marker_has_an_outcome() {
+    let (_root, _directory, mut log) = new_log(tiered());
+    write_open_transactions(&mut log);
+    let found = log.reader().outcomes_at(Offset(3), Offset(5)).unwrap();
+    assert_eq!(Vec::from_iter(found.aborted.iter().map(|it| it.first_offset)), [Offset(0)]);
+    assert_eq!((found.committed, found.undecided), (vec![Offset(1)], Some(Offset(2))));
+}
+
+#[test]
+fn a_snapshot_from_before_the_disks_start_yields_no_outcome() {
+    let (_root, directory, mut log) = new_log(tiered());
+    write_open_transactions(&mut log);
+    directory.maintain().unwrap();
+    let snapshot = |log: &Log, offset: i64| log.path().join(format!("{offset:020}.snapshot"));
+    let earlier = std::fs::read(snapshot(&log, 3)).unwrap();
+    keyed::end(&mut log, 2, 0, ControlType::Abort);
+    log.update_high_watermark(Offset(6));
+    offload(&mut log, 6);
+    directory.maintain().unwrap();
+    std::fs::write(snapshot(&log, 3), earlier).unwrap();
+    for file in [snapshot(&log, 6), snapshot(&log, 6).with_extension("producers")] {
+        std::fs::write(file, "damaged").unwrap();
+    }
+    assert_eq!(log.reader().outcomes_at(Offset(6), Offset(6)).unwrap(), Default::default());
+}

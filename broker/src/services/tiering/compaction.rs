@@ -24,11 +24,11 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::cut::load_producers;
 use super::error::{TieringError, on_disk};
+use super::outcomes::aborted_range;
 use super::planted::TieringBug;
 use super::reader::aborted_transaction;
 use super::remote_log::RemoteLog;
 use super::state::{COMPACTION_SHARES, Tiering};
-use super::upload::aborted_range;
 
 /// At least the memory that one key takes in an offset map.
 const BYTES_PER_KEY: u64 = 32;
@@ -136,7 +136,7 @@ impl Compactor {
         if TieringBug::CompactsUndecided.is_planted() {
             return Ok(manifest.end_offset);
         }
-        let Some(newest) = manifest.newest_with_producers() else { return Ok(manifest.end_offset) };
+        let Some(newest) = manifest.newest_with_producers() else { return Ok(manifest.log_start) };
         if let Some((_, end)) = self.decided.filter(|(id, _)| *id == newest.id) {
             return Ok(end);
         }

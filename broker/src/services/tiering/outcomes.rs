@@ -7,91 +7,95 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
-use milena_cluster::tier::{AbortedRange, Change, apply_notes};
+use arc_swap::ArcSwapOption;
+use milena_cluster::tier::{AbortedRange, Change, Manifest, apply_notes};
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::Partition;
-use milena_storage::LogReader;
-use milena_tier::TierWriter;
-use tokio::time::Instant;
+use milena_storage::{AbortedTransaction, OpenOutcomes};
+use milena_tier::TierReader;
 
 use super::error::{TieringError, on_disk};
-use super::remote_log::RemoteLog;
-use super::state::Tiering;
-use super::upload::aborted_range;
-
-/// How long the bucket's outcomes are served after the disk has failed to provide its own.
-const RECHECK_PAUSE: Duration = Duration::from_secs(10);
 
 /// Changes whenever other transactions or other markers span the start of the disk.
 type LogPosition = (Offset, LeaderEpoch, Option<LeaderEpoch>);
 
 /// The outcomes of the transactions that are open at the first local offset.
 #[derive(Debug)]
-pub(super) struct LocalOutcomes {
+struct LocalOutcomes {
     position: LogPosition,
     notes: Vec<AbortedRange>,
     /// The first offset of the earliest transaction that has no outcome yet.
     undecided: Option<Offset>,
-    failed_at: Option<Instant>,
 }
 
-impl LocalOutcomes {
-    fn is_current(&self, partition: &Partition) -> bool {
-        self.position == position(partition)
-            && self.undecided.is_none_or(|first| first >= stable_end(partition))
-            && self.failed_at.is_none_or(|at| at.elapsed() < RECHECK_PAUSE)
-    }
-}
+/// What a partition's disk says about the transactions that began in the bucket.
+#[derive(Debug, Default)]
+pub(super) struct OutcomeCache(ArcSwapOption<LocalOutcomes>);
 
-impl RemoteLog {
-    /// Corrects the aborted transactions of remote batches. Returns `false` if the disk must be
-    /// read first, with [`Self::load_outcomes`].
-    pub(super) fn correct_outcomes(&self, records: &[u8], aborted: &mut Vec<AbortedRange>) -> bool {
+impl OutcomeCache {
+    /// Corrects the aborted transactions of remote batches. Returns `false` if it needs
+    /// [`Self::load`] first.
+    pub(super) fn correct(
+        &self,
+        partition: &Partition,
+        newest_manifest: impl FnOnce() -> Option<Arc<Manifest>>,
+        records: &[u8],
+        aborted: &mut Vec<AbortedRange>,
+    ) -> bool {
         let Some(offsets) = transactional_offsets(records) else { return true };
-        let known = self.state.lock().outcomes.clone();
-        let Some(local) = known.filter(|it| it.is_current(&self.partition)) else { return false };
+        let Some(local) = self.current(partition) else { return false };
         // A marker may have left the disk since the manifest of the batches was read.
-        if let Some(newest) = self.manifest() {
+        if let Some(newest) = newest_manifest() {
             apply_notes(aborted, &newest.aborted, &offsets);
         }
         apply_notes(aborted, &local.notes, &offsets);
         true
     }
 
-    /// Reads the outcomes that [`Self::correct_outcomes`] needs. Damage on the disk does not stop
-    /// remote reads, because its repair depends on them.
-    pub(super) async fn load_outcomes(&self) {
-        let (position, stable_end) = (position(&self.partition), stable_end(&self.partition));
-        let (reader, at) = (self.partition.reader().clone(), position.0);
-        let found = on_disk(self.gate(), move || outcomes_at(&reader, at, stable_end)).await;
-        let failed_at = found.is_err().then(Instant::now);
-        let (notes, undecided) = found.unwrap_or_default();
-        let outcomes = LocalOutcomes { position, notes, undecided, failed_at };
-        self.state.lock().outcomes = Some(Arc::new(outcomes));
+    /// Reads what [`Self::correct`] needs for these batches.
+    pub(super) async fn load(
+        &self,
+        partition: &Partition,
+        records: &[u8],
+    ) -> Result<(), TieringError> {
+        if transactional_offsets(records).is_none() || self.current(partition).is_some() {
+            return Ok(());
+        }
+        let position = position(partition);
+        let (notes, undecided) = match outcomes_at(partition, position.0).await {
+            // The offset has left the disk. The reader is woken, and tries again.
+            _ if partition.reader().offsets().local_start_offset != position.0 => return Ok(()),
+            found => found?,
+        };
+        self.0.store(Some(Arc::new(LocalOutcomes { position, notes, undecided })));
+        Ok(())
+    }
+
+    fn current(&self, partition: &Partition) -> Option<Arc<LocalOutcomes>> {
+        self.0.load_full().filter(|it| {
+            it.position == position(partition)
+                && it.undecided.is_none_or(|first| first >= stable_end(partition))
+        })
     }
 }
 
 /// Returns the change that the manifest needs before the records at its end are uploaded.
 pub(super) async fn correction(
-    tiering: &Tiering,
-    log: &RemoteLog,
-    writer: &TierWriter,
+    partition: &Partition,
+    bucket: &TierReader,
+    manifest: &Manifest,
 ) -> Result<Option<Change>, TieringError> {
-    let (manifest, reader) = (writer.manifest(), log.partition.reader().clone());
-    let (end, stable_end) = (manifest.end_offset, stable_end(&log.partition));
-    let (notes, _) = on_disk(log.gate(), move || outcomes_at(&reader, end, stable_end)).await?;
+    let (notes, _) = outcomes_at(partition, manifest.end_offset).await?;
     let mut transactions = Vec::new();
     for note in notes {
         for object in manifest.objects_from(note.first_offset) {
-            let agrees = match tiering.bucket()?.reader.aborted(manifest, object).await {
+            let agrees = match bucket.aborted(manifest, object).await {
                 Ok(listed) => note.agrees_with(&listed),
-                Err(error) => match TieringError::from(error) {
-                    error if error.is_damage() => false,
-                    error => return Err(error),
-                },
+                // An unreadable object must not stop uploads.
+                Err(error) if error.is_damage() || error.is_denied() => false,
+                Err(error) => return Err(error.into()),
             };
             if !agrees {
                 transactions.push(note);
@@ -102,22 +106,21 @@ pub(super) async fn correction(
     Ok((!transactions.is_empty()).then_some(Change::Abort { transactions }))
 }
 
-/// Returns the outcomes of the transactions that are open at `at` and began below `stable_end`, and
-/// the first offset of the others. Blocks.
-fn outcomes_at(
-    reader: &LogReader,
+pub(super) fn aborted_range(aborted: &AbortedTransaction) -> AbortedRange {
+    let AbortedTransaction { producer_id, first_offset, last_offset, .. } = *aborted;
+    AbortedRange { producer_id, first_offset, last_offset }
+}
+
+/// Returns the outcomes of the transactions that are open at `at`, and the first undecided offset.
+async fn outcomes_at(
+    partition: &Partition,
     at: Offset,
-    stable_end: Offset,
 ) -> Result<(Vec<AbortedRange>, Option<Offset>), TieringError> {
-    let producers = reader.producers_at(at)?.producers();
-    let open = producers.iter().filter_map(|it| it.transaction_start_offset);
-    let (decided, undecided): (Vec<_>, Vec<_>) = open.partition(|first| *first < stable_end);
-    let aborted = if decided.is_empty() { Vec::new() } else { reader.aborted_across(at)? };
-    let outcome = |first: Offset| match aborted.iter().find(|it| it.first_offset == first) {
-        Some(transaction) => aborted_range(transaction),
-        None => AbortedRange::committed(first, at.plus(-1)),
-    };
-    Ok((decided.into_iter().map(outcome).collect(), undecided.into_iter().min()))
+    let (reader, stable_end) = (partition.reader().clone(), stable_end(partition));
+    let found = on_disk(partition.gate().clone(), move || Ok(reader.outcomes_at(at, stable_end)?));
+    let OpenOutcomes { aborted, committed, undecided } = found.await?;
+    let committed = committed.into_iter().map(|it| AbortedRange::committed(it, at.plus(-1)));
+    Ok((aborted.iter().map(aborted_range).chain(committed).collect(), undecided))
 }
 
 fn position(partition: &Partition) -> LogPosition {

@@ -142,7 +142,7 @@ impl Tiering {
             let log = self.find(partition).ok_or(StorageError::Deleted)?;
             let found = self.read_remote(&log, from, limit).await;
             let found = found.map_err(|error| error.to_read_error(from))?;
-            match before_disk(partition, found.slice, limit) {
+            match before_disk(partition, found, limit) {
                 Ok(slice) => return Ok(slice),
                 Err(local_start) => from = local_start,
             }
@@ -168,7 +168,13 @@ impl Tiering {
         let manifest = log.manifest().filter(|manifest| covers(manifest, from))?;
         let read = self.read_listed(&manifest, from, limit, Purpose::Serve);
         let (slice, mut aborted) = read.now_or_never()?.ok()?;
-        log.correct_outcomes(&slice.records, &mut aborted).then(|| remote_slice(slice, &aborted))
+        if !log.outcomes.correct(&log.partition, || log.manifest(), &slice.records, &mut aborted) {
+            return None;
+        }
+        Some(TieredSlice {
+            slice,
+            aborted: Some(aborted.iter().map(aborted_transaction).collect()),
+        })
     }
 
     /// Loads the records at an offset after a delay, and then wakes the partition's waiters.
@@ -222,7 +228,7 @@ impl Tiering {
         log: &RemoteLog,
         from: Offset,
         limit: ReadLimit,
-    ) -> Result<TieredSlice, TieringError> {
+    ) -> Result<ReadSlice, TieringError> {
         self.read_and_note(log, from, limit, Purpose::Serve).await
     }
 
@@ -232,7 +238,7 @@ impl Tiering {
         from: Offset,
         limit: ReadLimit,
         purpose: Purpose,
-    ) -> Result<TieredSlice, TieringError> {
+    ) -> Result<ReadSlice, TieringError> {
         let read = self.read_current(log, from, limit, purpose).await;
         log.note_read(from, read.as_ref().err());
         read
@@ -244,9 +250,9 @@ impl Tiering {
         from: Offset,
         limit: ReadLimit,
         purpose: Purpose,
-    ) -> Result<TieredSlice, TieringError> {
+    ) -> Result<ReadSlice, TieringError> {
         let mut manifest = self.manifest_covering(log, from).await?;
-        let (slice, mut aborted) = loop {
+        let (slice, _) = loop {
             match self.read_listed(&manifest, from, limit, purpose).await {
                 // Retention or compaction may have replaced the object.
                 Err(TieringError::Bucket(error)) if error.is_not_found() => {
@@ -259,10 +265,10 @@ impl Tiering {
                 read => break read?,
             }
         };
-        while !log.correct_outcomes(&slice.records, &mut aborted) {
-            log.load_outcomes().await;
+        if let Purpose::Preload = purpose {
+            log.outcomes.load(&log.partition, &slice.records).await?;
         }
-        Ok(remote_slice(slice, &aborted))
+        Ok(slice)
     }
 
     /// Returns a manifest that lists an offset below the local start.
@@ -315,10 +321,6 @@ impl Tiering {
             return Ok((within(records, from, limit), found.aborted));
         }
     }
-}
-
-fn remote_slice(slice: ReadSlice, aborted: &[AbortedRange]) -> TieredSlice {
-    TieredSlice { slice, aborted: Some(aborted.iter().map(aborted_transaction).collect()) }
 }
 
 fn covers(manifest: &Manifest, offset: Offset) -> bool {

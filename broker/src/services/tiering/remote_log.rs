@@ -21,7 +21,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::error::TieringError;
-use super::outcomes::LocalOutcomes;
+use super::outcomes::OutcomeCache;
 use super::status::{PartitionTierStatus, TransferCounts};
 
 /// How long a failed read is reported and repeated if no client reads that offset again.
@@ -76,8 +76,6 @@ pub(super) struct RemoteLogState {
     pub(super) pending_since: Option<Instant>,
     /// When the leader last had only committed records that are uploaded now.
     pub(super) complete_at: Option<Instant>,
-    /// What the disk says about the transactions that began in the bucket.
-    pub(super) outcomes: Option<Arc<LocalOutcomes>>,
     read_warning: LogSuppressor,
 }
 
@@ -88,6 +86,7 @@ pub(super) struct RemoteLog {
     /// When the last successful read of the manifest started. Held during a read.
     reloaded_at: tokio::sync::Mutex<Option<Instant>>,
     pub(super) state: Mutex<RemoteLogState>,
+    pub(super) outcomes: OutcomeCache,
     /// Wakes the partition's task.
     pub(super) changed: Notify,
     /// Signals a new [`Self::failed_offset`].
@@ -105,6 +104,7 @@ impl RemoteLog {
             manifest: ArcSwapOption::empty(),
             reloaded_at: tokio::sync::Mutex::default(),
             state: Mutex::default(),
+            outcomes: OutcomeCache::default(),
             changed: Notify::new(),
             read_failed: Notify::new(),
             copy: TransferMeter::default(),

@@ -45,6 +45,6 @@ impl Tiering {
             return Ok(None);
         }
         let found = self.read_remote(&log, from, ReadLimit::new(end, READ_BYTES)).await?;
-        Ok(Some(found.slice.records))
+        Ok(Some(found.records))
     }
 }

@@ -9,18 +9,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_base::sort::StableSort;
 use milena_cluster::configs::{TopicTiering, broker_keys, topic_keys};
-use milena_cluster::tier::{AbortedRange, Change, UploadBacklog, UploadPlan, UploadPolicy};
+use milena_cluster::tier::{Change, UploadBacklog, UploadPlan, UploadPolicy};
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::run::Batches;
 use milena_runtime::limits::memory_plan::MemoryPart;
-use milena_storage::{
-    AbortedTransaction, BackgroundPacer, LogReader, ProducerSnapshot, ReadLimit, ReaderId,
-};
+use milena_storage::{BackgroundPacer, LogReader, ProducerSnapshot, ReadLimit, ReaderId};
 use milena_tier::store::{Unpaced, UploadPacer};
 use milena_tier::{MAX_OBJECT_BYTES, ObjectContent, TierWriter};
 
 use super::error::{TieringError, on_disk};
-use super::outcomes;
+use super::outcomes::{self, aborted_range};
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
 
@@ -140,7 +138,10 @@ impl Uploader {
         let known = self.producers.take().filter(|(at, _)| *at == (from, latest_epoch));
         let correction = match known {
             Some(_) => None,
-            None => outcomes::correction(tiering, log, writer).await?,
+            None => {
+                let bucket = &tiering.bucket()?.reader;
+                outcomes::correction(&log.partition, bucket, writer.manifest()).await?
+            }
         };
         let expiration_ms = tiering.setting(broker_keys::PRODUCER_ID_EXPIRATION_MS);
         let now = tiering.clock.expiry_time();
@@ -237,11 +238,6 @@ fn read_content(
     content.aborted.stable_sort_by_key(|aborted| aborted.last_offset);
     content.aborted.dedup();
     Ok(content)
-}
-
-pub(super) fn aborted_range(aborted: &AbortedTransaction) -> AbortedRange {
-    let AbortedTransaction { producer_id, first_offset, last_offset, .. } = *aborted;
-    AbortedRange { producer_id, first_offset, last_offset }
 }
 
 /// The batches without a partial last one, and their end offset.

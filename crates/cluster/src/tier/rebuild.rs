@@ -62,6 +62,8 @@ pub fn rebuild_manifest(
         if end < entry.base_offset && (is_compacted || was_sparse || object.is_sparse) {
             unverified.push(end..entry.base_offset);
             entry.base_offset = end;
+            // If their markers are lost, a later commit would be taken for theirs.
+            open.by_producer.retain(|_, (_, listed)| listed.is_none());
         } else if end < entry.base_offset {
             let id = ObjectId { generation: manifest.generation, nonce: missing.len() as u64 };
             manifest.objects.push(placeholder(id, end..entry.base_offset, entry.max_timestamp));
@@ -109,9 +111,13 @@ fn placeholder(id: ObjectId, offsets: Range<Offset>, max_timestamp: Timestamp) -
     TierObject { id, base_offset, end_offset, max_timestamp, index_bytes: 1, ..Default::default() }
 }
 
-/// The first offset of each open transaction, and the one of its abort if an index lists that.
 #[derive(Default)]
-struct OpenTransactions(OrdMap<ProducerId, (Offset, Option<Offset>)>);
+struct OpenTransactions {
+    /// The first offset of each transaction, and the one of its abort if an index lists that.
+    by_producer: OrdMap<ProducerId, (Offset, Option<Offset>)>,
+    /// Whether the last object may have batches beyond its end.
+    is_after_cut: bool,
+}
 
 impl OpenTransactions {
     /// Returns notes for the transactions that end in the next object, and whose markers contradict
@@ -119,13 +125,17 @@ impl OpenTransactions {
     fn advance(&mut self, object: &FoundObject) -> Vec<AbortedRange> {
         let (end, mut notes) = (object.entry.end_offset, Vec::new());
         for (&producer_id, &(last_offset, aborts)) in &object.first_markers {
-            match (last_offset < end).then(|| self.0.remove(&producer_id)).flatten() {
+            match (last_offset < end).then(|| self.by_producer.remove(&producer_id)).flatten() {
                 Some((first_offset, None)) if aborts => {
                     notes.push(AbortedRange { producer_id, first_offset, last_offset });
                 }
                 Some((_, Some(first))) if !aborts => {
                     notes.push(AbortedRange::committed(first, last_offset));
                 }
+                // The former marker hid it in an object that was cut.
+                None if self.is_after_cut => notes.extend(object.aborted.iter().filter(|it| {
+                    it.last_offset == last_offset && it.first_offset < object.entry.base_offset
+                })),
                 _ => {}
             }
         }
@@ -134,7 +144,14 @@ impl OpenTransactions {
                 it.producer_id == producer_id && (it.first_offset..it.last_offset).contains(&first)
             };
             let listed = object.aborted.iter().find(lists).map(|it| it.first_offset);
-            self.0.entry(producer_id).or_insert((first, listed));
+            self.by_producer.entry(producer_id).or_insert((first, listed));
+        }
+        self.is_after_cut = object.entry.producers_bytes == 0;
+        let spanning = object.aborted.iter().filter(|it| it.overlaps(&(end..end)));
+        for &AbortedRange { producer_id, first_offset, .. } in spanning {
+            if self.is_after_cut {
+                self.by_producer.entry(producer_id).or_insert((first_offset, Some(first_offset)));
+            }
         }
         notes
     }

@@ -221,15 +221,36 @@ fn a_rebuilt_manifest_lists_the_transactions_that_a_restore_has_aborted() {
     assert_eq!(aborted, [AbortedRange { producer_id, first_offset, last_offset }]);
 }
 
+/// Producer 1 has a transaction from offset 4 to a marker.
+fn abort_at(marker: i64) -> AbortedRange {
+    AbortedRange {
+        producer_id: ProducerId(1),
+        first_offset: Offset(4),
+        last_offset: Offset(marker),
+    }
+}
+
 #[test]
-fn a_rebuilt_manifest_notes_a_commit_that_has_replaced_an_abort() {
-    let (mut first, mut second) = (found(1, 0, 10), found(2, 10, 20));
-    let (producer_id, first_offset) = (ProducerId(1), Offset(4));
-    first.open.insert(producer_id, first_offset);
-    first.aborted.push(AbortedRange { producer_id, first_offset, last_offset: Offset(10) });
-    second.first_markers.insert(producer_id, (Offset(12), false));
-    let notes = rebuilt(vec![first, second], false).manifest.aborted;
-    assert_eq!(notes, [AbortedRange::committed(first_offset, Offset(12))]);
+fn a_rebuilt_manifest_notes_the_marker_that_follows_a_cut() {
+    for aborts in [true, false] {
+        let (mut cut, mut next) = (found(1, 0, 12), found(2, 10, 20));
+        cut.first_markers.insert(ProducerId(1), (Offset(11), !aborts));
+        next.first_markers.insert(ProducerId(1), (Offset(15), aborts));
+        cut.aborted.extend((!aborts).then_some(abort_at(11)));
+        next.aborted.extend(aborts.then_some(abort_at(15)));
+        let committed = AbortedRange::committed(Offset(4), Offset(15));
+        let notes = rebuilt(vec![cut, next], false).manifest.aborted;
+        assert_eq!(notes, [if aborts { abort_at(15) } else { committed }]);
+    }
+}
+
+#[test]
+fn a_rebuilt_manifest_does_not_commit_a_transaction_whose_abort_is_in_a_gap() {
+    let (mut first, mut third) = (found(1, 0, 10), found(1, 20, 30));
+    first.open.insert(ProducerId(1), Offset(4));
+    first.aborted.push(abort_at(12));
+    third.first_markers.insert(ProducerId(1), (Offset(25), false));
+    assert_eq!(rebuilt(vec![first, third], true).manifest.aborted, []);
 }
 
 #[test]

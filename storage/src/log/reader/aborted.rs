@@ -18,15 +18,6 @@ impl LogReader {
         verified.unwrap_or_else(|_| search.run_unverified(&self.state()))
     }
 
-    /// The aborted transactions that begin below `offset` and end at or after it. Blocks.
-    ///
-    /// # Errors
-    /// As [`aborted_in`](Self::aborted_in).
-    pub fn aborted_across(&self, offset: Offset) -> Result<Vec<AbortedTransaction>, ReadError> {
-        let search = AbortedSearch { from: offset, upper: offset, records: None };
-        self.place.read(|state| search.run(state))
-    }
-
     /// The aborted transactions with records in a slice that was read below `upper`, and possibly
     /// later ones. Blocks while a transaction index is verified or rebuilt.
     ///
