@@ -164,7 +164,7 @@ fn keep_from(
         }
         let path = log.directory.join(format!("{:020}.log.{suffix}", offset.0));
         files.push(path.clone());
-        // A later segment is removed as a whole, so a hard link preserves it without a copy.
+        // A hard link preserves a later segment without a copy: no truncation shortens its file.
         environment.write_buffer.write_segment(segment.file_id)?;
         let source = segment.path(SegmentFileKind::Log);
         if segment.base_offset > from && std::fs::hard_link(&source, &path).is_ok() {

@@ -136,3 +136,19 @@ fn a_log_is_copied_again_if_compaction_has_used_the_outcome_of_a_marker_in_its_t
         assert_eq!(log.log_end_offset(), Offset(0), "{marker:?}");
     }
 }
+
+#[test]
+fn a_cut_inside_a_transaction_keeps_the_tail_of_a_later_segment() {
+    for cut in [1, 2] {
+        let (_root, _directory, mut log) = new_log(LogConfig::default());
+        write(&mut log, in_transaction(5, 0), &[pair("k", Some("open"))]);
+        log.roll(NOW).unwrap();
+        for _ in 0..2 {
+            write(&mut log, NO_PRODUCER, &[pair("k", Some("tail"))]);
+        }
+        log.cut_tail(Offset(cut), NOW).unwrap();
+        let mut kept = quarantined_offsets(&log);
+        kept.sort_unstable();
+        assert_eq!(kept, [0, 1, 2], "after a cut at {cut}");
+    }
+}

@@ -1,7 +1,9 @@
-//! Shortens the files of one segment, in place or through a copy that spares its readers.
+//! Shortens the files of one segment, in place or through a copy that spares its readers and
+//! the file's other names.
 
 use std::fs::File;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -51,16 +53,25 @@ pub(super) fn shortened(
     Ok(segment)
 }
 
-/// Fails if the segment has readers and the disk has no space for a copy of the retained part.
-/// A retry may find space, or no readers.
-pub(super) fn check_space_for_copy(log: &LogState, cut: &Segment) -> Result<(), StorageError> {
+/// Fails if the segment must be copied, and the disk has no space for the retained part. A retry
+/// may find space, or no readers.
+pub(super) fn check_space_for_copy(
+    log: &LogState,
+    cut: &Segment,
+    file: &File,
+) -> Result<(), StorageError> {
     let mut poller = Poller::new(FULL_DISK_READER_WAIT);
-    while !has_space_for(log, cut.size()) && cut.has_readers() {
+    while !has_space_for(log, cut.size()) && (cut.has_readers() || has_other_name(file)) {
         if !poller.pause() {
             return Err(StorageError::Full);
         }
     }
     Ok(())
+}
+
+/// Whether a hard link, such as a quarantined file, would lose its records with the segment's.
+fn has_other_name(file: &File) -> bool {
+    !file.metadata().is_ok_and(|it| it.nlink() <= 1)
 }
 
 /// Returns whether a copy of `bytes` bytes fits on the disk. True if the disk does not report
@@ -91,7 +102,7 @@ pub(super) fn cut_file(
     };
     // On a full disk, a consumer of the removed records may find their checksum wrong.
     let is_in_sockets = || has_space && sent_end.load(Ordering::SeqCst) > bytes;
-    if wait_until_released(old, timeout) && !is_in_sockets() {
+    if wait_until_released(old, timeout) && !is_in_sockets() && !has_other_name(file) {
         short.sent_end.fetch_max(sent_end.load(Ordering::SeqCst).min(bytes), Ordering::SeqCst);
         // Regardless of the error code, part of the file may be gone.
         let cut = cut_in_place(log, file, bytes);

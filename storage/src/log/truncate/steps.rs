@@ -103,7 +103,7 @@ impl<'a> Truncation<'a> {
         let Some(cut) = segments.get(keep).cloned() else { return Ok(()) };
         log.tail.close_writer(&mut self.locks.tail);
         let file = log.environment.check_io("open a segment", cut.file(&log.environment))?;
-        check_space_for_copy(log, &cut)?;
+        check_space_for_copy(log, &cut, &file)?;
         let end = end_before_hole(log, &cut, end);
         let (position, batches_end, actual_end) = match &cut.map(&log.environment)? {
             None => (0, cut.base_offset, end),
