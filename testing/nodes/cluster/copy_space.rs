@@ -2,7 +2,7 @@
 
 use milena_harness::command::CommandLine;
 use milena_harness::milena;
-use milena_harness::process::broker::{in_parallel, large, produce, until};
+use milena_harness::process::broker::{in_parallel, large, produce, until, until_ok};
 use milena_harness::process::cluster::Cluster;
 use milena_harness::process::small_disk::SmallDisk;
 use milena_protocol::error_code::ErrorCode;
@@ -45,7 +45,10 @@ fn a_reassignment_leaves_space_for_other_topics_and_resumes_by_itself() {
         let response = produce(&mut cluster.node(3).connect(), "other", large(BATCH_BYTES), -1);
         assert_eq!(response.error_code, ErrorCode::NONE);
     }
-    until("the reason", || command.stdout().contains("has too little disk space for the copy"));
+    until_ok(|| match command.stdout() {
+        printed if printed.contains("has too little disk space for the copy") => Ok(()),
+        printed => Err(format!("the reason, after {printed}{}", command.stderr())),
+    });
 
     disk.free();
     assert_eq!(command.exit_code(), Some(0));
