@@ -51,8 +51,18 @@ pub struct MirrorRole {
     pub is_linked: bool,
     pub promotion: Option<PromotionDuties>,
     pub cut: Option<PendingCut>,
-    /// The end of the records that the last cut of a mirror has removed.
-    pub cut_end: Option<Offset>,
+    /// The end of the records that the last cut has removed, and the epoch that it began.
+    pub last_cut: Option<(Offset, LeaderEpoch)>,
+}
+
+impl MirrorRole {
+    /// Whether the last cut explains why the leader lacks a tail that ends at `end`, in `epoch`.
+    /// After a switch, new records can have the same offsets, but only in a later epoch.
+    pub fn was_cut(&self, end: Offset, epoch: LeaderEpoch) -> bool {
+        self.last_cut.is_some_and(|(cut_end, cut_epoch)| {
+            end <= cut_end && (self.access == WriteAccess::Mirror || epoch < cut_epoch)
+        })
+    }
 }
 
 /// The roles of a topic's partitions.
@@ -88,8 +98,8 @@ impl MirrorRoles {
             offset: Offset(cut.offset),
             leader_epoch: LeaderEpoch(cut.leader_epoch),
         });
-        let last_cut = mirror.filter(|it| it.is_mirror()).and_then(|it| it.cuts.get(&index.0));
-        let cut_end = last_cut.map(|cut| Offset(cut.end_offset));
-        MirrorRole { access, is_linked: mirror.is_some(), promotion, cut, cut_end }
+        let last_cut = mirror.and_then(|it| it.cuts.get(&index.0));
+        let last_cut = last_cut.map(|it| (Offset(it.end_offset), LeaderEpoch(it.leader_epoch)));
+        MirrorRole { access, is_linked: mirror.is_some(), promotion, cut, last_cut }
     }
 }

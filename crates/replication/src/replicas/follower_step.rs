@@ -354,7 +354,7 @@ impl<'a> FollowerStep<'a> {
             return Ok(());
         }
         let acknowledged_end = self.log.acknowledged_end();
-        if self.mirror.cut_end.is_some_and(|end| acknowledged_end <= end) {
+        if self.mirror.was_cut(acknowledged_end, position(self.log).last_epoch) {
             warn!(
                 %partition, %directory,
                 "offsets {from} to {last} were cut from the mirror, and are quarantined"

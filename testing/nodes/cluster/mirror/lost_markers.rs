@@ -55,6 +55,20 @@ fn every_replica_exports_it_even_one_that_has_missed_the_cut() {
 }
 
 #[test]
+fn a_replica_that_misses_the_cut_and_the_next_failover_reports_no_loss() {
+    let mut old = start(3, &[]);
+    let new = lose_marker(&old);
+    write(&old, "t", "b=lost");
+    let away = old.leader("t").id % 3 + 1;
+    old.node(away).stop();
+    Link::reverse(&old, &new).fail_over("t");
+    old.node(away).start();
+    old.until_in_sync("t", 3);
+    assert_exported(old.node(away));
+    assert!(!old.node(away).directory().join("t-0/lost-records").exists());
+}
+
+#[test]
 fn it_is_exported_after_it_has_left_the_disk() {
     let (old, _bucket) = start_tiered(1);
     let new = lose_marker(&old);
