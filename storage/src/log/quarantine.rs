@@ -88,6 +88,8 @@ impl Log {
         if self.acknowledged_end() <= from {
             return Ok(None);
         }
+        // An earlier copy is deleted with the log.
+        self.quarantined = None;
         let Some(mut kept) = self.quarantine_after_handover(from, now)? else { return Ok(None) };
         let LogState { environment, topic, topic_id, partition, .. } = &*self.state;
         for (index, file) in kept.files.iter_mut().enumerate() {
@@ -120,15 +122,18 @@ impl Log {
     ) -> Result<Option<QuarantinedRecords>, StorageError> {
         let (from, end) = (offset.max(self.local_start_offset()), self.log_end_offset());
         let is_committed = from < committed_end;
-        let is_kept = self.quarantined_from.is_some_and(|kept| kept <= from);
+        // After a failed truncation, the log may have grown, or its records may have been committed.
+        let is_kept = self.quarantined.as_ref().is_some_and(|kept| {
+            kept.from <= from && kept.end == end && kept.is_committed >= is_committed
+        });
         if from >= end || is_kept || !(is_committed || from < self.recovered_end) {
             return Ok(None);
         }
         let suffix = if is_committed { permanent_suffix } else { UNCONFIRMED_SUFFIX };
-        let (state, suffix) = (&self.state, format!("{}{suffix}", now.0));
+        let state = &self.state;
         let kept = state.environment.space.write_for(self.purpose, 0, || {
             let mut files = Vec::new();
-            let kept = keep_from(state, from, &suffix, self.purpose, &mut files);
+            let kept = keep_from(state, from, (now, suffix), self.purpose, &mut files);
             if kept.is_err() {
                 // A file that cannot be removed is only a redundant copy.
                 files.iter().for_each(|file| _ = state.environment.disk.remove_file(file));
@@ -136,8 +141,8 @@ impl Log {
             kept.map(|()| files)
         });
         let files = kept?;
-        self.quarantined_from = Some(from);
-        Ok(Some(QuarantinedRecords { from, end, is_committed, files }))
+        self.quarantined = Some(QuarantinedRecords { from, end, is_committed, files });
+        Ok(self.quarantined.clone())
     }
 }
 
@@ -145,7 +150,7 @@ impl Log {
 fn keep_from(
     log: &LogState,
     from: Offset,
-    suffix: &str,
+    (now, suffix): (Timestamp, &str),
     purpose: Purpose,
     files: &mut Vec<PathBuf>,
 ) -> Result<(), StorageError> {
@@ -162,12 +167,18 @@ fn keep_from(
         if position as u64 >= segment.size() {
             continue;
         }
-        let path = log.directory.join(format!("{:020}.log.{suffix}", offset.0));
+        let at = |time: i64| log.directory.join(format!("{:020}.log.{time}{suffix}", offset.0));
+        let path = (now.0..).map(at).find(|path| !path.exists()).unwrap_or_default();
         files.push(path.clone());
         // A hard link preserves a later segment without a copy: no truncation shortens its file.
         environment.write_buffer.write_segment(segment.file_id)?;
         let source = segment.path(SegmentFileKind::Log);
         if segment.base_offset > from && std::fs::hard_link(&source, &path).is_ok() {
+            let disk = &*environment.disk;
+            let file =
+                environment.check_io("open a segment", disk.open(&source, OpenMode::Write))?;
+            let synced = disk.sync_data(&file).map_err(health::as_data_loss);
+            environment.check_io("quarantine records", synced)?;
             continue;
         }
         environment.claim_space(purpose, segment.size() - position as u64)?;

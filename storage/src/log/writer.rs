@@ -24,6 +24,7 @@ use crate::log::damage::LogDamage;
 use crate::log::evidence::IncompleteLog;
 use crate::log::flush::FlushHandle;
 use crate::log::published::PublishedLog;
+use crate::log::quarantine::QuarantinedRecords;
 use crate::log::reader::LogReader;
 use crate::log::retention::RemovedSegment;
 use crate::log::start_offset::StartHandle;
@@ -86,8 +87,8 @@ pub struct Log {
     /// Records below this offset are from before the log was opened. They may be committed although
     /// they are above the high watermark, which came from a checkpoint.
     pub(crate) recovered_end: Offset,
-    /// The records from this offset on are quarantined and not truncated yet.
-    pub(crate) quarantined_from: Option<Offset>,
+    /// The records that are quarantined and not truncated yet.
+    pub(crate) quarantined: Option<QuarantinedRecords>,
     /// A high watermark and an end offset that the log had before the machine restarted.
     pub(crate) before_reboot: Option<Range<Offset>>,
     /// The files with records from the write buffer or sync journal that do not continue the log.
@@ -110,7 +111,7 @@ impl Log {
             acknowledged_epoch: LeaderEpoch::NONE,
             opened_start,
             recovered_end,
-            quarantined_from: None,
+            quarantined: None,
             before_reboot: None,
             rejected_files: Vec::new(),
         }

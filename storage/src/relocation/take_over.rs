@@ -25,7 +25,7 @@ impl LogRelocation {
     /// [`MoveError`]; the move must start over.
     pub fn settle(&mut self) -> Result<(), MoveError> {
         let CopyForm::Log(copy) = &self.form else { return Ok(()) };
-        side_files::copy_quarantined(&self.source, &copy.state)?;
+        side_files::copy_quarantined(&self.source, &copy.state, false)?;
         // The next start, or the reopening below, then only reads what follows this point.
         copy.flush().and_then(|()| copy.state.save()).map_err(MoveError::Target)?;
         // Deleted records must not come back with the copy.
@@ -64,6 +64,8 @@ impl LogRelocation {
         if !tail::has_all(&source, copy, self.truncation_count) {
             return Ok(false);
         }
+        // A truncation may have quarantined records since the copy has settled.
+        side_files::copy_quarantined(&source, &copy.state, true)?;
         // Prevents the old log's start from advancing from here on: see `StartChange`.
         let _start = source.log_start_lock.lock();
         source.ensure_available().map_err(log_error)?;

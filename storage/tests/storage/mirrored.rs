@@ -9,7 +9,7 @@ use milena_storage::{Log, LogConfig, RealDisk};
 use crate::support::keyed::{
     NO_PRODUCER, batches, compacted, end, in_transaction, keyed_batch, pair, write,
 };
-use crate::support::{NOW, compact_once, new_log, read_all, start_log};
+use crate::support::{NOW, compact_once, new_faulty_log, new_log, read_all, start_log};
 
 /// A batch of the source with one record of the key `k`.
 fn placed(offset: i64, epoch: i32) -> Vec<u8> {
@@ -151,4 +151,37 @@ fn a_cut_inside_a_transaction_keeps_the_tail_of_a_later_segment() {
         kept.sort_unstable();
         assert_eq!(kept, [0, 1, 2], "after a cut at {cut}");
     }
+}
+
+#[test]
+fn records_that_follow_a_quarantine_without_a_truncation_are_kept_too() {
+    let (_root, _directory, mut log) = new_log(LogConfig::default());
+    mirror(&mut log, 0..2, 3);
+    log.update_high_watermark(Offset(2));
+    log.quarantine_from(Offset(1), NOW).unwrap();
+    mirror(&mut log, [2], 3);
+    log.cut_tail(Offset(1), NOW).unwrap();
+    assert!(quarantined_offsets(&log).contains(&2));
+}
+
+#[test]
+fn a_tail_is_not_cut_unless_its_linked_segments_are_durable() {
+    let (_root, disk, _directory, mut log) = new_faulty_log(LogConfig::default());
+    mirror(&mut log, 0..2, 3);
+    log.roll(NOW).unwrap();
+    mirror(&mut log, [2], 3);
+    disk.fail_write_back(&log.path().join("00000000000000000002.log")).unwrap();
+    assert!(log.cut_tail(Offset(1), NOW).is_err());
+}
+
+#[test]
+fn a_linked_segment_needs_space_only_for_what_stays_in_it() {
+    let (_root, disk, _directory, mut log) = new_faulty_log(LogConfig::default());
+    mirror(&mut log, [0], 3);
+    log.roll(NOW).unwrap();
+    mirror(&mut log, 1..2000, 3);
+    log.update_high_watermark(Offset(2000));
+    log.quarantine_from(Offset(0), NOW).unwrap();
+    disk.limit_space(Some(100_000));
+    assert_eq!(log.truncate_to(Offset(2), NOW), Ok(()));
 }

@@ -327,6 +327,21 @@ fn reports_and_quarantined_records_move_with_the_log() {
 }
 
 #[test]
+fn records_that_are_quarantined_at_the_end_of_a_move_are_moved_too() {
+    let root = tempfile::tempdir().unwrap();
+    let mut node = Node::start(root.path(), Arc::new(RealDisk));
+    let mut sent = Sent::default();
+    (0..3).for_each(|_| assert!(node.write(&mut sent)));
+    let [from, to] = [0, 1].map(|index| Arc::clone(&node.directories[index]));
+    let mut moving = LogRelocation::begin(&node.log.reader(), from, to).unwrap();
+    while moving.copy(4096, NOW).unwrap() > 0 {}
+    moving.settle().unwrap();
+    node.log.cut_tail(Offset(2), NOW).unwrap();
+    assert!(moving.take_over(&mut node.log, NOW).unwrap());
+    assert_eq!(node.log.quarantined_files().len(), 1);
+}
+
+#[test]
 fn every_state_file_that_is_declared_as_copied_moves_with_the_log() {
     let root = tempfile::tempdir().unwrap();
     let (_, mut node, mut sent) = begin(root.path());

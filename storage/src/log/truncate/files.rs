@@ -59,10 +59,11 @@ pub(super) fn check_space_for_copy(
     log: &LogState,
     cut: &Segment,
     file: &File,
+    retained_bytes: u64,
 ) -> Result<(), StorageError> {
     let mut poller = Poller::new(FULL_DISK_READER_WAIT);
-    while !has_space_for(log, cut.size()) && (cut.has_readers() || has_other_name(file)) {
-        if !poller.pause() {
+    while !has_space_for(log, retained_bytes) && (cut.has_readers() || has_other_name(file)) {
+        if has_other_name(file) || !poller.pause() {
             return Err(StorageError::Full);
         }
     }

@@ -68,7 +68,7 @@ impl Log {
     pub(crate) fn note_truncation(&mut self) {
         self.recovered_end = self.recovered_end.min(self.log_end_offset());
         self.acknowledged_end = self.acknowledged_end.min(self.log_end_offset());
-        self.quarantined_from = None;
+        self.quarantined = None;
     }
 }
 
@@ -103,7 +103,6 @@ impl<'a> Truncation<'a> {
         let Some(cut) = segments.get(keep).cloned() else { return Ok(()) };
         log.tail.close_writer(&mut self.locks.tail);
         let file = log.environment.check_io("open a segment", cut.file(&log.environment))?;
-        check_space_for_copy(log, &cut, &file)?;
         let end = end_before_hole(log, &cut, end);
         let (position, batches_end, actual_end) = match &cut.map(&log.environment)? {
             None => (0, cut.base_offset, end),
@@ -113,6 +112,7 @@ impl<'a> Truncation<'a> {
                 (position, batches_end, end)
             }
         };
+        check_space_for_copy(log, &cut, &file, position as u64)?;
         self.lower_marks((cut.base_offset, position as u64), batches_end)?;
         let was_doubted = cut.integrity.is_doubted();
         self.lower_checkpoints(actual_end, None)?;
