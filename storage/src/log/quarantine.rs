@@ -122,9 +122,9 @@ impl Log {
     ) -> Result<Option<QuarantinedRecords>, StorageError> {
         let (from, end) = (offset.max(self.local_start_offset()), self.log_end_offset());
         let is_committed = from < committed_end;
-        // After a failed truncation, the log may have grown, or its records may have been committed.
-        let is_kept = self.quarantined.as_ref().is_some_and(|kept| {
-            kept.from <= from && kept.end == end && kept.is_committed >= is_committed
+        // After a failed truncation, records may have been added or committed.
+        let is_kept = self.quarantined.as_ref().is_some_and(|(kept, is_permanent)| {
+            kept.start <= from && kept.end == end && (*is_permanent || !is_committed)
         });
         if from >= end || is_kept || !(is_committed || from < self.recovered_end) {
             return Ok(None);
@@ -141,8 +141,8 @@ impl Log {
             kept.map(|()| files)
         });
         let files = kept?;
-        self.quarantined = Some(QuarantinedRecords { from, end, is_committed, files });
-        Ok(self.quarantined.clone())
+        self.quarantined = Some((from..end, is_committed));
+        Ok(Some(QuarantinedRecords { from, end, is_committed, files }))
     }
 }
 

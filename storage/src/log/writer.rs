@@ -24,7 +24,6 @@ use crate::log::damage::LogDamage;
 use crate::log::evidence::IncompleteLog;
 use crate::log::flush::FlushHandle;
 use crate::log::published::PublishedLog;
-use crate::log::quarantine::QuarantinedRecords;
 use crate::log::reader::LogReader;
 use crate::log::retention::RemovedSegment;
 use crate::log::start_offset::StartHandle;
@@ -87,8 +86,8 @@ pub struct Log {
     /// Records below this offset are from before the log was opened. They may be committed although
     /// they are above the high watermark, which came from a checkpoint.
     pub(crate) recovered_end: Offset,
-    /// The records that are quarantined and not truncated yet.
-    pub(crate) quarantined: Option<QuarantinedRecords>,
+    /// The offsets that are quarantined and not truncated yet, and whether their copy is permanent.
+    pub(crate) quarantined: Option<(Range<Offset>, bool)>,
     /// A high watermark and an end offset that the log had before the machine restarted.
     pub(crate) before_reboot: Option<Range<Offset>>,
     /// The files with records from the write buffer or sync journal that do not continue the log.
