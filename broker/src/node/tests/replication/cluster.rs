@@ -46,6 +46,7 @@ use milena_runtime::request::{ConnectionPeer, ListenerScope, RequestContext};
 use milena_runtime::telemetry::metrics::Metrics;
 use milena_storage::{DirectoryOptions, Disk, LogDirectory, RealDisk, RecordValidation};
 use parking_lot::Mutex;
+use rustix::fs::{FlockOperation, flock};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
@@ -454,8 +455,15 @@ impl ReplicationCluster {
         self.tasks.remove(&node).unwrap().shutdown().await;
         // Requests to it fail, and its directory can be opened again.
         let gone = Arc::downgrade(&broker);
+        let paths: Vec<_> = broker.replicas.all_directories().map(|it| it.path().into()).collect();
         drop(broker);
         eventually("the broker is gone", || gone.strong_count() == 0).await;
+        // A blocking task may outlive the broker, or still be dropping it.
+        let is_unlocked = |path: &PathBuf| {
+            let lock = std::fs::File::open(path.join(".lock")).unwrap();
+            flock(lock, FlockOperation::NonBlockingLockExclusive).is_ok()
+        };
+        eventually("its directories are unlocked", || paths.iter().all(is_unlocked)).await;
     }
 
     fn path(&self, node: NodeId) -> PathBuf {
