@@ -115,15 +115,18 @@ impl Controller {
         let UncheckedRegistration { registration, features, .. } = application;
         let id = registration.id;
         let before = self.predecessor(registration);
-        // After all nodes have changed addresses, a broker need not wait out the session that the
-        // new controller granted its predecessor, because only one process at a time can hold a
-        // directory. A request from the registered address, however, may be a delayed one from an
-        // earlier run.
+        // After all nodes have changed addresses or lost power, a broker need not wait out the
+        // session that the new controller granted its predecessor, because only one process at a
+        // time can hold a directory. A request from the registered address, however, may be a
+        // delayed one from an earlier run, unless it names the predecessor's epoch.
         let is_replaced = |before: &BrokerImage| {
             let has_its_disks = !before.log_dirs.is_empty()
                 && before.log_dirs.iter().all(|it| registration.log_dirs.contains(it));
-            let has_moved = has_its_disks && before.endpoints != registration.endpoints;
-            has_succeeded(application, before) || has_moved && !sessions.has_reported(id)
+            let is_later = before.endpoints != registration.endpoints
+                || registration.previous_epoch
+                    == Some(BrokerRegistration::lossy_epoch(before.epoch));
+            has_succeeded(application, before)
+                || has_its_disks && is_later && !sessions.has_reported(id)
         };
         if before.is_some_and(|it| sessions.is_live(now, id) && !is_replaced(it)) {
             let message = format!(
