@@ -2,15 +2,17 @@
 
 use milena_cluster::mirror::progress::StopReason;
 use milena_harness::command::CommandLine;
-use milena_harness::group_client::init_producer;
-use milena_harness::process::broker::{delete_records, list, until};
+use milena_harness::group_client::{commit_without_membership, committed_offset, init_producer};
+use milena_harness::process::broker::{
+    delete_records, list, produce_in_transaction, transactional_options, until,
+};
 use milena_harness::process::cluster::{Cluster, FindBy};
 use milena_harness::rest_client::{call, cluster_path};
 use milena_harness::settings::HTTP;
 
 use super::failover::write_in_transaction;
 use super::fixture::{
-    COMPACTED, SETTINGS, has, log, mirrored, quarantined, start, texts, until_equal, write,
+    COMPACTED, SETTINGS, has, log, mirrored, quarantined, record, start, texts, until_equal, write,
     write_until,
 };
 use super::link::{Link, NAME, from};
@@ -25,13 +27,14 @@ fn assert_dry_run_repairs_nothing(destination: &Cluster, repair: &str) {
     }
 }
 
-#[test]
-fn an_unclean_election_stops_the_mirror_until_its_tail_is_quarantined() {
-    let mut source = Cluster::split(1, 2, FindBy::Voters, &SETTINGS);
+/// Returns a source that has lost its record at offset 1, and a mirror that has stopped there.
+fn diverge(write_first: impl Fn(&Cluster)) -> (Cluster, Cluster, Link) {
+    let settings = [&SETTINGS[..], &["transaction.partition.verification.enable=false"]].concat();
+    let mut source = Cluster::split(1, 2, FindBy::Voters, &settings);
     source.until_live(&[2, 3]);
     let unclean = [("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")];
     source.create("t", 1, 2, &unclean);
-    write(&source, "t", "a=1");
+    write_first(&source);
     let destination = start(1, &[HTTP]);
     let link = Link::create(&destination, from(&source));
     let leader = source.leader("t").id;
@@ -44,6 +47,27 @@ fn an_unclean_election_stops_the_mirror_until_its_tail_is_quarantined() {
     assert_eq!([write(&source, "t", "b=1"), write(&source, "t", "c=1")], [1, 2]);
 
     assert_eq!(link.until_stopped("t", "diverged"), StopReason::Diverged { offset: 1 });
+    (source, destination, link)
+}
+
+#[test]
+fn a_truncation_sets_groups_back_to_the_start_of_an_open_transaction() {
+    let (_source, destination, link) = diverge(|source| {
+        let batch = record(transactional_options(7, 0, 0), "open=1");
+        until("an acknowledgement", || {
+            let connection = &mut source.leader("t").connect();
+            produce_in_transaction(connection, ("tx", "t"), batch.clone(), 11).is_none()
+        });
+    });
+    commit_without_membership(&mut destination.connect(), "local", ("t", 0, 2));
+    link.truncate("t");
+    link.until_copied("t", 3);
+    assert_eq!(committed_offset(&mut destination.connect(), "local", "t"), Some(0));
+}
+
+#[test]
+fn an_unclean_election_stops_the_mirror_until_its_tail_is_quarantined() {
+    let (source, destination, link) = diverge(|source| _ = write(source, "t", "a=1"));
     assert_dry_run_repairs_nothing(&destination, "truncate");
     assert_eq!(texts(&log(&destination, "t")), ["a=1", "lost=1"]);
     link.truncate("t");

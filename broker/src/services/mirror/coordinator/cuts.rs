@@ -1,5 +1,7 @@
 //! Cuts the tails of a reversal, and completes cuts and reversals.
 
+use std::ops::Range;
+
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::client::Topics;
 use milena_cluster::mirror::commands::{LinkChange, StoppedPartition};
@@ -51,7 +53,7 @@ impl CutKeeper {
                         applied.push(stopped(key, reported, cut.offset));
                         rewound.insert(
                             TopicPartition::new(topic.image.name().clone(), key.partition),
-                            Offset(cut.offset),
+                            first_changed(cut.offset, reported)..Offset(cut.offset),
                         );
                     }
                     // Only this cluster's own records are cut without an operator's command.
@@ -104,17 +106,33 @@ fn stopped(key: TopicIdPartition, reported: &PartitionProgress, offset: i64) -> 
     }
 }
 
-/// Sets offsets above a cut back to it, or their groups would skip the records that come there.
+/// The first offset that a consumer may see differently after a cut: a transaction that is open
+/// there can get another outcome.
+fn first_changed(cut: i64, reported: &PartitionProgress) -> Offset {
+    let is_open = reported.stable_offset < reported.committed_offset;
+    Offset(if is_open { reported.stable_offset.min(cut) } else { cut })
+}
+
+/// Sets offsets back to the start of a range, or their groups would skip the records that change.
+/// Each range ends at a cut.
 async fn rewind_groups(
     round: Round<'_>,
-    cuts: &OrdMap<TopicPartition, Offset>,
+    changed: &OrdMap<TopicPartition, Range<Offset>>,
 ) -> Result<(), String> {
+    let open = changed.iter().filter(|(_, range)| !range.is_empty());
+    let topics: OrdSet<&str> = open.map(|(at, _)| at.topic.as_str()).collect();
+    let starts = read_starts(round, &Vec::from_iter(topics)).await?;
+    // Below the log start, a group could be reset to the end.
+    let target = |at: &TopicPartition| {
+        let Range { start, end } = *changed.get(at)?;
+        Some(starts.get(at).map_or(start, |log_start| start.max(log_start.0)).min(end))
+    };
     for (id, mut group) in read_local_groups(round, &|_| true).await? {
         let is_share = group.is_share;
         group.offsets.retain(|at, committed| {
             // A share group may have acknowledged records above its start, and forgets them too.
-            let cut = cuts.get(at).filter(|cut| is_share || committed.offset > **cut);
-            let Some(offset) = cut.map(|cut| committed.offset.min(*cut)) else { return false };
+            let target = target(at).filter(|it| is_share || committed.offset > *it);
+            let Some(offset) = target.map(|it| committed.offset.min(it)) else { return false };
             *committed = CommittedOffset::bare(offset);
             true
         });
