@@ -256,8 +256,9 @@ impl LinkStatus {
         (!names.is_empty()).then(|| {
             format!(
                 "Truncated and not copied again: {}{more}. A failover can leave such a partition \
-                 incomplete or empty. Its earlier records are then only in the quarantined files \
-                 and at the source, where a reversal quarantines them too.",
+                 incomplete or empty. Its earlier records are then only at the source, where a \
+                 reversal quarantines them, and in the quarantined files here if they were on a \
+                 disk.",
                 names.join(", ")
             )
         })
