@@ -188,9 +188,14 @@ fn keep_from(
     environment.sync_directory(&log.directory)
 }
 
+/// Whether a file has quarantined records of any kind.
+pub(crate) fn is_quarantined(name: &str) -> bool {
+    name.ends_with(COMMITTED_SUFFIX)
+}
+
 /// Whether a file has quarantined records that only an operator may delete.
 pub(crate) fn is_permanent(name: &str) -> bool {
-    name.ends_with(COMMITTED_SUFFIX) && !name.ends_with(UNCONFIRMED_SUFFIX)
+    is_quarantined(name) && !name.ends_with(UNCONFIRMED_SUFFIX)
 }
 
 /// Copies bytes of a file into a new one, and syncs it.

@@ -13,8 +13,8 @@ use crate::log::state::LogState;
 use crate::space::Purpose;
 use crate::state_files::{self, FileScope, INCOMPLETE, OnMove, StateFile};
 
-/// Copies the quarantined records that only an operator may delete. They may be large. With
-/// `is_repeated`, it skips the files that the copy has.
+/// Copies the quarantined records, which may be large. With `is_repeated`, it skips the files that
+/// the copy has.
 pub(super) fn copy_quarantined(
     source: &LogState,
     copy: &LogState,
@@ -23,7 +23,7 @@ pub(super) fn copy_quarantined(
     let (environment, disk) = (&copy.environment, &*copy.environment.disk);
     let entries = source.environment.disk.list(&source.directory);
     let entries = entries.map_err(|error| failure(source, &source.directory, &error))?;
-    for entry in entries.iter().filter(|entry| quarantine::is_permanent(&entry.name)) {
+    for entry in entries.iter().filter(|entry| quarantine::is_quarantined(&entry.name)) {
         let (from, to) = (source.directory.join(&entry.name), copy.directory.join(&entry.name));
         if is_repeated && to.exists() {
             continue;

@@ -327,6 +327,18 @@ fn reports_and_quarantined_records_move_with_the_log() {
 }
 
 #[test]
+fn unconfirmed_records_move_with_the_log_until_they_expire() {
+    let root = tempfile::tempdir().unwrap();
+    let mut node = Node::start(root.path(), Arc::new(RealDisk));
+    let mut sent = Sent::default();
+    assert!(node.write(&mut sent));
+    let name = format!("{:020}.log.{}.unconfirmed.quarantined", 1, i64::MAX);
+    std::fs::write(node.log.path().join(&name), "records").unwrap();
+    assert!(node.relocate(&mut sent));
+    assert_eq!(std::fs::read_to_string(node.log.path().join(name)).unwrap(), "records");
+}
+
+#[test]
 fn records_that_are_quarantined_at_the_end_of_a_move_are_moved_too() {
     let root = tempfile::tempdir().unwrap();
     let mut node = Node::start(root.path(), Arc::new(RealDisk));
