@@ -131,6 +131,13 @@ impl TierLeader {
         mut error: TieringError,
     ) -> TieringError {
         self.compactor.give_up();
+        // A later leader may have replaced and deleted the object.
+        if matches!(&error, TieringError::Bucket(error) if error.is_not_found())
+            && let Some(writer) = &mut self.writer
+            && let Err(fenced @ TierError::Rejected(_)) = writer.check_claim().await
+        {
+            error = fenced.into();
+        }
         if let TieringError::Bucket(TierError::Rejected(ChangeError::Fenced(fence))) = error
             && let Some(mut writer) = self.writer.take()
         {

@@ -1,8 +1,14 @@
 //! Compacted topics are compacted in the bucket.
 
+use std::fs::File;
+use std::process::Command;
+
 use milena_harness::command::CommandLine;
 use milena_harness::group_client::{init_producer, write_in_open_transaction};
+use milena_harness::milena;
 use milena_harness::process::broker::{create, fetch_committed, keyed, keyed_with, now_ms, until};
+use milena_harness::process::cluster::Node;
+use milena_harness::rest_client::metric;
 use milena_protocol::api::end_txn::EndTxnRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::ProducerEpoch;
@@ -145,4 +151,40 @@ fn only_objects_that_have_left_the_disk_are_compacted() {
     tiered.set(&[("cleanup.policy", "compact")]);
     until("compaction", || content(&tiered)[0] != "0:a=1");
     assert_eq!(content(&tiered), ["1:a=2", "2:a=3"]);
+}
+
+#[test]
+fn a_deposed_leader_reports_no_loss_of_objects_that_the_next_one_has_compacted() {
+    // An audit would find the next leader's fence first.
+    let mut tiered = Tiered::start(3, &["milena.tier.upload.interval.ms=600000"]);
+    let log = tempfile::NamedTempFile::new().unwrap();
+    for node in &mut tiered.cluster.nodes {
+        let mut command = Command::new(milena());
+        command.stderr(File::options().append(true).open(log.path()).unwrap());
+        node.stop();
+        node.launch(command);
+    }
+    tiered.cluster.until_live(&[1, 2, 3]);
+    tiered.create(&OFFLOADED);
+    for record in ["a=1", "a=2"] {
+        tiered.cluster.write("t", keyed(&[record]));
+        until("a flush", || tiered.succeeds("tier flush"));
+    }
+    let (objects, old) = (tiered.objects(), tiered.elected().id);
+    tiered.until_offloaded();
+    tiered.set_store_away(true);
+    tiered.set(&[("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")]);
+    let deposed = tiered.cluster.node(old).pause();
+    tiered.set_store_away(false);
+    until("the next leader's compaction", || !objects[0].exists());
+
+    tiered.cluster.nodes.iter_mut().filter(|node| node.is_up()).for_each(Node::kill);
+    deposed.resume();
+    until("the next leader's manifest", || {
+        let object_count =
+            metric(&deposed, "kafka_server_brokertopicmetrics_remotelogmetadatacount");
+        let logged = std::fs::read_to_string(log.path()).unwrap();
+        assert!(!logged.contains("tiering has stopped"), "{logged}");
+        object_count < 2.0
+    });
 }
