@@ -27,7 +27,7 @@ pub struct DetachedPass {
     pub now: Timestamp,
     /// `delete.retention.ms`.
     pub delete_retention_ms: i64,
-    /// The offsets of abort markers that must stay.
+    /// The offsets of markers that must stay. Other batches at these offsets need not.
     pub pinned_markers: Vec<Offset>,
 }
 
@@ -124,7 +124,8 @@ impl DetachedCompaction {
             let result = self.buffers.filter_batch(&batch, &mut self.walk, &rules);
             let retention = result.map_err(|UnreadableBatch| unreadable(&batch))?.retention;
             let offset = batch.base_offset();
-            let is_pinned = self.pass.pinned_markers.contains(&offset);
+            let is_pinned =
+                batch.attributes().is_control() && self.pass.pinned_markers.contains(&offset);
             out.is_changed |= !is_pinned && retention != BatchRetention::Retain;
             let kept = match retention {
                 BatchRetention::Rewrite(bytes) if !is_pinned => bytes,

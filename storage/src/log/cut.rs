@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use milena_protocol::ids::{Offset, Timestamp};
+use milena_protocol::record::batch::Batch;
 use milena_protocol::record::run::Batches;
 
 use crate::error::{ReadError, StorageError};
@@ -13,19 +14,37 @@ use crate::index::producers::{ActiveProducer, ProducerStateManager, window};
 use crate::log::derived::aborted::AbortedSearch;
 use crate::log::derived::log_start;
 use crate::log::producer_replay;
-use crate::log::reader::LogReader;
+use crate::log::reader::{LogReader, ReadLimit};
 use crate::log::start_change::StartChange;
 use crate::log::truncate::{LogSeed, Truncation};
 use crate::log::writer::Log;
 
+const SCAN_BYTES: usize = 1 << 20;
+
 /// The idempotent and transactional producers of a log, as of some offset.
 #[derive(Clone, Debug, Default)]
-pub struct ProducerSnapshot(ProducerStateManager);
+pub struct ProducerSnapshot(ProducerStateManager, ProducerOrigin);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum ProducerOrigin {
+    /// Not derived from this disk.
+    #[default]
+    Foreign,
+    Local,
+    /// Derived from the local batches alone, although the log began before them.
+    Partial,
+}
 
 impl ProducerSnapshot {
     /// Decodes the result of [`ProducerSnapshot::encode`]; `None` if it is damaged.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        window::decode(bytes).map(Self)
+        window::decode(bytes).map(|producers| Self(producers, ProducerOrigin::Foreign))
+    }
+
+    /// Whether it lacks the producers from before the first local segment, because their saved
+    /// state is missing or unreadable.
+    pub fn is_partial(&self) -> bool {
+        self.1 == ProducerOrigin::Partial
     }
 
     /// Encodes the last five batches and the open transaction of each producer, with a checksum.
@@ -84,32 +103,76 @@ pub struct OpenOutcomes {
 }
 
 impl LogReader {
-    /// Returns the outcomes of the transactions that are open at a batch boundary in the local log.
-    /// Those from `stable_end` on count as undecided. Blocks.
+    /// Returns the outcomes of the transactions that are open in `producers`, the state at the
+    /// local batch boundary `at`. Those from `stable_end` on count as undecided. Blocks.
     ///
     /// # Errors
-    /// If the producers or the aborted transactions cannot be read.
-    pub fn outcomes_at(&self, at: Offset, stable_end: Offset) -> Result<OpenOutcomes, ReadError> {
+    /// If the aborted transactions cannot be read, or only `producers` knows of a transaction that
+    /// has no marker yet.
+    pub fn outcomes_at(
+        &self,
+        (at, producers): (Offset, &ProducerSnapshot),
+        stable_end: Offset,
+    ) -> Result<OpenOutcomes, ReadError> {
         let state = self.state();
-        let alone = state.segments.lock();
-        state.ensure_available()?;
-        // An earlier state has transactions whose markers have left the disk.
-        let producers =
-            producer_replay::saved_since(&state, self.offsets().local_start_offset, at)?;
-        if let Some(doubt) = producers.doubt() {
-            return Err(state.doubt_error(doubt).into());
-        }
-        drop(alone);
         let end = state.tail.first_undecided_offset().map_or(stable_end, |it| it.min(stable_end));
-        let open = producers.active().into_iter().filter_map(|it| it.transaction_start_offset);
+        let open = producers.producers().into_iter().filter_map(|it| it.transaction_start_offset);
         let (mut committed, undecided): (Vec<_>, Vec<_>) = open.partition(|first| *first < end);
-        let mut aborted = match committed.is_empty() {
-            true => Vec::new(),
-            false => AbortedSearch { from: at, upper: at, records: None }.run(&state)?,
+        let mut aborted = match producers.1 {
+            _ if committed.is_empty() => Vec::new(),
+            // The transaction index may have been rebuilt without these transactions.
+            ProducerOrigin::Foreign => self.scan_aborts(at, producers.0.clone(), at.min(end))?,
+            _ => AbortedSearch { from: at, upper: at, records: None }.run(&state)?,
         };
         aborted.retain(|it| committed.contains(&it.first_offset));
         committed.retain(|first| aborted.iter().all(|it| it.first_offset != *first));
         Ok(OpenOutcomes { aborted, committed, undecided: undecided.into_iter().min() })
+    }
+
+    /// Returns the offset of the first committed marker from a batch boundary on. Blocks.
+    ///
+    /// # Errors
+    /// If the records before it cannot be read.
+    pub fn next_marker(&self, from: Offset) -> Result<Option<Offset>, ReadError> {
+        self.find_batch(from, |batch| batch.attributes().is_control())
+    }
+
+    /// Reads the log from `from` on, until the transactions that began below `below` have ended.
+    fn scan_aborts(
+        &self,
+        from: Offset,
+        mut producers: ProducerStateManager,
+        below: Offset,
+    ) -> Result<Vec<AbortedTransaction>, ReadError> {
+        let mut aborted = Vec::new();
+        let last_marker = self.find_batch(from, |batch| {
+            aborted.extend(producer_replay::apply(&mut producers, batch));
+            producers.first_open_offset().is_none_or(|first| first >= below)
+        })?;
+        if last_marker.is_none() {
+            let reason = format!("one that began before offset {from} has no marker yet");
+            return Err(
+                StorageError::Exhausted { operation: "look up a transaction", reason }.into()
+            );
+        }
+        aborted.retain(|it| it.first_offset < below);
+        Ok(aborted)
+    }
+
+    /// Returns the base offset of the first match between `from` and the high watermark.
+    fn find_batch(
+        &self,
+        mut from: Offset,
+        mut matches: impl FnMut(&Batch<'_>) -> bool,
+    ) -> Result<Option<Offset>, ReadError> {
+        let (end, mut found) = (self.offsets().high_watermark, None);
+        while from < end && found.is_none() {
+            let slice = self.read_blocking(from, ReadLimit::new(end, SCAN_BYTES))?;
+            found = Batches::new(&slice.records).find(&mut matches).map(|it| it.base_offset());
+            from = Batches::new(&slice.records).last().map_or(end, |last| last.next_offset());
+            slice.ensure_intact()?;
+        }
+        Ok(found)
     }
 
     /// Returns the producers as of a batch boundary in the local log. Blocks, and may read the
@@ -119,10 +182,14 @@ impl LogReader {
         // Retention must not remove the saved state or the batches that follow it.
         let _alone = state.segments.lock();
         state.ensure_available()?;
-        let producers = producer_replay::as_of(&state, end)?;
+        // An earlier state has transactions whose markers have left the disk.
+        let first = state.segments.load().first().map_or(Offset::ZERO, |it| it.base_offset);
+        let (producers, is_saved) = producer_replay::saved_since(&state, first, end)?;
+        let is_complete = is_saved || first == Offset::ZERO;
         match producers.doubt() {
             Some(doubt) => Err(state.doubt_error(doubt)),
-            None => Ok(ProducerSnapshot(producers)),
+            None if is_complete => Ok(ProducerSnapshot(producers, ProducerOrigin::Local)),
+            None => Ok(ProducerSnapshot(producers, ProducerOrigin::Partial)),
         }
     }
 }

@@ -28,6 +28,9 @@ pub(crate) struct SavedProducers<'a> {
     pub(crate) reads_before_snapshot: bool,
 }
 
+/// The offset, kind and content of one such file.
+type SavedState = (Offset, SegmentFileKind, ProducerStateManager);
+
 /// The number of offsets before a snapshot in which a producer may still retry a batch.
 const RETRIED_OFFSETS: i64 = 100_000;
 
@@ -42,7 +45,16 @@ impl SavedProducers<'_> {
         segments: &[Arc<Segment>],
         end: Offset,
     ) -> Result<ProducerStateManager, StorageError> {
-        let newest = segments.first().and_then(|first| self.load_newest(first, end));
+        self.replay_from(self.load_newest(segments, end), environment, segments, end)
+    }
+
+    fn replay_from(
+        &self,
+        newest: Option<SavedState>,
+        environment: &DirectoryEnvironment,
+        segments: &[Arc<Segment>],
+        end: Offset,
+    ) -> Result<ProducerStateManager, StorageError> {
         let (from, kind, mut producers) =
             newest.unwrap_or((Offset(i64::MIN), SegmentFileKind::Producers, Default::default()));
         if self.reads_before_snapshot && kind == SegmentFileKind::Snapshot {
@@ -70,12 +82,9 @@ impl SavedProducers<'_> {
         })
     }
 
-    /// The newest intact file at or before `end`, in the directory of `segment`.
-    fn load_newest(
-        &self,
-        segment: &Segment,
-        end: Offset,
-    ) -> Option<(Offset, SegmentFileKind, ProducerStateManager)> {
+    /// The newest intact file at or before `end`.
+    fn load_newest(&self, segments: &[Arc<Segment>], end: Offset) -> Option<SavedState> {
+        let segment = segments.first()?;
         let windows = self.windows.iter().map(|offset| (*offset, SegmentFileKind::Producers));
         let snapshots = self.snapshots.iter().map(|offset| (*offset, SegmentFileKind::Snapshot));
         let mut files: Vec<_> = windows.chain(snapshots).filter(|(at, _)| *at <= end).collect();
@@ -144,15 +153,16 @@ pub(crate) fn first_known_from(
 
 /// The producers of an open log, as of `end`.
 pub(crate) fn as_of(state: &LogState, end: Offset) -> Result<ProducerStateManager, StorageError> {
-    saved_since(state, Offset(i64::MIN), end)
+    Ok(saved_since(state, Offset(i64::MIN), end)?.0)
 }
 
-/// Like [`as_of`], without the states that were saved below `least`.
+/// Like [`as_of`], without the states that were saved below `least`. Also returns whether it has
+/// found an intact one.
 pub(crate) fn saved_since(
     state: &LogState,
     least: Offset,
     end: Offset,
-) -> Result<ProducerStateManager, StorageError> {
+) -> Result<(ProducerStateManager, bool), StorageError> {
     let environment = &*state.environment;
     let entries = environment.check_io("list a log", environment.disk.list(&state.directory))?;
     let offsets_of = |wanted: SegmentFileKind| -> Vec<Offset> {
@@ -163,7 +173,10 @@ pub(crate) fn saved_since(
     let snapshots = &offsets_of(SegmentFileKind::Snapshot);
     let is_hole: HoleCheck<'_> = &|segment, gap| state.is_hole(segment, gap);
     let saved = SavedProducers { windows, snapshots, is_hole, reads_before_snapshot: true };
-    saved.replay(environment, &state.segments.load_full(), end)
+    let segments = state.segments.load_full();
+    let newest = saved.load_newest(&segments, end);
+    let is_found = newest.is_some();
+    Ok((saved.replay_from(newest, environment, &segments, end)?, is_found))
 }
 
 /// Applies a stored batch; returns the transaction that it aborts.

@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::control::ControlType;
+use milena_protocol::record::run::Batches;
 use milena_storage::disk::InjectedFault;
 use milena_storage::{
-    EpochEntry, LocalRetention, Log, LogConfig, LogCut, ProducerSnapshot, ReadLimit, RealDisk,
+    CompactionBudget, DetachedCompaction, DetachedPass, EpochEntry, FilteredBatches,
+    LocalRetention, Log, LogConfig, LogCut, ProducerSnapshot, ReadLimit, RealDisk,
 };
 
-use crate::support::keyed::{self, Writer, in_transaction, pair};
+use crate::support::keyed::{self, NO_PRODUCER, Writer, in_transaction, pair};
 use crate::support::{
     NOW, batch, batch_at, context, idempotent, new_faulty_log, new_log, open_directory, open_log,
     start_log,
@@ -230,13 +232,29 @@ fn write_open_transactions(log: &mut Log) {
 fn only_a_transaction_with_a_marker_has_an_outcome() {
     let (_root, _directory, mut log) = new_log(tiered());
     write_open_transactions(&mut log);
-    let found = log.reader().outcomes_at(Offset(3), Offset(5)).unwrap();
-    assert_eq!(Vec::from_iter(found.aborted.iter().map(|it| it.first_offset)), [Offset(0)]);
-    assert_eq!((found.committed, found.undecided), (vec![Offset(1)], Some(Offset(2))));
+    let own = log.reader().producers_at(Offset(3)).unwrap();
+    let from_bucket = ProducerSnapshot::decode(&own.encode()).unwrap();
+    for producers in [own, from_bucket] {
+        let found = log.reader().outcomes_at((Offset(3), &producers), Offset(5)).unwrap();
+        assert_eq!(Vec::from_iter(found.aborted.iter().map(|it| it.first_offset)), [Offset(0)]);
+        assert_eq!((found.committed, found.undecided), (vec![Offset(1)], Some(Offset(2))));
+    }
 }
 
 #[test]
-fn a_snapshot_from_before_the_disks_start_yields_no_outcome() {
+fn a_transaction_that_only_the_bucket_knows_is_not_committed_without_a_marker() {
+    let (_root, _directory, mut log) = new_log(tiered());
+    write_open_transactions(&mut log);
+    let from_bucket = log.reader().producers_at(Offset(3)).unwrap().encode();
+    let from_bucket = ProducerSnapshot::decode(&from_bucket).unwrap();
+    let (_root, _directory, mut log) = new_log(tiered());
+    log.truncate_fully_and_start_at(Offset(3), NOW).unwrap();
+    let error = log.reader().outcomes_at((Offset(3), &from_bucket), Offset(3)).unwrap_err();
+    assert!(error.to_string().contains("has no marker yet"), "{error}");
+}
+
+#[test]
+fn a_snapshot_from_before_the_disks_start_does_not_replace_a_damaged_one() {
     let (_root, directory, mut log) = new_log(tiered());
     write_open_transactions(&mut log);
     directory.maintain().unwrap();
@@ -250,5 +268,25 @@ fn a_snapshot_from_before_the_disks_start_yields_no_outcome() {
     for file in [snapshot(&log, 6), snapshot(&log, 6).with_extension("producers")] {
         std::fs::write(file, "damaged").unwrap();
     }
-    assert_eq!(log.reader().outcomes_at(Offset(6), Offset(6)).unwrap(), Default::default());
+    let producers = log.reader().producers_at(Offset(6)).unwrap();
+    assert_eq!((producers.is_partial(), producers.first_open_offset()), (true, None));
+}
+
+/// A cut can leave a note whose marker's offset has records now.
+#[test]
+fn compaction_in_the_bucket_keeps_no_old_value_at_the_offset_of_a_pinned_marker() {
+    let (_root, _directory, mut log) = new_log(tiered());
+    keyed::write(&mut log, NO_PRODUCER, &[pair("a", Some("1"))]);
+    keyed::write(&mut log, NO_PRODUCER, &[pair("a", None)]);
+    let batches =
+        log.reader().read_blocking(Offset(0), ReadLimit::new(Offset(2), 1 << 20)).unwrap();
+    let (dirty, pinned_markers) = (Offset(0)..Offset(2), vec![Offset(0)]);
+    let pass = DetachedPass { dirty, now: NOW, delete_retention_ms: 1000, pinned_markers };
+    let mut compaction = DetachedCompaction::new(pass, &CompactionBudget::default());
+    assert!(compaction.learn(&batches.records, &[]).unwrap());
+    compaction.finish_learning();
+    let mut kept = FilteredBatches::default();
+    compaction.filter(&batches.records, &[], &mut kept).unwrap();
+    let offsets = Batches::new(&kept.records).map(|batch| batch.base_offset());
+    assert_eq!(Vec::from_iter(offsets), [Offset(1)]);
 }

@@ -565,6 +565,10 @@ fn a_transaction_that_a_copy_has_aborted_is_committed_once_the_bucket_is_overwri
     until("the marker", || original.run(committed) == "a,b,c,d,");
     original.run("tier flush");
     original.kill();
+    // Compaction in 0.5.0 never removes the batch at a note's last offset.
+    let note = [-1_i64, 3, 4].map(i64::to_be_bytes).concat();
+    let manifest = fs::read(site.topic_folder().join("0/manifest")).unwrap();
+    assert!(manifest.windows(note.len()).any(|it| it == note), "the note ends at no marker");
     site.restore("new");
     assert_eq!(site.start("new", &[]).run(committed), "a,b,c,d,");
 }

@@ -144,6 +144,29 @@ pub(super) async fn load_cut(
     Ok(LogCut { log_start_offset, end, epochs, producers: producers? })
 }
 
+/// Returns the producers at a local batch boundary. If it can, the bucket replaces a state that the
+/// disk has lost.
+pub(super) async fn producers_at(
+    tiering: &Tiering,
+    log: &RemoteLog,
+    at: Offset,
+) -> Result<ProducerSnapshot, TieringError> {
+    let reader = log.partition.reader().clone();
+    let local = on_disk(log.gate(), move || Ok(reader.producers_at(at)?)).await?;
+    if !local.is_partial() {
+        return Ok(local);
+    }
+    let manifest = log.reload(&*tiering.bucket()?.store).await?;
+    if manifest.objects.is_empty() || manifest.end_offset < at {
+        return Ok(local);
+    }
+    match rebuild_producers(tiering, log, &manifest, at).await {
+        // An archived object must not stop uploads.
+        Err(TieringError::Bucket(error)) if error.is_denied() => Ok(local),
+        rebuilt => rebuilt,
+    }
+}
+
 /// Applies the batches before `end` to the newest intact producer state, so that the retry of
 /// every readable batch is recognized. Damage is reported, but keeps no replica from starting.
 async fn rebuild_producers(

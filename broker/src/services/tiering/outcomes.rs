@@ -13,7 +13,7 @@ use milena_cluster::tier::{AbortedRange, Change, Manifest, apply_notes};
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::Partition;
-use milena_storage::{AbortedTransaction, OpenOutcomes};
+use milena_storage::{AbortedTransaction, OpenOutcomes, ProducerSnapshot};
 use milena_tier::TierReader;
 
 use super::error::{TieringError, on_disk};
@@ -55,16 +55,21 @@ impl OutcomeCache {
     }
 
     /// Reads what [`Self::correct`] needs for these batches.
-    pub(super) async fn load(
+    pub(super) async fn load<F: Future<Output = Result<ProducerSnapshot, TieringError>>>(
         &self,
         partition: &Partition,
         records: &[u8],
+        producers_at: impl FnOnce(Offset) -> F,
     ) -> Result<(), TieringError> {
         if transactional_offsets(records).is_none() || self.current(partition).is_some() {
             return Ok(());
         }
         let position = position(partition);
-        let (notes, undecided) = match outcomes_at(partition, position.0).await {
+        let found = match producers_at(position.0).await {
+            Ok(producers) => outcomes_at(partition, position.0, producers).await,
+            Err(error) => Err(error),
+        };
+        let (notes, undecided) = match found {
             // The offset has left the disk. The reader is woken, and tries again.
             _ if partition.reader().offsets().local_start_offset != position.0 => return Ok(()),
             found => found?,
@@ -82,12 +87,14 @@ impl OutcomeCache {
 }
 
 /// Returns the change that the manifest needs before the records at its end are uploaded.
+/// `producers` is the state at that offset.
 pub(super) async fn correction(
     partition: &Partition,
     bucket: &TierReader,
     manifest: &Manifest,
+    producers: ProducerSnapshot,
 ) -> Result<Option<Change>, TieringError> {
-    let (notes, _) = outcomes_at(partition, manifest.end_offset).await?;
+    let (notes, _) = outcomes_at(partition, manifest.end_offset, producers).await?;
     let mut transactions = Vec::new();
     for note in notes {
         for object in manifest.objects_from(note.first_offset) {
@@ -103,6 +110,16 @@ pub(super) async fn correction(
             }
         }
     }
+    if transactions.iter().any(|note| note.last_offset < manifest.end_offset) {
+        // Compaction in 0.5.0 keeps the batch at that offset, so it must not have records.
+        let (reader, from) = (partition.reader().clone(), manifest.end_offset);
+        let marker =
+            on_disk(partition.gate().clone(), move || Ok(reader.next_marker(from)?)).await?;
+        transactions.retain_mut(|note| {
+            note.last_offset = note.last_offset.max(marker.unwrap_or(Offset::NONE));
+            note.last_offset >= from
+        });
+    }
     Ok((!transactions.is_empty()).then_some(Change::Abort { transactions }))
 }
 
@@ -115,9 +132,12 @@ pub(super) fn aborted_range(aborted: &AbortedTransaction) -> AbortedRange {
 async fn outcomes_at(
     partition: &Partition,
     at: Offset,
+    producers: ProducerSnapshot,
 ) -> Result<(Vec<AbortedRange>, Option<Offset>), TieringError> {
     let (reader, stable_end) = (partition.reader().clone(), stable_end(partition));
-    let found = on_disk(partition.gate().clone(), move || Ok(reader.outcomes_at(at, stable_end)?));
+    let found = on_disk(partition.gate().clone(), move || {
+        Ok(reader.outcomes_at((at, &producers), stable_end)?)
+    });
     let OpenOutcomes { aborted, committed, undecided } = found.await?;
     let committed = committed.into_iter().map(|it| AbortedRange::committed(it, at.plus(-1)));
     Ok((aborted.iter().map(aborted_range).chain(committed).collect(), undecided))
@@ -128,8 +148,8 @@ fn position(partition: &Partition) -> LogPosition {
     (reader.offsets().local_start_offset, partition.leader_epoch(), reader.latest_epoch())
 }
 
-/// Every transaction that began below this offset has ended. The last stable offset does not say so
-/// at the log start, to which it is raised.
+/// Every transaction that began below this offset has ended. A last stable offset at or below the
+/// log start does not count.
 fn stable_end(partition: &Partition) -> Offset {
     let stable = partition.last_stable_offset();
     if stable > partition.reader().offsets().log_start_offset { stable } else { Offset::ZERO }

@@ -23,6 +23,7 @@ use milena_storage::{
     AbortedTransaction, ReadError, ReadLimit, ReadSlice, StorageError, remote_batches,
 };
 
+use super::cut;
 use super::error::TieringError;
 use super::planted::TieringBug;
 use super::remote_log::RemoteLog;
@@ -266,7 +267,8 @@ impl Tiering {
             }
         };
         if let Purpose::Preload = purpose {
-            log.outcomes.load(&log.partition, &slice.records).await?;
+            let producers_at = |at| cut::producers_at(self, log, at);
+            log.outcomes.load(&log.partition, &slice.records, producers_at).await?;
         }
         Ok(slice)
     }

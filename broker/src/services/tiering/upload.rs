@@ -17,6 +17,7 @@ use milena_storage::{BackgroundPacer, LogReader, ProducerSnapshot, ReadLimit, Re
 use milena_tier::store::{Unpaced, UploadPacer};
 use milena_tier::{MAX_OBJECT_BYTES, ObjectContent, TierWriter};
 
+use super::cut;
 use super::error::{TieringError, on_disk};
 use super::outcomes::{self, aborted_range};
 use super::remote_log::RemoteLog;
@@ -136,20 +137,19 @@ impl Uploader {
         synced.map_err(|code| TieringError::Log(format!("it cannot be synced: {code}")))?;
         let latest_epoch = reader.latest_epoch();
         let known = self.producers.take().filter(|(at, _)| *at == (from, latest_epoch));
-        let correction = match known {
-            Some(_) => None,
+        let (mut producers, correction) = match known {
+            Some((_, producers)) => (producers, None),
             None => {
-                let bucket = &tiering.bucket()?.reader;
-                outcomes::correction(&log.partition, bucket, writer.manifest()).await?
+                let (bucket, manifest) = (&tiering.bucket()?.reader, writer.manifest());
+                let producers = cut::producers_at(tiering, log, from).await?;
+                let correction =
+                    outcomes::correction(&log.partition, bucket, manifest, producers.clone());
+                (producers, correction.await?)
             }
         };
         let expiration_ms = tiering.setting(broker_keys::PRODUCER_ID_EXPIRATION_MS);
         let now = tiering.clock.expiry_time();
         let (content, producers, pacer) = on_disk(log.gate(), move || {
-            let mut producers = match known {
-                Some((_, producers)) => producers,
-                None => reader.producers_at(from)?,
-            };
             let mut pacer: Box<dyn UploadPacer> =
                 if yields { Box::new(YieldingUpload(reader.pacer())) } else { Box::new(Unpaced) };
             let mut content = read_content(&reader, from, plan, &mut |batches| {

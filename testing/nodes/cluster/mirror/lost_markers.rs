@@ -3,6 +3,7 @@
 use milena_client::producer::NewRecord;
 use milena_harness::client::{connect, transactional_producer};
 use milena_harness::command::{CommandLine, milena_line, stdout_of};
+use milena_harness::files::files_ending;
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::{Cluster, Node};
 use tokio::runtime::Builder;
@@ -107,4 +108,28 @@ fn a_reversal_aborts_it_if_only_the_bucket_has_it() {
 #[test]
 fn a_reversal_aborts_it_in_the_bucket_while_the_disks_have_it_too() {
     assert_aborted_after_reversal(3, true);
+}
+
+#[test]
+fn a_reversal_aborts_it_although_the_disk_has_lost_its_producer_state() {
+    let (mut old, _bucket) = start_tiered(1);
+    let new = lose_marker(&old);
+    until_offloaded(&old, 3);
+    old.run("cluster config set log.local.retention.bytes=-2");
+    old.run("topic alter t --set remote.log.copy.disable=true");
+    let end = write(&new, "t", "b=1") + 1;
+    Link::reverse(&old, &new).until_copied("t", end);
+    old.node(1).stop();
+    let directory = old.node(1).directory().join("t-0");
+    for extension in [".snapshot", ".producers", ".txnindex"] {
+        for file in files_ending(&directory, extension) {
+            std::fs::write(file, "damaged").unwrap();
+        }
+    }
+    old.node(1).start();
+    assert_eq!(committed(&old, "t"), "a=shared b=1 ", "with the new marker on the disk");
+    old.run("topic alter t --set remote.log.copy.disable=false");
+    old.run("cluster config set log.local.retention.bytes=0");
+    until_offloaded(&old, end);
+    assert_eq!(committed(&old, "t"), "a=shared b=1 ", "with the new marker in the bucket");
 }
