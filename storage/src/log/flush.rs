@@ -71,7 +71,8 @@ impl FlushHandle {
         let active = state.active();
         let from = state.durability.durable_bytes_of(&active)?;
         let is_small = SyncJournal::is_small(active.size().saturating_sub(from));
-        is_small.then(|| JournalId(std::ptr::from_ref(journal).addr()))
+        (is_small && !state.evidence.is_linked)
+            .then(|| JournalId(std::ptr::from_ref(journal).addr()))
     }
 
     /// Makes all records of several logs durable with one sync of their journal. Blocks. Returns

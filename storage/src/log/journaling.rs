@@ -28,7 +28,8 @@ pub(crate) struct StagedEntry<'a> {
 impl<'a> StagedEntry<'a> {
     /// Returns all that is not durable, unless only a sync of the segments can make it so.
     pub(crate) fn of(log: &'a LogState, purpose: JournalUse) -> Option<Self> {
-        if log.is_awaited() && purpose == JournalUse::Background {
+        // Entries may be retired with a `syncfs`, which does not follow a link.
+        if log.evidence.is_linked || log.is_awaited() && purpose == JournalUse::Background {
             return None;
         }
         // A truncation holds the lock for long, and must not delay the other logs.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use milena_protocol::ids::Offset;
 use milena_storage::disk::{FaultDisk, InjectedFault};
-use milena_storage::{FlushHandle, Log, LogConfig, LogDirectory};
+use milena_storage::{FlushHandle, Log, LogConfig, LogDirectory, RealDisk};
 use rustix::io::Errno;
 
 use super::fixture::{
@@ -61,6 +61,21 @@ fn a_log_that_the_journal_cannot_take_is_left_to_the_caller() {
     append_numbered(&mut log, 200 << 10);
     assert_eq!(FlushHandle::flush_together([&log.flush_handle()]), [false]);
     assert_eq!(log.flushed_offset(), Offset(6));
+}
+
+/// The journal may retire its entries with a `syncfs` of the data directory.
+#[test]
+fn a_log_that_may_be_on_another_file_system_is_not_journaled() {
+    let (root, _disk, directory, log) = new_fast_log(durable());
+    let (path, elsewhere) = (log.path().to_owned(), tempfile::tempdir().unwrap());
+    drop((log, directory));
+    std::fs::rename(&path, elsewhere.path().join("log")).unwrap();
+    std::os::unix::fs::symlink(elsewhere.path().join("log"), &path).unwrap();
+    let directory = open(root.path(), Arc::new(RealDisk));
+    let mut log = open_log(&directory, durable());
+    fill_journal(&directory, &mut log);
+    append_numbered(&mut log, 100);
+    assert_eq!(FlushHandle::flush_together([&log.flush_handle()]), [false]);
 }
 
 /// Otherwise the other tests would pass without a journal.
