@@ -177,8 +177,7 @@ fn keep_from(
             let disk = &*environment.disk;
             let file =
                 environment.check_io("open a segment", disk.open(&source, OpenMode::Write))?;
-            let synced = disk.sync_data(&file).map_err(health::as_data_loss);
-            environment.check_io("quarantine records", synced)?;
+            environment.health.sync_segment("fdatasync", &file, || disk.sync_data(&file))?;
             continue;
         }
         environment.claim_space(purpose, segment.size() - position as u64)?;

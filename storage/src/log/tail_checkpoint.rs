@@ -17,7 +17,6 @@ use crate::disk::OpenMode;
 use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::environment::checkpoint_store::{CheckpointFile, TailMark};
 use crate::error::StorageError;
-use crate::health;
 use crate::index::producers::{ProducerStateManager, window};
 use crate::log::derived::transaction_check;
 use crate::log::state::{LogState, SavedSnapshots, SegmentList};
@@ -276,7 +275,8 @@ impl<'a> LogSave<'a> {
         // An allocation from before the roll would extend the file again.
         self.log.tail.wait_for_resize();
         environment.disk.set_len(&file, segment.size())?;
-        environment.disk.sync_data(&file).map_err(health::as_data_loss)?;
+        let sync = || environment.disk.sync_data(&file);
+        environment.health.sync_segment("fdatasync", &file, sync).map_err(io::Error::other)?;
         // From here on recovery trusts the indexes, so they must be as durable as the log.
         segment.sync_indexes(environment)?;
         segment.release_index_memory();

@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_storage::disk::{FaultDisk, InjectedFault};
-use milena_storage::{Log, LogConfig, LogDirectory};
+use milena_storage::{DirectoryOptions, Log, LogConfig, LogDirectory};
 
 use super::fixture::{
     Holder, append_numbered, commit, crash_with, durable, fill_journal, first_segment, open,
+    options,
 };
 use crate::support::{NOW, TOPIC, TOPIC_ID, open_directory, open_log, values};
 
@@ -129,6 +130,27 @@ fn a_log_acknowledges_no_record_whose_failed_write_was_reported_to_the_journal()
         report.wait_for(1);
         assert!(log.flush().is_err(), "a record that the disk lacks counts as durable");
     });
+}
+
+#[test]
+fn a_log_acknowledges_no_record_whose_failed_write_was_reported_to_the_save_after_a_roll() {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let options = DirectoryOptions { runs_threads: true, ..options() };
+    let directory = LogDirectory::open(root.path(), options, Arc::new(disk.clone())).unwrap();
+    let mut log = open_log(&directory, durable());
+    let report = disk.delay_report(root.path(), REPORT_DELAY);
+    // The periodic sync may come first, and leave nothing to fail.
+    while report.waiting() == 0 && !directory.is_offline() {
+        let segment = log.path().join(format!("{:020}.log", log.log_end_offset().0));
+        append_numbered(&mut log, 100);
+        disk.fail_write_back(&segment).unwrap();
+        let _ = log.roll(NOW);
+        let is_synced = || log.flushed_offset() == log.log_end_offset();
+        while report.waiting() == 0 && !directory.is_offline() && !is_synced() {
+            thread::sleep(Duration::from_millis(1));
+        }
+    }
+    assert!(log.flush().is_err(), "a record that the disk lacks counts as durable");
 }
 
 /// Many logs are synced with one `syncfs`.
