@@ -5,6 +5,7 @@ use milena_harness::milena;
 use milena_harness::process::broker::{in_parallel, large, produce, until, until_ok};
 use milena_harness::process::cluster::Cluster;
 use milena_harness::process::small_disk::SmallDisk;
+use milena_harness::settings::NO_FAILOVER;
 use milena_protocol::error_code::ErrorCode;
 
 const DISK_MEGABYTES: u32 = 64;
@@ -12,8 +13,8 @@ const BATCH_BYTES: usize = 512 << 10;
 const WAITING: &str = "1 replica waiting for space";
 
 /// Starts three nodes, the last one on `disk`.
-fn start(disk: &SmallDisk) -> Cluster {
-    let mut cluster = Cluster::listed(3, &["min.insync.replicas=1"]);
+fn start(disk: &SmallDisk, more: &[&str]) -> Cluster {
+    let mut cluster = Cluster::listed(3, &[&["min.insync.replicas=1"], more].concat());
     in_parallel(cluster.nodes.iter_mut(), |node| match node.id {
         3 => node.start_on(disk),
         _ => node.start(),
@@ -31,7 +32,7 @@ fn write_megabytes(cluster: &Cluster, topic: &str, megabytes: usize) {
 #[test]
 fn a_reassignment_leaves_space_for_other_topics_and_resumes_by_itself() {
     let Some(disk) = SmallDisk::make(DISK_MEGABYTES) else { return };
-    let mut cluster = start(&disk);
+    let mut cluster = start(&disk, &NO_FAILOVER);
     for (topic, broker) in [("large", 1), ("other", 3)] {
         cluster.until_created(topic, 1, 1, &[]);
         cluster.until_success(&format!("topic move {topic} --to {broker}"));
@@ -59,7 +60,7 @@ fn a_reassignment_leaves_space_for_other_topics_and_resumes_by_itself() {
 #[test]
 fn a_rebuilt_replica_pauses_before_its_disk_is_full_and_resumes_by_itself() {
     let Some(disk) = SmallDisk::make(DISK_MEGABYTES) else { return };
-    let mut cluster = start(&disk);
+    let mut cluster = start(&disk, &[]);
     cluster.until_voters(&[1, 2, 3]);
     cluster.until_created("large", 1, 3, &[]);
     write_megabytes(&cluster, "large", 16);

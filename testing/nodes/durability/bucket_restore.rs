@@ -560,10 +560,11 @@ fn a_transaction_that_a_copy_has_aborted_is_committed_once_the_bucket_is_overwri
     original.resume();
     runtime.block_on(producer.commit_transaction()).unwrap();
     until("a report", || problems(&original).contains("orders-0: "));
-    original.run("cluster config set milena.tier.overwrite.bucket=true");
     let committed = "topic consume orders --offset beginning --exit --committed --format %s,";
     until("the marker", || original.run(committed) == "a,b,c,d,");
-    original.run("tier flush");
+    original.run("cluster config set milena.tier.overwrite.bucket=true");
+    until("the overwrite", || original.output("tier flush").status.success());
+    assert_eq!(original.run(committed), "a,b,c,d,");
     original.kill();
     // Compaction in 0.5.0 never removes the batch at a note's last offset.
     let note = [-1_i64, 3, 4].map(i64::to_be_bytes).concat();

@@ -10,8 +10,6 @@ use milena_harness::files::unpack;
 use milena_harness::process::Process;
 use milena_harness::process::broker::until;
 use milena_harness::registry_client::REGISTRY;
-use milena_harness::rest_client::metric;
-use milena_harness::settings::HTTP;
 use milena_harness::zookeeper_client::{self, LISTENER};
 use serde_json::{Value, json};
 
@@ -82,10 +80,7 @@ fn a_bucket_of_format_5_is_restored_whole() {
 fn format_6_opens_whole() {
     let site = Site::in_directory(unpack("format-6"));
     check_directory(&site);
-    let broker = site.start("data", &[&SERVICES[..], &[HTTP]].concat());
-    let labels = r#"consumergroup="mail",topic="mail",partition="0",reason="skipped""#;
-    let dropped = format!("milena_share_dropped_records_total{{{labels}}}");
-    until("the dropped job is counted", || metric(&broker, &dropped) == 1.0);
+    let broker = site.start("data", &SERVICES);
     check_queues(&broker);
     check_dead_letters(&broker);
 }

@@ -2,7 +2,7 @@
 
 use milena_client::producer::NewRecord;
 use milena_harness::client::{connect, transactional_producer};
-use milena_harness::command::CommandLine;
+use milena_harness::command::{CommandLine, stdout};
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::Cluster;
 use milena_harness::settings::AUTHORIZER;
@@ -107,5 +107,8 @@ fn a_failover_that_may_not_search_for_sent_letters_warns() {
     new.run("acl add ANONYMOUS describe --topic dlq.t");
     new.until_prints("acl list", "dlq.t");
     let warning = ["Dead letters in dlq.t", "needs READ on that topic"];
-    new.assert_prints(&format!("mirror failover {NAME} --yes"), &warning);
+    // A broker that stalls makes the command fail, or warn of that instead.
+    new.until_outcome(&format!("mirror failover {NAME} --yes"), |output| {
+        output.status.success() && warning.iter().all(|part| stdout(output).contains(part))
+    });
 }

@@ -6,6 +6,7 @@ use milena_harness::command::{CommandLine, milena_line, stdout_of};
 use milena_harness::files::files_ending;
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::{Cluster, Node};
+use milena_harness::settings::STABLE_LEADERS;
 use tokio::runtime::Builder;
 
 use super::fixture::{committed, quarantined, start, write};
@@ -40,7 +41,7 @@ fn assert_exported(node: &Node) {
 
 #[test]
 fn every_replica_exports_it_even_one_that_has_missed_the_cut() {
-    let mut old = start(3, &[]);
+    let mut old = start(3, &[STABLE_LEADERS]);
     let new = lose_marker(&old);
     // The response that brings this record tells the followers that the marker is committed.
     write(&old, "t", "b=lost");
@@ -57,7 +58,7 @@ fn every_replica_exports_it_even_one_that_has_missed_the_cut() {
 
 #[test]
 fn a_replica_that_misses_the_cut_and_the_next_failover_reports_no_loss() {
-    let mut old = start(3, &[]);
+    let mut old = start(3, &[STABLE_LEADERS]);
     let new = lose_marker(&old);
     write(&old, "t", "b=lost");
     let away = old.leader("t").id % 3 + 1;
