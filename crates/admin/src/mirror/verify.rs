@@ -4,7 +4,7 @@
 //! source's records end in it. Memory is bounded by two fetches for each parallel partition.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use futures_util::future::join;
 use futures_util::{StreamExt as _, stream};
@@ -132,10 +132,16 @@ pub async fn verify(
         plan.await_source_ends(admin, deadline).await;
     }
     let compacted = compacted_topics(admin, source, &status.topics).await;
+    let names: Vec<&str> = status.topics.iter().map(|topic| topic.source_name.as_str()).collect();
+    let retentions = source.topics_setting(&names, "retention.ms").await.unwrap_or_default();
     let all = plans.iter().flat_map(|plan| plan.partitions.iter().map(|it| (plan.status, it)));
     let total = all.clone().count();
     let comparing = all.map(|(topic, partition)| {
-        verify_partition(admin, source, topic, partition.clone(), compacted.contains(&topic.name))
+        let cleanup = Cleanup {
+            is_compacted: compacted.contains(&topic.name),
+            retention_ms: retentions.get(&topic.source_name).and_then(|it| it.parse().ok()),
+        };
+        verify_partition(admin, source, topic, partition.clone(), cleanup)
     });
     let mut results = stream::iter(comparing).buffer_unordered(PARALLEL_READS);
     let (mut partitions, mut bytes) = (Vec::<VerifiedPartition>::new(), 0_u64);
@@ -158,6 +164,23 @@ pub async fn verify(
         partitions,
         skipped_topics,
     })
+}
+
+/// Why one cluster may lack records that the other has.
+#[derive(Clone, Copy)]
+struct Cleanup {
+    is_compacted: bool,
+    /// The source's, if it is known. A negative one is unlimited.
+    retention_ms: Option<i64>,
+}
+
+impl Cleanup {
+    /// Whether the source would have deleted a batch of this time, if a segment ended with it.
+    fn has_expired(self, max_timestamp: i64) -> bool {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+        let age_ms = i64::try_from(now).unwrap_or(0).saturating_sub(max_timestamp);
+        max_timestamp >= 0 && self.retention_ms.is_some_and(|it| (0..age_ms).contains(&it))
+    }
 }
 
 /// The topics that either cluster compacts. One whose settings cannot be read is compared strictly.
@@ -272,10 +295,10 @@ async fn verify_partition(
     source: &Admin,
     topic: &MirrorTopicStatus,
     mut planned: VerifiedPartition,
-    is_compacted: bool,
+    cleanup: Cleanup,
 ) -> VerifiedPartition {
     for _ in 0..MAX_RESTARTS {
-        let verified = compare_offsets(admin, source, topic, planned.clone(), is_compacted).await;
+        let verified = compare_offsets(admin, source, topic, planned.clone(), cleanup).await;
         if planned.problem.is_some() || verified.result != VerifyResult::Unreadable {
             return verified;
         }
@@ -287,7 +310,7 @@ async fn verify_partition(
         }
         (planned.start, planned.source_start) = (start, source_start);
     }
-    compare_offsets(admin, source, topic, planned, is_compacted).await
+    compare_offsets(admin, source, topic, planned, cleanup).await
 }
 
 /// The log start offset of a partition.
@@ -301,7 +324,7 @@ async fn compare_offsets(
     source: &Admin,
     topic: &MirrorTopicStatus,
     mut verified: VerifiedPartition,
-    is_compacted: bool,
+    cleanup: Cleanup,
 ) -> VerifiedPartition {
     let offsets = [verified.source_start, verified.source_end, verified.start, verified.end];
     let ([Some(source_start), Some(source_end), Some(start), Some(end)], None) =
@@ -309,7 +332,7 @@ async fn compare_offsets(
     else {
         return verified;
     };
-    let partition = verified.partition;
+    let (partition, is_compacted) = (verified.partition, cleanup.is_compacted);
     let there = |range| {
         BatchReader::new(source.client(), &topic.source_name, partition, range)
             .compacted(is_compacted)
@@ -327,7 +350,12 @@ async fn compare_offsets(
             return Ok(None);
         }
         // Only offsets at which the source has records count, because compaction leaves gaps.
-        if let Some(offset) = first_offset(there(source_start..start.min(source_end))).await? {
+        let mut missing = there(source_start..start.min(source_end));
+        while let Some(batch) = missing.next().await.map_err(unreadable_at_source)? {
+            if cleanup.has_expired(batch.view().max_timestamp().0) {
+                continue;
+            }
+            let offset = batch.view().base_offset().0;
             return Err(Mismatch::Different(format!(
                 "the mirror starts at offset {start}, and the source at {offset}; retention may \
                  have run earlier here"

@@ -1,14 +1,15 @@
 //! A source that loses or removes records. Only its log start deletes the mirror's.
 
 use milena_cluster::mirror::progress::StopReason;
-use milena_harness::command::CommandLine;
+use milena_harness::command::{CommandLine, assert_contains, outcome};
 use milena_harness::group_client::{commit_without_membership, committed_offset, init_producer};
 use milena_harness::process::broker::{
-    delete_records, list, produce_in_transaction, transactional_options, until,
+    delete_records, keyed_with, list, now_ms, produce_in_transaction, transactional_options, until,
 };
 use milena_harness::process::cluster::{Cluster, FindBy};
 use milena_harness::rest_client::{call, cluster_path};
 use milena_harness::settings::HTTP;
+use milena_protocol::record::BatchOptions;
 
 use super::failover::write_in_transaction;
 use super::fixture::{
@@ -156,4 +157,20 @@ fn tombstones_that_expire_during_a_pause_stop_the_mirror_until_that_is_accepted(
     }
     link.skip("t");
     link.until_copied("t", write(&source, "t", "b=1") + 1);
+}
+
+#[test]
+fn verify_lets_a_mirror_delete_expired_records_before_its_source() {
+    let (source, destination) =
+        (start(1, &["log.retention.check.interval.ms=3600000"]), start(1, &[]));
+    source.create("t", 1, 1, &[("retention.ms", "3600000")]);
+    source.write("t", keyed_with(BatchOptions::default(), now_ms() - 7_200_000, &["expired=1"]));
+    Link::create(&destination, from(&source)).until_copied("t", 1);
+    until("retention", || list(&mut destination.connect(), "t", -2, 11).offset.0 == 1);
+    let verify = format!("mirror verify {NAME}");
+    destination.run(&verify);
+
+    source.run("topic alter t --set retention.ms=-1");
+    let printed = outcome(destination.output(&verify)).1;
+    assert_contains(&printed, &["the mirror starts at offset 1, and the source at 0"]);
 }
