@@ -90,6 +90,7 @@ pub fn check_records_after_failed_sync(restart: Restart) {
 
 /// Long enough for another thread's sync to overtake the one that has failed.
 const REPORT_DELAY: Duration = Duration::from_millis(500);
+const POLL_PAUSE: Duration = Duration::from_millis(1);
 
 /// A log with journaled records, and another whose deletion makes the journal sync both.
 fn journal_two_logs(root: &Path, disk: &FaultDisk) -> (LogDirectory, Log, Vec<Vec<u8>>) {
@@ -147,7 +148,7 @@ fn a_log_acknowledges_no_record_whose_failed_write_was_reported_to_the_save_afte
         let _ = log.roll(NOW);
         let is_synced = || log.flushed_offset() == log.log_end_offset();
         while report.waiting() == 0 && !directory.is_offline() && !is_synced() {
-            thread::sleep(Duration::from_millis(1));
+            thread::sleep(POLL_PAUSE);
         }
     }
     assert!(log.flush().is_err(), "a record that the disk lacks counts as durable");
