@@ -38,6 +38,7 @@ const OPEN_TIME: Duration = Duration::from_millis(700);
 struct Copiers {
     /// Records per second, of all inputs together.
     rate: u32,
+    context: Option<WorkloadContext>,
     written: Arc<Mutex<Numbers>>,
     writers: ClientThreads,
     copiers: ClientThreads,
@@ -65,6 +66,7 @@ impl Workload for Copiers {
             topics::create(context, &topic.config("retention.ms", "-1"))
         };
         create(OUTPUT, NAMES.len() as u32)?;
+        self.context = Some(context.clone());
         let mut random = Rng::new(context.seed);
         for (index, name) in (0..).zip(NAMES) {
             let input = format!("nemesis-copier-{name}");
@@ -105,22 +107,30 @@ impl Workload for Copiers {
         self.progress.laps()
     }
 
+    /// Completes the copy, because the workload `tiering` then expects no further writes.
     fn stop(&mut self) -> RunResult {
-        self.writers.stop()
+        self.writers.stop()?;
+        let context = self.context.as_ref().ok_or("it has not started")?;
+        let copied = retry("find an exact copy", || self.check(context));
+        copied.and(self.copiers.stop())
     }
 
     fn finish(&mut self, context: &WorkloadContext, _: &mut Deployment) -> RunResult<Verdict> {
-        let written = self.written.lock().clone();
-        let client = context.runtime.block_on(context.cluster.connect())?;
-        let check =
-            || context.runtime.block_on(verify(&client, OUTPUT, NAMES.len() as _, &written));
         // A copier that repeats its last records does so after the copy was complete.
-        let exact =
-            retry("find an exact copy", check).and(self.copiers.stop()).and_then(|()| check());
+        let exact = self.check(context);
+        let written = self.written.lock();
         Ok(Verdict {
             summary: format!("{} records, {} restarts", written.len(), self.restarts.value()),
             violations: exact.err().iter().map(ToString::to_string).collect(),
         })
+    }
+}
+
+impl Copiers {
+    fn check(&self, context: &WorkloadContext) -> RunResult {
+        let written = self.written.lock().clone();
+        let client = context.runtime.block_on(context.cluster.connect())?;
+        context.runtime.block_on(verify(&client, OUTPUT, NAMES.len() as _, &written))
     }
 }
 
