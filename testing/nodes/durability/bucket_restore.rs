@@ -544,7 +544,8 @@ fn a_transaction_that_a_copy_has_aborted_is_committed_once_the_bucket_is_overwri
     let producer = runtime.block_on(async {
         let producer = start_producer(&original).await;
         producer.begin_transaction().unwrap();
-        producer.send(NewRecord::new("orders").value("d")).await.unwrap().wait().await.unwrap();
+        let record = NewRecord::new("orders").key("k").value("d");
+        producer.send(record).await.unwrap().wait().await.unwrap();
         producer
     });
     site.pause(&original);

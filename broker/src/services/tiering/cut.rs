@@ -144,8 +144,8 @@ pub(super) async fn load_cut(
     Ok(LogCut { log_start_offset, end, epochs, producers: producers? })
 }
 
-/// Returns the producers at a local batch boundary. If it can, the bucket replaces a state that the
-/// disk has lost.
+/// Returns the producers at a local batch boundary. The bucket replaces a state that the disk has
+/// lost: a partial one would hide the transactions whose outcome the disk corrects.
 pub(super) async fn producers_at(
     tiering: &Tiering,
     log: &RemoteLog,
@@ -157,14 +157,13 @@ pub(super) async fn producers_at(
         return Ok(local);
     }
     let manifest = log.reload(&*tiering.bucket()?.store).await?;
-    if manifest.objects.is_empty() || manifest.end_offset < at {
+    if manifest.objects.is_empty() {
         return Ok(local);
     }
-    match rebuild_producers(tiering, log, &manifest, at).await {
-        // An archived object must not stop uploads.
-        Err(TieringError::Bucket(error)) if error.is_denied() => Ok(local),
-        rebuilt => rebuilt,
+    if manifest.end_offset < at {
+        return Err(TieringError::Missing(manifest.end_offset..at));
     }
+    rebuild_producers(tiering, log, &manifest, at).await
 }
 
 /// Applies the batches before `end` to the newest intact producer state, so that the retry of

@@ -198,7 +198,9 @@ pub(super) fn read_again(
 ) -> Result<ObjectContent, TieringError> {
     let plan = UploadPlan { upper: offsets.end, max_bytes: i32::MAX as u64 };
     let content = read_content(reader, offsets.start, plan, &mut |_| ())?;
-    let producers = Some(reader.producers_at(offsets.end)?.encode().into());
+    // Without a state, readers derive it from the earlier objects.
+    let producers = Some(reader.producers_at(offsets.end)?).filter(|it| !it.is_partial());
+    let producers = producers.map(|it| it.encode().into());
     // Compaction on the disk may have removed the last batches.
     Ok(ObjectContent { end_offset: offsets.end, producers, ..content })
 }

@@ -11,7 +11,8 @@ use tokio::runtime::Builder;
 
 use super::fixture::{committed, quarantined, start, write};
 use super::link::{Link, from};
-use super::tiered::{start_tiered, until_offloaded};
+use super::tiered::{start_tiered, start_with_store, until_offloaded};
+use crate::mock_s3::MockS3;
 
 /// Returns the cluster that has failed over before the marker at offset 2.
 fn lose_marker(old: &Cluster) -> Cluster {
@@ -111,15 +112,15 @@ fn a_reversal_aborts_it_in_the_bucket_while_the_disks_have_it_too() {
     assert_aborted_after_reversal(3, true);
 }
 
-#[test]
-fn a_reversal_aborts_it_although_the_disk_has_lost_its_producer_state() {
-    let (mut old, _bucket) = start_tiered(1);
-    let new = lose_marker(&old);
-    until_offloaded(&old, 3);
+/// Stops the node with the new marker on its disk alone, and damages its producer state. Returns
+/// the log end offset.
+fn lose_producer_state_after_reversal(old: &mut Cluster) -> (Cluster, i64) {
+    let new = lose_marker(old);
+    until_offloaded(old, 3);
     old.run("cluster config set log.local.retention.bytes=-2");
     old.run("topic alter t --set remote.log.copy.disable=true");
     let end = write(&new, "t", "b=1") + 1;
-    Link::reverse(&old, &new).until_copied("t", end);
+    Link::reverse(old, &new).until_copied("t", end);
     old.node(1).stop();
     let directory = old.node(1).directory().join("t-0");
     for extension in [".snapshot", ".producers", ".txnindex"] {
@@ -127,10 +128,33 @@ fn a_reversal_aborts_it_although_the_disk_has_lost_its_producer_state() {
             std::fs::write(file, "damaged").unwrap();
         }
     }
+    (new, end)
+}
+
+#[test]
+fn a_reversal_aborts_it_although_the_disk_has_lost_its_producer_state() {
+    let (mut old, _bucket) = start_tiered(1);
+    let (_new, end) = lose_producer_state_after_reversal(&mut old);
     old.node(1).start();
     assert_eq!(committed(&old, "t"), "a=shared b=1 ", "with the new marker on the disk");
     old.run("topic alter t --set remote.log.copy.disable=false");
     old.run("cluster config set log.local.retention.bytes=0");
     until_offloaded(&old, end);
     assert_eq!(committed(&old, "t"), "a=shared b=1 ", "with the new marker in the bucket");
+}
+
+#[test]
+fn an_upload_waits_for_archived_objects_that_have_the_only_producer_state() {
+    let store = MockS3::start();
+    let mut old = start_with_store(1, &store.settings.each_ref().map(String::as_str));
+    let (_new, end) = lose_producer_state_after_reversal(&mut old);
+    store.bucket().is_archived = true;
+    old.node(1).start();
+    old.run("topic alter t --set remote.log.copy.disable=false");
+    old.run("cluster config set log.local.retention.bytes=0");
+    let flush = milena_line("tier flush --timeout 3 -b").arg(old.address()).output().unwrap();
+    store.bucket().is_archived = false;
+    until_offloaded(&old, end);
+    assert_eq!(committed(&old, "t"), "a=shared b=1 ");
+    assert!(!flush.status.success(), "the flush did not wait for the objects");
 }

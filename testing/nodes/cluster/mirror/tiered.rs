@@ -26,7 +26,7 @@ pub fn start_tiered(nodes: usize) -> (Cluster, TempDir) {
     (start_with_store(nodes, &[&format!("milena.tier.url={}", url(&bucket))]), bucket)
 }
 
-fn start_with_store(nodes: usize, store: &[&str]) -> Cluster {
+pub fn start_with_store(nodes: usize, store: &[&str]) -> Cluster {
     let settings = [
         "milena.tier.new.topics=true",
         "milena.tier.upload.interval.ms=200",
