@@ -23,6 +23,8 @@ const BATCH_BYTES: usize = 2 << 20;
 const SOON_MS: i64 = 250;
 /// That share, for each record of the batch.
 const SHARE_BYTES: usize = 6;
+/// A batch is dropped this long after its last use and its last delivery time.
+const IDLE_MS: u64 = 60_000;
 
 #[derive(Default)]
 pub struct ExcerptCache(Mutex<CachedExcerpts>);
@@ -75,6 +77,19 @@ impl ExcerptCache {
             *bytes = entries.values().map(|entry| entry.1.memory_bytes()).sum();
         }
         Some(excerpt)
+    }
+
+    /// Drops the batches whose records have probably been delivered.
+    pub(super) fn expire(&self, now: ClockReading) {
+        let CachedExcerpts { entries, bytes } = &mut *self.0.lock();
+        let recently = now.wall.0 - IDLE_MS as i64;
+        entries.retain(|_, (batch, excerpt, used_at)| {
+            let records = excerpt.within(&(batch.first..batch.end));
+            let is_kept = now.instant.0.saturating_sub(used_at.0) < IDLE_MS
+                || records.iter().any(|record| record.deliver_at > recently);
+            *bytes -= if is_kept { 0 } else { excerpt.memory_bytes() };
+            is_kept
+        });
     }
 }
 
@@ -136,6 +151,21 @@ mod tests {
         }
         assert!(misses <= 12, "{misses}");
         assert!(cache.find(0, Offset::ZERO, MonotonicTime(0)).is_none(), "of another partition");
+    }
+
+    #[test]
+    fn a_batch_expires_once_it_is_unused_and_its_records_are_long_due() {
+        let at =
+            |wall, instant| ClockReading { wall: Timestamp(wall), instant: MonotonicTime(instant) };
+        let kept_after = [at(70_000, 50_000), at(50_000, 70_000), at(70_000, 70_000)].map(|now| {
+            let ((batch, view), cache) = (batch(1, b"v"), ExcerptCache::default());
+            let all = batch.first..batch.end;
+            cache.keep(1, (batch, &view), &[all], (at(0, 0), 0)).unwrap();
+            cache.expire(now);
+            let has_bytes = cache.0.lock().bytes > 0;
+            (cache.find(1, Offset::ZERO, now.instant).is_some(), has_bytes)
+        });
+        assert_eq!(kept_after, [(true, true), (true, true), (false, false)]);
     }
 
     #[test]

@@ -39,7 +39,9 @@ impl ShareGroups {
 
     /// Lets share partitions from which no member fetches notice trims and resets.
     pub async fn refresh_reports(&self, selects: Selection<'_>) {
-        self.partitions.context().drops.upkeep();
+        let context = self.partitions.context();
+        context.drops.upkeep();
+        context.excerpts.expire(context.now());
         let indexed = self.indexed(selects);
         let mut refreshes = Vec::new();
         for live in &indexed {
