@@ -8,6 +8,7 @@
 
 mod acl;
 mod address;
+mod allocator;
 mod bench;
 mod client;
 mod cluster;
@@ -535,7 +536,7 @@ fn exit_code_of(result: CliResult) -> ExitCode {
 const REMOVED_NODE_DELAY: Duration = Duration::from_secs(60);
 
 fn serve(line: Serve, began: Instant) -> CliResult {
-    milena_storage::limit_allocator_arenas(milena_runtime::limits::memory_plan::max_arenas());
+    allocator::limit_arenas();
     logging::init(line.log_format.into(), line.log_level.as_deref())
         .map_err(|error| CliError::Cannot(error.to_string()))?;
     if let Err(reason) = run_node(line, began) {
@@ -576,6 +577,7 @@ fn run_node(line: Serve, began: Instant) -> Result<(), String> {
         }
         Err(error) => return Err(text(&error)),
     };
+    allocator::spawn_trimming(&node.broker().diagnostics.jobs);
     milena_http::serve(&mut node);
     drop(entered);
     let show = |screen: &StartupBanner| {

@@ -74,7 +74,7 @@ pub use directory::replay::undelivered::UndeliveredRecords;
 pub use directory::set_aside::SetAside;
 pub use directory::{DirectoryOptions, DirectoryUsage, FoundPartition, LogDirectory};
 pub use disk::checkpoint;
-pub use disk::map::arenas::limit_allocator_arenas;
+pub use disk::map::arenas::{limit_allocator_arenas, trim_allocator_arenas};
 pub use disk::map::posix;
 pub use disk::map::views::{ensure_intact, is_intact, release_maps_with, send_views};
 pub use disk::{Disk, RealDisk};

@@ -25,7 +25,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 
 use super::directory;
-use crate::platform;
+use crate::{allocator, platform};
 
 /// The first argument of a node's process.
 pub const COMMAND: &str = "dev-node";
@@ -80,7 +80,7 @@ pub fn main() -> ExitCode {
 
 fn serve(launch: Launch, temporary: Option<&Path>) -> Result<(), Box<dyn std::error::Error>> {
     let began = Instant::now();
-    milena_storage::limit_allocator_arenas(milena_runtime::limits::memory_plan::max_arenas());
+    allocator::limit_arenas();
     descriptors::raise_limit();
     if let Some(path) = temporary {
         // Held until the node's threads have ended.
@@ -104,6 +104,7 @@ fn serve(launch: Launch, temporary: Option<&Path>) -> Result<(), Box<dyn std::er
     socket.set_nonblocking(true)?;
     let channel = FaultChannel::new(launch.control_url, socket.try_into()?);
     node.broker().faults.get_or_init(|| Box::new(channel));
+    allocator::spawn_trimming(&node.broker().diagnostics.jobs);
     milena_http::serve(&mut node);
     drop(entered);
     let stop = || async {

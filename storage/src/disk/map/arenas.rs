@@ -23,3 +23,44 @@ pub fn limit_allocator_arenas(max_arenas: usize) {
         unsafe { libc::mallopt(libc::M_ARENA_MAX, arenas) };
     }
 }
+
+/// Returns the allocator's free pages to the kernel. By itself, glibc only returns those at the end
+/// of an arena. It has no effect with another C library. Blocks, and locks one arena at a time.
+pub fn trim_allocator_arenas() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: `malloc_trim` takes no pointers, and discards only free memory, under the locks.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}
+
+#[cfg(all(test, target_env = "gnu"))]
+mod tests {
+    use std::fs::File;
+    use std::os::unix::fs::FileExt;
+
+    use super::*;
+
+    fn is_resident(pagemap: &File, address: usize) -> bool {
+        // SAFETY: `sysconf` takes no pointers.
+        let page_bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize;
+        let (page, mut entry) = (address / page_bytes, [0; 8]);
+        pagemap.read_exact_at(&mut entry, page as u64 * 8).unwrap();
+        u64::from_ne_bytes(entry) >> 63 == 1
+    }
+
+    #[test]
+    fn free_pages_between_allocations_are_returned() {
+        let pagemap = File::open("/proc/self/pagemap").unwrap();
+        let (mut kept, mut freed) = (Vec::new(), Vec::new());
+        for _ in 0..32 {
+            freed.push(Vec::from_iter((0..16).map(|_| vec![1_u8; 32 << 10])));
+            kept.push(vec![1_u8; 32 << 10]);
+        }
+        let addresses = Vec::from_iter(freed.iter().map(|run| run[8].as_ptr().addr()));
+        drop(freed);
+        trim_allocator_arenas();
+        let resident = addresses.iter().filter(|it| is_resident(&pagemap, **it)).count();
+        assert!(resident < kept.len() / 2, "{resident} of {} gaps are resident", kept.len());
+    }
+}
