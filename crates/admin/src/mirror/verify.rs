@@ -133,13 +133,15 @@ pub async fn verify(
     }
     let compacted = compacted_topics(admin, source, &status.topics).await;
     let names: Vec<&str> = status.topics.iter().map(|topic| topic.source_name.as_str()).collect();
-    let retentions = source.topics_setting(&names, "retention.ms").await.unwrap_or_default();
+    let times = source.topics_setting(&names, "retention.ms").await.unwrap_or_default();
+    let sizes = source.topics_setting(&names, "retention.bytes").await.unwrap_or_default();
     let all = plans.iter().flat_map(|plan| plan.partitions.iter().map(|it| (plan.status, it)));
     let total = all.clone().count();
     let comparing = all.map(|(topic, partition)| {
         let cleanup = Cleanup {
             is_compacted: compacted.contains(&topic.name),
-            retention_ms: retentions.get(&topic.source_name).and_then(|it| it.parse().ok()),
+            retention_ms: times.get(&topic.source_name).and_then(|it| it.parse().ok()),
+            retention_bytes: sizes.get(&topic.source_name).and_then(|it| it.parse().ok()),
         };
         verify_partition(admin, source, topic, partition.clone(), cleanup)
     });
@@ -170,16 +172,19 @@ pub async fn verify(
 #[derive(Clone, Copy)]
 struct Cleanup {
     is_compacted: bool,
-    /// The source's, if it is known. A negative one is unlimited.
-    retention_ms: Option<i64>,
+    /// The source's limits, if it has them and they are known.
+    retention_ms: Option<u64>,
+    retention_bytes: Option<u64>,
 }
 
 impl Cleanup {
     /// Whether the source would have deleted a batch of this time, if a segment ended with it.
-    fn has_expired(self, max_timestamp: i64) -> bool {
+    /// `later_bytes` follow the batch.
+    fn would_delete(self, max_timestamp: i64, later_bytes: u64) -> bool {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-        let age_ms = i64::try_from(now).unwrap_or(0).saturating_sub(max_timestamp);
-        max_timestamp >= 0 && self.retention_ms.is_some_and(|it| (0..age_ms).contains(&it))
+        let age_ms = u128::try_from(max_timestamp).map_or(0, |time| now.saturating_sub(time));
+        self.retention_ms.is_some_and(|limit| age_ms > limit.into())
+            || self.retention_bytes.is_some_and(|limit| later_bytes >= limit)
     }
 }
 
@@ -352,7 +357,7 @@ async fn compare_offsets(
         // Only offsets at which the source has records count, because compaction leaves gaps.
         let mut missing = there(source_start..start.min(source_end));
         while let Some(batch) = missing.next().await.map_err(unreadable_at_source)? {
-            if cleanup.has_expired(batch.view().max_timestamp().0) {
+            if cleanup.would_delete(batch.view().max_timestamp().0, comparison.equal_bytes) {
                 continue;
             }
             let offset = batch.view().base_offset().0;

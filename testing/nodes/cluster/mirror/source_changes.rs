@@ -4,7 +4,8 @@ use milena_cluster::mirror::progress::StopReason;
 use milena_harness::command::{CommandLine, assert_contains, outcome};
 use milena_harness::group_client::{commit_without_membership, committed_offset, init_producer};
 use milena_harness::process::broker::{
-    delete_records, keyed_with, list, now_ms, produce_in_transaction, transactional_options, until,
+    delete_records, keyed_with, large, list, now_ms, produce_in_transaction, transactional_options,
+    until,
 };
 use milena_harness::process::cluster::{Cluster, FindBy};
 use milena_harness::rest_client::{call, cluster_path};
@@ -171,6 +172,26 @@ fn verify_lets_a_mirror_delete_expired_records_before_its_source() {
     destination.run(&verify);
 
     source.run("topic alter t --set retention.ms=-1");
+    let printed = outcome(destination.output(&verify)).1;
+    assert_contains(&printed, &["the mirror starts at offset 1, and the source at 0"]);
+}
+
+#[test]
+fn verify_lets_a_mirror_delete_records_above_the_size_limit_before_its_source() {
+    let (source, destination) =
+        (start(1, &["log.retention.check.interval.ms=3600000"]), start(1, &[]));
+    let limits =
+        [("retention.ms", "-1"), ("retention.bytes", "1000"), ("segment.bytes", "1048576")];
+    source.create("t", 1, 1, &limits);
+    let link = Link::create(&destination, from(&source));
+    for _ in 0..2 {
+        link.until_copied("t", source.write("t", large(600_000)) + 1);
+    }
+    until("retention", || list(&mut destination.connect(), "t", -2, 11).offset.0 == 1);
+    let verify = format!("mirror verify {NAME}");
+    destination.run(&verify);
+
+    source.run("topic alter t --set retention.bytes=1000000");
     let printed = outcome(destination.output(&verify)).1;
     assert_contains(&printed, &["the mirror starts at offset 1, and the source at 0"]);
 }
