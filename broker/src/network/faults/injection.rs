@@ -12,7 +12,6 @@ use milena_reports::dev::node_channel::{Fault, RequestSummary, Verdict};
 use milena_runtime::request::{
     IncomingRequest, RequestRejection, ResponseAction, ResponseFuture, StartedRequest,
 };
-use milena_runtime::system::tasks;
 use tokio::time::{sleep, timeout};
 
 use super::apis;
@@ -51,12 +50,10 @@ pub fn delay(broker: &Arc<Broker>, verdict: &Verdict) -> Option<ResponseFuture> 
 }
 
 async fn await_removal(broker: Arc<Broker>, rule_id: u64) {
+    let Some(channel) = broker.faults.get() else { return };
     loop {
         sleep(RULE_CHECK_INTERVAL).await;
-        let broker = broker.clone();
-        // In a task, because the query must not be cancelled.
-        let query = tasks::spawn(async move { broker.faults.get()?.has_rule(rule_id).await.ok() });
-        if !matches!(query.await, Ok(Some(true))) {
+        if !matches!(channel.has_rule(rule_id).await, Ok(true)) {
             return;
         }
     }
