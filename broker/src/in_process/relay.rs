@@ -6,7 +6,9 @@
 //! such a rule is rejected.
 
 use futures_util::FutureExt;
+use milena_client::dead_letters::NOTES_TOPIC;
 use milena_cluster::quota::QuotaKind;
+use milena_protocol::api::Request;
 use milena_protocol::api::alter_share_group_offsets::AlterShareGroupOffsetsRequest;
 use milena_protocol::api::consumer_group_describe::ConsumerGroupDescribeRequest;
 use milena_protocol::api::delete_groups::DeleteGroupsRequest;
@@ -15,6 +17,7 @@ use milena_protocol::api::describe_configs::DescribeConfigsRequest;
 use milena_protocol::api::describe_groups::DescribeGroupsRequest;
 use milena_protocol::api::describe_log_dirs::DescribeLogDirsRequest;
 use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
+use milena_protocol::api::describe_producers::DescribeProducersRequest;
 use milena_protocol::api::describe_transactions::DescribeTransactionsRequest;
 use milena_protocol::api::init_producer_id::InitProducerIdRequest;
 use milena_protocol::api::list_groups::ListGroupsRequest;
@@ -25,10 +28,11 @@ use milena_protocol::api::node_share::DescribeShareGroupOffsetsRequest;
 use milena_protocol::api::offset_commit::OffsetCommitRequest;
 use milena_protocol::api::offset_delete::OffsetDeleteRequest;
 use milena_protocol::api::offset_fetch::OffsetFetchRequest;
+use milena_protocol::api::produce::{ProduceRequest, ProduceTopicData};
 use milena_protocol::api::share_group_describe::ShareGroupDescribeRequest;
 use milena_protocol::api::streams_group_describe::StreamsGroupDescribeRequest;
-use milena_protocol::api::{ApiKey, Request};
 use milena_protocol::ids::{NodeId, Uuid};
+use milena_replication::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
 use milena_reports::status::StatusKind;
 use milena_runtime::request::{IncomingRequest, RequestContext, RequestRejection, ResponseAction};
 use milena_runtime::security::AclOperation::{
@@ -90,6 +94,7 @@ pub async fn send(
         DescribeGroupsRequest,
         DescribeLogDirsRequest,
         DescribeNodeStatusRequest,
+        DescribeProducersRequest,
         DescribeShareGroupOffsetsRequest,
         DescribeTransactionsRequest,
         FetchRequest,
@@ -100,6 +105,7 @@ pub async fn send(
         OffsetCommitRequest,
         OffsetDeleteRequest,
         OffsetFetchRequest,
+        ProduceRequest,
         ShareGroupDescribeRequest,
         StreamsGroupDescribeRequest,
     );
@@ -118,13 +124,7 @@ impl Caller<'_> {
         if applies_rule && !request.is_authorized(self) {
             return RelayOutcome::Denied;
         }
-        let clients = &self.broker.peers;
-        let pool = match R::KEY {
-            // The leader waits for its followers, which must not delay other callers.
-            ApiKey::DeleteRecords => clients.records.apart(),
-            ApiKey::Fetch => clients.records.clone(),
-            _ => clients.questions.clone(),
-        };
+        let pool = request.connections(self.broker);
         let Some(mut response) = pool.send(to, &request, self.context.version).await else {
             request.audit_unconfirmed(self);
             return RelayOutcome::NoResponse;
@@ -158,6 +158,11 @@ trait Rule: Request {
 
     /// Whether the caller has every permission that the request needs.
     fn is_authorized(&self, caller: &Caller<'_>) -> bool;
+
+    /// A request that the other broker may delay must not hold up those of other callers.
+    fn connections(&self, broker: &Broker) -> BrokerConnectionPool {
+        broker.peers.questions.clone()
+    }
 
     /// Removes what the caller may not see from the response, and audits or charges the request.
     fn complete(&self, _caller: &Caller<'_>, _response: &mut Self::Response) {}
@@ -221,6 +226,10 @@ impl Rule for DeleteRecordsRequest {
         self.topics.iter().all(|topic| caller.may(Delete, Topic(&topic.name)))
     }
 
+    fn connections(&self, broker: &Broker) -> BrokerConnectionPool {
+        broker.peers.records.apart()
+    }
+
     fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
         let Caller { broker, context, .. } = caller;
         for (topic, results) in self.topics.iter().zip(&response.topics) {
@@ -280,12 +289,31 @@ impl Rule for DescribeNodeStatusRequest {
         caller.may(if needs_alter { AclOperation::Alter } else { Describe }, Cluster)
     }
 
+    fn connections(&self, broker: &Broker) -> BrokerConnectionPool {
+        if StatusKind::from_number(self.kind) != Some(StatusKind::MirrorCheck) {
+            return broker.peers.questions.clone();
+        }
+        // The check of a source can outlast the timeout of other queries.
+        let purpose = PeerPurpose::HttpAdministration;
+        BrokerConnectionPool::new(BrokerConnector::new(
+            purpose,
+            &broker.config,
+            broker.metadata.clone(),
+        ))
+    }
+
     fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
         let mut view = caller.broker.visibility(&caller.context.peer.requester);
         let json = String::from_utf8_lossy(&response.report).into_owned();
         let kind = StatusKind::from_number(self.kind);
         let report = kind.and_then(|kind| filter_relayed(&mut view, kind, &self.name, json));
         response.report = report.unwrap_or_default().into();
+    }
+}
+
+impl Rule for DescribeProducersRequest {
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        self.topics.iter().all(|topic| caller.may(Read, Topic(&topic.name)))
     }
 }
 
@@ -318,13 +346,19 @@ impl Rule for DescribeTransactionsRequest {
 impl Rule for FetchRequest {
     fn is_authorized(&self, caller: &Caller<'_>) -> bool {
         let image = caller.broker.metadata.image();
-        let may_read = |id: Uuid| {
-            image.topic_by_id(id).is_some_and(|topic| caller.may(Read, Topic(topic.name())))
+        // Each version has either the name or the id.
+        let may_read = |name: &str, id: Uuid| {
+            let topic = if id == Uuid::ZERO { image.topic(name) } else { image.topic_by_id(id) };
+            topic.is_some_and(|topic| caller.may(Read, Topic(topic.name())))
         };
         // A session would belong to this node, and could hold the topics of another caller.
         self.session_epoch < 0
             && !fetch::is_for_node(self, caller.context.version)
-            && self.topics.iter().all(|topic| may_read(topic.topic_id))
+            && self.topics.iter().all(|it| may_read(&it.topic, it.topic_id))
+    }
+
+    fn connections(&self, broker: &Broker) -> BrokerConnectionPool {
+        broker.peers.records.clone()
     }
 
     fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
@@ -425,6 +459,24 @@ impl Rule for OffsetFetchRequest {
         for group in &mut response.groups {
             group.topics.retain(|topic| caller.may(Describe, Topic(&topic.name)));
         }
+    }
+}
+
+/// Only for the notes that a failover writes. The HTTP routes for records forward them themselves.
+impl Rule for ProduceRequest {
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        let notes_id = caller.broker.metadata.image().topic(NOTES_TOPIC).map(|it| it.id());
+        let is_notes = |topic: &ProduceTopicData| match topic.topic_id {
+            Uuid::ZERO => *topic.name == *NOTES_TOPIC,
+            id => Some(id) == notes_id,
+        };
+        self.transactional_id.is_none()
+            && self.topic_data.iter().all(is_notes)
+            && caller.may(Write, Topic(NOTES_TOPIC))
+    }
+
+    fn connections(&self, broker: &Broker) -> BrokerConnectionPool {
+        broker.peers.records.apart()
     }
 }
 

@@ -1,11 +1,13 @@
 //! A dead letter that was sent back is not pending again after a switch.
 
+use milena_client::dead_letters::NOTES_TOPIC;
 use milena_client::producer::NewRecord;
 use milena_harness::client::{connect, transactional_producer};
 use milena_harness::command::{CommandLine, stdout};
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::Cluster;
-use milena_harness::settings::AUTHORIZER;
+use milena_harness::rest_client::{call, cluster_path};
+use milena_harness::settings::{AUTHORIZER, HTTP, STABLE_LEADERS};
 
 use super::fixture::start;
 use super::link::NAME;
@@ -69,9 +71,8 @@ fn a_letter_whose_record_is_cut_after_a_failover_is_pending_again() {
     assert_eq!(finish(&old), "one,two,");
 }
 
-#[tokio::test]
-async fn a_failover_marks_the_letters_whose_records_are_ahead_of_the_notes() {
-    let (old, new) = (source(&[]), start(1, &[]));
+async fn assert_marked_although_records_are_ahead(new: Cluster, fail_over: impl Fn(&Cluster)) {
+    let old = source(&[]);
     old.run("topic create other");
     follow(&new, "create", &old);
     // An open transaction holds back the notes, but not the records of other topics.
@@ -83,8 +84,30 @@ async fn a_failover_marks_the_letters_whose_records_are_ahead_of_the_notes() {
     // It follows the commit marker.
     send(&old, "t", "last");
     new.until_prints(JOBS, "last");
-    new.run(&format!("mirror failover {NAME} --yes"));
+    fail_over(&new);
     assert_eq!(finish(&new), "one,two,last,");
+}
+
+#[tokio::test]
+async fn a_failover_marks_the_letters_whose_records_are_ahead_of_the_notes() {
+    let fail_over = |new: &Cluster| _ = new.run(&format!("mirror failover {NAME} --yes"));
+    assert_marked_although_records_are_ahead(start(1, &[]), fail_over).await;
+}
+
+#[tokio::test]
+async fn a_failover_over_http_marks_them_on_another_broker() {
+    let fail_over = |new: &Cluster| {
+        new.until_known(NOTES_TOPIC);
+        let leader = new.leader(NOTES_TOPIC).id;
+        let node = new.up().find(|node| node.id != leader).unwrap();
+        let path = format!("{}/links/{NAME}/mirrors:failover", cluster_path(node));
+        until("a failover without warnings", || {
+            let report = call(node, "POST", &path, "{}").json();
+            report["warnings"].as_array().is_some_and(Vec::is_empty)
+        });
+    };
+    let new = start(2, &[HTTP, STABLE_LEADERS]);
+    assert_marked_although_records_are_ahead(new, fail_over).await;
 }
 
 #[test]

@@ -13,6 +13,7 @@ mod link;
 mod lost_markers;
 mod offsets;
 mod other_sources;
+mod over_http;
 mod permissions;
 mod proxy;
 mod queues;
