@@ -67,13 +67,11 @@ fn write_report(report: &FailoverReport, out: &mut impl Write) -> io::Result<()>
         false => writeln!(out, "writable already, so there is nothing to do: {topics} of {name}")?,
     }
     write_section("Only at the source", losses(&report.topics), out)?;
-    let is_torn = |it: &&AbortedTransaction| {
-        !it.committed_in.is_empty() || !it.possibly_committed_in.is_empty()
-    };
+    let describe = |it: &AbortedTransaction| it.describe(some_names);
     let transactions = report.aborted_transactions.iter();
-    let torn = transactions.clone().filter(is_torn).map(describe);
+    let torn = transactions.clone().filter(|it| it.is_torn()).map(describe);
     write_section("Torn transactions, which consumers see in part", torn, out)?;
-    let whole = transactions.filter(|it| !is_torn(it)).map(describe);
+    let whole = transactions.filter(|it| !it.is_torn()).map(describe);
     write_section("Aborted transactions", whole, out)?;
     write_section("Warnings", report.warnings.iter().cloned(), out)?;
     if !report.is_changed {
@@ -88,17 +86,4 @@ fn write_report(report: &FailoverReport, out: &mut impl Write) -> io::Result<()>
         "If it runs Milena, `milena mirror reverse {name} --from HOST:PORT` there makes it follow \
          this\ncluster, and keeps its other records for export."
     )
-}
-
-fn describe(transaction: &AbortedTransaction) -> String {
-    let AbortedTransaction { producer_id, producer_epoch, .. } = transaction;
-    let parts = [
-        ("aborted", &transaction.aborted_in),
-        ("committed", &transaction.committed_in),
-        ("possibly committed", &transaction.possibly_committed_in),
-    ];
-    let parts = parts.iter().filter(|(_, partitions)| !partitions.is_empty());
-    let parts: Vec<String> =
-        parts.map(|(state, partitions)| format!("{state} in {}", some_names(partitions))).collect();
-    format!("producer {producer_id}, epoch {producer_epoch}: {}", parts.join("; "))
 }

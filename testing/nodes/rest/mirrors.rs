@@ -1,6 +1,9 @@
 //! Links between two single nodes, through the REST API, the health check, metrics and the console.
 
-use milena_harness::command::{CommandLine, assert_contains};
+use milena_client::producer::NewRecord;
+use milena_harness::background::Background;
+use milena_harness::client::{connect, transactional_producer};
+use milena_harness::command::{CommandLine, assert_contains, milena_line};
 use milena_harness::process::broker::{until, until_some};
 use milena_harness::rest_client::{Rest, metric, schema};
 use serde_json::{Value, json};
@@ -187,12 +190,36 @@ fn a_user_sees_and_deletes_only_the_topics_that_it_may() {
     assert!(!health.contains("orders"), "{health}");
 }
 
+#[tokio::test]
+async fn the_console_shows_the_transactions_that_a_failover_aborts() {
+    let west = Rest::start();
+    let east = linked_source(&west);
+    let producer = transactional_producer(&connect(&east.process.address).await, "p").await;
+    producer.begin_transaction().unwrap();
+    producer.send(NewRecord::new("orders").value("open")).await.unwrap().wait().await.unwrap();
+    until_end_offset(&west, LINK, 2);
+    let page = west.submit(PAGE, "command=failover&name=east");
+    assert_response(&page, 200, "aborted in orders-0");
+}
+
+#[test]
+fn the_console_names_the_groups_to_stop_before_a_promotion() {
+    let west = Rest::start();
+    let east = linked_source(&west);
+    let consume = format!(
+        "topic consume orders --group billing --offset beginning -b {}",
+        east.process.address
+    );
+    let _consumer = Background::spawn(&mut milena_line(&consume));
+    until("the group", || west.page(PAGE).contains("have members there: billing"));
+}
+
 #[test]
 fn the_console_creates_a_link_and_marks_its_mirrors() {
     let (east, west, links) = (start("orders", 1), Rest::start(), "/console/cluster/mirroring");
     assert_response(&west.submit(links, "name=east&from=nowhere"), 400, "must be HOST:PORT");
     let form = format!("name=east&from={}&topics=orders,typo", east.process.address);
-    assert_response(&west.submit(links, &form), 303, "");
+    assert_response(&west.submit(links, &form), 200, "matches nothing");
     assert_contains(&west.page("/console/topics"), &[">Mirror<"]);
     until("the pattern is reported", || west.page(PAGE).contains("matches nothing"));
 }

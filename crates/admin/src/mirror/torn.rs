@@ -45,6 +45,28 @@ pub struct AbortedTransaction {
     pub possibly_committed_in: Vec<String>,
 }
 
+impl AbortedTransaction {
+    /// Whether consumers see, or may see, a part of it.
+    pub fn is_torn(&self) -> bool {
+        !self.committed_in.is_empty() || !self.possibly_committed_in.is_empty()
+    }
+
+    /// Describes its outcomes in one line. `list` formats the names of partitions.
+    pub fn describe(&self, list: fn(&[String]) -> String) -> String {
+        let outcomes = [
+            ("aborted", &self.aborted_in),
+            ("committed", &self.committed_in),
+            ("possibly committed", &self.possibly_committed_in),
+        ];
+        let outcomes = outcomes.iter().filter(|(_, partitions)| !partitions.is_empty());
+        let outcomes =
+            outcomes.map(|(state, partitions)| format!("{state} in {}", list(partitions)));
+        let Self { producer_id, producer_epoch, .. } = self;
+        let outcomes = Vec::from_iter(outcomes).join("; ");
+        format!("producer {producer_id}, epoch {producer_epoch}: {outcomes}")
+    }
+}
+
 /// A partition with records of the source.
 #[derive(Clone, Debug)]
 pub(super) struct CopiedPartition {

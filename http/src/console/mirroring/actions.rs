@@ -1,12 +1,14 @@
 //! The actions on a whole link: pause, resume, promote and fail over.
 
+use axum::response::Response;
+use milena_admin::mirror::failover::FailoverReport;
 use milena_admin::mirror::read::Urgency;
 use milena_admin::mirror::status::{LinkStatus, MirrorState};
 use milena_admin::mirror::{control, failover, promote};
 use milena_client::admin::Admin;
 use milena_cluster::mirror::ledger::FenceMethod;
 
-use super::display::{describe_loss, link_page, link_path};
+use super::display::{describe_loss, link_page, link_path, outcome};
 use crate::console::fields::PathName;
 use crate::console::ui::{
     ButtonStyle, Field, Form, FormError, FormInput, Page, PageResult, command, redirect,
@@ -100,11 +102,7 @@ fn form<'a>(
             .command(&[&line("resume")])
             .done("Promotion cancelled."),
         LinkAction::Promote => form
-            .text(
-                "This stops writes at the source, waits for its last records and group offsets, \
-                 and makes all mirrors writable. Stop the consumers first. Unless the source is \
-                 Milena or you choose an ACL, stop the producers too.",
-            )
+            .text(&promotion_advice(link))
             .field(Field::select("fence", "Writes at the source", &FENCES))
             .field(confirmation)
             .command(&[&line("promote"), "--fence={fence}"])
@@ -123,6 +121,16 @@ fn form<'a>(
     form.requires(context, ALTER_CLUSTER)
 }
 
+fn promotion_advice(link: &LinkStatus) -> String {
+    let advice = "This stops writes at the source, waits for its last records and group offsets, \
+                  and makes all mirrors writable. Stop the consumers first. Unless the source is \
+                  Milena or you choose an ACL, stop the producers too.";
+    match link.group_offsets.active_groups.as_slice() {
+        [] => advice.to_owned(),
+        groups => format!("{advice} These groups have members there: {}.", groups.join(", ")),
+    }
+}
+
 fn failover_loss(link: &LinkStatus) -> String {
     let loss = describe_loss(link.lag);
     match link.truncation_warning() {
@@ -137,7 +145,8 @@ pub async fn submit(context: HttpRequestContext, name: PathName, input: FormInpu
     let action =
         action.ok_or_else(|| Failure::unprocessable("the form is incomplete; reload the page"))?;
     Ok(match execute(&context, &admin, &name, action, &input).await {
-        Ok(()) => redirect(&link_path(&name)),
+        Ok(None) => redirect(&link_path(&name)),
+        Ok(Some(report)) => failover_outcome(&context, report),
         Err(error) => {
             let link = context.link_status(&name, Urgency::Patient).await?;
             form(&context, &link, action, &input.rejected(error))
@@ -146,24 +155,41 @@ pub async fn submit(context: HttpRequestContext, name: PathName, input: FormInpu
     })
 }
 
+fn failover_outcome(context: &HttpRequestContext, report: FailoverReport) -> Response {
+    let transactions = |is_torn: bool| {
+        let selected = report.aborted_transactions.iter().filter(|it| it.is_torn() == is_torn);
+        selected.map(|it| it.describe(|partitions| partitions.join(", "))).collect()
+    };
+    let sections = [
+        ("Torn transactions, which consumers see in part", transactions(true)),
+        ("Aborted transactions", transactions(false)),
+        ("Warnings of `milena mirror failover`", report.warnings),
+    ];
+    outcome(context, &report.link, "The link has failed over", &sections)
+}
+
+/// Returns the report of a failover.
 async fn execute(
     context: &HttpRequestContext,
     admin: &Admin,
     link: &str,
     action: LinkAction,
     input: &FormInput,
-) -> Result<(), FormError> {
+) -> Result<Option<FailoverReport>, FormError> {
     if matches!(action, LinkAction::Promote | LinkAction::Failover) && input.text("name") != link {
         return Err(FormError::invalid("name", format!("type `{link}` to switch this link")));
     }
+    let mut report = None;
     let result = match action {
         LinkAction::Pause => control::pause(admin, link, &[]).await.map(drop),
         LinkAction::Resume => control::resume(admin, link, &[]).await.map(drop),
         LinkAction::CancelPromotion => promote::cancel(admin, link, &[]).await.map(drop),
         LinkAction::Promote => promote::begin(admin, link, &[], fence(input)?).await.map(drop),
-        LinkAction::Failover => failover::fail_over(admin, link, &[]).await.map(drop),
+        LinkAction::Failover => {
+            failover::fail_over(admin, link, &[]).await.map(|it| report = Some(it))
+        }
     };
-    result.map_err(|error| context.link_failure(error).into())
+    result.map(|()| report).map_err(|error| context.link_failure(error).into())
 }
 
 fn fence(input: &FormInput) -> Result<FenceMethod, FormError> {

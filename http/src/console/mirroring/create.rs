@@ -3,9 +3,9 @@
 use milena_admin::mirror::options::LinkOptions;
 use milena_admin::mirror::setup;
 
-use super::display::link_path;
+use super::display::outcome;
 use crate::console::cluster::header::{MIRRORING, cluster_page};
-use crate::console::ui::{Field, Form, FormInput, PageResult, redirect};
+use crate::console::ui::{Field, Form, FormInput, PageResult};
 use crate::context::permissions::ALTER_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
 
@@ -56,7 +56,12 @@ pub async fn submit(context: HttpRequestContext, input: FormInput) -> PageResult
     };
     let created = setup::create(&admin, name, &options, false, &mut |_| ()).await;
     Ok(match created {
-        Ok(created) => redirect(&link_path(&created.link)),
+        Ok(created) => outcome(
+            &context,
+            &created.link,
+            "The link is created",
+            &[("Warnings", created.warnings)],
+        ),
         Err(error) => form(&context, &input.rejected(context.link_failure(error).into()))
             .respond(&context, cluster_page(MIRRORING)),
     })

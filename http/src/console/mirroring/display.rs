@@ -1,11 +1,15 @@
 //! What the pages of links share: paths, states and lags.
 
+use axum::response::Response;
 use maud::{Markup, html};
 use milena_admin::mirror::status::{MirrorLag, MirrorState};
 
 use crate::console::cluster::header::MIRRORING;
 use crate::console::ui::format::{NONE, count, millis, number};
-use crate::console::ui::{Page, Section, Tone, badge, path_of};
+use crate::console::ui::{
+    ButtonStyle, Page, Section, Tone, alert, badge, link_button, path_of, prose, redirect,
+};
+use crate::context::request_context::HttpRequestContext;
 
 pub fn link_path(link: &str) -> String {
     path_of(MIRRORING, link)
@@ -13,6 +17,27 @@ pub fn link_path(link: &str) -> String {
 
 pub fn link_page(link: &str) -> Page {
     Page::new(Section::Cluster, link).parent("Mirroring", MIRRORING)
+}
+
+/// Responds to a successful change: with the sections that have lines, or else with a redirect to
+/// the link.
+pub fn outcome(
+    context: &HttpRequestContext,
+    link: &str,
+    done: &str,
+    sections: &[(&str, Vec<String>)],
+) -> Response {
+    if sections.iter().all(|(_, lines)| lines.is_empty()) {
+        return redirect(&link_path(link));
+    }
+    let content = html! {
+        (alert(Tone::Good, done, &html! {}))
+        @for (title, lines) in sections.iter().filter(|(_, lines)| !lines.is_empty()) {
+            (alert(Tone::Warning, title, &html! { @for line in lines { p { (prose(line)) } } }))
+        }
+        div { (link_button("Show the link", &link_path(link), ButtonStyle::Secondary)) }
+    };
+    link_page(link).render(context, &content)
 }
 
 pub fn state_badge(state: MirrorState) -> Markup {

@@ -62,6 +62,14 @@ fn alerts(link: &LinkStatus) -> Markup {
             @let text = format!("The figures leave out {hidden} that you may not describe");
             (alert(Tone::Info, "Some topics are hidden", &paragraph(&text)))
         }
+        @if !link.group_offsets.differing_groups.is_empty() {
+            @let groups = html! {
+                @for (group, reason) in &link.group_offsets.differing_groups {
+                    p { (user_text(group)) ": " (user_text(reason)) }
+                }
+            };
+            (alert(Tone::Warning, "The promotion has left group offsets that differ", &groups))
+        }
         @if let Some(error) = &link.access_error {
             (alert(Tone::Warning, "ACLs or quotas are not copied", &paragraph(error)))
         }
