@@ -104,6 +104,9 @@ pub use error::{ClientError, Refused};
 #[doc(hidden)]
 pub use milena_base::backoff;
 /// The ids, messages and record batches of the wire protocol.
+///
+/// Only the types that this crate's own items name are stable. The others, such as the messages
+/// between nodes and the coordinators' records, may gain fields in any release.
 pub use milena_protocol as protocol;
 pub use milena_protocol::error_code::ErrorCode;
 pub use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp};
