@@ -15,6 +15,7 @@ use std::time::Duration;
 use milena_base::backoff::Backoff;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::client::Client;
@@ -33,6 +34,9 @@ pub struct PipelineOptions {
     /// The membership. `auto_commit` is ignored.
     pub group: GroupOptions,
     /// How inputs are read. `isolation` is ignored: only committed records are read.
+    ///
+    /// `reset` applies to a partition until its first commit. With [`Reset::End`], a next owner
+    /// therefore skips the inputs before that, even those that were polled.
     pub consumer: ConsumerOptions,
     /// How outputs are written. `transactional_id` is the prefix of the id, by default the group
     /// id. A hyphen and random text follow it.
@@ -100,6 +104,8 @@ pub struct Pipeline {
     uncommitted: BTreeMap<Key, Offset>,
     /// The metadata that marks the offsets of a commit whose outcome is unknown.
     commit_in_doubt: Option<String>,
+    /// Initialises the next producer. As a task, it is not delayed by calls that are cancelled.
+    next_producer: JoinSet<Result<Producer, ClientError>>,
     backoff: Backoff,
 }
 
@@ -126,6 +132,7 @@ impl Pipeline {
             producer: Some(producer),
             uncommitted: BTreeMap::new(),
             commit_in_doubt: None,
+            next_producer: JoinSet::new(),
             backoff: Backoff::default(),
         })
     }
@@ -227,8 +234,7 @@ impl Pipeline {
     async fn recover(&mut self) -> Result<bool, ClientError> {
         let mut is_committed = false;
         if self.producer.is_none() {
-            sleep(self.backoff.next_delay()).await;
-            let producer = new_producer(&self.client, &self.producer_options).await?;
+            let producer = self.await_next_producer().await?;
             if let Some(mark) = &self.commit_in_doubt {
                 let partitions: Vec<Key> = self.uncommitted.keys().cloned().collect();
                 // It waits for the transaction's markers. If another member has replaced the
@@ -245,6 +251,19 @@ impl Pipeline {
             }
         }
         Ok(is_committed)
+    }
+
+    async fn await_next_producer(&mut self) -> Result<Producer, ClientError> {
+        if self.next_producer.is_empty() {
+            let (client, options) = (self.client.clone(), self.producer_options.clone());
+            let delay = self.backoff.next_delay();
+            self.next_producer.spawn(async move {
+                sleep(delay).await;
+                new_producer(&client, &options).await
+            });
+        }
+        let joined = self.next_producer.join_next().await.and_then(Result::ok);
+        joined.unwrap_or(Err(ClientError::Misused { what: "the pipeline's runtime has stopped" }))
     }
 }
 

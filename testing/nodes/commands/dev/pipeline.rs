@@ -195,6 +195,22 @@ async fn a_cancelled_commit_counts_once_whether_or_not_it_was_applied() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_pipeline_recovers_although_its_polls_keep_being_cancelled() {
+    let mut world = CopyFixture::start().await;
+    let mut pipeline = world.pipeline(|_| {}).await;
+    world.write(3).await;
+    let outputs = poll_and_copy(&mut pipeline).await;
+    world.add_fault(delay("Produce", 600_000));
+    timeout(Duration::ZERO, pipeline.commit(outputs)).await.expect_err("it is held");
+    // Enough attempts for the longest backoff.
+    for _ in 0..8 {
+        let _ = timeout(Duration::ZERO, pipeline.poll(POLL)).await;
+    }
+    let recovery = async { while timeout(10 * POLL, pipeline.poll(POLL)).await.is_err() {} };
+    timeout(TIMEOUT, recovery).await.expect("a poll completes");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_pipeline_survives_a_transaction_timeout_and_a_killed_broker() {
     let mut world = CopyFixture::start().await;
     let limit = Duration::from_secs(2);
