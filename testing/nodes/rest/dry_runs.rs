@@ -2,6 +2,7 @@
 
 use milena_harness::command::CommandLine;
 use milena_harness::group_client::commit_without_membership;
+use milena_harness::process::broker::until;
 use milena_harness::process::shell::Shell;
 use milena_harness::registry_client::REGISTRY;
 use milena_harness::rest_client::{Reply, Rest, send_http, send_to};
@@ -133,6 +134,21 @@ fn a_dry_run_neither_drops_nor_retries_a_job() {
     }
     rest.process.run_with_input("topic produce jobs", "due\n");
     assert_eq!(rest.process.run("topic consume jobs --share jobs --count 1"), "due\n");
+}
+
+#[test]
+fn a_dry_run_does_not_choose_where_a_group_starts() {
+    let rest = Rest::start();
+    rest.create("jobs", 2);
+    rest.process.run_with_input("topic produce jobs --partition 1", "early\n");
+    rest.process.until_success("group seek workers --share --topic jobs -p 0 --to beginning");
+    let count = || {
+        let all = json!({"topic_name": "jobs", "validate_only": true});
+        post(&rest, "/share-groups/workers/records:purge", &all)
+    };
+    assert_eq!(count(), (200, json!({"jobs": 0})));
+    rest.process.run("group config workers --set share.auto.offset.reset=earliest");
+    until("the job waits", || count() == (200, json!({"jobs": 1})));
 }
 
 #[test]

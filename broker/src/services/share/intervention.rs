@@ -13,6 +13,7 @@ use milena_replication::replicas::partition::Partition;
 use milena_reports::command::JobAction;
 use tokio::time::{Instant, timeout_at};
 
+use super::load::first_offset;
 use super::partition::LiveSharePartition;
 use super::partitions::SharePartitions;
 
@@ -35,6 +36,17 @@ impl SharePartitions {
         // A new leader does not know yet where the committed records end.
         if partition.is_catching_up() {
             return Err(ErrorCode::LEADER_NOT_AVAILABLE.into());
+        }
+        // Loading would pass the records before that offset for good, which only a purge may do.
+        if let Some(start) = self.pending_start(key, partition).await? {
+            if !matches!(action, JobAction::Purge) {
+                let message = "the group has not started in this partition; start a worker, or \
+                               choose its start with `milena group seek --share`";
+                return Err(ControllerError::new(ErrorCode::INVALID_RECORD_STATE, message));
+            }
+            if validate_only {
+                return Ok((partition.reader().offsets().high_watermark.0 - start.0).max(0));
+            }
         }
         let _hold = self.hold(&key.group);
         let live = self.until_open(key, partition).await?;
@@ -61,6 +73,24 @@ impl SharePartitions {
                 }
             }
         }
+    }
+
+    /// Returns where a group would start, if it has no start offset and would pass records.
+    async fn pending_start(
+        &self,
+        key: &SharePartitionKey,
+        partition: &Arc<Partition>,
+    ) -> Result<Option<Offset>, ErrorCode> {
+        if self.find(key).is_some() {
+            return Ok(None);
+        }
+        let stored = self.context().states.summary(key, partition.leader_epoch()).await?;
+        // Only a missing state has epoch 0, and loading reports it.
+        if stored.start.is_some() || stored.state_epoch == 0 {
+            return Ok(None);
+        }
+        let start = first_offset(self.context(), key, partition).await?;
+        Ok(Some(start).filter(|it| *it > partition.reader().offsets().log_start_offset))
     }
 
     async fn until_open(

@@ -133,14 +133,7 @@ async fn begin_group(
     state: &ShareState,
     mark: &mut StateMark,
 ) -> Result<Offset, ErrorCode> {
-    let reset = if key.group == SCHEDULE_GROUP {
-        ShareOffsetReset::Earliest
-    } else {
-        let image = context.metadata.image();
-        let resolver = context.resolver(&image);
-        resolver.group_override(&key.group, group_keys::SHARE_AUTO_OFFSET_RESET).unwrap_or_default()
-    };
-    let start = first_offset(context, partition, reset).await?;
+    let start = first_offset(context, key, partition).await?;
     let change = ShareStateChange {
         state_epoch: state.state_epoch,
         leader_epoch: state.leader_epoch,
@@ -154,11 +147,19 @@ async fn begin_group(
     Ok(start)
 }
 
-async fn first_offset(
+/// Returns where a group without a start offset would start now.
+pub(super) async fn first_offset(
     context: &ShareContext,
+    key: &SharePartitionKey,
     partition: &Arc<Partition>,
-    reset: ShareOffsetReset,
 ) -> Result<Offset, ErrorCode> {
+    let reset = if key.group == SCHEDULE_GROUP {
+        ShareOffsetReset::Earliest
+    } else {
+        let image = context.metadata.image();
+        let resolver = context.resolver(&image);
+        resolver.group_override(&key.group, group_keys::SHARE_AUTO_OFFSET_RESET).unwrap_or_default()
+    };
     if reset == ShareOffsetReset::Earliest {
         return Ok(partition.reader().offsets().log_start_offset);
     }
