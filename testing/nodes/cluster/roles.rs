@@ -136,6 +136,17 @@ fn a_broker_disables_deletion_although_the_controller_allows_it() {
 }
 
 #[test]
+fn the_dead_letters_of_a_new_queue_fit_the_size_limit_of_the_brokers() {
+    let mut cluster = Cluster::split(1, 1, FindBy::Voters, &[]);
+    cluster.node(2).set("message.max.bytes=10000000".to_owned());
+    cluster.node(2).restart();
+    cluster.until_created("t", 1, 1, &[]);
+    cluster.until_success("group list");
+    cluster.run("queue create jobs");
+    cluster.until_prints("topic describe dlq.jobs", "10065536");
+}
+
+#[test]
 fn a_broker_warns_of_settings_that_the_controller_does_not_follow() {
     let cluster = Cluster::alone(&[]);
     let directory = tempfile::tempdir().unwrap();

@@ -150,6 +150,9 @@ pub async fn create(admin: &Admin, queue: &NewQueue) -> Result<QueueSetup, Opera
         for step in &plan.steps {
             step.send(admin, false).await.map_err(incomplete)?;
         }
+        if plan.steps.iter().any(|step| matches!(step, Step::Create(new) if new.name == *topic)) {
+            plan.fit_letters(admin, (topic, &letters), max_bytes).await.map_err(incomplete)?;
+        }
         if sets_start {
             start_group(admin, group, topic).await.map_err(incomplete)?;
         }
@@ -335,6 +338,28 @@ impl Plan {
         Ok(new_bytes.or(old_bytes))
     }
 
+    /// Raises the size limit of dead letters if the new topic's is higher than `predicted`, which a
+    /// dedicated controller derives from its own default.
+    async fn fit_letters(
+        &mut self,
+        admin: &Admin,
+        (topic, letters): (&str, &str),
+        predicted: Option<i32>,
+    ) -> Result<(), ClientError> {
+        let actual = size_limit(admin, topic).await?.filter(|it| Some(*it) > predicted);
+        let Some(bytes) = actual.map(|it| it.saturating_add(LETTER_HEADER_BYTES)) else {
+            return Ok(());
+        };
+        if size_limit(admin, letters).await? >= Some(bytes) {
+            return Ok(());
+        }
+        let key = topic_keys::MAX_MESSAGE_BYTES.name();
+        self.note("update", format!("setting of topic {letters}: {key} = {bytes}"));
+        let changes = [ConfigChange::Set(key.to_owned(), bytes.to_string())];
+        let resource = ConfigResource::from(&Resource::Topic(letters.to_owned()));
+        admin.change_configs(&resource, &changes, false).await
+    }
+
     fn configure(
         &mut self,
         resource: ConfigResource,
@@ -379,6 +404,28 @@ impl Step {
     }
 }
 
+/// Returns the `max.message.bytes` of a topic that may just have been created.
+async fn size_limit(admin: &Admin, topic: &str) -> Result<Option<i32>, ClientError> {
+    let resource = Resource::Topic(topic.to_owned());
+    let settings = until_known(admin, || admin.describe_configs(&resource, false)).await?;
+    Ok(value(&settings, topic_keys::MAX_MESSAGE_BYTES.name()).and_then(|it| it.parse().ok()))
+}
+
+/// Repeats a request until the brokers know a new topic.
+async fn until_known<T, F: Future<Output = Result<T, ClientError>>>(
+    admin: &Admin,
+    request: impl Fn() -> F,
+) -> Result<T, ClientError> {
+    let deadline = Instant::now() + admin.client().options().patience;
+    loop {
+        match request().await {
+            Err(error) if error.is_retriable() && Instant::now() < deadline => {}
+            result => return result,
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
 /// Whether the group has no progress in the topic to keep, and no members that prevent a seek.
 async fn needs_start(admin: &Admin, group: &str, topic: &str) -> Result<bool, ClientError> {
     let Some(found) = groups::find(admin, group).await? else { return Ok(true) };
@@ -406,15 +453,7 @@ fn denial(what: String) -> ClientError {
 async fn start_group(admin: &Admin, group: &str, topic: &str) -> Result<(), ClientError> {
     let positions = &Positions::All(Position::Earliest);
     let request = ResetRequest { group, existing: None, is_share: true, topic, positions };
-    let deadline = Instant::now() + admin.client().options().patience;
-    let plan = loop {
-        match reset::plan(admin, request).await {
-            // Not every broker knows the new topic yet.
-            Err(error) if error.is_retriable() && Instant::now() < deadline => {}
-            plan => break plan?,
-        }
-        sleep(RETRY_INTERVAL).await;
-    };
+    let plan = until_known(admin, || reset::plan(admin, request)).await?;
     // A worker that was faster has started at the beginning too, and must keep its progress.
     if !needs_start(admin, group, topic).await? {
         return Ok(());
