@@ -78,6 +78,7 @@ pub struct ShareConsumer {
 #[derive(Debug)]
 enum ShareEvent {
     Fetched(NodeId, Result<ShareFetchResponse, ClientError>),
+    Acknowledged(NodeId, Result<(), ClientError>),
     Refreshed(Result<Arc<Metadata>, ClientError>),
 }
 
@@ -178,14 +179,14 @@ impl ShareConsumer {
 
     /// Sends all pending acknowledgements, and restarts the locks of these unacknowledged records
     /// and of those that the next poll will return. Call it well before a lock expires. Kafka
-    /// supports it from 4.2.
+    /// supports it from 4.2. Cancel-safe, as [`ShareConsumer::flush`].
     ///
     /// # Errors
     /// As [`ShareConsumer::flush`], and if a lock has expired or the group forbids renewals. The
     /// records are then delivered again.
     pub async fn renew(&mut self, records: &[SharedRecord]) -> Result<(), ClientError> {
         // A leader rejects a partition's acknowledgements together, so they go first.
-        let flushed = self.flush().await;
+        let flushed = self.settle().await.and(self.acknowledge_all(false).await);
         let buffered = std::mem::take(&mut self.ready);
         records.iter().chain(&buffered).for_each(|record| self.note(record, RENEW));
         self.ready = buffered;
@@ -203,14 +204,15 @@ impl ShareConsumer {
     /// Returns whether the member has partitions, and their leaders had nothing to deliver in their
     /// last responses.
     pub fn is_drained(&self) -> bool {
+        let mut sessions = self.sessions.values().filter(|it| !it.is_retired()).peekable();
         self.ready.is_empty()
             && !self.membership.standing().partitions.is_empty()
-            && !self.sessions.is_empty()
-            && self.sessions.values().all(|session| session.is_drained)
+            && sessions.peek().is_some()
+            && sessions.all(|session| session.is_drained)
     }
 
     /// Sends all pending acknowledgements, and waits until all since the last flush are stored,
-    /// including those that a poll has sent.
+    /// including those that a poll has sent. Cancel-safe: the next call reports the result.
     ///
     /// # Errors
     /// The first rejection, or the error of a leader that does not respond. The records are then
@@ -244,7 +246,7 @@ impl ShareConsumer {
         lost.map_or(Ok(()), Err)
     }
 
-    /// Waits for the fetches in flight, because a leader accepts one request at a time.
+    /// Waits for the requests in flight, because a leader accepts one request at a time.
     async fn settle(&mut self) -> Result<(), ClientError> {
         let mut outcome = Ok(());
         while self.sessions.values().any(|session| session.is_busy) {
@@ -257,7 +259,6 @@ impl ShareConsumer {
     }
 
     async fn acknowledge_all(&mut self, is_last: bool) -> Result<(), ClientError> {
-        let mut requested = JoinSet::new();
         for (node_id, session) in &mut self.sessions {
             if !session.is_open() {
                 session.reset();
@@ -268,20 +269,12 @@ impl ShareConsumer {
             }
             let request = session.acknowledge(&self.who, is_last);
             let (client, node_id) = (self.client.clone(), *node_id);
-            requested
-                .spawn(async move { (node_id, acknowledge(&client, node_id, &request).await) });
+            session.is_busy = true;
+            self.tasks.spawn_boxed(async move {
+                ShareEvent::Acknowledged(node_id, acknowledge(&client, node_id, &request).await)
+            });
         }
-        let mut outcome = Ok(());
-        while let Some(responded) = requested.join_next().await {
-            let Ok((node_id, response)) = responded else { continue };
-            if response.is_err()
-                && let Some(session) = self.sessions.get_mut(&node_id)
-            {
-                session.reset();
-            }
-            outcome = outcome.and(response);
-        }
-        outcome
+        self.settle().await
     }
 
     /// Sends a fetch to every idle leader. Returns when the next postponed fetch is due.
@@ -300,8 +293,10 @@ impl ShareConsumer {
         let (now, nothing) = (Instant::now(), BTreeSet::new());
         let mut retry_at = (self.is_stale && !self.is_refreshing).then_some(self.refresh_at);
         // Under a record limit, the idle leaders share what is left, and take turns at the rest.
-        let leaders = i32::try_from(self.sessions.len()).unwrap_or(i32::MAX);
-        let mut idle: Vec<_> = self.sessions.iter_mut().filter(|(_, it)| !it.is_busy).collect();
+        let mut idle = Vec::from_iter(self.sessions.iter_mut());
+        idle.retain(|(node_id, session)| wanted.contains_key(node_id) || !session.is_obsolete());
+        let leaders = i32::try_from(idle.len()).unwrap_or(i32::MAX);
+        idle.retain(|(_, session)| !session.is_busy);
         idle.sort_unstable_by_key(|(node_id, session)| (session.turn, **node_id));
         for (left, (node_id, session)) in (1..=idle.len()).rev().zip(idle) {
             // Return the records of the last fetch first, because their locks are running out.
@@ -314,9 +309,6 @@ impl ShareConsumer {
                 continue;
             }
             let wanted = wanted.get(node_id).unwrap_or(&nothing);
-            if wanted.is_empty() && session.is_obsolete() {
-                continue;
-            }
             if self.allowance == Some(0) && session.noted.is_empty() {
                 continue;
             }
@@ -343,7 +335,8 @@ impl ShareConsumer {
         }
         let mut has_lost = false;
         self.sessions.retain(|node_id, session| {
-            let is_kept = wanted.contains_key(node_id) || !session.is_obsolete();
+            let is_kept =
+                wanted.contains_key(node_id) || session.is_open() || !session.is_obsolete();
             has_lost |= session.has_lost && !is_kept;
             is_kept
         });
@@ -397,6 +390,20 @@ impl ShareConsumer {
                     Err(error) if error.is_retriable() => {}
                     Err(error) => return Err(error),
                 }
+                Ok(())
+            }
+            ShareEvent::Acknowledged(node_id, outcome) => {
+                let Some(session) = self.sessions.get_mut(&node_id) else { return Ok(()) };
+                session.is_busy = false;
+                let Err(error) = outcome else {
+                    session.settle();
+                    return Ok(());
+                };
+                // The leader of a retired session may have restarted long ago.
+                if session.carries || !session.is_retired() {
+                    self.lost.get_or_insert(error);
+                }
+                session.reset();
                 Ok(())
             }
             ShareEvent::Fetched(node_id, outcome) => {

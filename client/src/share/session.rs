@@ -84,6 +84,11 @@ impl LeaderSession {
         !self.is_busy && self.known.is_empty() && self.noted.is_empty()
     }
 
+    /// Returns whether it only remains for records that the member acquired before a rebalance.
+    pub(super) fn is_retired(&self) -> bool {
+        self.is_open() && self.is_obsolete()
+    }
+
     /// Builds the next fetch for these partitions, with all pending acknowledgements. If it gets no
     /// response, they are lost and the records are delivered again.
     pub(super) fn fetch(
@@ -104,6 +109,8 @@ impl LeaderSession {
         for (partition, ranges) in acknowledged {
             listed.insert(partition, ranges.into_iter().map(Into::into).collect());
         }
+        // The leader adds every listed partition to the session, so an unwanted one is forgotten.
+        self.known.extend(listed.keys());
         let mut topics: Vec<ShareFetchTopic> = Vec::new();
         for (TopicIdPartition { topic_id, partition: partition_index }, acknowledgement_batches) in
             listed
@@ -153,6 +160,7 @@ impl LeaderSession {
         is_last: bool,
     ) -> ShareAcknowledgeRequest {
         let noted = std::mem::take(&mut self.noted);
+        self.carries = !noted.is_empty();
         let request = ShareAcknowledgeRequest {
             group_id: Some(who.group.clone()),
             member_id: Some(who.member.clone()),
@@ -213,8 +221,11 @@ mod tests {
         assert_eq!(second.topics[0].partitions[0].partition_index, PartitionIndex(1));
         assert_eq!(second.forgotten_topics_data[0].partitions, [PartitionIndex(1)]);
         assert!(session.fetch(&who, &one, &options).topics.is_empty());
+        session.noted.note(partition(1, 1), Offset(5), 1);
+        let late = session.fetch(&who, &one, &options);
+        assert_eq!(late.forgotten_topics_data.len(), 1, "the leader adds what a fetch lists");
         session.noted.note(partition(1, 0), Offset(9), 2);
-        assert_eq!(session.acknowledge(&who, false).share_session_epoch, 3);
+        assert_eq!(session.acknowledge(&who, false).share_session_epoch, 4);
         assert_eq!(session.acknowledge(&who, true).share_session_epoch, -1);
         session.reset();
         assert_eq!(session.fetch(&who, &one, &options).share_session_epoch, 0);

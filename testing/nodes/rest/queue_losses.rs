@@ -13,6 +13,7 @@ use milena_harness::process::cluster::Cluster;
 use milena_harness::process::shell::Shell;
 use milena_harness::rest_client::call;
 use milena_harness::settings::HTTP;
+use milena_protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
 use crate::rest::fixture::{each, request};
@@ -152,6 +153,73 @@ async fn a_worker_that_takes_one_job_of_a_batch_can_renew_its_lock() {
     }
     worker.acknowledge(&held[0], Acknowledgement::Accept);
     worker.close().await.unwrap();
+}
+
+/// On a runtime with one thread, the renewal has sent nothing when it is dropped.
+async fn cancel_renewal(worker: &mut ShareConsumer, records: &[SharedRecord]) {
+    tokio::select! {
+        biased;
+        result = worker.renew(records) => panic!("{result:?} without a response"),
+        () = std::future::ready(()) => {}
+    }
+}
+
+#[tokio::test]
+async fn a_cancelled_renewal_loses_no_acknowledgement() {
+    let cluster = start(1, &[]);
+    cluster.write("jobs", keyed(&["a=1", "b=2"]));
+    let (mut worker, records) = take(&cluster).await;
+    worker.acknowledge(&records[0], Acknowledgement::Accept);
+    cancel_renewal(&mut worker, &records[1..]).await;
+    worker.acknowledge(&records[1], Acknowledgement::Accept);
+    worker.close().await.unwrap();
+    cluster.write("jobs", keyed(&["c=3"]));
+    assert_eq!(take(&cluster).await.1[0].offset.0, 2);
+}
+
+#[tokio::test]
+async fn a_cancelled_renewal_hides_no_rejection() {
+    let cluster = start(1, &[]);
+    cluster.write("jobs", keyed(&["a=1", "b=2"]));
+    let (mut worker, records) = take(&cluster).await;
+    worker.acknowledge(&records[1], Acknowledgement::Accept);
+    worker.flush().await.unwrap();
+    worker.acknowledge(&records[1], Acknowledgement::Release);
+    cluster.write("jobs", keyed(&["c=3"]));
+    assert_eq!(worker.poll(TIMEOUT).await.unwrap().len(), 1);
+    cancel_renewal(&mut worker, &records[..1]).await;
+    assert_eq!(worker.flush().await.unwrap_err().code(), Some(ErrorCode::INVALID_RECORD_STATE));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_finishes_the_jobs_of_a_broker_that_it_no_longer_fetches_from() {
+    const POLL: Duration = Duration::from_millis(50);
+    let heartbeats =
+        ["group.share.heartbeat.interval.ms=100", "group.share.min.heartbeat.interval.ms=100"];
+    let cluster = start(2, &heartbeats);
+    for partition in 0..2 {
+        cluster.run_with_input(&format!("topic produce jobs --partition {partition}"), "1\n");
+    }
+    let client = connect(cluster.address()).await;
+    let join = || {
+        let options = ShareOptions { max_wait: POLL, ..ShareOptions::new("workers") };
+        ShareConsumer::join(&client, ["jobs"], options)
+    };
+    let (mut first, mut held) = (join(), Vec::new());
+    let work = async {
+        while held.len() < 2 {
+            held.extend(first.poll(POLL).await.unwrap());
+        }
+        let (mut second, mut shared_rounds) = (join(), 0);
+        while shared_rounds < 10 {
+            first.poll(POLL).await.unwrap();
+            second.poll(POLL).await.unwrap();
+            shared_rounds += usize::from(first.is_drained() && second.is_drained());
+        }
+    };
+    tokio::time::timeout(TIMEOUT, work).await.expect("each worker has a partition");
+    held.iter().for_each(|job| first.acknowledge(job, Acknowledgement::Accept));
+    first.close().await.unwrap();
 }
 
 #[test]
