@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use milena_protocol::api::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsTopic,
 };
+use milena_protocol::api::offset_for_leader_epoch::{
+    OffsetForLeaderEpochPartition, OffsetForLeaderEpochRequest, OffsetForLeaderEpochTopic,
+};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp};
 
@@ -87,6 +90,30 @@ pub(crate) async fn look_up_offset(
     let reply = response.topics.first().and_then(|topic| topic.partitions.first());
     let reply = reply.ok_or_else(|| missing().of(format!("offsets of {topic} {partition}")))?;
     read(topic, reply)
+}
+
+/// Returns where the records of a leader epoch and of earlier ones end, if the leader knows.
+pub(crate) async fn look_up_epoch_end(
+    client: &Client,
+    topic: &str,
+    partition: PartitionIndex,
+    leader_epoch: LeaderEpoch,
+) -> Result<Option<Offset>, ClientError> {
+    let leader = client.leader(topic, partition).await?;
+    // This fails while a new leader may not have all of its log, such as that in a bucket.
+    look_up_offset(client, topic, partition, OffsetSpec::Latest, Isolation::ReadUncommitted)
+        .await?;
+    let current_leader_epoch = leader.epoch;
+    let partitions =
+        vec![OffsetForLeaderEpochPartition { partition, current_leader_epoch, leader_epoch }];
+    let topics = vec![OffsetForLeaderEpochTopic { topic: topic.into(), partitions }];
+    let request = OffsetForLeaderEpochRequest { replica_id: NodeId::NONE, topics };
+    let response = leader.connection.ask(&request).await?;
+    let what = || format!("leader epochs of {topic} {partition}");
+    let reply = response.topics.first().and_then(|topic| topic.partitions.first());
+    let reply = reply.ok_or_else(|| missing().of(what()))?;
+    Refused::check(reply.error_code, None).map_err(|rejected| rejected.of(what()))?;
+    Ok(Some(reply.end_offset).filter(|end| *end >= Offset::ZERO))
 }
 
 pub(crate) fn missing() -> Refused {

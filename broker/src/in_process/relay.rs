@@ -28,6 +28,7 @@ use milena_protocol::api::node_share::DescribeShareGroupOffsetsRequest;
 use milena_protocol::api::offset_commit::OffsetCommitRequest;
 use milena_protocol::api::offset_delete::OffsetDeleteRequest;
 use milena_protocol::api::offset_fetch::OffsetFetchRequest;
+use milena_protocol::api::offset_for_leader_epoch::OffsetForLeaderEpochRequest;
 use milena_protocol::api::produce::{ProduceRequest, ProduceTopicData};
 use milena_protocol::api::share_group_describe::ShareGroupDescribeRequest;
 use milena_protocol::api::streams_group_describe::StreamsGroupDescribeRequest;
@@ -105,6 +106,7 @@ pub async fn send(
         OffsetCommitRequest,
         OffsetDeleteRequest,
         OffsetFetchRequest,
+        OffsetForLeaderEpochRequest,
         ProduceRequest,
         ShareGroupDescribeRequest,
         StreamsGroupDescribeRequest,
@@ -459,6 +461,12 @@ impl Rule for OffsetFetchRequest {
         for group in &mut response.groups {
             group.topics.retain(|topic| caller.may(Describe, Topic(&topic.name)));
         }
+    }
+}
+
+impl Rule for OffsetForLeaderEpochRequest {
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        self.topics.iter().all(|topic| caller.may(Describe, Topic(&topic.topic)))
     }
 }
 

@@ -122,7 +122,7 @@ impl DeadLetterTopic {
         mut is_chosen: impl FnMut(&DeadLetter) -> bool,
     ) -> Result<Vec<DeadLetter>, ClientError> {
         let topic = self.client.topic(&self.name, false).await?;
-        let sent = notes::read(&self.client, &self.consumer, topic.id).await?;
+        let sent = notes::read(&self.client, &self.consumer, &topic).await?;
         let (mut found, mut bytes) = (Vec::new(), 0);
         self.read(&topic, &sent, |letter| {
             if is_chosen(&letter) {
@@ -152,7 +152,7 @@ impl DeadLetterTopic {
         notes::create_topic(&self.client).await?;
         let topic = self.client.topic(&self.name, false).await?;
         let id = Self::transactional_id(&self.name);
-        let begin = |codec| LetterSender::begin(&self.client, &self.consumer, &id, topic.id, codec);
+        let begin = |codec| LetterSender::begin(&self.client, &self.consumer, &id, &topic, codec);
         let mut sender = begin(Compression::None).await?;
         let (mut chosen, mut bytes, mut without_copy) = (Vec::new(), 0, 0);
         let mut is_incomplete = false;

@@ -1,11 +1,14 @@
 //! Notes that record which dead letters were sent back, kept in a compacted topic. Unlike committed
 //! offsets, they never expire.
+//!
+//! A dead-letter topic can lose its newest records, in a restore or an unclean election, and then
+//! reuses their offsets. A note's leader epoch shows which of its offsets that concerns.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
+use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 use tokio::time::{Instant, sleep};
 
 use super::ranges::SentRanges;
@@ -13,11 +16,14 @@ use crate::admin::{Admin, NewTopic};
 use crate::client::{Client, Topics};
 use crate::consumer::{ConsumedRecord, Consumer, ConsumerOptions, Isolation, Reset, Start};
 use crate::error::{ClientError, Refused};
-use crate::offsets::{OffsetSpec, look_up_offset};
+use crate::metadata::Topic;
+use crate::offsets::{OffsetSpec, look_up_epoch_end, look_up_offset};
 use crate::producer::{NewRecord, Producer, ProducerOptions};
 
 /// The topic that records which dead letters were sent back.
 pub const NOTES_TOPIC: &str = "__milena_dead_letters";
+/// The header of a note that has the leader epoch of the last letter that it marks.
+const EPOCH_HEADER: &str = "milena.leader-epoch";
 /// The timeout of one poll, which elapses in full at the end of a topic.
 const POLL: Duration = Duration::from_millis(10);
 /// The topic's `max.message.bytes`. A note grows with the gaps among the letters that were sent.
@@ -49,13 +55,21 @@ pub async fn create_topic(client: &Client) -> Result<(), ClientError> {
 }
 
 /// Reads all notes for a topic that were committed before the call. The topic id distinguishes it
-/// from an earlier topic of the same name.
+/// from an earlier topic of the same name. Offsets whose records the topic has lost are left out.
 pub(super) async fn read(
     client: &Client,
     options: &ConsumerOptions,
-    topic: Uuid,
+    topic: &Topic,
 ) -> Result<Sent, ClientError> {
-    Ok(read_all(client, options).await?.remove(&topic).unwrap_or_default())
+    let mut sent = read_all(client, options).await?.remove(&topic.id).unwrap_or_default();
+    for (partition, ranges) in &mut sent {
+        let Some(epoch) = ranges.last_epoch else { continue };
+        let lookup = || look_up_epoch_end(client, &topic.name, *partition, epoch);
+        if let Some(end) = until_found(client, &topic.name, lookup).await? {
+            ranges.truncate(end);
+        }
+    }
+    Ok(sent)
 }
 
 /// Reads the notes that were committed before the call, by the id of their topic.
@@ -107,27 +121,49 @@ async fn end_offset(
     partition: PartitionIndex,
     isolation: Isolation,
 ) -> Result<Offset, ClientError> {
-    let mut retries = client.patience(format!("the end of the topic {NOTES_TOPIC} was not found"));
+    let lookup = || look_up_offset(client, NOTES_TOPIC, partition, OffsetSpec::Latest, isolation);
+    Ok(until_found(client, NOTES_TOPIC, lookup).await?.offset)
+}
+
+/// Repeats a lookup at a leader of a topic.
+async fn until_found<T, F: Future<Output = Result<T, ClientError>>>(
+    client: &Client,
+    topic: &str,
+    lookup: impl Fn() -> F,
+) -> Result<T, ClientError> {
+    let mut retries = client.patience(format!("the end of the topic {topic} was not found"));
     loop {
-        match look_up_offset(client, NOTES_TOPIC, partition, OffsetSpec::Latest, isolation).await {
-            Ok(found) => return Ok(found.offset),
-            Err(error) => retries.wait(Some(error)).await?,
-        }
+        let error = match lookup().await {
+            Ok(found) => return Ok(found),
+            Err(error) => error,
+        };
+        retries.wait(Some(error)).await?;
         // If this fails, so does the next lookup.
-        let _ = client.refresh(Topics::Named(&[NOTES_TOPIC]), false).await;
+        let _ = client.refresh(Topics::Named(&[topic]), false).await;
     }
+}
+
+fn parse_epoch(record: &ConsumedRecord) -> Option<LeaderEpoch> {
+    let (_, value) = record.headers.iter().find(|(name, _)| name == EPOCH_HEADER)?;
+    std::str::from_utf8(value.as_deref()?).ok()?.parse().ok().map(LeaderEpoch)
 }
 
 /// Returns the arguments of [`note`] for a record.
 pub fn parse(record: &ConsumedRecord) -> Option<(Uuid, PartitionIndex, SentRanges)> {
     let (id, partition) = std::str::from_utf8(record.key.as_deref()?).ok()?.rsplit_once(' ')?;
-    let ranges = SentRanges::of_text(std::str::from_utf8(record.value.as_deref()?).ok()?);
+    let mut ranges = SentRanges::of_text(std::str::from_utf8(record.value.as_deref()?).ok()?);
+    ranges.last_epoch = parse_epoch(record);
     Some((Uuid::parse(id)?, PartitionIndex(partition.parse().ok()?), ranges))
 }
 
 /// Builds the record that notes which offsets of a partition were sent back.
 pub fn note(topic: Uuid, partition: PartitionIndex, sent: &SentRanges) -> NewRecord {
-    NewRecord::new(NOTES_TOPIC).key(format!("{topic} {partition}")).value(sent.to_text())
+    let record =
+        NewRecord::new(NOTES_TOPIC).key(format!("{topic} {partition}")).value(sent.to_text());
+    match sent.last_epoch {
+        Some(epoch) => record.header(EPOCH_HEADER, epoch.0.to_string()),
+        None => record,
+    }
 }
 
 /// Writes notes of records that are in this cluster already.

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use milena_base::collect::CollectBTree;
-use milena_protocol::ids::Offset;
+use milena_protocol::ids::{LeaderEpoch, Offset};
 
 /// A set of offsets, stored as disjoint, non-adjacent ranges.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SentRanges {
     /// The start and exclusive end of each range.
     ranges: BTreeMap<i64, i64>,
+    /// The leader epoch of the last of these records, if it is known. The text lacks it.
+    pub(super) last_epoch: Option<LeaderEpoch>,
 }
 
 impl SentRanges {
@@ -19,7 +21,7 @@ impl SentRanges {
             let (first, last) = range.split_once('-').unwrap_or((range, range));
             Some((first.parse().ok()?, last.parse::<i64>().ok()?.checked_add(1)?))
         });
-        Self { ranges: ranges.collect_btree() }
+        Self { ranges: ranges.collect_btree(), last_epoch: None }
     }
 
     /// Formats the ranges as the text of a note.
@@ -46,9 +48,21 @@ impl SentRanges {
         before.is_some_and(|(_, end)| offset.0 < *end)
     }
 
-    pub(super) fn add(&mut self, Offset(offset): Offset) {
+    /// Removes the offsets from `end` on.
+    pub(super) fn truncate(&mut self, Offset(end): Offset) {
+        self.ranges.retain(|first, range_end| {
+            *range_end = end.min(*range_end);
+            *first < end
+        });
+    }
+
+    /// Adds the record that a leader of this epoch has appended at an offset.
+    pub(super) fn add(&mut self, Offset(offset): Offset, epoch: LeaderEpoch) {
         if self.has(Offset(offset)) {
             return;
+        }
+        if self.ranges.range(offset..).next().is_none() {
+            self.last_epoch = Some(epoch).filter(|it| *it != LeaderEpoch::NONE);
         }
         let before = self.ranges.range(..offset).next_back().map(|(first, end)| (*first, *end));
         let first = before.filter(|(_, end)| *end == offset).map_or(offset, |(first, _)| first);
@@ -59,7 +73,8 @@ impl SentRanges {
 
 impl FromIterator<(Offset, Offset)> for SentRanges {
     fn from_iter<T: IntoIterator<Item = (Offset, Offset)>>(ranges: T) -> Self {
-        Self { ranges: ranges.into_iter().map(|(first, end)| (first.0, end.0)).collect_btree() }
+        let ranges = ranges.into_iter().map(|(first, end)| (first.0, end.0)).collect_btree();
+        Self { ranges, last_epoch: None }
     }
 }
 
@@ -72,7 +87,7 @@ mod tests {
     fn notes_record_exactly_what_was_sent() {
         let mut ranges = SentRanges::default();
         for offset in [5, 0, 7, 6, 1, 9, 5] {
-            ranges.add(Offset(offset));
+            ranges.add(Offset(offset), LeaderEpoch::NONE);
         }
         assert_eq!(ranges.to_text(), "0-1,5-7,9");
         let read = SentRanges::of_text(&ranges.to_text());
@@ -80,5 +95,18 @@ mod tests {
         assert_eq!((has, read.start()), (vec![0, 1, 5, 6, 7, 9], Offset(2)));
         assert_eq!(read, ranges);
         assert_eq!(SentRanges::of_text(""), SentRanges::default());
+    }
+
+    /// The epoch of an earlier record would make the later ones look lost.
+    #[test]
+    fn the_epoch_is_that_of_the_last_record() {
+        let mut ranges = SentRanges::of_text("5");
+        let epochs = [(2, 1), (8, 4), (6, 3)].map(|(offset, epoch)| {
+            ranges.add(Offset(offset), LeaderEpoch(epoch));
+            ranges.last_epoch.map(|it| it.0)
+        });
+        assert_eq!(epochs, [None, Some(4), Some(4)]);
+        ranges.truncate(Offset(6));
+        assert_eq!(ranges.to_text(), "2,5");
     }
 }

@@ -9,7 +9,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use bytes::Bytes;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
 use super::letter::SENT_BACK;
 use super::{DeadLetterTopic, notes};
@@ -56,12 +56,12 @@ pub fn note_resent<'a>(
     Box::pin(async move {
         let letters = DeadLetterTopic::new(client, name);
         let (topic, options) = (client.topic(name, false).await?, &letters.consumer);
-        let sent = notes::read(client, options, topic.id).await?;
+        let sent = notes::read(client, options, &topic).await?;
         let mut pending: BTreeMap<String, BTreeMap<u64, PendingLetter>> = BTreeMap::new();
         let reading = letters.read(&topic, &sent, |letter| {
             let (resent, record) = (letter.resent(), &letter.record);
-            let (partition, offset) = (record.partition, record.offset);
-            let found = PendingLetter { partition, offset, origin: letter.origin.offset };
+            let (partition, offset, epoch) = (record.partition, record.offset, record.leader_epoch);
+            let found = PendingLetter { partition, offset, epoch, origin: letter.origin.offset };
             let digest = digest(&resent.key, &resent.value, &resent.headers);
             pending.entry(letter.origin.topic).or_default().extend(digest.map(|it| (it, found)));
             true
@@ -89,9 +89,9 @@ pub fn note_resent<'a>(
             return Ok(());
         }
         // Others may have been sent back during the search.
-        let mut sent = notes::read(client, options, topic.id).await?;
+        let mut sent = notes::read(client, options, &topic).await?;
         for letter in found {
-            sent.entry(letter.partition).or_default().add(letter.offset);
+            sent.entry(letter.partition).or_default().add(letter.offset, letter.epoch);
         }
         let notes = Vec::from_iter(sent.iter().map(|(at, it)| notes::note(topic.id, *at, it)));
         notes::write(client, notes).await
@@ -101,6 +101,7 @@ pub fn note_resent<'a>(
 struct PendingLetter {
     partition: PartitionIndex,
     offset: Offset,
+    epoch: LeaderEpoch,
     /// The offset of the record that failed.
     origin: Option<Offset>,
 }

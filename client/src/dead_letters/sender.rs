@@ -14,6 +14,7 @@ use super::notes::{self, Sent};
 use crate::client::Client;
 use crate::consumer::{ConsumedRecord, ConsumerOptions};
 use crate::error::ClientError;
+use crate::metadata::Topic;
 use crate::producer::{Producer, ProducerOptions};
 
 /// How many consecutive letters are sorted into batches. Notes grow with the gaps that this leaves.
@@ -69,7 +70,7 @@ impl LetterSender {
         client: &Client,
         reading: &ConsumerOptions,
         transactional_id: &str,
-        topic: Uuid,
+        topic: &Topic,
         compression: Compression,
     ) -> Result<Self, ClientError> {
         let options = ProducerOptions {
@@ -83,7 +84,7 @@ impl LetterSender {
         let producer = Producer::new(client.clone(), options).without_size_limit();
         // After this, no other process can commit a note for this topic.
         producer.init_transactions().await?;
-        Ok(Self { producer, topic, sent: notes::read(client, reading, topic).await? })
+        Ok(Self { producer, topic: topic.id, sent: notes::read(client, reading, topic).await? })
     }
 
     /// Sends the letters that are still pending. It fails only if no further letter can be sent.
@@ -151,7 +152,10 @@ impl LetterSender {
         let mut noted = Sent::new();
         for record in letters.iter().map(|letter| &letter.record) {
             let before = || self.sent.get(&record.partition).cloned().unwrap_or_default();
-            noted.entry(record.partition).or_insert_with(before).add(record.offset);
+            noted
+                .entry(record.partition)
+                .or_insert_with(before)
+                .add(record.offset, record.leader_epoch);
         }
         let records = Vec::from_iter(letters.iter().map(|letter| letter.resent()));
         self.producer.begin_transaction()?;
