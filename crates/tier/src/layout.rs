@@ -19,7 +19,7 @@
 //! | `probes/<node id>` | exists only while a node checks the store |
 
 use milena_cluster::tier::{BucketOwner, ObjectId, TierPartition};
-use milena_protocol::ids::{NodeId, Timestamp, Uuid};
+use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp, Uuid};
 
 pub const TOPICS: &str = "topics";
 
@@ -46,6 +46,12 @@ pub enum GroupKind {
     Consumer,
     Share,
 }
+
+/// The object that says which dead letters were sent back. It takes the place of a coordinator that
+/// cannot exist.
+pub const LETTER_NOTES: (GroupKind, PartitionIndex) = (GroupKind::Share, PartitionIndex(-1));
+/// The bit for that object in the checkpoint of the first coordinator.
+pub const LETTER_NOTES_BIT: u8 = 4;
 
 impl GroupKind {
     pub const ALL: [Self; 2] = [Self::Consumer, Self::Share];

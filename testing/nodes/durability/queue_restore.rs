@@ -1,8 +1,9 @@
 //! Queues after a restore from the bucket, and after an export.
 
-use milena_harness::command::CommandLine;
+use milena_harness::command::{CommandLine, assert_contains};
 use milena_harness::files::files_ending;
 use milena_harness::process::Process;
+use milena_harness::process::broker::until;
 
 use super::bucket_restore::Site;
 use crate::queue_work::{
@@ -110,13 +111,18 @@ fn a_copy_is_uploaded_before_the_state_that_finishes_its_record() {
 
 const SEND_BACK: &str = "topic dead-letters dlq --send-back";
 
-/// Starts a cluster that uploads only on request. Of its dead letters `one` and `two`, the first
-/// was sent back to `t`.
-fn with_sent_letter() -> (Site, Process) {
+/// Starts a cluster that uploads only on request, with the dead letters `one` and `two` of `t`.
+fn with_letters() -> (Site, Process) {
     let site = Site::new();
     let old = site.start("old", &["milena.tier.upload.interval.ms=3600000", SETTINGS[0]]);
     old.run(&format!("topic create t dlq --partitions 1 {TIERED}"));
     send(&old, "dlq -H __dlq.errors.topic=t", "one\ntwo");
+    (site, old)
+}
+
+/// As [`with_letters`], after `one` was sent back.
+fn with_sent_letter() -> (Site, Process) {
+    let (site, old) = with_letters();
     old.run(&format!("{SEND_BACK} --search one"));
     (site, old)
 }
@@ -161,6 +167,57 @@ fn a_restore_marks_exactly_the_letters_whose_jobs_are_in_the_bucket() {
     }
     site.restore("new");
     assert_eq!(finish_letters(&site.start("new", &SETTINGS)), "one,two,");
+}
+
+#[test]
+fn a_new_letter_at_the_offset_of_a_sent_one_that_was_not_uploaded_is_pending() {
+    let (_site, node) = with_sent_letter();
+    node.run("tier flush");
+    node.run("topic alter dlq --set remote.log.copy.disable=true");
+    send(&node, "dlq -H __dlq.errors.topic=t", "three");
+    node.run(SEND_BACK);
+    node.run("topic delete dlq --yes");
+    node.run("topic restore dlq");
+    send(&node, "dlq -H __dlq.errors.topic=t", "four");
+    assert_eq!(finish_letters(&node), "one,two,three,four,");
+    assert_eq!(node.run(SEND_BACK), "0 records sent back\n");
+}
+
+#[test]
+fn marks_are_restored_although_the_saved_metadata_lacks_their_topic() {
+    let (site, old) = with_letters();
+    old.run("tier flush");
+    let path = site.path("bucket/cluster/metadata");
+    let earlier = std::fs::read(&path).unwrap();
+    old.run(&format!("{SEND_BACK} --search one"));
+    old.run("tier flush");
+    old.kill();
+    std::fs::write(path, earlier).unwrap();
+    site.restore("new");
+    assert_eq!(finish_letters(&site.start("new", &SETTINGS)), "one,two,");
+}
+
+#[test]
+fn lost_marks_are_reported() {
+    let (site, old) = with_sent_letter();
+    old.run("tier flush");
+    old.kill();
+    for owner in files_ending(&site.path("bucket/cluster/shares"), "") {
+        std::fs::remove_file(owner.join("-1")).unwrap();
+    }
+    assert!(!site.verify().status.success());
+    assert_contains(&site.saved()["missing"].to_string(), &["dead letters", "-1 is missing"]);
+}
+
+#[test]
+fn a_deleted_topic_keeps_its_marks_in_two_restores_of_the_cluster() {
+    let (site, old) = with_sent_letter();
+    old.run("tier flush");
+    old.run("topic delete dlq --yes");
+    until("the saved deletion", || !site.saved()["topics"].to_string().contains("dlq"));
+    let new = restore(&site, restore(&site, old, "second"), "third");
+    new.run("topic restore dlq");
+    assert_eq!(finish_letters(&new), "one,two,");
 }
 
 #[test]

@@ -15,7 +15,7 @@ use milena_runtime::jobs::{Job, JobError, Step};
 use milena_runtime::telemetry::backup::BackupTask;
 use milena_tier::TierError;
 use milena_tier::backup::{load_cluster, save_checkpoints};
-use milena_tier::layout::GroupKind;
+use milena_tier::layout::{GroupKind, LETTER_NOTES, LETTER_NOTES_BIT};
 use tokio::time::Instant;
 
 use super::metadata::{note, upload_interval};
@@ -123,7 +123,11 @@ pub(super) async fn write_checkpoints(broker: &Broker) -> Result<(), TierError> 
     let saved = broker.tiering.saved_offsets.lock().await.clone();
     for (index, _) in led_coordinators(broker, &image) {
         let has_offsets = |kind: &GroupKind| saved.get(&(*kind, index)).is_some_and(|it| it.1);
-        let objects = GroupKind::ALL.into_iter().filter(has_offsets).map(GroupKind::bit).sum();
+        let mut objects: u8 =
+            GroupKind::ALL.into_iter().filter(has_offsets).map(GroupKind::bit).sum();
+        if index.0 == 0 && saved.get(&LETTER_NOTES).is_some_and(|it| it.1) {
+            objects += LETTER_NOTES_BIT;
+        }
         checkpoints.push(Checkpoint::of_coordinator(index, objects, at));
     }
     let tree = broker.zookeeper.backup_progress().and_then(|progress| progress.checkpoint);

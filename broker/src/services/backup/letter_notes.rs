@@ -11,22 +11,21 @@ use milena_client::ClientError;
 use milena_client::client::Client;
 use milena_client::dead_letters::{NOTES_TOPIC, notes, recovery};
 use milena_cluster::configs::TopicTiering;
+use milena_cluster::configs::topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE;
 use milena_cluster::finished_ranges::{FinishedRange, FinishedRanges};
 use milena_cluster::metadata::image::{LETTER_NOTES_LEVEL, MetadataImage};
-use milena_cluster::tier::{BucketOwner, SavedOffset};
+use milena_cluster::tier::{BucketOwner, DeletedTopic, SavedOffset};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 use milena_replication::peers::{BrokerConnector, PeerPurpose};
 use milena_tier::TierError;
 use milena_tier::backup::{check_owner, save_offsets};
-use milena_tier::layout::GroupKind;
+use milena_tier::layout::{GroupKind, LETTER_NOTES};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::outputs::upload_topics;
 use crate::broker::Broker;
 
-/// The object of the notes, which takes the place of a coordinator that cannot exist.
-pub(super) const PART: (GroupKind, PartitionIndex) = (GroupKind::Share, PartitionIndex(-1));
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the notes may delay the start of a restored cluster.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -34,6 +33,15 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) fn has_notes(image: &MetadataImage) -> bool {
     image.milena_version() >= LETTER_NOTES_LEVEL && image.topic(NOTES_TOPIC).is_some()
+}
+
+/// Whether a restored cluster may have sent letters back. The metadata that it has saved can be
+/// older than the topic of the notes.
+pub(super) fn may_have_notes(broker: &Broker, saved: &[SavedOffset]) -> bool {
+    let image = broker.metadata.image_owned();
+    let resolver = broker.resolver(&image);
+    let takes_letters = |name| resolver.topic(name, ERRORS_DEADLETTERQUEUE_GROUP_ENABLE);
+    !saved.is_empty() || has_notes(&image) || image.topics().any(|it| takes_letters(it.name()))
 }
 
 /// Returns whether the notes are saved now, or are the duty of another broker. It is that of the
@@ -60,7 +68,7 @@ pub(super) async fn save(
     let mut hasher = DefaultHasher::new();
     (epoch, &notes).hash(&mut hasher);
     let saved = (hasher.finish(), !notes.is_empty());
-    if hashes.get(&PART) == Some(&saved) {
+    if hashes.get(&LETTER_NOTES) == Some(&saved) {
         return Ok(true);
     }
     // The first upload waits for the transactions to end, and the second includes their markers.
@@ -72,8 +80,8 @@ pub(super) async fn save(
     }
     let store = broker.tiering.probed_store().await?;
     check_owner(&*store, owner).await?;
-    save_offsets(&*store, owner, PART, epoch, &notes).await?;
-    hashes.insert(PART, saved);
+    save_offsets(&*store, owner, LETTER_NOTES, epoch, &notes).await?;
+    hashes.insert(LETTER_NOTES, saved);
     Ok(true)
 }
 
@@ -93,8 +101,10 @@ async fn connect(broker: &Broker) -> Result<Client, ClientError> {
 
 async fn read(broker: &Broker, image: &MetadataImage) -> Result<Vec<SavedOffset>, ClientError> {
     let all = notes::read_all(&connect(broker).await?, &notes::consumer_options()).await?;
+    let restorable: OrdSet<_> = DeletedTopic::ids(image).collect();
+    let is_kept = |id| image.topic_by_id(id).is_some() || restorable.contains(&id);
     let mut saved = Vec::new();
-    for (topic_id, sent) in all.into_iter().filter(|(id, _)| image.topic_by_id(*id).is_some()) {
+    for (topic_id, sent) in all.into_iter().filter(|(id, _)| is_kept(*id)) {
         for (partition, ranges) in sent {
             let range = |(first, end)| FinishedRange { first, end, dead_letter_count: 0 };
             let finished = FinishedRanges::pack(&mut ranges.iter().map(range));
@@ -138,7 +148,9 @@ async fn try_restore(
     for (id, sent) in &all {
         records.extend(sent.iter().map(|(index, ranges)| notes::note(*id, *index, ranges)));
     }
-    notes::write(&client, records).await?;
+    if !records.is_empty() {
+        notes::write(&client, records).await?;
+    }
     let image = broker.metadata.image_owned();
     let names = Vec::from_iter(image.topics().map(|it| it.name().as_str()));
     for name in recovery::find_topics(&client, &names).await {

@@ -26,7 +26,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
 use milena_runtime::system::blocking_calls::check_may_block;
 use milena_runtime::system::private_file;
 use milena_tier::backup::{RestorePlan, delete_stale_offsets, load_cluster, save_offsets};
-use milena_tier::layout::GroupKind;
+use milena_tier::layout::{GroupKind, LETTER_NOTES};
 use tokio::time::{Instant, sleep};
 
 use super::letter_notes;
@@ -95,7 +95,7 @@ pub async fn finish_restore(broker: &Broker) -> Result<bool, String> {
         }
         sleep(RETRY_PAUSE).await;
     }
-    let saving = save_offsets(&*store, owner, letter_notes::PART, LeaderEpoch::NONE, &notes);
+    let saving = save_offsets(&*store, owner, LETTER_NOTES, LeaderEpoch::NONE, &notes);
     saving.await.map_err(describe)?;
     delete_stale_offsets(&*store, owner).await.map_err(describe)?;
     let rest = broker.config.metadata_log_dir.join(NOTES_FILE_NAME);
@@ -115,8 +115,8 @@ pub async fn restore_letter_notes(broker: &Broker) -> Result<(), String> {
     let path = broker.config.metadata_log_dir.join(NOTES_FILE_NAME);
     let Some(mut plan) = read_plan(&path)? else { return Ok(()) };
     let has_level = plan.cluster.metadata.required_level() >= LETTER_NOTES_LEVEL;
-    if has_level && letter_notes::has_notes(&broker.metadata.image_owned()) {
-        plan.share_offsets.retain(SavedOffset::is_letter_note);
+    plan.share_offsets.retain(SavedOffset::is_letter_note);
+    if has_level && letter_notes::may_have_notes(broker, &plan.share_offsets) {
         letter_notes::restore(broker, &plan.share_offsets, plan.noted_at).await;
         sync_partitions(broker).await?;
     }

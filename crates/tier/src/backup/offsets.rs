@@ -8,7 +8,7 @@ use milena_protocol::ids::{LeaderEpoch, PartitionIndex};
 
 use crate::error::{StoreErrorKind, TierError};
 use crate::format::backup;
-use crate::layout::{GroupKind, offsets_folder};
+use crate::layout::{GroupKind, LETTER_NOTES, LETTER_NOTES_BIT, offsets_folder};
 use crate::store::{Condition, Store};
 
 /// The offsets that a restore has taken over, until the new cluster has saved its own.
@@ -89,6 +89,12 @@ pub(super) async fn find_lost_offsets(
                 let folder = offsets_folder(owner, kind);
                 lost.push(format!("the offsets of some groups: {folder}/{index} is missing"));
             }
+        }
+        let (notes_kind, index) = LETTER_NOTES;
+        let has_notes = !checkpoints.coordinators_with(LETTER_NOTES_BIT).is_empty();
+        if kind == notes_kind && has_notes && !stored.contains(&index) {
+            let folder = offsets_folder(owner, kind);
+            lost.push(format!("which dead letters were sent back: {folder}/{index} is missing"));
         }
     }
     Ok(lost)

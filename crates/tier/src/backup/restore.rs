@@ -160,6 +160,7 @@ pub async fn prepare_restore(
     }
     let topic_ids: OrdSet<Uuid> = cluster.metadata.topics.iter().map(|topic| topic.id).collect();
     offsets.retain(|saved| topic_ids.contains(&saved.topic_id));
+    let deleted_notes = notes_of_deleted(&**store, &cluster, &share_offsets).await?;
     share_offsets.retain(|saved| topic_ids.contains(&saved.topic_id));
     for saved in offsets.iter_mut().chain(&mut share_offsets) {
         let check = checks.get(&TierPartition { topic_id: saved.topic_id, index: saved.partition });
@@ -173,9 +174,30 @@ pub async fn prepare_restore(
         saved.offset = saved.offset.min(end);
         saved.finished = saved.finished.below(end);
     }
+    share_offsets.splice(..0, deleted_notes);
     skip_producer_ids(&mut cluster);
     let noted_at = report.restorable_as_of.filter(|_| has_notes);
     Ok((RestorePlan { cluster, offsets, share_offsets, noted_at }, report))
+}
+
+/// Returns the notes on the uploaded dead letters of deleted topics, which can still be restored.
+async fn notes_of_deleted(
+    store: &dyn Store,
+    cluster: &SavedCluster,
+    saved: &[SavedOffset],
+) -> Result<Vec<SavedOffset>, TierError> {
+    let deleted: OrdSet<Uuid> = cluster.metadata.deleted_topic_ids().collect();
+    let mut notes = Vec::new();
+    for note in saved.iter().filter(|it| it.is_letter_note() && deleted.contains(&it.topic_id)) {
+        let partition = TierPartition { topic_id: note.topic_id, index: note.partition };
+        let manifest = match load_manifest(store, partition, None).await {
+            Err(error) if error.is_damage() => None,
+            loaded => loaded?,
+        };
+        let finished = manifest.map(|it| note.finished.below(it.end_offset));
+        notes.extend(finished.map(|finished| SavedOffset { finished, ..note.clone() }));
+    }
+    Ok(notes)
 }
 
 /// Counts the partitions that were added after the metadata was saved.
