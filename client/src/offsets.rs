@@ -100,7 +100,7 @@ pub(crate) async fn look_up_epoch_end(
     leader_epoch: LeaderEpoch,
 ) -> Result<Option<Offset>, ClientError> {
     let leader = client.leader(topic, partition).await?;
-    // This fails while a new leader may not have all of its log, such as that in a bucket.
+    // This fails while a new leader does not know yet where its committed records end.
     look_up_offset(client, topic, partition, OffsetSpec::Latest, Isolation::ReadUncommitted)
         .await?;
     let current_leader_epoch = leader.epoch;

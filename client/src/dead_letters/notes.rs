@@ -62,14 +62,20 @@ pub(super) async fn read(
     topic: &Topic,
 ) -> Result<Sent, ClientError> {
     let mut sent = read_all(client, options).await?.remove(&topic.id).unwrap_or_default();
-    for (partition, ranges) in &mut sent {
+    remove_lost(client, &topic.name, &mut sent).await?;
+    Ok(sent)
+}
+
+/// Removes the offsets whose records a topic has lost from its notes.
+pub async fn remove_lost(client: &Client, topic: &str, sent: &mut Sent) -> Result<(), ClientError> {
+    for (partition, ranges) in sent {
         let Some(epoch) = ranges.last_epoch else { continue };
-        let lookup = || look_up_epoch_end(client, &topic.name, *partition, epoch);
-        if let Some(end) = until_found(client, &topic.name, lookup).await? {
+        let lookup = || look_up_epoch_end(client, topic, *partition, epoch);
+        if let Some(end) = until_found(client, topic, lookup).await? {
             ranges.truncate(end);
         }
     }
-    Ok(sent)
+    Ok(())
 }
 
 /// Reads the notes that were committed before the call, by the id of their topic.

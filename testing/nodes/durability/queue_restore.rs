@@ -169,9 +169,9 @@ fn a_restore_marks_exactly_the_letters_whose_jobs_are_in_the_bucket() {
     assert_eq!(finish_letters(&site.start("new", &SETTINGS)), "one,two,");
 }
 
-#[test]
-fn a_new_letter_at_the_offset_of_a_sent_one_that_was_not_uploaded_is_pending() {
-    let (_site, node) = with_sent_letter();
+/// Starts a cluster whose letter `four` has the offset of one that was sent back, and then lost.
+fn with_reused_offset() -> (Site, Process) {
+    let (site, node) = with_sent_letter();
     node.run("tier flush");
     node.run("topic alter dlq --set remote.log.copy.disable=true");
     send(&node, "dlq -H __dlq.errors.topic=t", "three");
@@ -179,6 +179,19 @@ fn a_new_letter_at_the_offset_of_a_sent_one_that_was_not_uploaded_is_pending() {
     node.run("topic delete dlq --yes");
     node.run("topic restore dlq");
     send(&node, "dlq -H __dlq.errors.topic=t", "four");
+    (site, node)
+}
+
+#[test]
+fn a_new_letter_at_a_reused_offset_is_pending_after_a_restore_of_the_cluster() {
+    let (site, old) = with_reused_offset();
+    old.run("topic alter dlq --set remote.log.copy.disable=false");
+    assert_eq!(finish_letters(&restore(&site, old, "new")), "one,two,three,four,");
+}
+
+#[test]
+fn a_new_letter_at_a_reused_offset_is_pending() {
+    let (_site, node) = with_reused_offset();
     assert_eq!(finish_letters(&node), "one,two,three,four,");
     assert_eq!(node.run(SEND_BACK), "0 records sent back\n");
 }

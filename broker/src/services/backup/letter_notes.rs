@@ -100,11 +100,16 @@ async fn connect(broker: &Broker) -> Result<Client, ClientError> {
 }
 
 async fn read(broker: &Broker, image: &MetadataImage) -> Result<Vec<SavedOffset>, ClientError> {
-    let all = notes::read_all(&connect(broker).await?, &notes::consumer_options()).await?;
+    let (client, uploaded) = (connect(broker).await?, uploaded_topics(broker));
+    let all = notes::read_all(&client, &notes::consumer_options()).await?;
     let restorable: OrdSet<_> = DeletedTopic::ids(image).collect();
     let is_kept = |id| image.topic_by_id(id).is_some() || restorable.contains(&id);
     let mut saved = Vec::new();
-    for (topic_id, sent) in all.into_iter().filter(|(id, _)| is_kept(*id)) {
+    for (topic_id, mut sent) in all.into_iter().filter(|(id, _)| is_kept(*id)) {
+        // The saved notes have no epochs, and the bucket may get other letters at lost offsets.
+        if let Some(topic) = image.topic_by_id(topic_id).filter(|it| uploaded.contains(it.name())) {
+            notes::remove_lost(&client, topic.name(), &mut sent).await?;
+        }
         for (partition, ranges) in sent {
             let range = |(first, end)| FinishedRange { first, end, dead_letter_count: 0 };
             let finished = FinishedRanges::pack(&mut ranges.iter().map(range));
