@@ -34,7 +34,8 @@ pub fn trim_allocator_arenas() {
     }
 }
 
-#[cfg(all(test, target_env = "gnu"))]
+#[cfg(target_env = "gnu")]
+#[cfg(test)]
 mod tests {
     use std::fs::File;
     use std::os::unix::fs::FileExt;
