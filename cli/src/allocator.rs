@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use milena_runtime::jobs::{Job, JobBoard, JobSpec, Step};
 use milena_runtime::limits::memory_plan;
+use milena_runtime::system::blocking;
 
 /// Long enough that a steady load rarely faults its pages in again.
 const TRIM_INTERVAL: Duration = Duration::from_secs(60);
@@ -22,9 +23,7 @@ struct MemoryTrimming;
 
 impl Job for MemoryTrimming {
     fn step(&mut self) -> Step<'_> {
-        Box::pin(async {
-            Ok(tokio::task::spawn_blocking(milena_storage::trim_allocator_arenas).await?)
-        })
+        Box::pin(async { Ok(blocking::spawn(milena_storage::trim_allocator_arenas).await?) })
     }
 
     fn pause(&self) -> Option<Duration> {
