@@ -24,6 +24,8 @@ use crate::producer::{NewRecord, Producer, ProducerOptions};
 pub const NOTES_TOPIC: &str = "__milena_dead_letters";
 /// The header of a note that has the leader epoch of the last letter that it marks.
 const EPOCH_HEADER: &str = "milena.leader-epoch";
+/// The feature and its level from which notes have that header.
+const EPOCH_LEVEL: (&str, i16) = ("milena.version", 6);
 /// The timeout of one poll, which elapses in full at the end of a topic.
 const POLL: Duration = Duration::from_millis(10);
 /// The topic's `max.message.bytes`. A note grows with the gaps among the letters that were sent.
@@ -64,6 +66,12 @@ pub(super) async fn read(
     let mut sent = read_all(client, options).await?.remove(&topic.id).unwrap_or_default();
     remove_lost(client, &topic.name, &mut sent).await?;
     Ok(sent)
+}
+
+/// Returns whether the cluster's feature level lets a note have a leader epoch.
+pub(super) async fn may_have_epochs(client: &Client) -> Result<bool, ClientError> {
+    let (connection, (name, level)) = (client.any().await?, EPOCH_LEVEL);
+    Ok(connection.features().iter().any(|it| it.name == name && it.finalized >= Some(level)))
 }
 
 /// Removes the offsets whose records a topic has lost from its notes.

@@ -57,12 +57,12 @@ impl SentRanges {
     }
 
     /// Adds the record that a leader of this epoch has appended at an offset.
-    pub(super) fn add(&mut self, Offset(offset): Offset, epoch: LeaderEpoch) {
+    pub(super) fn add(&mut self, Offset(offset): Offset, epoch: Option<LeaderEpoch>) {
         if self.has(Offset(offset)) {
             return;
         }
         if self.ranges.range(offset..).next().is_none() {
-            self.last_epoch = Some(epoch).filter(|it| *it != LeaderEpoch::NONE);
+            self.last_epoch = epoch.filter(|it| *it != LeaderEpoch::NONE);
         }
         let before = self.ranges.range(..offset).next_back().map(|(first, end)| (*first, *end));
         let first = before.filter(|(_, end)| *end == offset).map_or(offset, |(first, _)| first);
@@ -87,7 +87,7 @@ mod tests {
     fn notes_record_exactly_what_was_sent() {
         let mut ranges = SentRanges::default();
         for offset in [5, 0, 7, 6, 1, 9, 5] {
-            ranges.add(Offset(offset), LeaderEpoch::NONE);
+            ranges.add(Offset(offset), None);
         }
         assert_eq!(ranges.to_text(), "0-1,5-7,9");
         let read = SentRanges::of_text(&ranges.to_text());
@@ -102,7 +102,7 @@ mod tests {
     fn the_epoch_is_that_of_the_last_record() {
         let mut ranges = SentRanges::of_text("5");
         let epochs = [(2, 1), (8, 4), (6, 3)].map(|(offset, epoch)| {
-            ranges.add(Offset(offset), LeaderEpoch(epoch));
+            ranges.add(Offset(offset), Some(LeaderEpoch(epoch)));
             ranges.last_epoch.map(|it| it.0)
         });
         assert_eq!(epochs, [None, Some(4), Some(4)]);

@@ -90,8 +90,10 @@ pub fn note_resent<'a>(
         }
         // Others may have been sent back during the search.
         let mut sent = notes::read(client, options, &topic).await?;
+        let has_epochs = notes::may_have_epochs(client).await?;
         for letter in found {
-            sent.entry(letter.partition).or_default().add(letter.offset, letter.epoch);
+            let epoch = has_epochs.then_some(letter.epoch);
+            sent.entry(letter.partition).or_default().add(letter.offset, epoch);
         }
         let notes = Vec::from_iter(sent.iter().map(|(at, it)| notes::note(topic.id, *at, it)));
         notes::write(client, notes).await

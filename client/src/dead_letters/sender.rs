@@ -61,6 +61,7 @@ pub(super) struct LetterSender {
     producer: Producer,
     /// The id of the dead-letter topic.
     topic: Uuid,
+    has_epochs: bool,
     pub(super) sent: Sent,
 }
 
@@ -84,7 +85,9 @@ impl LetterSender {
         let producer = Producer::new(client.clone(), options).without_size_limit();
         // After this, no other process can commit a note for this topic.
         producer.init_transactions().await?;
-        Ok(Self { producer, topic: topic.id, sent: notes::read(client, reading, topic).await? })
+        let (has_epochs, sent) =
+            (notes::may_have_epochs(client).await?, notes::read(client, reading, topic).await?);
+        Ok(Self { producer, topic: topic.id, has_epochs, sent })
     }
 
     /// Sends the letters that are still pending. It fails only if no further letter can be sent.
@@ -152,10 +155,8 @@ impl LetterSender {
         let mut noted = Sent::new();
         for record in letters.iter().map(|letter| &letter.record) {
             let before = || self.sent.get(&record.partition).cloned().unwrap_or_default();
-            noted
-                .entry(record.partition)
-                .or_insert_with(before)
-                .add(record.offset, record.leader_epoch);
+            let epoch = self.has_epochs.then_some(record.leader_epoch);
+            noted.entry(record.partition).or_insert_with(before).add(record.offset, epoch);
         }
         let records = Vec::from_iter(letters.iter().map(|letter| letter.resent()));
         self.producer.begin_transaction()?;

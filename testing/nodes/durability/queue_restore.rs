@@ -211,6 +211,20 @@ fn marks_are_restored_although_the_saved_metadata_lacks_their_topic() {
 }
 
 #[test]
+fn a_mark_has_a_leader_epoch_only_from_level_6() {
+    for (level, has_epoch) in [(5, false), (6, true)] {
+        let site = Site::new();
+        let node = site.start("node", &[&format!("milena.initial.version={level}")]);
+        node.run("topic create t dlq --partitions 1");
+        send(&node, "dlq -H __dlq.errors.topic=t", "one");
+        node.run(SEND_BACK);
+        let marks =
+            node.run("topic consume __milena_dead_letters --offset beginning --exit --json");
+        assert_eq!(marks.contains("milena.leader-epoch"), has_epoch, "level {level}: {marks}");
+    }
+}
+
+#[test]
 fn lost_marks_are_reported() {
     let (site, old) = with_sent_letter();
     old.run("tier flush");
