@@ -202,7 +202,8 @@ impl DeadLetterTopic {
             (one.index, Start::Offset(first))
         });
         notes::read_to_end(&self.client, &self.consumer, &self.name, partitions, |record| {
-            let is_sent = |ranges: &SentRanges| ranges.has(record.offset);
+            let epoch = Some(record.leader_epoch);
+            let is_sent = |ranges: &SentRanges| ranges.has(record.offset, epoch);
             if sent.get(&record.partition).is_some_and(is_sent) {
                 return true;
             }

@@ -2,7 +2,8 @@
 //! offsets, they never expire.
 //!
 //! A dead-letter topic can lose its newest records, in a restore or an unclean election, and then
-//! reuses their offsets. A note's leader epoch shows which of its offsets that concerns.
+//! reuses their offsets. A note's leader epoch shows which of its offsets that concerns. That holds
+//! in a mirror too: a source with such notes is Milena, whose epochs never fall.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -64,7 +65,7 @@ pub(super) async fn read(
     topic: &Topic,
 ) -> Result<Sent, ClientError> {
     let mut sent = read_all(client, options).await?.remove(&topic.id).unwrap_or_default();
-    remove_lost(client, &topic.name, &mut sent).await?;
+    remove_lost(client, &topic.name, topic.partitions.len(), &mut sent).await?;
     Ok(sent)
 }
 
@@ -75,13 +76,17 @@ pub(super) async fn may_have_epochs(client: &Client) -> Result<bool, ClientError
 }
 
 /// Removes the offsets whose records a topic has lost from its notes.
-pub async fn remove_lost(client: &Client, topic: &str, sent: &mut Sent) -> Result<(), ClientError> {
-    for (partition, ranges) in sent {
+pub async fn remove_lost(
+    client: &Client,
+    topic: &str,
+    partition_count: usize,
+    sent: &mut Sent,
+) -> Result<(), ClientError> {
+    let exists = |index| usize::try_from(index).is_ok_and(|it| it < partition_count);
+    for (partition, ranges) in sent.iter_mut().filter(|(index, _)| exists(index.0)) {
         let Some(epoch) = ranges.last_epoch else { continue };
         let lookup = || look_up_epoch_end(client, topic, *partition, epoch);
-        if let Some(end) = until_found(client, topic, lookup).await? {
-            ranges.truncate(end);
-        }
+        ranges.lost_from = until_found(client, topic, lookup).await?;
     }
     Ok(())
 }

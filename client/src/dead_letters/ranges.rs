@@ -12,6 +12,9 @@ pub struct SentRanges {
     ranges: BTreeMap<i64, i64>,
     /// The leader epoch of the last of these records, if it is known. The text lacks it.
     pub(super) last_epoch: Option<LeaderEpoch>,
+    /// The offset from which the topic has lost these records. The text keeps them until a record
+    /// has replaced one, because a leader can get them back from the bucket.
+    pub(super) lost_from: Option<Offset>,
 }
 
 impl SentRanges {
@@ -21,7 +24,7 @@ impl SentRanges {
             let (first, last) = range.split_once('-').unwrap_or((range, range));
             Some((first.parse().ok()?, last.parse::<i64>().ok()?.checked_add(1)?))
         });
-        Self { ranges: ranges.collect_btree(), last_epoch: None }
+        Self { ranges: ranges.collect_btree(), ..Self::default() }
     }
 
     /// Formats the ranges as the text of a note.
@@ -35,31 +38,43 @@ impl SentRanges {
 
     /// Returns the start and the end of each range, in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = (Offset, Offset)> {
-        self.ranges.iter().map(|(first, end)| (Offset(*first), Offset(*end)))
+        let limit = self.limit();
+        let kept = self.ranges.range(..limit);
+        kept.map(move |(first, end)| (Offset(*first), Offset(limit.min(*end))))
+    }
+
+    /// Returns the offset from which other records may have replaced those of the ranges.
+    fn limit(&self) -> i64 {
+        self.lost_from.map_or(i64::MAX, |it| it.0)
     }
 
     /// Returns the first offset that was not sent back.
     pub(super) fn start(&self) -> Offset {
-        Offset(self.ranges.get(&0).copied().unwrap_or(0))
+        Offset(self.ranges.get(&0).map_or(0, |end| self.limit().min(*end)))
     }
 
-    pub(super) fn has(&self, offset: Offset) -> bool {
+    /// Returns whether a record with this leader epoch has taken the offset of a lost one.
+    fn replaces_lost(&self, offset: Offset, epoch: Option<LeaderEpoch>) -> bool {
+        offset.0 >= self.limit() && (epoch.is_none() || epoch > self.last_epoch)
+    }
+
+    pub(super) fn has(&self, offset: Offset, epoch: Option<LeaderEpoch>) -> bool {
         let before = self.ranges.range(..=offset.0).next_back();
-        before.is_some_and(|(_, end)| offset.0 < *end)
-    }
-
-    /// Removes the offsets from `end` on.
-    pub(super) fn truncate(&mut self, Offset(end): Offset) {
-        self.ranges.retain(|first, range_end| {
-            *range_end = end.min(*range_end);
-            *first < end
-        });
+        before.is_some_and(|(_, end)| offset.0 < *end) && !self.replaces_lost(offset, epoch)
     }
 
     /// Adds the record that a leader of this epoch has appended at an offset.
     pub(super) fn add(&mut self, Offset(offset): Offset, epoch: Option<LeaderEpoch>) {
-        if self.has(Offset(offset)) {
+        if self.has(Offset(offset), epoch) {
             return;
+        }
+        if self.replaces_lost(Offset(offset), epoch) {
+            let limit = self.limit();
+            self.lost_from = None;
+            self.ranges.retain(|first, end| {
+                *end = limit.min(*end);
+                *first < limit
+            });
         }
         if self.ranges.range(offset..).next().is_none() {
             self.last_epoch = epoch.filter(|it| *it != LeaderEpoch::NONE);
@@ -74,7 +89,7 @@ impl SentRanges {
 impl FromIterator<(Offset, Offset)> for SentRanges {
     fn from_iter<T: IntoIterator<Item = (Offset, Offset)>>(ranges: T) -> Self {
         let ranges = ranges.into_iter().map(|(first, end)| (first.0, end.0)).collect_btree();
-        Self { ranges, last_epoch: None }
+        Self { ranges, ..Self::default() }
     }
 }
 
@@ -91,7 +106,7 @@ mod tests {
         }
         assert_eq!(ranges.to_text(), "0-1,5-7,9");
         let read = SentRanges::of_text(&ranges.to_text());
-        let has: Vec<i64> = (0..12).filter(|offset| read.has(Offset(*offset))).collect();
+        let has: Vec<i64> = (0..12).filter(|offset| read.has(Offset(*offset), None)).collect();
         assert_eq!((has, read.start()), (vec![0, 1, 5, 6, 7, 9], Offset(2)));
         assert_eq!(read, ranges);
         assert_eq!(SentRanges::of_text(""), SentRanges::default());
@@ -106,7 +121,22 @@ mod tests {
             ranges.last_epoch.map(|it| it.0)
         });
         assert_eq!(epochs, [None, Some(4), Some(4)]);
-        ranges.truncate(Offset(6));
-        assert_eq!(ranges.to_text(), "2,5");
+    }
+
+    /// If the records came back without their note, they would be sent again.
+    #[test]
+    fn lost_offsets_stay_in_the_note_until_a_record_replaces_one() {
+        let mut ranges = SentRanges::of_text("0,3-6,9");
+        (ranges.last_epoch, ranges.lost_from) = (Some(LeaderEpoch(1)), Some(Offset(5)));
+        let has = |epoch| {
+            Vec::from_iter((0..12).filter(|it| ranges.has(Offset(*it), Some(LeaderEpoch(epoch)))))
+        };
+        assert_eq!([has(1), has(2)], [vec![0, 3, 4, 5, 6, 9], vec![0, 3, 4]]);
+        assert_eq!(ranges.iter().last(), Some((Offset(3), Offset(5))));
+        ranges.add(Offset(1), Some(LeaderEpoch(0)));
+        assert_eq!((&*ranges.to_text(), ranges.last_epoch), ("0-1,3-6,9", Some(LeaderEpoch(1))));
+        ranges.add(Offset(6), Some(LeaderEpoch(2)));
+        assert_eq!((&*ranges.to_text(), ranges.last_epoch), ("0-1,3-4,6", Some(LeaderEpoch(2))));
+        assert!(ranges.has(Offset(6), Some(LeaderEpoch(2))));
     }
 }

@@ -100,7 +100,8 @@ impl LetterSender {
             let mut batches: BTreeMap<_, Vec<&DeadLetter>> = BTreeMap::new();
             for letter in window.iter().copied() {
                 let (record, name) = (&letter.record, letter.origin.topic.as_str());
-                if self.sent.get(&record.partition).is_some_and(|it| it.has(record.offset)) {
+                let sent = self.sent.get(&record.partition);
+                if sent.is_some_and(|it| it.has(record.offset, Some(record.leader_epoch))) {
                     continue;
                 }
                 match self.producer.client().topic(name, false).await {

@@ -225,6 +225,15 @@ fn a_mark_has_a_leader_epoch_only_from_level_6() {
 }
 
 #[test]
+fn a_mark_of_a_missing_partition_stops_neither_a_send_back_nor_the_backup() {
+    let (site, old) = with_sent_letter();
+    let mark = format!("{} 7=0", old.json("topic describe dlq")[0]["id"].as_str().unwrap());
+    send(&old, "__milena_dead_letters -H milena.leader-epoch=0 --key-delimiter =", &mark);
+    assert_eq!(old.run(SEND_BACK), "1 record sent back\n");
+    assert_eq!(finish_letters(&restore(&site, old, "new")), "one,two,");
+}
+
+#[test]
 fn lost_marks_are_reported() {
     let (site, old) = with_sent_letter();
     old.run("tier flush");

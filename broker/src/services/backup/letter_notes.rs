@@ -108,7 +108,7 @@ async fn read(broker: &Broker, image: &MetadataImage) -> Result<Vec<SavedOffset>
     for (topic_id, mut sent) in all.into_iter().filter(|(id, _)| is_kept(*id)) {
         // The saved notes have no epochs, and the bucket may get other letters at lost offsets.
         if let Some(topic) = image.topic_by_id(topic_id).filter(|it| uploaded.contains(it.name())) {
-            notes::remove_lost(&client, topic.name(), &mut sent).await?;
+            notes::remove_lost(&client, topic.name(), topic.partitions().len(), &mut sent).await?;
         }
         for (partition, ranges) in sent {
             let range = |(first, end)| FinishedRange { first, end, dead_letter_count: 0 };
