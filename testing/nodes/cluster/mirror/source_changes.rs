@@ -67,6 +67,21 @@ fn a_truncation_sets_groups_back_to_the_start_of_an_open_transaction() {
     assert_eq!(committed_offset(&mut destination.connect(), "local", "t"), Some(0));
 }
 
+/// The group has seen neither the value that was compacted away nor the one that replaced it.
+#[test]
+fn a_truncation_sets_groups_back_to_a_value_that_returns() {
+    let (_source, destination, link) = diverge(|source| {
+        source.run("topic alter t --set cleanup.policy=compact --set max.compaction.lag.ms=100");
+        write(source, "t", "lost=0");
+    });
+    until("compaction", || !has(&log(&destination, "t"), "lost=0"));
+    commit_without_membership(&mut destination.connect(), "local", ("t", 0, 1));
+    link.truncate("t");
+    link.until_copied("t", 3);
+    assert_eq!(texts(&log(&destination, "t")), ["lost=0", "b=1", "c=1"]);
+    assert_eq!(committed_offset(&mut destination.connect(), "local", "t"), Some(0));
+}
+
 #[test]
 fn an_unclean_election_stops_the_mirror_until_its_tail_is_quarantined() {
     let (source, destination, link) = diverge(|source| _ = write(source, "t", "a=1"));

@@ -3,7 +3,9 @@
 use std::ops::Range;
 
 use milena_base::collections::{OrdMap, OrdSet};
-use milena_client::client::Topics;
+use milena_client::admin::Admin;
+use milena_client::client::{Client, Topics};
+use milena_cluster::configs::topic_keys::CLEANUP_POLICY;
 use milena_cluster::mirror::commands::{LinkChange, StoppedPartition};
 use milena_cluster::mirror::progress::{PartitionProgress, StopReason};
 use milena_protocol::codec::Text;
@@ -11,7 +13,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset, Uuid};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 
 use super::super::source::{self, EARLIEST, sentence};
-use super::super::view::LinkView;
+use super::super::view::{LinkView, LinkedTopic};
 use super::group_reading::{link_filter, read_selected};
 use super::groups::{self, CommitOutcome, CommittedOffset, ListedGroup};
 use super::offsets::{OffsetCopier, read_local_groups};
@@ -36,6 +38,7 @@ impl CutKeeper {
     pub(super) async fn step(
         &mut self,
         round: Round<'_>,
+        source: Option<&Admin>,
         progress: &LinkProgress,
         offsets: &OffsetCopier,
     ) -> Result<(), String> {
@@ -43,6 +46,7 @@ impl CutKeeper {
         let (before, mut reversed) = (std::mem::take(&mut self.confirmed_in), Vec::new());
         for (id, topic) in &round.view.topics {
             let mut is_confirmed = topic.entry.reversed_epoch.is_some();
+            let mut source_starts = None;
             for key in topic.keys() {
                 let reported = progress.get(&key);
                 is_confirmed &=
@@ -50,10 +54,23 @@ impl CutKeeper {
                 let Some(reported) = reported else { continue };
                 match (topic.entry.pending_cut(key.partition.0), &reported.stop) {
                     (Some(cut), _) if reported.is_cut_applied => {
+                        let mut first = first_changed(cut.offset, reported);
+                        if cut.offset > 0 && gets_values_back(round, topic, reported) {
+                            let name = topic.entry.source.name.as_str();
+                            if let Some(source) = source.filter(|_| source_starts.is_none()) {
+                                let read = read_starts(source.client(), &[name]).await;
+                                source_starts = Some(read.unwrap_or_default());
+                            }
+                            let at = TopicPartition::new(name, key.partition);
+                            // The cut stays pending: the copy needs the source too.
+                            let found = source_starts.as_ref().and_then(|it| it.get(&at));
+                            let Some((start, _)) = found else { continue };
+                            first = first.min(*start);
+                        }
                         applied.push(stopped(key, reported, cut.offset));
                         rewound.insert(
                             TopicPartition::new(topic.image.name().clone(), key.partition),
-                            first_changed(cut.offset, reported)..Offset(cut.offset),
+                            first..Offset(cut.offset),
                         );
                     }
                     // Only this cluster's own records are cut without an operator's command.
@@ -113,6 +130,16 @@ fn first_changed(cut: i64, reported: &PartitionProgress) -> Offset {
     Offset(if is_open { reported.stable_offset.min(cut) } else { cut })
 }
 
+/// Whether a cut has emptied a compacted log. Its new copy can have values that no group has seen,
+/// because the removed records had replaced them. A reversal sets its groups back when it ends.
+fn gets_values_back(round: Round<'_>, topic: &LinkedTopic, reported: &PartitionProgress) -> bool {
+    let resolver = round.mirrors.resolver(&round.view.image);
+    reported.log_end_offset == 0
+        && topic.entry.phase.is_copying()
+        && topic.entry.reversed_epoch.is_none()
+        && resolver.topic(topic.image.name(), CLEANUP_POLICY).compact
+}
+
 /// Sets offsets back to the start of a range, or their groups would skip the records that change.
 /// Each range ends at a cut.
 async fn rewind_groups(
@@ -121,7 +148,7 @@ async fn rewind_groups(
 ) -> Result<(), String> {
     let open = changed.iter().filter(|(_, range)| !range.is_empty());
     let topics: OrdSet<&str> = open.map(|(at, _)| at.topic.as_str()).collect();
-    let starts = read_starts(round, &Vec::from_iter(topics)).await?;
+    let starts = read_starts(round.local.client(), &Vec::from_iter(topics)).await?;
     // Below the log start, a group could be reset to the end.
     let target = |at: &TopicPartition| {
         let Range { start, end } = *changed.get(at)?;
@@ -160,7 +187,8 @@ async fn discard_local_progress(round: Round<'_>, offsets: &OffsetCopier) -> Res
         let uncopied = group.offsets.keys().filter(|at| copied(id, at).is_none());
         unknown.extend(uncopied.map(|at| at.topic.clone()));
     }
-    let starts = read_starts(round, &Vec::from_iter(unknown.iter().map(Text::as_str))).await?;
+    let unknown = Vec::from_iter(unknown.iter().map(Text::as_str));
+    let starts = read_starts(round.local.client(), &unknown).await?;
     for (id, mut group) in groups {
         let mut previous = Vec::new();
         for (at, committed) in std::mem::take(&mut group.offsets) {
@@ -186,15 +214,14 @@ async fn discard_local_progress(round: Round<'_>, offsets: &OffsetCopier) -> Res
     Ok(())
 }
 
-/// Reads the log start offsets of some topics of this cluster.
+/// Reads the log start offsets of some topics.
 async fn read_starts(
-    round: Round<'_>,
+    client: &Client,
     names: &[&str],
 ) -> Result<OrdMap<TopicPartition, (Offset, LeaderEpoch)>, String> {
     if names.is_empty() {
         return Ok(OrdMap::new());
     }
-    let client = round.local.client();
     let metadata = client.refresh(Topics::Named(names), false).await.map_err(sentence)?;
     source::read_offsets(client, &metadata, names, EARLIEST).await
 }
