@@ -76,6 +76,8 @@ impl SentRanges {
                 *first < limit
             });
         }
+        // The topic has this record, so it has not lost the earlier ones.
+        self.lost_from = self.lost_from.map(|it| it.max(Offset(offset + 1)));
         if self.ranges.range(offset..).next().is_none() {
             self.last_epoch = epoch.filter(|it| *it != LeaderEpoch::NONE);
         }
@@ -121,6 +123,15 @@ mod tests {
             ranges.last_epoch.map(|it| it.0)
         });
         assert_eq!(epochs, [None, Some(4), Some(4)]);
+    }
+
+    #[test]
+    fn a_letter_that_arrived_after_the_lookup_stays_sent_in_the_next_epoch() {
+        let mut ranges = SentRanges::of_text("0-9");
+        (ranges.last_epoch, ranges.lost_from) = (Some(LeaderEpoch(1)), Some(Offset(10)));
+        ranges.add(Offset(10), Some(LeaderEpoch(1)));
+        ranges.add(Offset(11), Some(LeaderEpoch(2)));
+        assert_eq!(ranges.to_text(), "0-11");
     }
 
     /// If the records came back without their note, they would be sent again.
