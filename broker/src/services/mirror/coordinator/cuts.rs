@@ -5,7 +5,7 @@ use std::ops::Range;
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::Admin;
 use milena_client::client::{Client, Topics};
-use milena_cluster::configs::topic_keys::CLEANUP_POLICY;
+use milena_cluster::configs::{TopicTiering, topic_keys};
 use milena_cluster::mirror::commands::{LinkChange, StoppedPartition};
 use milena_cluster::mirror::progress::{PartitionProgress, StopReason};
 use milena_protocol::codec::Text;
@@ -44,9 +44,15 @@ impl CutKeeper {
     ) -> Result<(), String> {
         let (mut due, mut applied, mut rewound) = (Vec::new(), Vec::new(), OrdMap::new());
         let (before, mut reversed) = (std::mem::take(&mut self.confirmed_in), Vec::new());
+        let mut unknown = None;
         for (id, topic) in &round.view.topics {
             let mut is_confirmed = topic.entry.reversed_epoch.is_some();
-            let mut source_starts = None;
+            let name = topic.entry.source.name.as_str();
+            let is_emptied = |key| gets_values_back(round, topic, key, progress);
+            let starts = match source.filter(|_| topic.keys().any(is_emptied)) {
+                Some(source) => read_starts(source.client(), &[name]).await.unwrap_or_default(),
+                None => OrdMap::new(),
+            };
             for key in topic.keys() {
                 let reported = progress.get(&key);
                 is_confirmed &=
@@ -55,16 +61,13 @@ impl CutKeeper {
                 match (topic.entry.pending_cut(key.partition.0), &reported.stop) {
                     (Some(cut), _) if reported.is_cut_applied => {
                         let mut first = first_changed(cut.offset, reported);
-                        if cut.offset > 0 && gets_values_back(round, topic, reported) {
-                            let name = topic.entry.source.name.as_str();
-                            if let Some(source) = source.filter(|_| source_starts.is_none()) {
-                                let read = read_starts(source.client(), &[name]).await;
-                                source_starts = Some(read.unwrap_or_default());
-                            }
+                        if is_emptied(key) {
                             let at = TopicPartition::new(name, key.partition);
-                            // The cut stays pending: the copy needs the source too.
-                            let found = source_starts.as_ref().and_then(|it| it.get(&at));
-                            let Some((start, _)) = found else { continue };
+                            let Some((start, _)) = starts.get(&at) else {
+                                // The cut stays pending: the copy needs the source too.
+                                unknown = source.and(Some(at));
+                                continue;
+                            };
                             first = first.min(*start);
                         }
                         applied.push(stopped(key, reported, cut.offset));
@@ -109,7 +112,9 @@ impl CutKeeper {
             let topic_ids = reversed.iter().map(Uuid::to_string).collect();
             round.submit(LinkChange::FinishReversals(topic_ids)).await.map_err(sentence)?;
         }
-        Ok(())
+        unknown.map_or(Ok(()), |at| {
+            Err(format!("the truncation of {at} waits for its log start offset at the source"))
+        })
     }
 }
 
@@ -132,12 +137,22 @@ fn first_changed(cut: i64, reported: &PartitionProgress) -> Offset {
 
 /// Whether a cut has emptied a compacted log. Its new copy can have values that no group has seen,
 /// because the removed records had replaced them. A reversal sets its groups back when it ends.
-fn gets_values_back(round: Round<'_>, topic: &LinkedTopic, reported: &PartitionProgress) -> bool {
-    let resolver = round.mirrors.resolver(&round.view.image);
-    reported.log_end_offset == 0
-        && topic.entry.phase.is_copying()
+fn gets_values_back(
+    round: Round<'_>,
+    topic: &LinkedTopic,
+    key: TopicIdPartition,
+    progress: &LinkProgress,
+) -> bool {
+    let cut = topic.entry.pending_cut(key.partition.0).filter(|it| it.offset > 0);
+    let Some(reported) = cut.and(progress.get(&key)).filter(|it| it.is_cut_applied) else {
+        return false;
+    };
+    let (resolver, name) = (round.mirrors.resolver(&round.view.image), topic.image.name());
+    // A tiered log starts again at its log start offset.
+    (reported.log_end_offset == 0 || TopicTiering::of(&resolver, name).is_some())
+        && topic.entry.is_mirror()
         && topic.entry.reversed_epoch.is_none()
-        && resolver.topic(topic.image.name(), CLEANUP_POLICY).compact
+        && resolver.topic(name, topic_keys::CLEANUP_POLICY).compact
 }
 
 /// Sets offsets back to the start of a range, or their groups would skip the records that change.

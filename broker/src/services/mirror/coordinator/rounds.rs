@@ -137,15 +137,16 @@ impl Coordinator {
         if is_promoting(view) || self.report.error.is_some() || self.read_source.is_due(IDLE_PAUSE)
         {
             self.read_source.note_done();
-            reading = self.read(round).await.inspect_err(|_| self.source = None);
+            reading = self.read(round).await;
         }
+        let source = self.source.as_ref().map(|(admin, _)| admin.clone());
+        self.source.take_if(|_| reading.is_err());
         // What follows continues without the source.
         if self.offsets.is_waiting() || cuts::has_work(view) || is_promoting(view) {
             let progress = round.progress().await;
             self.offsets.release(round, &progress, &mut self.report).await;
             let offsets_round = self.offsets.complete_round;
-            let source = self.source.as_ref().map(|(admin, _)| admin);
-            self.cuts.step(round, source, &progress, &self.offsets).await?;
+            self.cuts.step(round, source.as_ref(), &progress, &self.offsets).await?;
             if let Ok(Some(SourceReading { linkage, ends, ends_read_at })) = &reading {
                 let offsets_wait = self.report.offsets_wait.as_deref();
                 let evidence = SwitchEvidence {
