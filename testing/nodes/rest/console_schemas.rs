@@ -2,7 +2,7 @@
 
 use milena_harness::command::assert_contains;
 use milena_harness::registry_client::{REGISTRY, call};
-use milena_harness::rest_client::{Reply, Rest};
+use milena_harness::rest_client::{Reply, Rest, metric};
 use milena_harness::settings::AUTHORIZER;
 use serde_json::json;
 
@@ -84,6 +84,19 @@ fn any_name_is_text_and_has_working_links() {
         }
     }
     assert_contains(&rest.page("/console/schemas?search=SHOP"), &["1 result"]);
+}
+
+/// Each request waits for a frozen replica of `_schemas`.
+#[test]
+fn the_produce_form_finds_its_subjects_with_one_request() {
+    let rest = Rest::start_with(&[REGISTRY]);
+    rest.process.run("topic create plain orders");
+    add(&rest, "orders-value", ("AVRO", ORDER), "");
+    assert_contains(&rest.page("/console/topics/orders/records/new"), &["orders-value"]);
+    let requests = || metric(&rest.process, "milena_schema_registry_requests_total");
+    let before = requests();
+    rest.page("/console/topics/plain/records/new");
+    assert_eq!(requests() - before, 1.0);
 }
 
 #[test]

@@ -12,11 +12,12 @@ use maud::{Markup, html};
 use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_schemas::codec::{RecordCodec, RecordForm};
 use milena_schemas::json_tokens::{compact, indent};
+use milena_schemas::registry::Deleted;
 
 use super::draft::Draft;
 use super::generated_fields;
 use crate::console::schemas::header::version_link;
-use crate::console::schemas::registry::Subject;
+use crate::console::schemas::registry::{self, Subject};
 use crate::console::ui::{Field, Form, FormError, FormInput, card, user_text};
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
@@ -57,10 +58,16 @@ impl SchemaChoice {
 
     /// Returns the query that chooses the subjects named after a topic, where they exist.
     pub async fn suggest(context: &HttpRequestContext, topic: &str) -> FormInput {
+        // One request, because each waits for the replicas of the registry's topic.
+        let listed = registry::subjects(context, Deleted::Excluded).await;
+        let Ok((names, snapshot)) = listed.and_then(|it| Ok((it, registry::snapshot(context)?)))
+        else {
+            return FormInput::default();
+        };
         let mut fields = Vec::new();
         for part in ["key", "value"] {
             let name = format!("{topic}-{part}");
-            if Subject::open(context, &name).await.is_ok_and(|it| !it.latest.is_deleted) {
+            if names.contains(&snapshot.registry.resolve_subject(&name)) {
                 fields.push((format!("{part}_subject"), name));
             }
         }
