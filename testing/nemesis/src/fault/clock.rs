@@ -1,6 +1,9 @@
 //! Faults that set one node's wall clock, and set it back afterwards.
 
 use std::fs;
+use std::time::Duration;
+
+use milena_programs::check::poll_until;
 
 use super::contract::{ActiveFault, Fault, Hit, require_effect};
 use crate::cluster::clock;
@@ -18,6 +21,8 @@ pub const FAULTS: &[Fault] = &[
 const JUMP_SECONDS: [i64; 6] = [-21_600, -600, -5, 5, 600, 21_600];
 /// Two days outlast producer ids, and eight the retention of records and of committed offsets.
 const JUMP_DAYS: [i64; 5] = [-8, -2, 2, 8, 30];
+/// A node compares its clocks every 2 seconds. One that is down or frozen does not.
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn jump_by_hours(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
     let seconds = JUMP_SECONDS[hit.random.index(JUMP_SECONDS.len())];
@@ -38,11 +43,20 @@ fn jump(deployment: &Deployment, hit: &Hit, seconds: i64) -> RunResult<ActiveFau
     Ok(ActiveFault::default().on_heal_with_detail(move |_| {
         let log = fs::read(node.log())?;
         clock::set_offset(&node, 0)?;
-        let latest = String::from_utf8_lossy(log.get(log_start..).unwrap_or_default());
-        let is_logged = latest.contains("the clock of this machine jumped");
+        let is_logged = has_jump(&log, log_start);
+        // An equal jump right afterwards would cancel this one, and the node would see neither.
+        poll_until("true", NOTICE_TIMEOUT, || {
+            Ok(fs::read(node.log()).is_ok_and(|it| has_jump(&it, log.len())).to_string())
+        });
         require_effect(
             is_logged,
             format!("the node logged {} jump", if is_logged { "a" } else { "no" }),
         )
     }))
+}
+
+/// Whether a node's log reports a jump after a position.
+fn has_jump(log: &[u8], position: usize) -> bool {
+    let latest = String::from_utf8_lossy(log.get(position..).unwrap_or_default());
+    latest.contains("the clock of this machine jumped")
 }
