@@ -13,6 +13,7 @@ pub struct ServiceState {
     pub readiness: Arc<ProblemSource>,
     pub metadata: Arc<ProblemSource>,
     pub connections: Arc<ProblemSource>,
+    pub waiting_clients: Arc<ProblemSource>,
     pub writes: Arc<ProblemSource>,
     pub write_watch: WriteWatch,
 }
@@ -24,6 +25,7 @@ impl ServiceState {
             readiness: board.source(ProblemKind::UnreadyNode, "readiness"),
             metadata: board.source(ProblemKind::UnreadableMetadata, "metadata parsing"),
             connections: board.source(ProblemKind::ConnectionLimit, "accepting clients"),
+            waiting_clients: board.source(ProblemKind::WaitingClients, "accepting clients"),
             writes: board.source(ProblemKind::BlockedWrites, "writing"),
             write_watch: WriteWatch::default(),
         }

@@ -29,9 +29,11 @@ pub(super) fn check_service(broker: &Broker) {
     let image = broker.metadata.image_owned();
     let blocked = state.write_watch.check(&broker.replicas, &image);
     state.writes.report(blocked);
-    let limit = broker.limits.reached_connection_limit();
-    let failure = limit.map(|limit| Failure::new(&format!("{limit} is reached")).permanent());
-    state.connections.report(Vec::from_iter(failure));
+    let blocking = broker.limits.blocking_connection_limit();
+    let reached = broker.limits.reached_connection_limit().filter(|_| blocking.is_none());
+    let failure = |limit| Failure::new(&format!("{limit} is reached")).permanent();
+    state.waiting_clients.report(Vec::from_iter(blocking.map(failure)));
+    state.connections.report(Vec::from_iter(reached.map(failure)));
     state.metadata.report(metadata_failures(&image));
 }
 

@@ -94,6 +94,22 @@ fn health_names_the_limit_that_is_reached() {
 }
 
 #[test]
+fn health_fails_while_clients_wait_for_a_slot() {
+    let mut broker = Broker::start(&["max.connections=1", HTTP]);
+    let path = format!("/v3/clusters/{}/health", describe(&mut broker.connection).cluster_id);
+    assert!(broker.create("t", &[]).is_none());
+    until("the topic has a leader", || broker.fetch("t", 0).error_code.is_none());
+    let long_poll = fetch_request("t", 0, 600_000);
+    broker.connection.send(&long_poll, 12);
+    let mut waiting: Vec<Connection> = (0..3).map(|_| broker.process.connect()).collect();
+    waiting.iter_mut().for_each(|client| client.send(&long_poll, 12));
+    let has_problem = || http_get(&broker.process, &path).body.contains("no room for new clients");
+    until("the problem", has_problem);
+    drop(waiting);
+    until("the end of the problem", || !has_problem());
+}
+
+#[test]
 fn health_names_a_full_http_listener() {
     let directory = tempfile::tempdir().unwrap();
     let mut limited = Command::new("sh");

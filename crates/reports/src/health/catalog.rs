@@ -339,6 +339,15 @@ pub(super) const CONNECTION_LIMITS: FindingKind = FindingKind {
     command: None,
 };
 
+pub(super) const WAITING_CLIENTS: FindingKind = FindingKind {
+    id: "nodes without room for new clients",
+    one: "1 node has no room for new clients",
+    many: "nodes have no room for new clients",
+    advice: "Busy clients hold all connections, so new ones cannot produce or consume. Raise the \
+             limit, or stop the clients that hold too many connections.",
+    command: None,
+};
+
 pub(super) const STRAY_LOGS: FindingKind = FindingKind {
     id: "stray logs",
     one: "1 stray log takes disk space",

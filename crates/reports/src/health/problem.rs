@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::catalog::{
     BLOCKED_WRITES, CONNECTION_LIMITS, FAILING_AUXILIARY_JOBS, FAILING_JOBS, FAULTY_PATHS,
     FindingKind, GROUP_SETBACKS, MEMORY_PRESSURE, OTHER_PROBLEMS, UNCHECKED_CONTROLLERS,
-    UNREADABLE_METADATA, UNREADY_NODES,
+    UNREADABLE_METADATA, UNREADY_NODES, WAITING_CLIENTS,
 };
 use super::finding::Finding;
 
@@ -35,6 +35,8 @@ pub enum ProblemKind {
     FaultyPath,
     /// A connection limit delays or rejects clients. This is only a warning.
     ConnectionLimit,
+    /// New clients get no connection, because busy ones hold all slots.
+    WaitingClients,
     /// Requests keep waiting for memory. This is only a warning.
     MemoryPressure,
     /// A group had passed records that the log has lost. This is only a warning.
@@ -55,6 +57,7 @@ impl ProblemKind {
             Self::UnreadableMetadata => &UNREADABLE_METADATA,
             Self::FaultyPath => &FAULTY_PATHS,
             Self::ConnectionLimit => &CONNECTION_LIMITS,
+            Self::WaitingClients => &WAITING_CLIENTS,
             Self::MemoryPressure => &MEMORY_PRESSURE,
             Self::GroupSetback => &GROUP_SETBACKS,
             Self::Other => &OTHER_PROBLEMS,

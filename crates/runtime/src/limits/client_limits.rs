@@ -131,6 +131,11 @@ impl ClientLimits {
         self.connections.reached_limit().or_else(of_http)
     }
 
+    /// A limit that keeps new Kafka clients from connecting.
+    pub fn blocking_connection_limit(&self) -> Option<&'static str> {
+        self.connections.blocking_limit()
+    }
+
     pub fn passwords(&self) -> &PasswordThrottle {
         &self.passwords
     }

@@ -37,6 +37,8 @@ pub const DISPLACED: &str =
     "it was evicted at the connection limit; raise max.connections or ulimit -n";
 /// How long a limit is reported after it has last affected a client.
 const REPORTED_FOR: Duration = Duration::from_secs(30);
+/// A wait this long means that no connection is idle, because closing one takes a moment.
+const BLOCKING_AFTER: Duration = Duration::from_secs(3);
 const FILE_LIMIT: &str = "the open file limit (ulimit -n)";
 
 /// The open connections and their limits.
@@ -61,6 +63,8 @@ struct ConnectionQuotaState {
     nodes: OrdMap<(IpAddr, u64), EvictableConnection>,
     /// The limit that has last affected a client, and when.
     reached: Option<(&'static str, Instant)>,
+    /// While clients wait for a slot: the limit for which the first began to wait, and when.
+    first_wait: Option<(&'static str, Instant)>,
     /// Numbers the entries of `idle` and `clients`, so that each has a key of its own.
     last_number: u64,
     shortage: LogSuppressor,
@@ -182,6 +186,7 @@ impl ConnectionQuotas {
             clients: OrdMap::new(),
             nodes: OrdMap::new(),
             reached: None,
+            first_wait: None,
             last_number: 0,
             shortage: LogSuppressor::default(),
         };
@@ -213,6 +218,13 @@ impl ConnectionQuotas {
         let state = self.state.lock();
         let (limit, at) = state.reached?;
         (state.all.waiting > 0 || at.elapsed() < REPORTED_FOR).then_some(limit)
+    }
+
+    /// The limit at which clients have been waiting for a slot for several seconds.
+    pub fn blocking_limit(&self) -> Option<&'static str> {
+        let state = self.state.lock();
+        let (limit, since) = state.first_wait?;
+        (state.all.waiting > 0 && since.elapsed() >= BLOCKING_AFTER).then_some(limit)
     }
 
     /// Whether the limit of an address is 0. That is an access rule, so it also holds for nodes.
@@ -319,6 +331,9 @@ impl ConnectionQuotas {
                     state.note_reached("max.connection.creation.rate");
                     (wait, None)
                 } else if let Some(limit) = state.full_limit(listener, is_protected) {
+                    if state.all.waiting == 0 {
+                        state.first_wait = Some((limit, Instant::now()));
+                    }
                     if !std::mem::replace(&mut waiting.is_counted, true) {
                         state.groups(listener).into_iter().for_each(|group| group.waiting += 1);
                     }
