@@ -161,7 +161,11 @@ fn describe(
         parts.push(format!("connections from node {node} to node {peer} {state}"));
     }
     if parts.is_empty() {
-        return None;
+        // The demoted broker may be the only one that has noticed, and its own report may not get
+        // through.
+        let is_witness = |it: &&NetworkHold| it.blames(it.broker) && it.peers.contains(&node);
+        let held = holds.iter().find(is_witness)?.broker;
+        parts.push(format!("connections between node {node} and node {held} fail or lose packets"));
     }
     for hold in holds {
         parts.push(if hold.peers.len() > 1 {
@@ -171,4 +175,33 @@ fn describe(
         });
     }
     Some(parts.join("; "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hold(peers: &[i32], condition: PathCondition) -> [NetworkHold; 1] {
+        let peers = peers.iter().copied().map(NodeId).collect();
+        [NetworkHold { broker: NodeId(1), peers, condition }]
+    }
+
+    #[test]
+    fn the_peers_of_a_faulty_broker_report_it_without_findings_of_their_own() {
+        let text = describe(NodeId(2), &[], &hold(&[2, 3], PathCondition::Broken));
+        let expected = "connections between node 2 and node 1 fail or lose packets; node 1 is \
+                        demoted, because several of its paths are faulty";
+        assert_eq!(text.as_deref(), Some(expected));
+    }
+
+    #[test]
+    fn other_holds_are_left_to_the_brokers_with_findings() {
+        for (node, holds) in [
+            (4, hold(&[2, 3], PathCondition::Broken)),
+            (2, hold(&[2, 3], PathCondition::Recovering)),
+            (2, hold(&[2], PathCondition::Broken)),
+        ] {
+            assert_eq!(describe(NodeId(node), &[], &holds), None, "node {node}, {holds:?}");
+        }
+    }
 }
