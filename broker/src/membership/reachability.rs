@@ -61,7 +61,12 @@ pub async fn watch_leader_contact(broker: Arc<Broker>) {
     let mut view = broker.controllers.local.watch();
     let has_contact = |view: &QuorumView| view.has_leader_contact;
     while view.wait_for(|view| !has_contact(view)).await.is_ok() {
-        if timeout(MAX_TIME_WITHOUT_LEADER, view.wait_for(has_contact)).await.is_err() {
+        let regained = async { view.wait_for(has_contact).await.is_ok() };
+        let is_running = timeout(MAX_TIME_WITHOUT_LEADER, regained).await;
+        if is_running == Ok(false) {
+            return;
+        }
+        if is_running.is_err() {
             broker.readiness.set_cut_off(true);
             if view.borrow().is_catching_up {
                 warn!(

@@ -74,9 +74,10 @@ impl VoterLocator {
         let is_lost =
             |view: &QuorumView| !view.has_leader_contact && view.kraft_version >= DYNAMIC_VOTERS;
         while view.wait_for(is_lost).await.is_ok() {
+            let found = async { view.wait_for(|view| !is_lost(view)).await.is_ok() };
             tokio::select! {
                 biased;
-                _ = view.wait_for(|view| !is_lost(view)) => {}
+                is_running = found => if !is_running { return },
                 () = locator.search() => {}
             }
         }

@@ -1,5 +1,6 @@
 //! Nodes that run inside the test process.
 
+mod controller_exit;
 mod directory_moves;
 mod embedded;
 mod jobs;
