@@ -4,6 +4,7 @@ use std::future::pending;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
+use std::thread::JoinHandle;
 use std::time::Instant;
 
 use bytes::{Buf, Bytes};
@@ -25,6 +26,7 @@ use milena_protocol::metadata_record::AccessControlEntryRecord;
 use milena_runtime::config::Config;
 use milena_runtime::system::entropy::new_uuid;
 use tokio::runtime::{Builder, Runtime};
+use tokio::sync::oneshot;
 
 /// A permission on all resources of a type.
 pub type Permission = (AclOperation, AclResourceType);
@@ -44,7 +46,20 @@ const SETTINGS: [&str; 8] = [
 pub struct RunningNode {
     pub broker: Arc<Broker>,
     runtime: Arc<Runtime>,
+    /// The thread that serves, and the sender whose drop ends it.
+    serving: Option<(JoinHandle<()>, oneshot::Sender<()>)>,
     _directory: tempfile::TempDir,
+}
+
+impl Drop for RunningNode {
+    /// A node that outlived its test would take CPU time from the others.
+    fn drop(&mut self) {
+        if let Some((thread, end)) = self.serving.take() {
+            drop(end);
+            let _ = thread.join();
+        }
+        self.broker.controllers.local.stop();
+    }
 }
 
 impl RunningNode {
@@ -59,12 +74,17 @@ impl RunningNode {
         let broker = node.broker().clone();
         let (ready, is_ready) = channel();
         let serving = runtime.clone();
-        std::thread::spawn(move || {
-            let served = node.serve_until(pending, |_| ready.send(()).unwrap());
-            let _ = serving.block_on(served);
+        let (end, ended) = oneshot::channel();
+        let thread = std::thread::spawn(move || {
+            serving.block_on(async {
+                tokio::select! {
+                    _ = node.serve_until(pending, |_| ready.send(()).unwrap()) => {}
+                    _ = ended => {}
+                }
+            });
         });
         is_ready.recv().unwrap();
-        Self { broker, runtime, _directory: directory }
+        Self { broker, runtime, serving: Some((thread, end)), _directory: directory }
     }
 
     pub fn user(&self, name: &str) -> Client<'_> {
