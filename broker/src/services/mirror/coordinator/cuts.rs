@@ -19,6 +19,8 @@ use super::groups::{self, CommitOutcome, CommittedOffset, ListedGroup};
 use super::offsets::{OffsetCopier, read_local_groups};
 use super::round::{LinkProgress, Round};
 
+type LogStarts = OrdMap<TopicPartition, (Offset, LeaderEpoch)>;
+
 #[derive(Debug, Default)]
 pub(super) struct CutKeeper {
     /// By reversing topic, the first round since which the source has confirmed all its partitions.
@@ -34,6 +36,17 @@ pub(super) fn has_work(view: &LinkView) -> bool {
     })
 }
 
+/// The cuts that a round can start or complete.
+#[derive(Default)]
+struct CutWork {
+    due: Vec<StoppedPartition>,
+    applied: Vec<StoppedPartition>,
+    /// For the applied cuts, the offsets that groups have to read again.
+    changed: OrdMap<TopicPartition, Range<Offset>>,
+    /// Why an applied cut has to wait.
+    wait: Option<String>,
+}
+
 impl CutKeeper {
     pub(super) async fn step(
         &mut self,
@@ -42,66 +55,20 @@ impl CutKeeper {
         progress: &LinkProgress,
         offsets: &OffsetCopier,
     ) -> Result<(), String> {
-        let (mut due, mut applied, mut rewound) = (Vec::new(), Vec::new(), OrdMap::new());
-        let (before, mut reversed) = (std::mem::take(&mut self.confirmed_in), Vec::new());
-        let mut unknown = None;
-        for (id, topic) in &round.view.topics {
-            let mut is_confirmed = topic.entry.reversed_epoch.is_some();
-            let name = topic.entry.source.name.as_str();
-            let is_emptied = |key| gets_values_back(round, topic, key, progress);
-            let starts = match source.filter(|_| topic.keys().any(is_emptied)) {
-                Some(source) => read_starts(source.client(), &[name]).await.unwrap_or_default(),
-                None => OrdMap::new(),
-            };
-            for key in topic.keys() {
-                let reported = progress.get(&key);
-                is_confirmed &=
-                    reported.is_some_and(|it| it.source_epoch.is_some() && it.stop.is_none());
-                let Some(reported) = reported else { continue };
-                match (topic.entry.pending_cut(key.partition.0), &reported.stop) {
-                    (Some(cut), _) if reported.is_cut_applied => {
-                        let mut first = first_changed(cut.offset, reported);
-                        if is_emptied(key) {
-                            let at = TopicPartition::new(name, key.partition);
-                            let Some((start, _)) = starts.get(&at) else {
-                                // The cut stays pending: the copy needs the source too.
-                                unknown = source.and(Some(at));
-                                continue;
-                            };
-                            first = first.min(*start);
-                        }
-                        applied.push(stopped(key, reported, cut.offset));
-                        rewound.insert(
-                            TopicPartition::new(topic.image.name().clone(), key.partition),
-                            first..Offset(cut.offset),
-                        );
-                    }
-                    // Only this cluster's own records are cut without an operator's command.
-                    (None, Some(StopReason::Diverged { offset }))
-                        if topic
-                            .entry
-                            .reversed_epoch
-                            .is_some_and(|it| reported.last_epoch < it) =>
-                    {
-                        due.push(stopped(key, reported, *offset));
-                    }
-                    _ => {}
-                }
-            }
-            if is_confirmed {
-                let since = before.get(id).copied().unwrap_or(round.number);
-                self.confirmed_in.insert(*id, since);
-                reversed.extend((offsets.complete_round > Some(since)).then_some(*id));
-            }
+        let mut work = CutWork::default();
+        for topic in round.view.topics.values() {
+            work.add_due(topic, progress);
+            work.add_applied(round, source, topic, progress).await;
         }
-        if !due.is_empty() {
-            round.submit(LinkChange::Cut(due)).await.map_err(sentence)?;
+        let reversed = self.note_confirmed(round, progress, offsets);
+        if !work.due.is_empty() {
+            round.submit(LinkChange::Cut(work.due)).await.map_err(sentence)?;
         }
-        if !applied.is_empty() {
-            rewind_groups(round, &rewound).await?;
+        if !work.applied.is_empty() {
+            rewind_groups(round, &work.changed).await?;
             // Nothing would set them back again after a power cut.
             round.sync_groups().await?;
-            round.submit(LinkChange::FinishCuts(applied)).await.map_err(sentence)?;
+            round.submit(LinkChange::FinishCuts(work.applied)).await.map_err(sentence)?;
         }
         if !reversed.is_empty() {
             let mut topics = reversed.iter().filter_map(|id| round.view.topics.get(id));
@@ -112,10 +79,91 @@ impl CutKeeper {
             let topic_ids = reversed.iter().map(Uuid::to_string).collect();
             round.submit(LinkChange::FinishReversals(topic_ids)).await.map_err(sentence)?;
         }
-        unknown.map_or(Ok(()), |at| {
-            Err(format!("the truncation of {at} waits for its log start offset at the source"))
-        })
+        work.wait.map_or(Ok(()), Err)
     }
+
+    /// Returns the reversing topics whose offsets have been copied since the source confirmed them.
+    fn note_confirmed(
+        &mut self,
+        round: Round<'_>,
+        progress: &LinkProgress,
+        offsets: &OffsetCopier,
+    ) -> Vec<Uuid> {
+        let (before, mut reversed) = (std::mem::take(&mut self.confirmed_in), Vec::new());
+        let is_confirmed = |key| {
+            progress.get(&key).is_some_and(|it| it.source_epoch.is_some() && it.stop.is_none())
+        };
+        for (id, topic) in &round.view.topics {
+            if topic.entry.reversed_epoch.is_some() && topic.keys().all(is_confirmed) {
+                let since = before.get(id).copied().unwrap_or(round.number);
+                self.confirmed_in.insert(*id, since);
+                reversed.extend((offsets.complete_round > Some(since)).then_some(*id));
+            }
+        }
+        reversed
+    }
+}
+
+impl CutWork {
+    /// Only this cluster's own records are cut without an operator's command.
+    fn add_due(&mut self, topic: &LinkedTopic, progress: &LinkProgress) {
+        let Some(reversed_epoch) = topic.entry.reversed_epoch else { return };
+        for key in topic.keys().filter(|key| topic.entry.pending_cut(key.partition.0).is_none()) {
+            if let Some(reported) = progress.get(&key)
+                && let Some(StopReason::Diverged { offset }) = reported.stop
+                && reported.last_epoch < reversed_epoch
+            {
+                self.due.push(stopped(key, reported, offset));
+            }
+        }
+    }
+
+    async fn add_applied(
+        &mut self,
+        round: Round<'_>,
+        source: Option<&Admin>,
+        topic: &LinkedTopic,
+        progress: &LinkProgress,
+    ) {
+        let name = topic.entry.source.name.as_str();
+        let is_emptied = |key| gets_values_back(round, topic, key, progress);
+        let starts = match source.filter(|_| topic.keys().any(is_emptied)) {
+            Some(source) => Some(read_source_starts(source.client(), round.view, name).await),
+            None => None,
+        };
+        for key in topic.keys() {
+            let reported = progress.get(&key).filter(|it| it.is_cut_applied);
+            let Some((cut, reported)) = topic.entry.pending_cut(key.partition.0).zip(reported)
+            else {
+                continue;
+            };
+            let mut first = first_changed(cut.offset, reported);
+            if is_emptied(key) {
+                // Without the source, the cut stays pending. The copy needs it too.
+                let Some(starts) = &starts else { continue };
+                match start_of(starts, &TopicPartition::new(name, key.partition)) {
+                    Ok(start) => first = first.min(start),
+                    Err(why) => {
+                        self.wait = Some(why);
+                        continue;
+                    }
+                }
+            }
+            self.applied.push(stopped(key, reported, cut.offset));
+            let at = TopicPartition::new(topic.image.name().clone(), key.partition);
+            self.changed.insert(at, first..Offset(cut.offset));
+        }
+    }
+}
+
+/// Returns a partition's log start offset at the source, or why its truncation has to wait.
+fn start_of(starts: &Result<LogStarts, String>, at: &TopicPartition) -> Result<Offset, String> {
+    let why = match starts.as_ref().map(|it| it.get(at)) {
+        Ok(Some((start, _))) => return Ok(*start),
+        Ok(None) => "no leader reports it",
+        Err(why) => why,
+    };
+    Err(format!("the truncation of {at} waits for its log start offset at the source: {why}"))
 }
 
 fn stopped(key: TopicIdPartition, reported: &PartitionProgress, offset: i64) -> StoppedPartition {
@@ -229,11 +277,18 @@ async fn discard_local_progress(round: Round<'_>, offsets: &OffsetCopier) -> Res
     Ok(())
 }
 
-/// Reads the log start offsets of some topics.
-async fn read_starts(
+/// Reads the log start offsets of a topic at the source, unless another cluster responds.
+async fn read_source_starts(
     client: &Client,
-    names: &[&str],
-) -> Result<OrdMap<TopicPartition, (Offset, LeaderEpoch)>, String> {
+    view: &LinkView,
+    name: &str,
+) -> Result<LogStarts, String> {
+    let metadata = source::refresh(client, &view.link, Topics::Named(&[name])).await?;
+    source::read_offsets(client, &metadata, &[name], EARLIEST).await
+}
+
+/// Reads the log start offsets of some topics of this cluster.
+async fn read_starts(client: &Client, names: &[&str]) -> Result<LogStarts, String> {
     if names.is_empty() {
         return Ok(OrdMap::new());
     }
