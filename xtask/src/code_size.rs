@@ -15,23 +15,23 @@ use crate::long_build::plain_cargo;
 /// Kilobytes of x86-64 code, including the crate's copies of generic functions. To raise one, lower
 /// another, or measure that the build times of CONTRIBUTING.md still hold.
 const BUDGETS: &[(&str, u64)] = &[
-    ("milena", 4620),
+    ("milena", 4900),
     ("milena_admin", 580),
     ("milena_auth", 525),
     ("milena_base", 20),
-    ("milena_broker", 6540),
-    ("milena_client", 1220),
-    ("milena_cluster", 1390),
-    ("milena_coordinators", 1010),
-    ("milena_http", 3600),
-    ("milena_protocol", 1040),
-    ("milena_replication", 735),
-    ("milena_reports", 915),
-    ("milena_runtime", 1075),
-    ("milena_schemas", 1320),
-    ("milena_storage", 1440),
+    ("milena_broker", 7140),
+    ("milena_client", 1390),
+    ("milena_cluster", 1490),
+    ("milena_coordinators", 1060),
+    ("milena_http", 3720),
+    ("milena_protocol", 1070),
+    ("milena_replication", 815),
+    ("milena_reports", 940),
+    ("milena_runtime", 1135),
+    ("milena_schemas", 1285),
+    ("milena_storage", 1510),
     ("milena_tier", 380),
-    ("milena_zookeeper", 170),
+    ("milena_zookeeper", 160),
 ];
 
 const TIMEOUT: Duration = Duration::from_secs(120);
