@@ -109,7 +109,7 @@ const ADMIN_PARTS: [&str; 18] = [
 ];
 const REBALANCE_TEST: &str = "0113-cooperative_rebalance.cpp";
 /// The tests that meet races in librdkafka, each with some of its lines and their replacement.
-const CORRECTIONS: [(&str, &str, &str); 6] = [
+const CORRECTIONS: [(&str, &str, &str); 7] = [
     // A closing consumer's group can end before this callback, which then reads a null protocol.
     (
         "0018-cgrp_term.c",
@@ -122,6 +122,13 @@ const CORRECTIONS: [(&str, &str, &str); 6] = [
         "for (i = 0; i < topic_cnt; i++)
                 test_delete_topic(rk, topics[i]);\n\n        rd_kafka_destroy(rk);",
         "rd_kafka_destroy(rk); for (i = 0; i < topic_cnt; i++) test_delete_topic(NULL, topics[i]);",
+    ),
+    // If the response to a late consumer's leave arrives before its main thread continues,
+    // prefetched records precede the error.
+    (
+        "0089-max_poll_interval.c",
+        "TEST_ASSERT(rkm->err, \"Did not expect message on bad consumer\");",
+        "if (!rkm->err) { rd_kafka_message_destroy(rkm); continue; }",
     ),
     // The client's own thread rejects this call, but not within a millisecond on a busy machine.
     (
@@ -387,7 +394,7 @@ fn correct_tests(tests: &Path) -> TaskResult {
     for (name, lines, replacement) in CORRECTIONS {
         let path = tests.join(name);
         let text = fs::read_to_string(&path).map_err(TaskError::context("cannot read a test"))?;
-        if text.matches(lines).count() != 1 {
+        if !text.contains(lines) {
             return Err(TaskError::new(format!("{name} has changed; check its corrections")));
         }
         write(&path, &text.replace(lines, replacement))?;
