@@ -5,8 +5,7 @@
 # It skips the steps that have passed on the same binary; see --help.
 #
 # MILENA_BIN       the binary to measure; the packaged one by default
-# BASELINE         the previous release, built the same way; `transactions` needs it, and `queues`
-#                  uses it
+# BASELINE         the previous release, built the same way; `transactions` and `queues` compare with it
 # KARAPACE_PYTHON  a Python that has Karapace (docs/internals/testing.md); `registry` needs it
 # NAB              a checkout of the Numenta Anomaly Benchmark; `numenta` needs it
 #
@@ -124,7 +123,7 @@ step kills 900 "$BENCH_PROGRAMS/nemesis" run failover-times
 step freezes 600 python3 benches/freezes.py "$MILENA" --freezes 40
 step disk-waits 1800 bench_disk_waits "$logs/disk-waits"
 step balancer 600 "$python" benches/balancer.py "$MILENA"
-step transactions 600 benches/transactions.sh milena baseline
+step transactions 600 benches/transactions.sh milena ${BASELINE:+baseline}
 step queues 1200 benches/queues.sh cost members schedule http ${BASELINE:+--previous "$BASELINE"}
 step clients 1800 benches/clients.sh
 step registry 900 testing/interop/registry/run benchmark "$MILENA" --part requests --part start \
