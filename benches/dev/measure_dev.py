@@ -97,8 +97,8 @@ def measure_many(options: argparse.Namespace) -> None:
         processes = [stack.enter_context(spawn(options.binary)) for _ in range(CLUSTERS_AT_ONCE)]
         clusters = {process.pid: await_ready(process) for process in processes}
         took = perf_counter() - began
-        ports = set(re.findall(r"127\.0\.0\.1:\d+", json.dumps(clusters)))
-        clashes = 4 * len(clusters) - len(ports)
+        ports = [set(re.findall(r"127\.0\.0\.1:\d+", json.dumps(it))) for it in clusters.values()]
+        clashes = sum(map(len, ports)) - len(set().union(*ports))
         print(f"{len(clusters)} clusters at once: ready in {took:.2f} s, {clashes} port clashes")
         report_sizes("fresh", clusters)
         for cluster in clusters.values():
