@@ -115,7 +115,11 @@ pub fn resume(arguments: &Resume, out: &mut impl Write) -> CliResult {
     };
     let line = |it: &PartitionRepair| format!("{}-{}: {}", it.topic, it.partition, it.description);
     write_section(&title, repaired_partitions.iter().map(line), out)?;
-    Ok(status.map_or(Ok(()), |status| write_stops(&status, out))?)
+    let Some(status) = status else { return Ok(()) };
+    if *truncate {
+        write_section("Errors", status.errors.iter().cloned(), out)?;
+    }
+    Ok(write_stops(&status, out)?)
 }
 
 async fn repair_stopped(admin: &Admin, arguments: &Resume) -> CliResult<Vec<PartitionRepair>> {
@@ -130,6 +134,7 @@ async fn repair_stopped(admin: &Admin, arguments: &Resume) -> CliResult<Vec<Part
         let name = |it: &PartitionRepair| format!("{}-{}", it.topic, it.partition);
         let names: Vec<String> = plan.partitions.iter().map(name).collect();
         if *truncate {
+            warn("stop the consumers of these topics in this cluster first");
             warn(
                 "a compacted or tiered partition can be quarantined as a whole, and is then empty \
                  until it is copied again. Do not fail over before it has caught up",

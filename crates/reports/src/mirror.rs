@@ -102,6 +102,8 @@ pub struct CoordinatorReport {
     pub group_omissions: Vec<Omission>,
     /// The groups that have members here. They keep their own offsets.
     pub local_groups: Vec<String>,
+    /// The groups whose members here have to stop, so that a truncation can set them back.
+    pub awaited_groups: Vec<String>,
     /// The groups that have members at the source.
     pub active_groups: Vec<String>,
     /// The groups whose offsets the last promotion could not make equal, with the reason.

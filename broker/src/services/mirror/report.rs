@@ -110,6 +110,9 @@ fn hide_in_coordination(view: &Visibility<'_>, report: &mut CoordinatorReport, h
         hides_topics || report.access_error.is_some() || !report.local_groups.iter().all(sees);
     report.local_groups.retain(sees);
     report.active_groups.retain(sees);
+    for group in report.awaited_groups.iter_mut().filter(|group| !sees(group)) {
+        "(hidden)".clone_into(group);
+    }
     // These sentences may name any topic of the link, a local group, or any ACL.
     let waits = [&mut report.offsets_wait, &mut report.promotion_wait, &mut report.error];
     let waits = waits.into_iter().filter(|_| hides_waits);

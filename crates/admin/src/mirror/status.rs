@@ -87,7 +87,7 @@ pub struct LinkStatus {
     pub coordinator: Option<i32>,
     /// When the source last responded to the coordinator.
     pub contacted_at: Option<i64>,
-    /// Why the coordinator's last round failed, or why brokers cannot fetch.
+    /// What a truncation waits for, why the coordinator's last round failed, or why fetches fail.
     pub errors: Vec<String>,
     /// Over all mirrors. It is what a failover would lose now.
     pub lag: MirrorLag,

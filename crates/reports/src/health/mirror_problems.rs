@@ -185,6 +185,11 @@ impl LinkCheck<'_> {
     /// The coordinator's texts about offsets, promotions and ACLs can name groups, so they are left
     /// to `milena mirror status`.
     fn check_coordinator(&mut self, report: &CoordinatorReport) {
+        if !report.awaited_groups.is_empty() {
+            let groups = counted(report.awaited_groups.len(), "group");
+            let detail = format!("a truncation waits for the members of {groups} to stop");
+            self.add(MirrorProblemKind::Stopped, None, detail);
+        }
         if self.link.link.is_paused {
             return self.add(MirrorProblemKind::Paused, None, String::new());
         }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use milena_harness::command::CommandLine;
 use milena_harness::files::files_ending;
+use milena_harness::group_client::first_heartbeat;
 use milena_harness::process::Connection;
 use milena_harness::process::broker::{
     fetch, fetch_request, keyed_with, list, now_ms, produce, records_of, until, until_some,
@@ -135,4 +136,11 @@ fn batches_in(files: Vec<PathBuf>) -> Vec<u8> {
         Batches::new(&bytes).for_each(|batch| batches.extend_from_slice(batch.bytes()));
     }
     batches
+}
+
+/// Ends the membership of `member` in a consumer group.
+pub fn leave(cluster: &Cluster, group: &str) {
+    let mut heartbeat = first_heartbeat(group, "member", &[]);
+    heartbeat.member_epoch = -1;
+    assert!(cluster.connect().ask(&heartbeat, 1).error_code.is_none());
 }

@@ -1,14 +1,12 @@
 //! Which cluster owns a group's offset.
 
 use milena_harness::command::{CommandLine, assert_contains};
-use milena_harness::group_client::{
-    commit_without_membership, committed_offset, first_heartbeat, join_consumers,
-};
+use milena_harness::group_client::{commit_without_membership, committed_offset, join_consumers};
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::{Cluster, FindBy};
 use milena_harness::settings::AUTHORIZER;
 
-use super::fixture::{SETTINGS, mirrored, start, write};
+use super::fixture::{SETTINGS, leave, mirrored, start, write};
 use super::link::{Link, NAME, from};
 
 const GROUP: &str = "readers";
@@ -20,12 +18,6 @@ fn commit(cluster: &Cluster, group: &str, offset: i64) {
 
 fn offset(cluster: &Cluster, group: &str) -> Option<i64> {
     committed_offset(&mut cluster.connect(), group, "t")
-}
-
-fn leave(cluster: &Cluster) {
-    let mut heartbeat = first_heartbeat(GROUP, "member", &["t"]);
-    heartbeat.member_epoch = -1;
-    assert!(cluster.connect().ask(&heartbeat, 1).error_code.is_none());
 }
 
 /// Two clusters in which the group is at the end of `t`.
@@ -89,7 +81,7 @@ fn an_offset_that_a_member_has_held_back_is_copied_when_it_leaves() {
     commit(&source, GROUP, 1);
     link.until_next_round();
     assert_eq!(offset(&destination, GROUP), Some(END));
-    leave(&destination);
+    leave(&destination, GROUP);
     until("the source's offset", || offset(&destination, GROUP) == Some(1));
 }
 
@@ -134,7 +126,7 @@ fn a_switch_back_waits_for_a_member_that_has_not_left_and_keeps_the_source_writa
         it.promotion_wait.as_ref().is_some_and(|wait| wait.contains("expire"))
     });
     write(&new, "t", "c=1");
-    leave(&old);
+    leave(&old, GROUP);
     until("the promotion", || link.topic("t").is_some_and(|it| !it.entry.is_mirror()));
     assert_eq!(offset(&old, GROUP), offset(&new, GROUP));
 }

@@ -4,11 +4,11 @@ use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions};
 use milena_harness::TIMEOUT;
 use milena_harness::client::{block_on, connect, with_admin};
 use milena_harness::command::CommandLine;
-use milena_harness::group_client::commit_without_membership;
+use milena_harness::group_client::{commit_without_membership, join_consumers};
 use milena_harness::process::broker::{delete_records, until};
 use milena_harness::process::cluster::Cluster;
 
-use super::fixture::{start, write};
+use super::fixture::{leave, start, write};
 use super::link::{Link, NAME, from};
 
 const GROUP: &str = "g";
@@ -86,6 +86,38 @@ fn a_group_that_the_other_cluster_lacks_restarts() {
     site.run_application();
     site.reverse(&["t", "out"], "");
     assert_eq!(site.offset(), LOG_START);
+}
+
+#[test]
+fn a_running_group_restarts_once_it_stops_and_holds_a_switch_back_until_then() {
+    let site = FailedOver::new();
+    site.run_application();
+    join_consumers(&mut site.old.connect(), GROUP, "member", "t");
+    site.old.run(&format!("mirror reverse {NAME} --from {} --topics t|out", site.new.address()));
+    site.old.until_prints(&format!("mirror status {NAME}"), "stop the members of group g");
+    let _promotion = site.old.spawn(&format!("mirror promote {NAME}"));
+    let link = Link::at(site.old.address());
+    link.until_coordinator("the wait", |it| {
+        it.promotion_wait.as_ref().is_some_and(|it| it.contains("members of 1 group"))
+    });
+    // The source is not fenced meanwhile.
+    write(&site.new, "out", "result=2");
+    leave(&site.old, GROUP);
+    until("the promotion", || link.topic("t").is_some_and(|it| !it.entry.is_mirror()));
+    assert_eq!(site.offset(), LOG_START);
+}
+
+#[test]
+fn a_switch_back_waits_for_members_that_are_behind_the_other_cluster() {
+    let site = FailedOver::new();
+    commit(&site.old, 2);
+    commit(&site.new, 3);
+    join_consumers(&mut site.old.connect(), GROUP, "member", "t");
+    site.reverse(&["t"], "");
+    let _promotion = site.old.spawn(&format!("mirror promote {NAME}"));
+    Link::at(site.old.address()).until_coordinator("the wait", |it| {
+        it.promotion_wait.as_ref().is_some_and(|it| it.contains("members of group g"))
+    });
 }
 
 #[test]

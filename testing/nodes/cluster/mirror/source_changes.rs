@@ -2,7 +2,9 @@
 
 use milena_cluster::mirror::progress::StopReason;
 use milena_harness::command::{CommandLine, assert_contains, outcome};
-use milena_harness::group_client::{commit_without_membership, committed_offset, init_producer};
+use milena_harness::group_client::{
+    commit_without_membership, committed_offset, init_producer, join_consumers,
+};
 use milena_harness::process::broker::{
     delete_records, keyed_with, large, list, now_ms, produce_in_transaction, transactional_options,
     until,
@@ -14,8 +16,8 @@ use milena_protocol::record::BatchOptions;
 
 use super::failover::write_in_transaction;
 use super::fixture::{
-    COMPACTED, SETTINGS, has, log, mirrored, quarantined, record, start, texts, until_equal, write,
-    write_until,
+    COMPACTED, SETTINGS, has, leave, log, mirrored, quarantined, record, start, texts, until_equal,
+    write, write_until,
 };
 use super::link::{Link, NAME, from};
 
@@ -80,6 +82,43 @@ fn a_truncation_sets_groups_back_to_a_value_that_returns() {
     link.until_copied("t", 3);
     assert_eq!(texts(&log(&destination, "t")), ["lost=0", "b=1", "c=1"]);
     assert_eq!(committed_offset(&mut destination.connect(), "local", "t"), Some(0));
+}
+
+/// Truncates under a member that has committed `offset`. Returns the group's offset afterwards.
+fn truncate_under_a_member(offset: i64) -> Option<i64> {
+    let (_source, destination, link) = diverge(|source| _ = write(source, "t", "a=1"));
+    commit_without_membership(&mut destination.connect(), "local", ("t", 0, offset));
+    join_consumers(&mut destination.connect(), "local", "member", "t");
+    link.truncate("t");
+    destination.until_prints(&format!("mirror status {NAME}"), "stop the members of group local");
+    link.until_next_round();
+    assert_eq!(texts(&log(&destination, "t")), ["a=1"]);
+    let health = outcome(destination.output("cluster health")).1;
+    assert_contains(&health, &["NOT healthy", "waits for the members of 1 group"]);
+    leave(&destination, "local");
+    link.until_copied("t", 3);
+    committed_offset(&mut destination.connect(), "local", "t")
+}
+
+#[test]
+fn a_truncation_copies_nothing_until_it_can_set_a_running_group_back() {
+    assert_eq!(truncate_under_a_member(2), Some(1));
+}
+
+/// Its position may be beyond its last commit.
+#[test]
+fn a_truncation_also_waits_for_a_member_that_has_committed_none_of_the_tail() {
+    assert_eq!(truncate_under_a_member(0), Some(0));
+}
+
+#[test]
+fn a_truncation_does_not_wait_for_the_members_that_read_another_topic() {
+    let (_source, destination, link) = diverge(|source| _ = write(source, "t", "a=1"));
+    destination.create("own", 1, 1, &[]);
+    commit_without_membership(&mut destination.connect(), "local", ("own", 0, 0));
+    join_consumers(&mut destination.connect(), "local", "member", "own");
+    link.truncate("t");
+    link.until_copied("t", 3);
 }
 
 #[test]

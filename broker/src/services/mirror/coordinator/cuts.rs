@@ -20,6 +20,7 @@ use super::offsets::{OffsetCopier, read_local_groups};
 use super::round::{LinkProgress, Round};
 
 type LogStarts = OrdMap<TopicPartition, (Offset, LeaderEpoch)>;
+type Groups = OrdMap<String, ListedGroup>;
 
 #[derive(Debug, Default)]
 pub(super) struct CutKeeper {
@@ -48,13 +49,14 @@ struct CutWork {
 }
 
 impl CutKeeper {
+    /// Returns the groups whose members have to stop before a cut or a reversal can end.
     pub(super) async fn step(
         &mut self,
         round: Round<'_>,
         source: Option<&Admin>,
         progress: &LinkProgress,
         offsets: &OffsetCopier,
-    ) -> Result<(), String> {
+    ) -> Result<Vec<String>, String> {
         let mut work = CutWork::default();
         for topic in round.view.topics.values() {
             work.add_due(topic, progress);
@@ -65,7 +67,13 @@ impl CutKeeper {
             round.submit(LinkChange::Cut(work.due)).await.map_err(sentence)?;
         }
         if !work.applied.is_empty() {
-            rewind_groups(round, &work.changed).await?;
+            let mut groups = read_local_groups(round, &|_| true).await?;
+            let topics = work.changed.keys().map(|at| at.topic.as_str()).collect();
+            let running = select_readers(&mut groups, &topics)?;
+            if !running.is_empty() {
+                return Ok(running);
+            }
+            rewind_groups(round, groups, &work.changed).await?;
             // Nothing would set them back again after a power cut.
             round.sync_groups().await?;
             round.submit(LinkChange::FinishCuts(work.applied)).await.map_err(sentence)?;
@@ -73,13 +81,16 @@ impl CutKeeper {
         if !reversed.is_empty() {
             let mut topics = reversed.iter().filter_map(|id| round.view.topics.get(id));
             if topics.any(|topic| !topic.entry.cuts.is_empty()) {
-                discard_local_progress(round, offsets).await?;
+                let running = discard_local_progress(round, offsets).await?;
+                if !running.is_empty() {
+                    return Ok(running);
+                }
             }
             round.sync_groups().await?;
             let topic_ids = reversed.iter().map(Uuid::to_string).collect();
             round.submit(LinkChange::FinishReversals(topic_ids)).await.map_err(sentence)?;
         }
-        work.wait.map_or(Ok(()), Err)
+        work.wait.map_or(Ok(Vec::new()), Err)
     }
 
     /// Returns the reversing topics whose offsets have been copied since the source confirmed them.
@@ -203,10 +214,27 @@ fn gets_values_back(
         && resolver.topic(name, topic_keys::CLEANUP_POLICY).compact
 }
 
+/// Keeps the offsets in `topics`, and returns the groups that have one and have
+/// members. A member's position may be beyond its last commit, and only its restart moves it back.
+fn select_readers(groups: &mut Groups, topics: &OrdSet<&str>) -> Result<Vec<String>, String> {
+    // An offset that cannot be read may have to go back too.
+    let mut unread = groups.values().flat_map(|group| &group.unstable);
+    if let Some(topic) = unread.find(|topic| topics.contains(topic.as_str())) {
+        return Err(format!("in this cluster, the offsets of a group in {topic} are unavailable"));
+    }
+    groups.retain(|_, group| {
+        group.offsets.retain(|at, _| topics.contains(at.topic.as_str()));
+        !group.offsets.is_empty()
+    });
+    let running = groups.iter().filter(|(_, group)| group.has_members);
+    Ok(running.map(|(id, _)| id.clone()).collect())
+}
+
 /// Sets offsets back to the start of a range, or their groups would skip the records that change.
 /// Each range ends at a cut.
 async fn rewind_groups(
     round: Round<'_>,
+    groups: Groups,
     changed: &OrdMap<TopicPartition, Range<Offset>>,
 ) -> Result<(), String> {
     let open = changed.iter().filter(|(_, range)| !range.is_empty());
@@ -217,7 +245,7 @@ async fn rewind_groups(
         let Range { start, end } = *changed.get(at)?;
         Some(starts.get(at).map_or(start, |log_start| start.max(log_start.0)).min(end))
     };
-    for (id, mut group) in read_local_groups(round, &|_| true).await? {
+    for (id, mut group) in groups {
         let is_share = group.is_share;
         group.offsets.retain(|at, committed| {
             // A share group may have acknowledged records above its start, and forgets them too.
@@ -234,7 +262,12 @@ async fn rewind_groups(
 /// Sets the offsets in all mirrors of the link back to the source's, or to the log start if it has
 /// none. Removed records may be the output of any input that a group has read only here. Deleting
 /// its offsets instead could make it skip to the end.
-async fn discard_local_progress(round: Round<'_>, offsets: &OffsetCopier) -> Result<(), String> {
+///
+/// If some of the groups have members, it changes nothing, and returns those.
+async fn discard_local_progress(
+    round: Round<'_>,
+    offsets: &OffsetCopier,
+) -> Result<Vec<String>, String> {
     let view = round.view;
     let mirrors = view.topics.values().filter(|it| it.entry.is_mirror());
     let mirrors: OrdMap<&str, Uuid> =
@@ -244,9 +277,12 @@ async fn discard_local_progress(round: Round<'_>, offsets: &OffsetCopier) -> Res
         offsets.last_copied(group, TopicIdPartition::new(topic_id, at.partition))
     };
     let mut groups = read_selected(round.local, &view.image, &link_filter(view)?).await?;
+    let running = select_readers(&mut groups, &mirrors.keys().copied().collect())?;
+    if !running.is_empty() {
+        return Ok(running);
+    }
     let mut unknown = OrdSet::new();
-    for (id, group) in &mut groups {
-        group.offsets.retain(|at, _| mirrors.contains_key(at.topic.as_str()));
+    for (id, group) in &groups {
         let uncopied = group.offsets.keys().filter(|at| copied(id, at).is_none());
         unknown.extend(uncopied.map(|at| at.topic.clone()));
     }
@@ -274,7 +310,7 @@ async fn discard_local_progress(round: Round<'_>, offsets: &OffsetCopier) -> Res
         }
         set_back(round, &id, &group).await?;
     }
-    Ok(())
+    Ok(Vec::new())
 }
 
 /// Reads the log start offsets of a topic at the source, unless another cluster responds.
@@ -302,14 +338,13 @@ async fn set_back(round: Round<'_>, id: &str, group: &ListedGroup) -> Result<(),
         return Ok(());
     }
     match groups::commit(round.local, id, group.is_share, &group.offsets).await {
-        CommitOutcome::Committed => {}
-        CommitOutcome::Failed(why) => return Err(why),
-        CommitOutcome::HasMembers | CommitOutcome::Rejected(_) => warn!(
-            link = round.view.name,
-            group = id,
-            "a cut has removed records that a group may have read or written, and the group cannot \
-             be set back while it has members; stop it and reset its offsets"
-        ),
+        CommitOutcome::Committed => Ok(()),
+        CommitOutcome::HasMembers => Err("a group has just started here".to_owned()),
+        CommitOutcome::Failed(why) => Err(why),
+        CommitOutcome::Rejected(why) => {
+            // Readers of the link's status may lack the permission to see the group.
+            warn!(link = round.view.name, group = id, why, "cannot set a group back; retrying");
+            Err(format!("this cluster rejects the setback of a group, which its log names: {why}"))
+        }
     }
-    Ok(())
 }

@@ -169,6 +169,10 @@ impl FencedPromotion {
         let view = round.view;
         let (mut ends, mut by_topic, mut awaited) = (SourceEnds::new(), OrdMap::new(), None);
         for topic in topics {
+            // Opening the topic would end its reversal before the groups are set back.
+            if topic.entry.reversed_epoch.is_some() && !topic.entry.cuts.is_empty() {
+                return Err(format!("the end of the reversal of {}", topic.image.name()));
+            }
             let LinkageReading { linkage, failures } = evidence.linkage;
             let fence = linkage.get(&topic.entry.source.name).and_then(|it| it.fence.as_ref());
             let is_fenced = fence.is_some_and(|it| {

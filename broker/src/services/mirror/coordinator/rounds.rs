@@ -13,6 +13,7 @@ use milena_cluster::mirror::ledger::LedgerRevision;
 use milena_cluster::mirror::settings::LinkSettings;
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::api::metadata::MetadataRequest;
+use milena_reports::format::counts::counted;
 use milena_reports::mirror::CoordinatorReport;
 use milena_runtime::system::clock::WallClock;
 use tokio::time::{Instant, timeout};
@@ -113,7 +114,8 @@ pub async fn run(mirrors: Arc<Mirrors>, state: Arc<LinkState>, name: String) {
 
 impl Coordinator {
     fn pause(&self, view: &LinkView) -> Duration {
-        if self.report.error.is_some() || self.promoter.has_new(view) {
+        let is_held = self.report.error.is_some() || !self.report.awaited_groups.is_empty();
+        if is_held || self.promoter.has_new(view) {
             IDLE_PAUSE
         } else if is_promoting(view) {
             PROMOTING_PAUSE
@@ -131,6 +133,9 @@ impl Coordinator {
         view: &LinkView,
     ) -> Result<(), String> {
         self.promoter.note_unfenced(view);
+        if !cuts::has_work(view) {
+            self.report.awaited_groups.clear();
+        }
         let local = self.local(mirrors, view).await?;
         let round = Round { number, mirrors, view, local: &local };
         let mut reading = Ok(None);
@@ -146,7 +151,8 @@ impl Coordinator {
             let progress = round.progress().await;
             self.offsets.release(round, &progress, &mut self.report).await;
             let offsets_round = self.offsets.complete_round;
-            self.cuts.step(round, source.as_ref(), &progress, &self.offsets).await?;
+            self.report.awaited_groups =
+                self.cuts.step(round, source.as_ref(), &progress, &self.offsets).await?;
             if let Ok(Some(SourceReading { linkage, ends, ends_read_at })) = &reading {
                 let offsets_wait = self.report.offsets_wait.as_deref();
                 let evidence = SwitchEvidence {
@@ -249,7 +255,8 @@ impl Coordinator {
             self.copy_access(round, &source, &metadata).await;
             self.topics.sync(round, source.client(), &metadata, &mut self.report).await?;
         }
-        let awaited = self.offsets.awaited_members(view).or_else(|| self.awaited_access(view));
+        let awaited = self.awaited_groups(view).or_else(|| self.offsets.awaited_members(view));
+        let awaited = awaited.or_else(|| self.awaited_access(view));
         let fenced = match awaited.filter(|_| self.promoter.has_new(view)) {
             Some(why) => Err(why),
             None => self.promoter.begin(round, &source).await,
@@ -288,6 +295,17 @@ impl Coordinator {
             return Ok(None);
         }
         lifted.map(|_| has_all_partitions.then_some(SourceReading { linkage, ends, ends_read_at }))
+    }
+
+    /// A promotion could not complete before these groups are set back.
+    fn awaited_groups(&self, view: &LinkView) -> Option<String> {
+        let (count, link) = (self.report.awaited_groups.len(), &view.name);
+        (count > 0).then(|| {
+            let groups = counted(count, "group");
+            format!(
+                "the members of {groups} to stop here; `milena mirror status {link}` has the names"
+            )
+        })
     }
 
     /// A promotion ends the copying, so a permission that the source has revoked would stay.

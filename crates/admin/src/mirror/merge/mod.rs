@@ -142,6 +142,12 @@ impl<'a> LinkReports<'a> {
             let error = error.filter(|it| Some(*it) != coordinator.error.as_ref())?;
             Some(format!("broker {}: {error}", part.broker))
         });
+        let awaited_groups = coordinator.awaited_groups.iter().map(|group| {
+            format!(
+                "stop the members of group {group} in this cluster until this error is gone, so \
+                 that the truncation can set it back; otherwise it could skip records"
+            )
+        });
         let hidden_topics = if names.is_empty() { self.ledger.value.hidden_topics } else { 0 };
         let hidden_lag = MirrorLag { is_lower_bound: true, ..MirrorLag::default() };
         let hidden_lag = (hidden_topics > 0).then_some(hidden_lag);
@@ -154,7 +160,7 @@ impl<'a> LinkReports<'a> {
             is_switched: link.is_switched,
             coordinator: self.coordinator.as_ref().map(|it| it.broker.0),
             contacted_at: coordinator.contacted_at,
-            errors: coordinator.error.iter().cloned().chain(fetch_errors).collect(),
+            errors: awaited_groups.chain(coordinator.error.clone()).chain(fetch_errors).collect(),
             lag: sum(topics.iter().map(|topic| topic.lag).chain(hidden_lag)),
             partition_count: partitions().count(),
             stopped_partitions: partitions().filter(|it| it.stop.is_some()).count(),
