@@ -3,6 +3,7 @@
 //! A secure node records its data directory in `$XDG_STATE_HOME/milena/nodes`, and holds a lock on
 //! that record while it runs. Commands of the same user find it there, whatever its `log.dirs`.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -12,7 +13,6 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use milena_auth::{properties, text};
-use milena_base::collections::OrdSet;
 use milena_runtime::config::{Config, ConfigSources, SecureFiles};
 
 use crate::output::print_stderr;
@@ -65,7 +65,7 @@ fn running_node() -> Option<SecureFiles> {
     let is_locked = |record: &Path| File::open(record).is_ok_and(|file| file.try_lock().is_err());
     let running = records().into_iter().filter(|(record, _)| is_locked(record));
     let nodes: Vec<SecureFiles> = running.map(|(_, path)| SecureFiles::of(&path)).collect();
-    let clusters: OrdSet<String> = nodes.iter().filter_map(cluster_id).collect();
+    let clusters: BTreeSet<String> = nodes.iter().filter_map(cluster_id).collect();
     if clusters.len() <= 1 {
         return nodes.into_iter().next();
     }

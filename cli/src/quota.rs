@@ -1,9 +1,9 @@
 //! `milena quota …`: quotas for users, client ids and IP addresses.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::{Args, Subcommand};
-use milena_base::collections::OrdMap;
 use milena_client::admin::{QuotaEntity, QuotaSubject};
 use milena_reports::format::setting::parse_quota;
 use serde_json::{Value, json};
@@ -205,7 +205,7 @@ impl Shared {
         let admin = self.connect.admin().await?;
         await_controller(&admin, admin.alter_quotas(entity, changes, dry_run)).await?;
         if self.json {
-            let limits: OrdMap<&str, Option<f64>> =
+            let limits: BTreeMap<&str, Option<f64>> =
                 changes.iter().map(|(name, value)| (name.as_str(), *value)).collect();
             let told = json!({ "clients": entity_json(entity), "limits": limits,
                 "changed": !dry_run });

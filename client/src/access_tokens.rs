@@ -10,7 +10,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use milena_auth::jaas::JaasConfig;
 use milena_auth::text;
 use milena_auth::token::{AccessToken, ClientCredentials};
-use milena_base::collect::CollectBTree;
 use tokio::sync::Mutex;
 
 use crate::http_client::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue};
@@ -113,7 +112,7 @@ impl AccessTokens {
             TokenSource::Provider(Box::new(TokenEndpoint { url, credentials, client }))
         };
         let extensions = jaas.extensions().map(|(key, value)| (key.to_owned(), value.to_owned()));
-        Ok(Self { source, extensions: extensions.collect_btree(), current: Mutex::new(None) })
+        Ok(Self { source, extensions: extensions.collect(), current: Mutex::new(None) })
     }
 
     /// The SASL extensions that are sent with the token: the options `extension_NAME` of

@@ -12,7 +12,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use milena_base::backoff::Backoff;
-use milena_base::sort::StableSort;
 use milena_protocol::api::Request;
 use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
 use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
@@ -482,7 +481,7 @@ impl Client {
             }
         }
         let gone = self.gone();
-        addresses.stable_sort_by_key(|address| gone.get(address).copied());
+        addresses.sort_by_key(|address| gone.get(address).copied());
         addresses
     }
 

@@ -10,7 +10,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use milena_base::collect::CollectBTree;
 use milena_protocol::api::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use milena_protocol::api::header::{RequestHeader, ResponseHeader};
 use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
@@ -476,7 +475,7 @@ impl Connection {
         let served = |api: &milena_protocol::api::api_versions::ApiVersion| {
             (api.api_key, Versions { min: api.min_version, max: api.max_version })
         };
-        self.versions = response.api_keys.iter().map(served).collect_btree();
+        self.versions = response.api_keys.iter().map(served).collect();
         let finalized = |name: &str| {
             let of = response.finalized_features.iter().find(|feature| &*feature.name == name);
             of.map(|feature| feature.max_version_level)

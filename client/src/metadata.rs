@@ -4,8 +4,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collect::CollectBTree;
-use milena_base::sort::StableSort;
 use milena_protocol::api::metadata::{MetadataPartition, MetadataResponse, MetadataTopic};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
@@ -95,7 +93,7 @@ impl Metadata {
                 let rack = broker.rack.as_ref().map(ToString::to_string);
                 (broker.node_id, Broker { node_id: broker.node_id, address, rack })
             })
-            .collect_btree();
+            .collect();
         for topic in &response.topics {
             learned.learn_topic(topic);
         }
@@ -108,7 +106,7 @@ impl Metadata {
         };
         let name: Arc<str> = name.as_str().into();
         let mut partitions: Vec<Partition> = response.partitions.iter().map(partition).collect();
-        partitions.stable_sort_by_key(|partition| partition.index);
+        partitions.sort_by_key(|partition| partition.index);
         let dense = (0..).zip(&partitions).all(|(index, partition)| partition.index.0 == index);
         if !response.error_code.is_none() || !dense {
             let code = if response.error_code.is_none() {

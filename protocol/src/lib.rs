@@ -22,7 +22,3 @@ pub mod record;
 pub mod release;
 mod schema;
 mod struct_codec;
-
-// Released paths.
-#[doc(hidden)]
-pub use milena_base::{collect, sort};

@@ -12,12 +12,12 @@
 //! * A requested sync happens even if the request is cancelled.
 //! * Requests never block: no lock of this module is held during IO, or together with another.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::Offset;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -53,7 +53,7 @@ pub enum NotSynced {
 pub struct GroupCommit {
     spawn: fn(SyncJob),
     /// The logs that wait for each journal. A journal has an entry exactly while it has a job.
-    journals: Mutex<OrdMap<JournalId, Vec<ScheduledLog>>>,
+    journals: Mutex<BTreeMap<JournalId, Vec<ScheduledLog>>>,
 }
 
 impl GroupCommit {

@@ -10,6 +10,7 @@
 //! unsynced pages across a restart are removed at once: the next process must not rely on them.
 //! And the syncs of a segment take turns: a second one succeeds although the first has failed.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
@@ -17,7 +18,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
 
-use milena_base::collections::OrdMap;
 use parking_lot::{Condvar, Mutex, RwLock};
 use rustix::io::Errno;
 
@@ -40,7 +40,7 @@ pub(crate) struct DirectoryHealth {
     root: PathBuf,
     offline: OnceLock<StorageFailure>,
     /// Logs that are individually offline, by log number.
-    offline_logs: RwLock<OrdMap<u64, StorageFailure>>,
+    offline_logs: RwLock<BTreeMap<u64, StorageFailure>>,
     has_offline_logs: AtomicBool,
     has_had_offline_log: AtomicBool,
     is_stopping: AtomicBool,

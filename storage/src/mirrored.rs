@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use milena_base::sort::StableSort;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::batch::patch;
 use milena_protocol::record::run::Batches;
@@ -103,7 +102,7 @@ impl Log {
         let entries = self.state.environment.disk.list(self.path()).unwrap_or_default();
         let kept = entries.into_iter().filter(|entry| quarantine::is_permanent(&entry.name));
         let mut files: Vec<PathBuf> = kept.map(|entry| self.path().join(entry.name)).collect();
-        files.stable_sort();
+        files.sort();
         files
     }
 }

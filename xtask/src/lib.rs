@@ -2,7 +2,6 @@
 
 pub mod arrows;
 pub mod blocking_calls;
-pub mod code_size;
 pub mod cycles;
 #[cfg(feature = "long")]
 pub mod dist;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 use milena_programs::check::{TaskError, TaskResult};
-use xtask::{code_size, dist, elections, long_build, mutants, sim, tidy};
+use xtask::{dist, elections, long_build, mutants, sim, tidy};
 
 const USAGE: &str = "usage: cargo xtask COMMAND
 
@@ -14,7 +14,6 @@ const USAGE: &str = "usage: cargo xtask COMMAND
   tool       a program of the long tests, optimized and with assertions
              simulate-brokers|milena-fuzz|nemesis [ARGUMENTS]
   tidy       rules of the source tree that a program can check
-  code-size  each crate's machine code in a release build, against its budget
   models     all models at their larger scope, as a table
              [--small] [--only TEXT] [--threads N] [--json] [--paths]
   interop    foreign clients and tools against the broker
@@ -42,7 +41,6 @@ fn main() -> ExitCode {
     match command {
         "test-long" => exit_code(test_long(root, rest)),
         "tidy" => tidy(root),
-        "code-size" => exit_code(code_size::command(root)),
         "models" => exit_code(tool(root, "milena-models").and_then(|mut it| run(it.args(rest)))),
         "tool" => exit_code(run_tool(root, rest)),
         "interop" => exit_code(interop(root, rest)),

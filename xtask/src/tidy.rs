@@ -28,8 +28,6 @@ const UNSAFE_FILES: [&str; 9] = [
 ];
 /// The only code of the product that names Linux's own files. `milena debug` runs only there.
 const LINUX_FOLDERS: [&str; 2] = ["/platform/linux", "cli/src/debug/"];
-/// The calls that `milena_base::sort` replaces.
-const STABLE_SORTS: [&str; 3] = [".sort()", ".sort_by(", ".sort_by_key("];
 
 /// The only places in `broker/src` that name a service from outside its folder.
 const SERVICE_REGISTRATIONS: [&str; 11] = [
@@ -117,8 +115,6 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
         || source.name.contains("/examples/")
         || source.name.starts_with("testing/");
     let is_example = source.name.contains("/examples/");
-    let others = ["foundation", "benches", "xtask"];
-    let uses_base = !others.iter().any(|folder| source.name.starts_with(folder));
     let may_name_services = source.name.strip_prefix("broker/src/").is_none_or(|file| {
         file.starts_with("services/") || SERVICE_REGISTRATIONS.iter().any(|it| file.starts_with(it))
     });
@@ -162,12 +158,6 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
         if code.contains("#[test") || code.contains("#[tokio::test") {
             is_clock_paused = code.contains("start_paused = true");
         }
-        if !in_tests && uses_base && collects_into_btree(code) {
-            fault("`collect` into a B-tree compiles another sort: use `collect_btree`");
-        }
-        if !in_tests && uses_base && STABLE_SORTS.iter().any(|call| code.contains(call)) {
-            fault("the standard stable sort is compiled for each call: use `StableSort`");
-        }
         let waits_by_the_clock = !is_clock_paused
             && ["sleep(", "sleep_until("].iter().any(|wait| is_called(code, wait))
             && !code.contains("sleep(POLL_PAUSE)");
@@ -175,11 +165,6 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
             fault("a test must not sleep: poll for the condition, with `sleep(POLL_PAUSE)`");
         }
     }
-}
-
-/// Returns whether the code names a B-tree as the result of `collect`.
-fn collects_into_btree(code: &str) -> bool {
-    code.contains(".collect::<BTree") || (code.contains(": BTree") && code.ends_with(".collect();"))
 }
 
 /// Returns whether the code borrows the same watch channel, or reads the same `RwLock`, twice. The
@@ -250,7 +235,6 @@ mod tests {
         assert_eq!(found("broker/src/a.rs", "let a = b.unwrap();"), 1);
         assert_eq!(found("broker/src/a.rs", "#[cfg(test)]\nlet a = b.unwrap();"), 0);
         assert_eq!(found("broker/src/a.rs", "unsafe { f() }"), 1);
-        assert_eq!(found("broker/src/a.rs", "let a: BTreeSet<_> = b.collect();"), 1);
         assert_eq!(found(UNSAFE_FILES[0], "unsafe { f() }"), 0);
         assert_eq!(found("broker/tests/a.rs", "std::thread::sleep(second)"), 1);
         assert_eq!(found("broker/tests/a.rs", "tokio::time::sleep(second).await;"), 1);

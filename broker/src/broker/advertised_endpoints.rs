@@ -4,7 +4,8 @@
 //! to each client the address that the client connected to. A broker therefore works without
 //! configuration behind a port mapping, in a container and on a laptop.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::NodeId;
@@ -25,12 +26,12 @@ pub struct AdvertisedEndpoint {
 pub struct AdvertisedEndpoints {
     node_id: NodeId,
     /// `advertised.listeners`, by listener name.
-    advertised: OrdMap<String, HostPort>,
+    advertised: BTreeMap<String, HostPort>,
 }
 
 impl AdvertisedEndpoints {
     /// Creates a resolver from a node's configured advertised listeners.
-    pub fn new(node_id: NodeId, advertised: OrdMap<String, HostPort>) -> Self {
+    pub fn new(node_id: NodeId, advertised: BTreeMap<String, HostPort>) -> Self {
         Self { node_id, advertised }
     }
 

@@ -1,10 +1,10 @@
 //! Repairs a voter's damaged metadata log with batches of the other voters, before its quorum
 //! member takes its first step. [`CopySearch`] has the rules.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::metadata::batch;
 use milena_cluster::quorum::{
     CopySearch, FetchRequest, MembershipRecord, QuorumEndpoint, QuorumEnvelope, QuorumFetchResult,
@@ -40,11 +40,11 @@ pub(super) fn read_copies(log: &Log, from: Offset, max_bytes: usize) -> Vec<Repl
 pub(super) struct CopyRepair {
     pub(super) start: MemberStart,
     data_directory: PathBuf,
-    other_voters: OrdSet<NodeId>,
+    other_voters: BTreeSet<NodeId>,
     /// The members that are queried.
-    endpoints: OrdMap<NodeId, Vec<QuorumEndpoint>>,
+    endpoints: BTreeMap<NodeId, Vec<QuorumEndpoint>>,
     /// The voters that were found at other endpoints than those in the log.
-    moved: OrdMap<NodeId, Vec<QuorumEndpoint>>,
+    moved: BTreeMap<NodeId, Vec<QuorumEndpoint>>,
     /// The first damage of the log.
     damage: DamagedRange,
     search: CopySearch,
@@ -65,15 +65,15 @@ impl CopyRepair {
             "the metadata log is damaged, and this node waits for a copy from another voter. Start \
              all voters. If the others are permanently lost, use `milena quorum recover`"
         );
-        let mut other_voters = OrdSet::new();
+        let mut other_voters = BTreeSet::new();
         other_voters.extend(known_voters.ids().iter().filter(|id| **id != start.member.me.key.id));
         let mut repair = Self {
             search: new_search(log, &start, &damage, &other_voters),
             start,
             data_directory: data_directory.to_owned(),
             other_voters,
-            endpoints: OrdMap::new(),
-            moved: OrdMap::new(),
+            endpoints: BTreeMap::new(),
+            moved: BTreeMap::new(),
             damage,
         };
         repair.find_voters(log, now)?;
@@ -210,7 +210,7 @@ impl CopyRepair {
 
     /// Adds the voters that the snapshot and the intact batches name, also after the damage.
     fn find_voters(&mut self, log: &Log, now: ClockReading) -> Result<(), FatalError> {
-        let mut found = OrdMap::new();
+        let mut found = BTreeMap::new();
         let mut add = |voters: &VoterSet| {
             let known = voters.iter().filter(|it| !it.endpoints.is_empty());
             found.extend(known.map(|it| (it.key.id, it.endpoints.clone())));
@@ -241,7 +241,7 @@ fn new_search(
     log: &Log,
     start: &MemberStart,
     damage: &DamagedRange,
-    other_voters: &OrdSet<NodeId>,
+    other_voters: &BTreeSet<NodeId>,
 ) -> CopySearch {
     let (offset, end) =
         (damage.offsets.start.max(start.image.offset().plus(1)), log.log_end_offset());

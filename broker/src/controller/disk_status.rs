@@ -1,11 +1,11 @@
 //! What this node knows about degraded disks. None of it needs the controller thread, which may be
 //! blocked on the same disk.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_base::collections::OrdMap;
 use milena_cluster::liveness::{DegradedDirectory, DiskHold};
 use milena_protocol::ids::{LeaderEpoch, NodeId, Uuid};
 use milena_replication::replicas::ReplicaManager;
@@ -41,7 +41,7 @@ pub struct DiskStatus {
     /// Requests an early heartbeat.
     pub heartbeat_due: Notify,
     /// One lock per directory, so that checks of a hung one occupy one thread.
-    checks: Mutex<OrdMap<Uuid, Arc<tokio::sync::Mutex<()>>>>,
+    checks: Mutex<BTreeMap<Uuid, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 impl DiskStatus {

@@ -5,11 +5,11 @@
 //! Apache Kafka serves without its disk. The detector runs on the same runtime as the probes, so
 //! whatever delays their responses on this node also counts as a pause of the detector.
 
+use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::liveness::{DetectorInput, DetectorOutput, is_demotion_enabled};
 use milena_cluster::metadata::image::MetadataImage;
@@ -31,7 +31,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 enum WatchedPeers {
     None,
     /// The other unfenced brokers, while this node is the active controller.
-    Brokers(OrdSet<NodeId>),
+    Brokers(BTreeSet<NodeId>),
     /// The last known leader of the quorum, with its address.
     Leader(NodeId, String),
 }
@@ -84,11 +84,11 @@ pub async fn watch_peers(watch: PeerWatch) {
 }
 
 impl WatchedPeers {
-    fn ids(&self) -> OrdSet<NodeId> {
+    fn ids(&self) -> BTreeSet<NodeId> {
         match self {
-            Self::None => OrdSet::new(),
+            Self::None => BTreeSet::new(),
             Self::Brokers(ids) => ids.clone(),
-            Self::Leader(id, _) => OrdSet::from([*id]),
+            Self::Leader(id, _) => BTreeSet::from([*id]),
         }
     }
 }

@@ -1,9 +1,9 @@
 //! The handle through which this node's tasks reach the controller and the quorum member.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use milena_base::collections::OrdMap;
 use milena_cluster::controller::{BrokerSessions, Controller, ControllerDecision};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::quorum::{
@@ -111,7 +111,7 @@ pub struct QuorumView {
     /// The voters with their endpoints.
     pub members: Vec<Voter>,
     /// The current endpoints of the voters for which `members` has outdated ones.
-    pub moved: OrdMap<NodeId, Vec<QuorumEndpoint>>,
+    pub moved: BTreeMap<NodeId, Vec<QuorumEndpoint>>,
     /// Whether this node leads, or has fetched from the leader that it follows.
     pub has_leader_contact: bool,
     /// Whether this node started on an empty disk and has not caught up with a leader since.
@@ -154,7 +154,7 @@ impl QuorumView {
             known_high_watermark: Offset::NONE,
             log_end_offset: Offset::ZERO,
             members: Vec::new(),
-            moved: OrdMap::new(),
+            moved: BTreeMap::new(),
             has_leader_contact: false,
             is_catching_up: false,
             kraft_version: 0,

@@ -3,9 +3,9 @@
 //! Without its marks, a metadata log that has lost its end looks whole. But a partition's log is
 //! only created for a committed record, so a log without that record is evidence of the loss.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collections::OrdSet;
 use milena_cluster::controller::ledger::AppendedBatch;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
@@ -22,7 +22,7 @@ pub struct LostPartitionCheck {
     lacks_marks: bool,
     /// This run of the broker, whose registration follows the records of all its logs.
     run: (NodeId, Uuid),
-    deleted_topics: OrdSet<Uuid>,
+    deleted_topics: BTreeSet<Uuid>,
 }
 
 impl LostPartitionCheck {
@@ -32,7 +32,7 @@ impl LostPartitionCheck {
         run: (NodeId, Uuid),
     ) -> Self {
         let lacks_marks = metadata_directory.lacks_marks();
-        Self { directories, lacks_marks, run, deleted_topics: OrdSet::new() }
+        Self { directories, lacks_marks, run, deleted_topics: BTreeSet::new() }
     }
 
     pub(super) fn on_commit(&mut self, batch: &AppendedBatch) {
@@ -49,7 +49,7 @@ impl LostPartitionCheck {
         batches: impl Iterator<Item = &'a AppendedBatch>,
         metadata_log: &Log,
     ) -> Result<(), StorageError> {
-        let mut created = OrdSet::new();
+        let mut created = BTreeSet::new();
         for record in batches.flat_map(|batch| &batch.records) {
             if let MetadataRecord::Partition(partition) = record {
                 created.insert((partition.topic_id, partition.partition_id));
@@ -94,7 +94,7 @@ impl LostPartitionCheck {
     ) -> Result<(), StorageError> {
         let logs = self.directories.iter().flat_map(|directory| directory.partitions());
         let lost = logs.filter(|log| log.topic_id.is_some_and(|topic_id| is_lost(log, topic_id)));
-        let topics: OrdSet<String> = lost.map(|log| log.topic).collect();
+        let topics: BTreeSet<String> = lost.map(|log| log.topic).collect();
         if topics.is_empty() {
             return Ok(());
         }

@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::sort::StableSort;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::metadata::snapshot::{self, MetadataSnapshot};
 use milena_cluster::quorum::{QuorumMembership, QuorumState, SnapshotId, StoredSnapshot};
@@ -212,7 +211,7 @@ impl QuorumFiles {
                 found.push((offset, epoch, entry.path()));
             }
         }
-        found.stable_sort();
+        found.sort();
         Ok(found)
     }
 

@@ -1,9 +1,9 @@
 //! What this node knows about faulty network paths, and its side of other brokers' probes.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::liveness::{NetworkHold, PathCondition};
 use milena_protocol::ids::NodeId;
 use milena_reports::status::{StatusKind, StatusQuery};
@@ -28,7 +28,7 @@ pub struct PathProbeQuery(String);
 
 impl PathProbeQuery {
     /// Takes by how much this node's fetches from each leader are overdue.
-    pub fn new(node: NodeId, overdue: &OrdMap<NodeId, Duration>) -> Self {
+    pub fn new(node: NodeId, overdue: &BTreeMap<NodeId, Duration>) -> Self {
         let own = overdue.values().max().map(|longest| (&node, longest));
         let hints = own.into_iter().chain(overdue.iter()).take(MAX_HINTS);
         let hints: Vec<_> = hints.map(|(id, time)| format!("{id}:{}", time.as_millis())).collect();
@@ -53,7 +53,7 @@ pub struct NetworkStatus {
     has_holds: AtomicBool,
     /// Signals that there are hints to take.
     pub hinted: Notify,
-    hints: Mutex<OrdMap<NodeId, Duration>>,
+    hints: Mutex<BTreeMap<NodeId, Duration>>,
     findings: Mutex<Vec<(NodeId, PathCondition)>>,
     urgent_until: Mutex<Option<Instant>>,
 }
@@ -95,7 +95,7 @@ impl NetworkStatus {
     }
 
     /// Takes what probes have said about overdue fetches since the last call.
-    pub fn take_hints(&self) -> OrdMap<NodeId, Duration> {
+    pub fn take_hints(&self) -> BTreeMap<NodeId, Duration> {
         std::mem::take(&mut *self.hints.lock())
     }
 
@@ -125,8 +125,8 @@ mod tests {
     #[test]
     fn a_probe_names_both_ends_of_an_overdue_fetch() {
         let (status, time) = (NetworkStatus::default(), Duration::from_millis(700));
-        let probe = PathProbeQuery::new(NodeId(1), &OrdMap::from([(NodeId(2), time)]));
+        let probe = PathProbeQuery::new(NodeId(1), &BTreeMap::from([(NodeId(2), time)]));
         status.respond_to_probe(probe.name());
-        assert_eq!(status.take_hints(), OrdMap::from([(NodeId(1), time), (NodeId(2), time)]));
+        assert_eq!(status.take_hints(), BTreeMap::from([(NodeId(1), time), (NodeId(2), time)]));
     }
 }

@@ -1,6 +1,7 @@
 //! Requests from other members and clients that await the quorum's response.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_cluster::quorum::{CorrelationId, QuorumResponse};
 use tokio::sync::oneshot;
 
@@ -10,7 +11,7 @@ const CLEAN_UP_AT: usize = 256;
 #[derive(Default)]
 pub(super) struct PendingCalls {
     count: u64,
-    waiting: OrdMap<CorrelationId, oneshot::Sender<QuorumResponse>>,
+    waiting: BTreeMap<CorrelationId, oneshot::Sender<QuorumResponse>>,
 }
 
 impl PendingCalls {

@@ -1,6 +1,7 @@
 //! Requests the observations of any controller, over its controller listener.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_client::ClientError;
 use milena_client::connection::Connection;
 use milena_cluster::wire::WireContext;
@@ -14,7 +15,7 @@ use parking_lot::Mutex;
 /// Connects on first use, and keeps a connection only while it responds.
 pub struct ControllerStatusClient {
     dialer: NodeDialer,
-    idle: Mutex<OrdMap<NodeId, Connection>>,
+    idle: Mutex<BTreeMap<NodeId, Connection>>,
 }
 
 impl ControllerStatusClient {

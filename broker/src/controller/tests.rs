@@ -1,11 +1,10 @@
 //! Drivers of one quorum on real directories, with a list of messages as their network.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::StaticValues;
 use milena_cluster::controller::ControllerDecision;
 use milena_cluster::metadata::image::ConfigResource;
@@ -48,12 +47,12 @@ struct DriverCluster {
     root: tempfile::TempDir,
     /// The bytes after which a snapshot is written.
     snapshot_bytes: u64,
-    drivers: OrdMap<NodeId, ControllerDriver>,
+    drivers: BTreeMap<NodeId, ControllerDriver>,
     mailbox: SharedMailbox,
     /// Delivered requests that await a response.
     calls: Vec<UnderWay>,
     /// Nodes whose messages are lost.
-    cut_off: OrdSet<NodeId>,
+    cut_off: BTreeSet<NodeId>,
     topics: u128,
     /// Its paused clock is that of the drivers, so a slow sync causes no election.
     clock: Runtime,
@@ -73,10 +72,10 @@ impl DriverCluster {
         Self {
             root: tempfile::tempdir().unwrap(),
             snapshot_bytes,
-            drivers: OrdMap::new(),
+            drivers: BTreeMap::new(),
             mailbox: SharedMailbox::default(),
             calls: Vec::new(),
-            cut_off: OrdSet::new(),
+            cut_off: BTreeSet::new(),
             topics: 0,
             clock: Builder::new_current_thread().enable_time().start_paused(true).build().unwrap(),
         }

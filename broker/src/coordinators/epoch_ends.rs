@@ -1,9 +1,9 @@
 //! Finds out where leader epochs end, in this broker's logs or at their leaders.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::metadata::image::{EVIDENCE_LEVEL, MetadataImage};
 use milena_coordinators::group::LogEnds;
 use milena_protocol::api::offset_for_leader_epoch::{
@@ -35,7 +35,7 @@ pub(super) struct EpochQuery {
 
 /// When each leader has last failed to respond.
 #[derive(Default)]
-pub(super) struct SilentLeaders(Mutex<OrdMap<NodeId, Instant>>);
+pub(super) struct SilentLeaders(Mutex<BTreeMap<NodeId, Instant>>);
 
 impl SilentLeaders {
     /// Awaits a leader's response, and remembers its absence.
@@ -74,7 +74,7 @@ impl EpochEnds {
         if image.milena_version() < EVIDENCE_LEVEL {
             return ends;
         }
-        let (mut queries, mut remote) = (OrdSet::new(), Vec::new());
+        let (mut queries, mut remote) = (BTreeSet::new(), Vec::new());
         for (partition, offset) in offsets.into_iter().filter(|it| it.1 > Offset::ZERO) {
             let found = image.partition(partition.topic_id, partition.partition);
             let Some((leader, epoch)) = found.map(|it| (it.leader, it.leader_epoch)) else {
@@ -104,10 +104,10 @@ impl EpochEnds {
     }
 
     /// Returns the end offsets from the leaders that respond; −1 where they do not know the epoch.
-    pub(super) async fn find(&self, queries: OrdSet<EpochQuery>) -> OrdMap<EpochQuery, Offset> {
-        let (image, mut ends) = (self.resources.metadata.image_owned(), OrdMap::new());
+    pub(super) async fn find(&self, queries: BTreeSet<EpochQuery>) -> BTreeMap<EpochQuery, Offset> {
+        let (image, mut ends) = (self.resources.metadata.image_owned(), BTreeMap::new());
         // By epoch too, because a request has one entry for each partition.
-        let mut remote: OrdMap<(NodeId, LeaderEpoch), OrdMap<_, _>> = OrdMap::new();
+        let mut remote: BTreeMap<(NodeId, LeaderEpoch), BTreeMap<_, _>> = BTreeMap::new();
         for query in queries {
             let TopicIdPartition { topic_id, partition } = query.partition;
             let leader = image.partition(topic_id, partition).map_or(NodeId::NONE, |it| it.leader);
@@ -132,9 +132,9 @@ impl EpochEnds {
         &self,
         image: &MetadataImage,
         leader: NodeId,
-        queries: &OrdMap<TopicIdPartition, EpochQuery>,
+        queries: &BTreeMap<TopicIdPartition, EpochQuery>,
     ) -> Option<Vec<(EpochQuery, Offset)>> {
-        let mut topics: OrdMap<_, OffsetForLeaderEpochTopic> = OrdMap::new();
+        let mut topics: BTreeMap<_, OffsetForLeaderEpochTopic> = BTreeMap::new();
         for (key, query) in queries {
             let Some(found) = image.topic_by_id(key.topic_id) else { continue };
             let topic = topics.entry(key.topic_id).or_default();

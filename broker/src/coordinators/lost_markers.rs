@@ -4,12 +4,12 @@
 //! until all of those have ended. It knows only the producer id, so it queries all coordinators,
 //! each in the leader epoch of one metadata image: no transactional id can move between them then.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_base::backoff::Backoff;
-use milena_base::collections::OrdMap;
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_cluster::metadata::image::TRANSACTIONS_TOPIC;
 use milena_coordinators::group::GroupCoordinator;
@@ -149,7 +149,7 @@ impl LostMarkers {
         let transactions: Vec<_> = inherited.iter().map(describe).collect();
         // The published image may be older than the leadership, and than these transactions.
         let image = self.replicas.image();
-        let mut by_leader: OrdMap<NodeId, Vec<ResolveTransactionsCoordinator>> = OrdMap::new();
+        let mut by_leader: BTreeMap<NodeId, Vec<ResolveTransactionsCoordinator>> = BTreeMap::new();
         for (partition_index, partition) in
             image.topic(TRANSACTIONS_TOPIC).into_iter().flat_map(|topic| topic.partitions())
         {

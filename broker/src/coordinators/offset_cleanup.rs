@@ -1,9 +1,9 @@
 //! Removes the committed offsets of topics as they are deleted. Until then, they are not served for
 //! a new topic with the same name, because its id differs.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_coordinators::group::{GroupCoordinator, GroupRequest};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::PartitionIndex;
@@ -17,7 +17,7 @@ pub(super) fn spawn_job(
     deletions: UnboundedReceiver<Vec<Text>>,
     jobs: &JobBoard,
 ) {
-    let job = OffsetCleanup { groups, deletions, deleted: Vec::new(), failed: OrdMap::new() };
+    let job = OffsetCleanup { groups, deletions, deleted: Vec::new(), failed: BTreeMap::new() };
     jobs.spawn(JobSpec::auxiliary("offset cleanup"), Box::new(job));
 }
 
@@ -27,7 +27,7 @@ struct OffsetCleanup {
     /// The topics that were deleted since the last step.
     deleted: Vec<Text>,
     /// The topics whose offsets each coordinator has failed to remove.
-    failed: OrdMap<PartitionIndex, Vec<Text>>,
+    failed: BTreeMap<PartitionIndex, Vec<Text>>,
 }
 
 impl Job for OffsetCleanup {

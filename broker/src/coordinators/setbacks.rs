@@ -1,11 +1,11 @@
 //! Reports the groups that had passed records which a log has lost: in the node's log, in a metric
 //! and to the health check.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_coordinators::group::Setback;
 use milena_coordinators::losses::is_recent;
 use milena_protocol::codec::Text;
@@ -22,9 +22,9 @@ pub struct Setbacks {
     problems: Arc<ProblemSource>,
     clock: Arc<TrustedClock>,
     /// The number that this node has found or restored, by group and topic.
-    counts: Mutex<OrdMap<(String, String), u64>>,
+    counts: Mutex<BTreeMap<(String, String), u64>>,
     /// Their times, by partition, first lost offset and group.
-    recent: Mutex<OrdMap<(TopicPartition, Offset, Text), Timestamp>>,
+    recent: Mutex<BTreeMap<(TopicPartition, Offset, Text), Timestamp>>,
 }
 
 impl Setbacks {
@@ -57,7 +57,7 @@ impl Setbacks {
     pub fn report(&self) {
         let (now, mut recent) = (self.clock.corrected_time(), self.recent.lock());
         recent.retain(|_, at| is_recent(*at, now));
-        let losses: OrdSet<_> = recent.keys().map(|(at, offset, _)| (at, offset)).collect();
+        let losses: BTreeSet<_> = recent.keys().map(|(at, offset, _)| (at, offset)).collect();
         let failures = losses.into_iter().map(|(at, offset)| {
             let cause = format!("a group had passed lost records from offset {offset} on");
             Failure::of_partition(&at.topic, at.partition, &cause).permanent()

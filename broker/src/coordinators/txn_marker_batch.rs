@@ -1,6 +1,7 @@
 //! WriteTxnMarkers requests to the leaders of partitions.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::api::write_txn_markers::{
     WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
     WriteTxnMarkersTopicResult,
@@ -30,7 +31,7 @@ impl BatchedRequest for TxnMarkerBatch {
     fn split_response(
         _: &Self::Request,
         response: WriteTxnMarkersResponse,
-    ) -> OrdMap<ProducerId, Self::Reply> {
+    ) -> BTreeMap<ProducerId, Self::Reply> {
         response.markers.into_iter().map(|marker| (marker.producer_id, marker.topics)).collect()
     }
 }

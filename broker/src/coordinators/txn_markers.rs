@@ -5,11 +5,11 @@
 //! decides whether to retry. When a partition's leader changes, its marker is reported as failed
 //! immediately instead of waiting for an unresponsive leader.
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::group::GroupCoordinator;
@@ -91,7 +91,7 @@ async fn write(
     shard: Arc<CoordinatorShard<transaction::TransactionCoordinator>>,
     markers: TransactionMarkers,
 ) {
-    let mut by_leader: OrdMap<NodeId, OrdMap<TopicPartition, LeaderEpoch>> = OrdMap::new();
+    let mut by_leader: BTreeMap<NodeId, BTreeMap<TopicPartition, LeaderEpoch>> = BTreeMap::new();
     let mut outcomes = MarkerOutcomes::new();
     {
         let image = context.metadata.image();
@@ -174,7 +174,11 @@ impl MarkerWriter {
     }
 
     /// Sends markers to the broker that leads their partitions in the given epochs.
-    async fn write_remote(&self, leader: NodeId, mut awaited: OrdMap<TopicPartition, LeaderEpoch>) {
+    async fn write_remote(
+        &self,
+        leader: NodeId,
+        mut awaited: BTreeMap<TopicPartition, LeaderEpoch>,
+    ) {
         let requested = self.request(awaited.keys());
         let mut response = pin!(self.context.leaders.send(leader, requested));
         let response = loop {
@@ -208,7 +212,7 @@ impl MarkerWriter {
     async fn wait_for_late_markers(
         &self,
         leader: NodeId,
-        awaited: &mut OrdMap<TopicPartition, LeaderEpoch>,
+        awaited: &mut BTreeMap<TopicPartition, LeaderEpoch>,
     ) {
         let deadline = Instant::now() + LATE_REQUESTS;
         while !awaited.is_empty() {
@@ -220,7 +224,7 @@ impl MarkerWriter {
     }
 
     /// Waits until one of the partitions changes its leader or leader epoch, or is deleted.
-    async fn any_moved(&self, leader: NodeId, awaited: &OrdMap<TopicPartition, LeaderEpoch>) {
+    async fn any_moved(&self, leader: NodeId, awaited: &BTreeMap<TopicPartition, LeaderEpoch>) {
         let has_moved = |image: &MetadataImage| {
             awaited.iter().any(|(at, epoch)| leader_of(image, at) != Some((leader, *epoch)))
         };
@@ -229,7 +233,7 @@ impl MarkerWriter {
 
     /// Reports partitions whose leader or leader epoch has changed, and stops waiting for them:
     /// anything the old leader still appends will be truncated.
-    fn report_moved(&self, leader: NodeId, awaited: &mut OrdMap<TopicPartition, LeaderEpoch>) {
+    fn report_moved(&self, leader: NodeId, awaited: &mut BTreeMap<TopicPartition, LeaderEpoch>) {
         let image = self.context.metadata.image_owned();
         let mut moved = MarkerOutcomes::new();
         awaited.retain(|at, epoch| {

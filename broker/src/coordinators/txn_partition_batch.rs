@@ -1,6 +1,7 @@
 //! AddPartitionsToTxn requests to the coordinators of transactions (KIP-890).
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnResult,
     AddPartitionsToTxnTransaction,
@@ -31,7 +32,7 @@ impl BatchedRequest for TxnPartitionBatch {
     fn split_response(
         _: &Self::Request,
         response: AddPartitionsToTxnResponse,
-    ) -> OrdMap<Text, Self::Reply> {
+    ) -> BTreeMap<Text, Self::Reply> {
         if !response.error_code.is_none() {
             let code = response.error_code;
             warn!(%code, "a broker failed to add partitions to transactions");

@@ -1,9 +1,9 @@
 //! The connected client applications, with the library and version that they report (KIP-511).
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 
-use milena_base::collections::OrdMap;
 use milena_protocol::api::api_versions::ApiVersionsRequest;
 use milena_runtime::request::{Mute, RequestContext};
 use milena_runtime::telemetry::client_metrics::{ClientSummary, merge_clients};
@@ -64,8 +64,8 @@ impl ClientRegistry {
     }
 
     /// Returns the connected applications and the number of connections of each.
-    pub fn connected(&self) -> OrdMap<ClientProgram, usize> {
-        let mut programs = OrdMap::new();
+    pub fn connected(&self) -> BTreeMap<ClientProgram, usize> {
+        let mut programs = BTreeMap::new();
         let mut connections = self.connections.lock();
         connections.retain(|(connection, _)| connection.strong_count() > 0);
         for (_, program) in connections.iter() {

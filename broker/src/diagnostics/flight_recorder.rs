@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-use milena_base::sort::StableSort;
 use milena_protocol::api::ApiKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -251,7 +250,7 @@ impl FlightRecorder {
         let now = self.began.elapsed();
         let mut all: Vec<RecordedRequest> =
             self.last.all().flat_map(|ring| ring.read(now)).collect();
-        all.stable_sort_by_key(|request| request.ago);
+        all.sort_by_key(|request| request.ago);
         all.truncate(REPORTED_REQUESTS);
         all
     }
@@ -271,7 +270,7 @@ impl FlightRecorder {
             .filter_map(Weak::upgrade)
             .filter_map(|connection| connection.open_request(now_ms))
             .collect();
-        open.stable_sort_by_key(|request| std::cmp::Reverse(request.age));
+        open.sort_by_key(|request| std::cmp::Reverse(request.age));
         open
     }
 }

@@ -1,10 +1,10 @@
 //! AcknowledgeReceipts (24007), version 0: an HTTP worker acknowledges records. Each receipt has a
 //! result of its own, and the response is sent once they are stored.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use milena_base::collections::OrdMap;
 use milena_coordinators::share::partition::{acknowledgements, receipt_holder};
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::api::acknowledge_receipts::{
@@ -38,7 +38,7 @@ pub async fn handle(
 /// Executes an authorized request, and returns the result of each receipt.
 pub async fn execute(broker: &Broker, request: &AcknowledgeReceiptsRequest) -> Vec<ErrorCode> {
     let key = |it: &Receipt| (it.topic_id, it.partition_index, it.delivery_id);
-    let mut deliveries: OrdMap<DeliveryKey, OrdMap<Offset, ErrorCode>> = OrdMap::new();
+    let mut deliveries: BTreeMap<DeliveryKey, BTreeMap<Offset, ErrorCode>> = BTreeMap::new();
     for receipt in &request.receipts {
         deliveries.entry(key(receipt)).or_default().insert(receipt.offset, STALE);
     }

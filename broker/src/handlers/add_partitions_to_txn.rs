@@ -4,10 +4,10 @@
 //! the partitions of several transactions. If one partition is rejected, none of that transaction's
 //! partitions is added: the others get OPERATION_NOT_ATTEMPTED.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use milena_base::collections::OrdSet;
 use milena_cluster::metadata::image::INTERNAL_TOPICS;
 use milena_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnResult,
@@ -73,7 +73,7 @@ async fn add(
         INTERNAL_TOPICS.contains(topic)
             || resolve::check(broker, context, AclOperation::Write, topic).is_err()
     };
-    let denied: OrdSet<&str> =
+    let denied: BTreeSet<&str> =
         transaction.topics.iter().map(|topic| &*topic.name).filter(is_denied).collect();
     let image = broker.metadata.image_owned();
     let check = |topic: &str, partition: PartitionIndex| {

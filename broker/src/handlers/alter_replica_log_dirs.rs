@@ -1,9 +1,9 @@
 //! AlterReplicaLogDirs (34), versions 1–2: moves replicas between this broker's data directories.
 //! The response does not wait for the moves to finish.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::api::alter_replica_log_dirs::{
     AlterReplicaLogDirsPartitionResult, AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
     AlterReplicaLogDirsTopicResult,
@@ -41,7 +41,7 @@ fn respond(
     begin: impl Fn(&Text, PartitionIndex, &Text) -> ErrorCode,
 ) -> AlterReplicaLogDirsResponse {
     let mut results: Vec<AlterReplicaLogDirsTopicResult> = Vec::new();
-    let mut positions = OrdMap::new();
+    let mut positions = BTreeMap::new();
     for directory in &request.dirs {
         for topic in &directory.topics {
             let partitions = topic.partitions.iter().map(|index| {

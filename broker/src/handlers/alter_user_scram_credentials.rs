@@ -1,9 +1,9 @@
 //! AlterUserScramCredentials (51), version 0: sets and removes SCRAM credentials (KIP-554).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_auth::sasl::scram::{ScramCredential, ScramMechanism};
-use milena_base::collections::OrdSet;
 use milena_cluster::controller::ControllerError;
 use milena_cluster::controller::scram::CredentialChange;
 use milena_protocol::api::alter_user_scram_credentials::{
@@ -122,7 +122,7 @@ fn rejected(
     error_code: ErrorCode,
 ) -> AlterUserScramCredentialsResponse {
     let removed = request.deletions.iter().map(|deletion| &deletion.name);
-    let users: OrdSet<&Text> =
+    let users: BTreeSet<&Text> =
         removed.chain(request.upsertions.iter().map(|upsertion| &upsertion.name)).collect();
     let result = |user: &Text| AlterUserScramCredentialsResult {
         user: user.clone(),

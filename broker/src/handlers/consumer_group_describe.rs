@@ -4,9 +4,9 @@
 //! A group is denied if it has a topic that the client may not describe, because its assignments
 //! would reveal the topic.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collections::OrdSet;
 use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::consumer_group_describe::{
     ConsumerGroupDescribeGroup, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
@@ -36,7 +36,7 @@ pub async fn handle(
 impl DescribedGroup for ConsumerGroupDescribeGroup {
     description_head!();
 
-    fn topics(&self) -> OrdSet<&Text> {
+    fn topics(&self) -> BTreeSet<&Text> {
         let assignments =
             self.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
         assignments

@@ -2,10 +2,10 @@
 //! beyond the client's quota are rejected (KIP-599). Unlike in Apache Kafka, internal topics cannot
 //! grow: their coordinators would look for most groups and transactions in the wrong partition.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdSet;
 use milena_cluster::controller::ControllerDecision;
 use milena_cluster::controller::topics::MorePartitions;
 use milena_protocol::api::create_partitions::{
@@ -72,7 +72,7 @@ pub async fn handle(
         result(topic.name, ErrorCode::INVALID_PARTITIONS, Some(message.to_owned()))
     }));
     // A topic that is named twice has one result.
-    let mut responded = OrdSet::new();
+    let mut responded = BTreeSet::new();
     results.retain(|result| responded.insert(result.name.clone()));
     CreatePartitionsResponse { throttle_time_ms: throttle::millis(wait), results }
 }

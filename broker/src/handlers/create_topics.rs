@@ -4,10 +4,10 @@
 //! metadata records. The response is sent once the active controller's node has applied them. From
 //! version 6, topics beyond the client's quota are rejected (KIP-599).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdSet;
 use milena_cluster::configs::ConfigDescription;
 use milena_cluster::controller::topics::{CreatedTopic, NewTopic};
 use milena_cluster::controller::{ControllerDecision, ControllerError};
@@ -75,9 +75,9 @@ async fn decide(
     let (topics, validate_only) = (std::mem::take(&mut request.topics), request.validate_only);
     // The controller rejects too many topics, and those that are named twice.
     let is_within_limit = topics.len() <= MAX_CHANGES;
-    let mut seen = OrdSet::new();
+    let mut seen = BTreeSet::new();
     let names = topics.iter().map(|topic| topic.name.clone());
-    let repeated: OrdSet<Text> = names.filter(|it| !seen.insert(it.clone())).collect();
+    let repeated: BTreeSet<Text> = names.filter(|it| !seen.insert(it.clone())).collect();
     for topic in topics {
         let is_valid = is_within_limit && !repeated.contains(&topic.name);
         let Some(command) = legacy::command_in_topic(&topic).filter(|_| is_valid) else {
@@ -98,7 +98,7 @@ async fn decide(
     response.throttle_time_ms = response.throttle_time_ms.max(created.throttle_time_ms);
     response.topics.extend(created.topics);
     // A topic that is named twice has one result.
-    let mut responded = OrdSet::new();
+    let mut responded = BTreeSet::new();
     response.topics.retain(|topic| responded.insert(topic.name.clone()));
     response
 }

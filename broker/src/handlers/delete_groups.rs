@@ -1,8 +1,8 @@
 //! DeleteGroups (42), versions 0–3: deletes groups without members, and their offsets.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collections::OrdSet;
 use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::delete_groups::{
     DeleteGroupsRequest, DeleteGroupsResponse, DeleteGroupsResult,
@@ -42,7 +42,7 @@ async fn delete(
 ) -> DeleteGroupsResponse {
     let mut results = Vec::with_capacity(request.groups_names.len());
     // A group that is named twice is deleted once.
-    let mut named = OrdSet::new();
+    let mut named = BTreeSet::new();
     for group_id in request.groups_names {
         if !named.insert(group_id.clone()) {
             continue;

@@ -4,10 +4,10 @@
 //! version 5, deletions beyond the client's quota are rejected (KIP-599). A client that may not
 //! describe a topic learns neither whether it exists nor the name behind an id.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::topics::TopicRef;
 use milena_cluster::controller::{Controller, ControllerDecision, ControllerError, MutationQuota};
@@ -49,7 +49,7 @@ fn to_count(broker: &Broker, context: &RequestContext, request: &DeleteTopicsReq
     }
     let image = broker.metadata.image_owned();
     let names = request.topic_names.iter().chain(request.topics.iter().flat_map(|it| &it.name));
-    let mut ids: OrdSet<Uuid> = request.topics.iter().map(|it| it.topic_id).collect();
+    let mut ids: BTreeSet<Uuid> = request.topics.iter().map(|it| it.topic_id).collect();
     ids.extend(names.filter_map(|name| Some(image.topic(name)?.id())));
     let may_delete = |resource: AclResource<'_>| {
         broker.security.authorizer.sees(&context.peer.requester, AclOperation::Delete, resource)
@@ -118,7 +118,7 @@ async fn decide(
         }
     }
     // A topic that is named twice has one result.
-    let mut responded = OrdSet::new();
+    let mut responded = BTreeSet::new();
     results.retain(|result| responded.insert((result.name.clone(), result.topic_id)));
     DeleteTopicsResponse { throttle_time_ms: throttle::millis(wait), responses: results }
 }

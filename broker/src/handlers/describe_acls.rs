@@ -1,7 +1,7 @@
 //! DescribeAcls (29), versions 1–3: the access control entries that a filter selects.
 
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
+use std::collections::BTreeMap;
+
 use milena_cluster::authorization::{Acl, AclFilter};
 use milena_protocol::api::describe_acls::{
     DescribeAclsAcl, DescribeAclsRequest, DescribeAclsResource, DescribeAclsResponse,
@@ -34,7 +34,7 @@ pub fn handle(
         return fault(ErrorCode::INVALID_REQUEST, Some(message));
     };
     let image = broker.metadata.image_owned();
-    let mut resources: OrdMap<(i8, &str, i8), Vec<&Acl>> = OrdMap::new();
+    let mut resources: BTreeMap<(i8, &str, i8), Vec<&Acl>> = BTreeMap::new();
     for acl in image.acls().select(&filter) {
         let resource = (acl.resource_type(), acl.resource_name(), acl.pattern_type());
         resources.entry(resource).or_default().push(acl);
@@ -49,7 +49,7 @@ fn resource(
     (resource_type, name, pattern_type): (i8, &str, i8),
     mut acls: Vec<&Acl>,
 ) -> DescribeAclsResource {
-    acls.stable_sort_by(|one, other| order(one).cmp(&order(other)));
+    acls.sort_by(|one, other| order(one).cmp(&order(other)));
     DescribeAclsResource {
         resource_type,
         resource_name: name.into(),

@@ -1,9 +1,9 @@
 //! DescribeConfigs (32), versions 1–4: the values in force, and their sources.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
-use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX as LETTER_PREFIX;
 use milena_cluster::configs::{
     ConfigDescription, ConfigResolver, describe_broker, describe_client_metrics, describe_group_of,
@@ -75,7 +75,7 @@ pub async fn handle(
         documentation: request.include_documentation,
     };
     // Deduplicate resources: a small request must not cause a huge response.
-    let mut seen = OrdSet::new();
+    let mut seen = BTreeSet::new();
     let mut counts = ResourceCounts::default();
     let results = request
         .resources

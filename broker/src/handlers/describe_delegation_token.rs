@@ -1,10 +1,10 @@
 //! DescribeDelegationToken (41), versions 1–3: the delegation tokens that a client may see, with
 //! their secrets (KIP-48).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_auth::sasl::token::TokenKey;
-use milena_base::collections::OrdSet;
 use milena_protocol::api::describe_delegation_token::{
     DescribeDelegationTokenRenewer, DescribeDelegationTokenRequest,
     DescribeDelegationTokenResponse, DescribeDelegationTokenToken,
@@ -40,7 +40,7 @@ fn describe(
     }
     let key = broker.security.token_key.get().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
     let name = |kind: &str, name: &str| format!("{kind}:{name}");
-    let owners: Option<OrdSet<String>> = request.owners.as_ref().map(|owners| {
+    let owners: Option<BTreeSet<String>> = request.owners.as_ref().map(|owners| {
         owners.iter().map(|owner| name(&owner.principal_type, &owner.principal_name)).collect()
     });
     let belongs_to = |token: &DelegationTokenRecord, principal: &str| {

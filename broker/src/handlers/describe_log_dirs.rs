@@ -1,9 +1,8 @@
 //! DescribeLogDirs (35), versions 1–5: the sizes of directories and partitions on disk.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::api::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse,
     DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -58,7 +57,7 @@ pub async fn handle(
         .directories()
         .iter()
         .map(|directory| {
-            let mut topics: OrdMap<Text, Vec<DescribeLogDirsPartition>> = OrdMap::new();
+            let mut topics: BTreeMap<Text, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
             for (directory_id, partition) in &partitions {
                 let here = *directory_id == directory.id();
                 if !here || !is_wanted(partition.topic(), partition.index()) {

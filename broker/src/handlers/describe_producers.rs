@@ -1,8 +1,8 @@
 //! DescribeProducers (61), version 0: the producers that have written to a partition (KIP-664).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collections::OrdSet;
 use milena_cluster::controller::topics::is_valid_name;
 use milena_protocol::api::describe_producers::{
     DescribeProducersPartitionResponse, DescribeProducersProducer, DescribeProducersRequest,
@@ -33,7 +33,7 @@ pub async fn handle(
         Ok(broker.replicas.hosting(&topic.id, index)?.producer_states().list())
     };
     // Deduplicate partitions: a small request must not cause a huge response.
-    let mut seen = OrdSet::new();
+    let mut seen = BTreeSet::new();
     let topics = request
         .topics
         .iter()

@@ -3,9 +3,9 @@
 //! Topics are sorted by name. The request and `max.request.partition.size.limit` both limit the
 //! partitions of a page; its cursor is where the next page begins.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::topics::is_valid_name;
 use milena_cluster::metadata::image::{MetadataImage, TopicImage};
@@ -36,7 +36,7 @@ pub async fn handle(
         .min(request.response_partition_limit);
     let mut left = usize::try_from(limit).unwrap_or(0).max(1);
     let all = request.topics.is_empty();
-    let names: OrdSet<Text> = if all {
+    let names: BTreeSet<Text> = if all {
         image.topics().map(|topic| topic.name().clone()).collect()
     } else {
         request.topics.into_iter().map(|topic| topic.name).collect()

@@ -1,9 +1,9 @@
 //! DescribeUserScramCredentials (50), version 0: for which mechanisms users have credentials, and
 //! with how many iterations (KIP-554). Salts and keys are never sent.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::describe_user_scram_credentials::{
     DescribeUserScramCredentialsCredential, DescribeUserScramCredentialsRequest,
@@ -33,7 +33,7 @@ pub async fn handle(
     let results = if users.is_empty() {
         all(&image)
     } else {
-        let mut counts: OrdMap<Text, usize> = OrdMap::new();
+        let mut counts: BTreeMap<Text, usize> = BTreeMap::new();
         for user in users {
             *counts.entry(user.name).or_default() += 1;
         }

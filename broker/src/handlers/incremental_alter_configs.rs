@@ -4,10 +4,10 @@
 //! The receiving broker changes the levels of its own loggers and reloads its own keystores; the
 //! active controller changes everything else.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::configs::{broker_keys, elements};
 use milena_cluster::controller::alter_configs::{ConfigAlteration, ConfigOperation as Change};
 use milena_cluster::controller::{Controller, ControllerDecision, ControllerError};
@@ -52,7 +52,7 @@ pub async fn handle(
     let (loggers, others): (Vec<_>, Vec<_>) =
         request.resources.into_iter().partition(|it| it.resource_type == BROKER_LOGGER);
     let validate_only = request.validate_only;
-    let mut counts: OrdMap<&str, usize> = OrdMap::new();
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     loggers.iter().for_each(|logger| *counts.entry(&logger.resource_name).or_default() += 1);
     let changed = loggers.iter().map(|logger| {
         let is_once = counts.get(&*logger.resource_name) == Some(&1);

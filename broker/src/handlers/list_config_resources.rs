@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use milena_base::sort::StableSort;
 use milena_cluster::controller::alter_configs::resources_of_kind;
 use milena_protocol::api::list_config_resources::{
     ListConfigResourcesRequest, ListConfigResourcesResource, ListConfigResourcesResponse,
@@ -39,7 +38,7 @@ pub async fn handle(
         (_, kinds) => kinds.to_vec(),
     };
     // Deduplicate types: a small request must not cause a huge response.
-    kinds.stable_sort();
+    kinds.sort();
     kinds.dedup();
     let mut config_resources = Vec::new();
     for kind in kinds {

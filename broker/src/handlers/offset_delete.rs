@@ -3,9 +3,9 @@
 //! Topics and partitions that do not exist, or may not be read, are rejected here individually; the
 //! other rules are in `milena_coordinators::group`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::request_limits::check_partitions;
 use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::offset_delete::{
@@ -123,7 +123,8 @@ fn admit(
 
 /// Merges the rejected partitions into the coordinator's response, by topic.
 fn join(responded: &mut Vec<OffsetDeleteResponseTopic>, rejected: Vec<OffsetDeleteResponseTopic>) {
-    let mut positions: OrdMap<_, _> = responded.iter().map(|it| it.name.clone()).zip(0..).collect();
+    let mut positions: BTreeMap<_, _> =
+        responded.iter().map(|it| it.name.clone()).zip(0..).collect();
     for topic in rejected.into_iter().filter(|topic| !topic.partitions.is_empty()) {
         let position: usize = *positions.entry(topic.name.clone()).or_insert(responded.len());
         match responded.get_mut(position) {

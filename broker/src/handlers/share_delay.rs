@@ -2,10 +2,10 @@
 //!
 //! They have no stored state, so they are counted by their timestamps.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_base::collections::OrdMap;
 use milena_client::admin::TopicPartition;
 use milena_cluster::metadata::image::TopicImage;
 use milena_protocol::api::node_share::WaitingRecords;
@@ -35,15 +35,15 @@ pub async fn delayed_records(
     topic: &TopicImage,
     starts: &[(PartitionIndex, Offset)],
     delay: Duration,
-) -> OrdMap<PartitionIndex, WaitingRecords> {
-    let mut delayed = OrdMap::new();
+) -> BTreeMap<PartitionIndex, WaitingRecords> {
+    let mut delayed = BTreeMap::new();
     if delay.is_zero() {
         return delayed;
     }
     let delay_ms = i64::try_from(delay.as_millis()).unwrap_or(i64::MAX);
     let now = broker.clock.now();
     let since = Timestamp(now.0.saturating_sub(delay_ms).max(0));
-    let mut by_leader: OrdMap<NodeId, Vec<TopicPartition>> = OrdMap::new();
+    let mut by_leader: BTreeMap<NodeId, Vec<TopicPartition>> = BTreeMap::new();
     for (index, _) in starts {
         if let Some(partition) = topic.partition(*index).filter(|it| it.leader != NodeId::NONE) {
             by_leader.entry(partition.leader).or_default().push((topic.name().to_string(), *index));
@@ -58,7 +58,7 @@ pub async fn delayed_records(
             }
         }));
     }
-    let mut found: OrdMap<PartitionIndex, YoungRecords> = OrdMap::new();
+    let mut found: BTreeMap<PartitionIndex, YoungRecords> = BTreeMap::new();
     found.extend(join_all(searches).await.into_iter().flatten().flatten());
     // A timestamp in the future does not prolong the delay.
     let due_at = |timestamp: Timestamp| Timestamp(timestamp.min(now).0.saturating_add(delay_ms));

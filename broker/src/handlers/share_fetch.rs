@@ -8,11 +8,11 @@
 //! Share coordinator errors are not reported, because clients do not expect them: the partition
 //! returns no records until the coordinator responds.
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::quota::QuotaKind;
 use milena_coordinators::share::partition::{
     Acknowledgement, AcquireMode, AcquireRequest, AcquiredRange, acknowledgements,
@@ -51,7 +51,7 @@ const MAX_SEARCH: Duration = Duration::from_secs(5);
 const LOAD_PAUSE: Duration = Duration::from_millis(50);
 
 /// The acquired records or the error of each partition that has something to report.
-type FoundRecords = OrdMap<TopicIdPartition, Result<AcquiredRecords, ErrorCode>>;
+type FoundRecords = BTreeMap<TopicIdPartition, Result<AcquiredRecords, ErrorCode>>;
 
 /// Responds with records for the member and the results of its acknowledgements.
 pub async fn handle(

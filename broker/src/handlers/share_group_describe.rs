@@ -3,9 +3,9 @@
 //! A group that reads a topic which the client may not describe is denied, and its members are
 //! omitted.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collections::OrdSet;
 use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::share_group_describe::{
     ShareGroupDescribeGroup, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
@@ -35,7 +35,7 @@ pub async fn handle(
 impl DescribedGroup for ShareGroupDescribeGroup {
     description_head!();
 
-    fn topics(&self) -> OrdSet<&Text> {
+    fn topics(&self) -> BTreeSet<&Text> {
         let assigned = self.members.iter().flat_map(|member| &member.assignment.topic_partitions);
         assigned.map(|partitions| &partitions.topic_name).collect()
     }

@@ -1,9 +1,9 @@
 //! Shared by ShareFetch and ShareAcknowledge: identifies the member and applies its
 //! acknowledgements (KIP-932).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_coordinators::group::share;
 use milena_coordinators::share::partition::{AcknowledgeType, Acknowledgement};
@@ -23,7 +23,7 @@ use crate::request_steps::resolve::{self, TopicKey};
 use crate::services::share::sessions::{FINAL_EPOCH, ShareMember};
 
 /// The result for each partition that had acknowledgements.
-pub type AcknowledgeResults = OrdMap<TopicIdPartition, Result<(), ErrorCode>>;
+pub type AcknowledgeResults = BTreeMap<TopicIdPartition, Result<(), ErrorCode>>;
 
 /// Validates and authorizes the member that sends a request.
 ///

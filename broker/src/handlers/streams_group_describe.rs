@@ -4,9 +4,9 @@
 //! A group that uses a topic which the client may not describe is denied, and its members are
 //! omitted. The topology description (KIP-1331) is omitted if it names such a topic.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collections::OrdSet;
 use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::streams_group_describe::{
     StreamsGroupDescribeGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
@@ -56,7 +56,7 @@ pub async fn handle(
 impl DescribedGroup for StreamsGroupDescribeGroup {
     description_head!();
 
-    fn topics(&self) -> OrdSet<&Text> {
+    fn topics(&self) -> BTreeSet<&Text> {
         let topologies =
             self.topology.iter().filter_map(|topology| topology.subtopologies.as_ref());
         topologies.flatten().flat_map(topics_of).collect()

@@ -1,10 +1,10 @@
 //! Reloads truststores and revocation lists, and ends the connections of clients and to other nodes
 //! that they reject.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use milena_base::collections::OrdSet;
 use milena_runtime::config::{Config, SecureFiles};
 use milena_runtime::jobs::{Failure, Job, JobError, JobSpec, Step};
 use milena_runtime::security::CredentialKind;
@@ -80,8 +80,8 @@ fn can_revoke_peers(config: &Config) -> bool {
 }
 
 /// Reads the files that have changed. Returns what is wrong with any of them.
-fn reload(config: &Config) -> OrdSet<String> {
-    let mut problems = OrdSet::new();
+fn reload(config: &Config) -> BTreeSet<String> {
+    let mut problems = BTreeSet::new();
     for truststore in config.truststores() {
         problems.extend(config.reload_truststore(truststore).err().map(|error| error.to_string()));
         if let Some(file) = &truststore.files().crl

@@ -1,11 +1,11 @@
 //! The resources that a node acquires first: its id, its ports, its directories, and the state left
 //! by the previous run.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::brokers::BrokerRegistration;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
@@ -163,7 +163,7 @@ fn new_cluster_id(config: &Config) -> String {
     if voters.len() < 2 {
         return new_uuid().to_string();
     }
-    let sorted: OrdSet<String> =
+    let sorted: BTreeSet<String> =
         voters.iter().map(|voter| format!("{}@{}", voter.id, voter.endpoint)).collect();
     uuid_of(&sorted.into_iter().collect::<Vec<_>>().join(",")).to_string()
 }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
-use milena_base::sort::StableSort;
 use milena_cluster::configs::broker_keys;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::BrokerEpoch;
@@ -264,7 +263,7 @@ impl Node {
         let broker = &self.broker;
         let mut bound: Vec<&BoundListener> = self.bound.iter().collect();
         // The listener for clients comes first; those for brokers and controllers follow.
-        bound.stable_sort_by_key(|bound| {
+        bound.sort_by_key(|bound| {
             let is_for_brokers = *bound.name == *broker.config.inter_broker_listener_name;
             (bound.scope == ListenerScope::Controllers, is_for_brokers)
         });

@@ -3,14 +3,13 @@
 //! with their sizes.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::OrdSet;
-use milena_base::sort::StableSort;
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::metadata::batch::{decode_control_records, decode_records};
 use milena_cluster::metadata::image::MetadataImage;
@@ -40,9 +39,9 @@ struct SetAsideReview {
     broker: Arc<Broker>,
     last_known: Option<Offset>,
     /// What the metadata log was searched for in vain.
-    unproven: OrdSet<(PathBuf, Uuid)>,
+    unproven: BTreeSet<(PathBuf, Uuid)>,
     /// What this process has failed to delete. It is reported, and tried again at the next start.
-    undeletable: OrdSet<PathBuf>,
+    undeletable: BTreeSet<PathBuf>,
 }
 
 /// Starts the periodic reviews. `last_known` is the last offset that the metadata log had
@@ -92,7 +91,7 @@ impl SetAsideReview {
                 }
             }
         }
-        found.stable_sort_by(|(_, a), (_, b)| {
+        found.sort_by(|(_, a), (_, b)| {
             (Reverse(a.bytes), &a.path).cmp(&(Reverse(b.bytes), &b.path))
         });
         // Quarantined metadata may have brought a topic or a replica back.
@@ -103,11 +102,11 @@ impl SetAsideReview {
         let mut had_former_replicas = false;
         let discarded = replicas.discard_former_replicas(|image, former| {
             had_former_replicas = true;
-            if doubts_metadata { Ok(OrdSet::new()) } else { self.find_reassigned(former, image) }
+            if doubts_metadata { Ok(BTreeSet::new()) } else { self.find_reassigned(former, image) }
         });
         failures.extend(discarded.err());
         let proven = match doubts_metadata {
-            true => OrdSet::new(),
+            true => BTreeSet::new(),
             false => self.find_deleted(found.iter().map(|(_, kept)| kept), &replicas.image()),
         };
         let mut reports = Vec::new();
@@ -139,10 +138,10 @@ impl SetAsideReview {
         &self,
         former: Vec<FormerReplica>,
         image: &MetadataImage,
-    ) -> Result<OrdSet<FormerReplica>, Failure> {
+    ) -> Result<BTreeSet<FormerReplica>, Failure> {
         // The records that the metadata log has lost may have brought a replica back.
         if self.last_known.is_none() {
-            return Ok(OrdSet::new());
+            return Ok(BTreeSet::new());
         }
         let topics = former.iter().map(|replica| replica.key.topic_id).collect();
         let search = self.search(topics, image)?;
@@ -158,18 +157,18 @@ impl SetAsideReview {
         &mut self,
         found: impl Iterator<Item = &'a SetAside>,
         image: &MetadataImage,
-    ) -> OrdSet<PathBuf> {
-        let candidates: OrdSet<(PathBuf, Uuid)> = found
+    ) -> BTreeSet<PathBuf> {
+        let candidates: BTreeSet<(PathBuf, Uuid)> = found
             .filter(|it| !self.undeletable.contains(&it.path))
             .filter_map(|it| Some((it.path.clone(), it.topic_id?)))
             .filter(|(_, topic_id)| image.topic_by_id(*topic_id).is_none())
             .collect();
         if candidates.is_subset(&self.unproven) || DurabilityBug::DeletedTopicIsKept.is_planted() {
-            return OrdSet::new();
+            return BTreeSet::new();
         }
         let topics = candidates.iter().map(|(_, topic_id)| *topic_id).collect();
         // They stay reported, and the next review searches again.
-        let Ok(search) = self.search(topics, image) else { return OrdSet::new() };
+        let Ok(search) = self.search(topics, image) else { return BTreeSet::new() };
         let (proven, unproven): (Vec<_>, Vec<_>) =
             candidates.into_iter().partition(|(_, topic_id)| search.is_deleted(*topic_id));
         self.unproven = unproven.into_iter().collect();
@@ -178,7 +177,7 @@ impl SetAsideReview {
 
     fn search(
         &self,
-        topics: OrdSet<Uuid>,
+        topics: BTreeSet<Uuid>,
         image: &MetadataImage,
     ) -> Result<RemovalSearch, Failure> {
         let mut search = RemovalSearch::new(self.broker.node_id, topics);

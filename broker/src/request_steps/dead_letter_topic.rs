@@ -4,9 +4,9 @@
 //! The node that receives the request decides, because a dedicated controller may be unable to
 //! query the group's coordinator.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_cluster::configs::group_keys::{
@@ -36,12 +36,12 @@ pub struct DeadLetterCheck {
     deadline: Option<Instant>,
     may_read_all: Option<bool>,
     /// Whether the client may read a group's topics; `None` if the query failed.
-    groups: OrdMap<String, Option<bool>>,
+    groups: BTreeMap<String, Option<bool>>,
 }
 
 impl DeadLetterCheck {
     pub fn new(resource_count: usize) -> Self {
-        Self { resource_count, deadline: None, may_read_all: None, groups: OrdMap::new() }
+        Self { resource_count, deadline: None, may_read_all: None, groups: BTreeMap::new() }
     }
 
     /// Returns an error code and message if these settings of a resource turn on a group's dead
@@ -142,11 +142,11 @@ fn may_read_all(broker: &Broker, context: &RequestContext) -> bool {
     image.topics().all(|topic| may_read(topic.name()))
 }
 
-async fn topics_of(broker: &Broker, group: &str) -> Result<OrdSet<String>, ClientError> {
+async fn topics_of(broker: &Broker, group: &str) -> Result<BTreeSet<String>, ClientError> {
     let network =
         BrokerConnector::new(PeerPurpose::DeadLetters, &broker.config, broker.metadata.clone());
     match Admin::new(network.client().await?).share_group_partitions(group).await {
-        Err(error) if error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => Ok(OrdSet::new()),
+        Err(error) if error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => Ok(BTreeSet::new()),
         found => Ok(found?.into_keys().map(|(topic, _)| topic).collect()),
     }
 }

@@ -1,7 +1,8 @@
 //! Logic shared by the descriptions of consumer, share and streams groups: each group is described
 //! by its own coordinator, and denied if it names a topic that the client may not describe.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_coordinators::group::{GroupRequest, Reply};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -17,7 +18,7 @@ const HIDDEN_TOPIC: &str =
 pub trait DescribedGroup: Default + TryFrom<Reply, Error = Reply> {
     fn head(&mut self) -> DescriptionHead<'_>;
 
-    fn topics(&self) -> OrdSet<&Text>;
+    fn topics(&self) -> BTreeSet<&Text>;
 }
 
 #[derive(Debug)]

@@ -1,7 +1,8 @@
 //! Adds a partition's current leader to the responses of a non-leader, so that the client can go
 //! there without a Metadata request (KIP-951).
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use milena_runtime::request::ConnectionPeer;
 
@@ -12,12 +13,12 @@ use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 pub struct LeaderHints<'a> {
     broker: &'a Broker,
     peer: &'a ConnectionPeer,
-    named: OrdSet<NodeId>,
+    named: BTreeSet<NodeId>,
 }
 
 impl<'a> LeaderHints<'a> {
     pub fn new(broker: &'a Broker, peer: &'a ConnectionPeer) -> Self {
-        Self { broker, peer, named: OrdSet::new() }
+        Self { broker, peer, named: BTreeSet::new() }
     }
 
     /// The leader of a partition and its epoch, from the metadata that the partitions have. The

@@ -1,8 +1,8 @@
 //! Tracks partitions whose `read_committed` consumers are blocked by a long-running transaction.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::Offset;
 use parking_lot::Mutex;
 
@@ -14,7 +14,7 @@ const MAX_PARTITIONS: usize = 1_000;
 
 /// For each blocked partition, the offset at which consumers are blocked, and since when.
 #[derive(Debug, Default)]
-pub struct BlockedConsumers(Mutex<OrdMap<String, (Offset, Instant)>>);
+pub struct BlockedConsumers(Mutex<BTreeMap<String, (Offset, Instant)>>);
 
 impl BlockedConsumers {
     /// Samples the partitions that this node leads.

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_base::backoff::Backoff;
-use milena_base::sort::StableSort;
 use milena_cluster::clock_trust::{ClockDoubt, SETTLING_PERIOD};
 use milena_cluster::time::ClockReading;
 use milena_protocol::ids::{NodeId, Timestamp};
@@ -96,7 +95,7 @@ fn peers(broker: &Broker) -> Option<Vec<Peer>> {
     voters.retain(|id| *id != broker.node_id);
     let others = image.brokers().filter(|it| it.id != broker.node_id && !voters.contains(&it.id));
     let mut brokers: Vec<(bool, NodeId)> = others.map(|it| (it.fenced, it.id)).collect();
-    brokers.stable_sort();
+    brokers.sort();
     brokers.truncate(MIN_PEERS.saturating_sub(voters.len()));
     let brokers = brokers.into_iter().map(|(_, id)| Peer::Broker(id));
     Some(voters.into_iter().map(Peer::Voter).chain(brokers).collect())

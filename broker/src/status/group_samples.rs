@@ -3,10 +3,10 @@
 //! Unlike a scrape, a sample covers every committed offset of a group. It reads a log only where a
 //! lag may be nothing but transaction markers, and holds a bounded number of offsets at a time.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::TopicPartition;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::group::{
@@ -37,7 +37,7 @@ const SAMPLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 struct Sampling {
-    groups: OrdMap<Text, GroupSample>,
+    groups: BTreeMap<Text, GroupSample>,
     /// Committed offsets whose lag has not been added yet, each with its group.
     batch: Vec<(Text, TopicPartition, Offset)>,
     /// The groups without committed offsets, which include all share groups.
@@ -45,7 +45,7 @@ struct Sampling {
 }
 
 /// Returns a sample of up to [`MAX_GROUPS`] groups, or `None` if a coordinator does not respond.
-pub(super) async fn sample_groups(broker: &Arc<Broker>) -> Option<OrdMap<Text, GroupSample>> {
+pub(super) async fn sample_groups(broker: &Arc<Broker>) -> Option<BTreeMap<Text, GroupSample>> {
     let mut sampling = Sampling::default();
     // A node that no consumer has used does not load its coordinators just for this.
     if broker.coordinators.groups.loaded().is_empty() {
@@ -95,7 +95,7 @@ impl Sampling {
             // Without a commit, only an upper bound of the lag is known.
             let has_committed = row.committed.as_ref().is_some_and(|it| it.offset.0 >= 0);
             let lag = has_committed.then_some(0);
-            let sample = GroupSample { generation: row.generation, lag, topics: OrdSet::new() };
+            let sample = GroupSample { generation: row.generation, lag, topics: BTreeSet::new() };
             self.groups.entry(row.group.clone()).or_insert(sample);
             match row.committed.as_ref().map(committed) {
                 Some(it) if has_committed && it.is_there(image) => {
@@ -143,7 +143,7 @@ impl Sampling {
 async fn share_group_lag(
     broker: &Broker,
     group: &Text,
-    topics: &mut OrdSet<String>,
+    topics: &mut BTreeSet<String>,
 ) -> Option<i64> {
     let request = GroupRequest::SharePartitions(group.clone());
     let known: SharePartitions =

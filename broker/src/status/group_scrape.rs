@@ -4,10 +4,10 @@
 //! Coordinators are loaded if needed and queried one page at a time, so that other requests do not
 //! wait long. The time lag is looked up in the log while time remains.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::TopicPartition;
 use milena_client::consumer::Isolation;
 use milena_coordinators::group::{
@@ -47,7 +47,7 @@ const HUNG_READ_TIMEOUT: Duration = Duration::from_secs(2);
 static SCRAPE_PERMITS: Semaphore = Semaphore::const_new(1);
 
 /// The lag from each committed offset in partitions without a local replica.
-type RemoteLags = OrdMap<(TopicPartition, Offset), PartitionLag>;
+type RemoteLags = BTreeMap<(TopicPartition, Offset), PartitionLag>;
 
 #[derive(Debug, Default)]
 struct ScrapeRows {
@@ -142,7 +142,7 @@ fn expected_coordinators(broker: &Broker) -> usize {
 }
 
 /// Returns the committed offsets in the partitions that have no replica on this broker.
-fn remote_offsets(broker: &Broker, rows: &[GroupProgress]) -> OrdSet<(TopicPartition, Offset)> {
+fn remote_offsets(broker: &Broker, rows: &[GroupProgress]) -> BTreeSet<(TopicPartition, Offset)> {
     let image = broker.metadata.image_owned();
     let committed = rows.iter().filter_map(|row| row.committed.as_ref().map(committed));
     let there = committed.filter(|one| one.is_there(&image) && one.find(broker).is_none());
@@ -150,7 +150,7 @@ fn remote_offsets(broker: &Broker, rows: &[GroupProgress]) -> OrdSet<(TopicParti
 }
 
 /// Returns the lags in the partitions whose leaders respond in time.
-async fn remote_lags(broker: &Broker, offsets: OrdSet<(TopicPartition, Offset)>) -> RemoteLags {
+async fn remote_lags(broker: &Broker, offsets: BTreeSet<(TopicPartition, Offset)>) -> RemoteLags {
     let began_at = tokio::time::Instant::now();
     let partitions = offsets.iter().map(|(partition, _)| partition.clone()).collect();
     let ranges = OffsetRanges::of(broker, partitions, LEADER_TIMEOUT).await;
@@ -186,7 +186,7 @@ fn add_group_states(
 ) {
     let image = broker.metadata.image_owned();
     let until = Instant::now() + age_timeout;
-    let mut groups: OrdMap<Text, GroupState> = OrdMap::new();
+    let mut groups: BTreeMap<Text, GroupState> = BTreeMap::new();
     for row in rows {
         let group = groups.entry(row.group.clone()).or_insert_with(|| GroupState {
             group: row.group.to_string(),

@@ -1,12 +1,12 @@
 //! Recognizes a lag that consists only of transaction markers. Many consumers commit the offset
 //! after their last record, which in a transactional topic is that of a marker.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::TopicPartition;
 use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
@@ -31,9 +31,9 @@ const RESPONSE_BYTES: i32 = 16 << 20;
 /// The offsets that a group has not read: the first, and the end.
 type Unread = (Offset, Offset);
 /// What groups have left to read in each partition.
-type UnreadByPartition = OrdMap<TopicPartition, OrdSet<Unread>>;
+type UnreadByPartition = BTreeMap<TopicPartition, BTreeSet<Unread>>;
 /// The unread offsets that hold only markers.
-type OnlyMarkers = OrdSet<(TopicPartition, Unread)>;
+type OnlyMarkers = BTreeSet<(TopicPartition, Unread)>;
 
 /// Sets each lag to zero that is only markers, in local replicas or else at the leaders, with this
 /// node's identity. A lag that cannot be checked within `limit` stays as it is.
@@ -44,7 +44,7 @@ pub fn clear_marker_lags<'a>(
 ) -> BoxFuture<'a, ()> {
     Box::pin(async move {
         let image = broker.metadata.image_owned();
-        let (mut local, mut remote) = (Vec::new(), OrdMap::<NodeId, UnreadByPartition>::new());
+        let (mut local, mut remote) = (Vec::new(), BTreeMap::<NodeId, UnreadByPartition>::new());
         for lag in lags.iter() {
             let (Some(unread), Some(topic)) = (unread(lag), image.topic(&lag.partition.0)) else {
                 continue;
@@ -137,7 +137,7 @@ async fn find_at_leader(
 }
 
 fn fetch_request(candidates: &UnreadByPartition) -> FetchRequest {
-    let mut topics: OrdMap<&str, Vec<FetchPartition>> = OrdMap::new();
+    let mut topics: BTreeMap<&str, Vec<FetchPartition>> = BTreeMap::new();
     for ((topic, index), all) in candidates {
         let highest = all.last().map(|(first, _)| fetch_partition(*index, *first));
         topics.entry(topic).or_default().extend(highest);

@@ -1,12 +1,12 @@
 //! The node's state for a scrape of the metrics.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures_util::future::BoxFuture;
 use milena_auth::tls::LiveIdentity;
-use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_cluster::metadata::reporter::cluster_reporter;
@@ -166,7 +166,7 @@ pub fn certificates(config: &Config) -> Vec<CertificateState> {
         let (path, validity) = (identity.file()?.to_owned(), identity.validity()?);
         Some(CertificateState { path, valid_until: validity.ends_at })
     };
-    let certificates: OrdSet<_> = config.identities().filter_map(state).collect();
+    let certificates: BTreeSet<_> = config.identities().filter_map(state).collect();
     certificates.into_iter().collect()
 }
 

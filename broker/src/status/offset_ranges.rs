@@ -1,10 +1,9 @@
 //! First and end offsets of partitions, for pages and metrics that cannot wait for a failover.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
 use milena_client::admin::TopicPartition;
 use milena_client::consumer::Isolation;
 use milena_protocol::api::list_offsets::{
@@ -26,8 +25,8 @@ pub(crate) const LARGEST: Timestamp = Timestamp(-3);
 const VERSION: i16 = 7;
 
 /// The offsets of the partitions for which they could be determined.
-pub type Ranges = OrdMap<TopicPartition, OffsetRange>;
-type LeaderRanges = OrdMap<TopicPartition, Option<OffsetRange>>;
+pub type Ranges = BTreeMap<TopicPartition, OffsetRange>;
+type LeaderRanges = BTreeMap<TopicPartition, Option<OffsetRange>>;
 
 /// Looks up the first and end offsets of partitions, with this node's identity.
 pub struct OffsetRanges;
@@ -67,11 +66,11 @@ impl OffsetRanges {
         mut partitions: Vec<TopicPartition>,
         limit: Duration,
     ) -> LeaderRanges {
-        partitions.stable_sort();
+        partitions.sort();
         partitions.dedup();
         let image = broker.metadata.image_owned();
         let mut ranges = LeaderRanges::new();
-        let mut by_leader: OrdMap<NodeId, Vec<TopicPartition>> = OrdMap::new();
+        let mut by_leader: BTreeMap<NodeId, Vec<TopicPartition>> = BTreeMap::new();
         for partition in partitions {
             let Some(topic) = image.topic(&partition.0) else { continue };
             let leader = topic.partition(partition.1).map_or(NodeId::NONE, |it| it.leader);
@@ -114,7 +113,7 @@ pub(crate) async fn request_offsets(
     leader: NodeId,
     partitions: &[TopicPartition],
     timestamp: Timestamp,
-) -> OrdMap<TopicPartition, (Offset, Timestamp)> {
+) -> BTreeMap<TopicPartition, (Offset, Timestamp)> {
     let mut request = ListOffsetsRequest { replica_id: NodeId::NONE, ..Default::default() };
     for of_topic in partitions.chunk_by(|a, b| a.0 == b.0) {
         let Some((name, _)) = of_topic.first() else { continue };
@@ -127,7 +126,7 @@ pub(crate) async fn request_offsets(
         request.topics.push(ListOffsetsTopic { name, partitions });
     }
     let response = broker.peers.questions.send(leader, &request, VERSION).await;
-    let mut offsets = OrdMap::new();
+    let mut offsets = BTreeMap::new();
     for topic in response.into_iter().flat_map(|response| response.topics) {
         let found = topic.partitions.iter().filter(|partition| partition.error_code.is_none());
         for it in found {

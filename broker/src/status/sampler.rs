@@ -1,9 +1,9 @@
 //! Samples the node at a regular interval, for its history and for its health report.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::api::ApiKey;
 use milena_reports::health::PartitionHealth;
 use milena_reports::history::Metric;
@@ -199,14 +199,14 @@ fn count_under_replicated(broker: &Broker) -> usize {
 }
 
 /// Reads the counters and sizes of the topics that have traffic or a replica on this node.
-fn read_topics(broker: &Broker) -> OrdMap<String, TopicReading> {
+fn read_topics(broker: &Broker) -> BTreeMap<String, TopicReading> {
     let image = broker.metadata.image();
     let reading_of = |topic: &str, totals, size_bytes| {
         let topic_id = image.topic(topic).map(|topic| topic.id()).unwrap_or_default();
         (topic.to_owned(), TopicReading { topic_id, totals, size_bytes })
     };
     let counted = broker.metrics.topic_totals().into_iter();
-    let mut topics: OrdMap<String, TopicReading> =
+    let mut topics: BTreeMap<String, TopicReading> =
         counted.map(|(topic, totals)| reading_of(&topic, totals, 0)).collect();
     for partition in broker.replicas.all() {
         let is_leader = partition.leader() == broker.node_id;

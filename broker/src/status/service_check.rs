@@ -3,7 +3,8 @@
 //! The sampler runs the check, which tells how long a failure has lasted. So does each health
 //! report, so that a problem ends with its cause.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::unreadable::unreadable_entries;
 use milena_runtime::telemetry::problems::{Failure, LASTING_AFTER};
@@ -39,7 +40,7 @@ pub(super) fn check_service(broker: &Broker) {
 
 /// Returns one failure for each topic with unreadable entries, and one for all other such entries.
 fn metadata_failures(image: &MetadataImage) -> Vec<Failure> {
-    let mut by_topic: OrdMap<Option<&str>, Vec<String>> = OrdMap::new();
+    let mut by_topic: BTreeMap<Option<&str>, Vec<String>> = BTreeMap::new();
     for entry in unreadable_entries(image) {
         let topic = entry.topic_id.and_then(|id| image.topic_by_id(id));
         by_topic.entry(topic.map(|it| it.name().as_str())).or_default().push(entry.description);

@@ -4,10 +4,10 @@
 //! deletion. So the coordinator queries a leader that should load the group's state, or
 //! report its stored losses.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_base::collections::OrdSet;
 use milena_cluster::metadata::image::TopicImage;
 use milena_coordinators::group::{GroupRequest, Reply, SharePartitions};
 use milena_coordinators::losses::is_recent;
@@ -68,7 +68,7 @@ async fn leaders_to_query(
     group: &Text,
     topic: &TopicImage,
     partitions: Vec<PartitionIndex>,
-) -> OrdSet<NodeId> {
+) -> BTreeSet<NodeId> {
     let named = |index: &PartitionIndex| (topic.name().to_string(), *index);
     let all = partitions.iter().map(named).collect();
     let ranges = OffsetRanges::of(broker, all, RESPONSE_TIMEOUT).await;

@@ -1,9 +1,9 @@
 //! The lag of a share group: the records that it has yet to process, except scheduled ones.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::queues::{has_key_order, schedule_limit};
 use milena_cluster::metadata::image::TopicImage;
 use milena_coordinators::share::state::{SharePartitionKey, ShareStateSummary};
@@ -54,13 +54,17 @@ pub async fn summaries(
 
 /// Requests the blocked and scheduled records from a topic's leaders, by partition. Sends nothing
 /// without key order or delivery times, and so never to a release that lacks them.
-pub async fn queues(broker: &Broker, group: &str, topic: &TopicImage) -> OrdMap<i32, QueueStatus> {
+pub async fn queues(
+    broker: &Broker,
+    group: &str,
+    topic: &TopicImage,
+) -> BTreeMap<i32, QueueStatus> {
     let image = broker.metadata.image_owned();
     if !has_key_order(&image, group) && schedule_limit(&image, topic.name()).is_none() {
-        return OrdMap::new();
+        return BTreeMap::new();
     }
     let query = &QueueQuery(format!("{} {group}", topic.name()));
-    let leaders: OrdSet<NodeId> = topic.partitions().map(|(_, it)| it.leader).collect();
+    let leaders: BTreeSet<NodeId> = topic.partitions().map(|(_, it)| it.leader).collect();
     let mut requests = Vec::new();
     for leader in leaders.into_iter().filter(|leader| *leader != NodeId::NONE) {
         requests.push(timeout(QUEUE_TIMEOUT, async move {
@@ -88,7 +92,7 @@ pub async fn lags(
     topic: &TopicImage,
     partitions: &[PartitionIndex],
     summaries: &[Option<ShareStateSummary>],
-    queues: &OrdMap<i32, QueueStatus>,
+    queues: &BTreeMap<i32, QueueStatus>,
 ) -> Vec<Result<Option<i64>, ErrorCode>> {
     let mut positions = Vec::with_capacity(partitions.len());
     for (index, summary) in partitions.iter().zip(summaries) {

@@ -1,10 +1,10 @@
 //! Collects the backlogs of the share groups that this broker coordinates, for a scrape.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::metadata::image::TopicImage;
 use milena_coordinators::group::{GroupRequest, SharePartitions};
 use milena_coordinators::share::letter_route::dead_letter_topic;
@@ -68,7 +68,7 @@ async fn query_leaders(
     deadline: Instant,
 ) -> QueueState {
     let query = &BacklogQuery(format!("{} {group}", topic.name()));
-    let leaders: OrdSet<NodeId> = topic.partitions().map(|(_, it)| it.leader).collect();
+    let leaders: BTreeSet<NodeId> = topic.partitions().map(|(_, it)| it.leader).collect();
     let mut requests = Vec::new();
     for leader in leaders.into_iter().filter(|leader| *leader != NodeId::NONE) {
         requests.push(timeout_at(deadline, async move {
@@ -81,7 +81,7 @@ async fn query_leaders(
     }
     let found = join_all(requests).await.into_iter().flatten().flatten().flatten();
     // Two brokers may report a partition while its leader changes.
-    let found: OrdMap<i32, PartitionBacklog> = found.map(|it| (it.partition, it)).collect();
+    let found: BTreeMap<i32, PartitionBacklog> = found.map(|it| (it.partition, it)).collect();
     QueueState { topic: topic.name().to_string(), partitions: found.into_values().collect() }
 }
 

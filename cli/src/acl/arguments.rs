@@ -1,10 +1,10 @@
 //! Arguments and output formats shared by the ACL commands.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::Args;
 use milena_admin::acls::{Grant, parse_host, parse_principal};
-use milena_base::collections::OrdMap;
 use milena_client::admin::{Acl, AclOperation, AclPatternType, AclPermission, AclResourceType};
 use milena_protocol::acl::{CLUSTER_NAME, WILDCARD};
 use serde_json::{Value, json};
@@ -123,7 +123,7 @@ pub fn operation(text: &str) -> Result<AclOperation, String> {
 
 /// Prints ACLs as a table. ACLs that differ only in their operation share a row.
 pub fn write_table(acls: &[Acl], out: &mut impl Write) -> CliResult {
-    let mut rows: OrdMap<_, Vec<&str>> = OrdMap::new();
+    let mut rows: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for acl in acls {
         let Acl { resource_type, resource_name, pattern, principal, host, .. } = acl;
         let row = (resource_type, resource_name, pattern, principal, acl.permission, host);

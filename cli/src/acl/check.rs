@@ -1,5 +1,6 @@
 //! `milena acl check`: evaluates the brokers' ACLs and settings the same way the brokers do.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::net::IpAddr;
 
@@ -7,7 +8,6 @@ use clap::Args;
 use milena_admin::acls::{
     AccessRules, Explanation, Reason, check_operations, operations_of, parse_principal,
 };
-use milena_base::collections::OrdSet;
 use milena_client::admin::{AclOperation, AclResourceType, Admin, Resource};
 use milena_cluster::authorization::StandardAuthorizer;
 use serde_json::json;
@@ -89,7 +89,7 @@ pub fn run(arguments: &Check, out: &mut impl Write) -> CliResult {
         }
         Ok((all_rules, super_users))
     })?;
-    let principals: OrdSet<&str> = match &arguments.principal {
+    let principals: BTreeSet<&str> = match &arguments.principal {
         Some(principal) => std::iter::once(principal.as_str()).collect(),
         None => {
             let super_users = super_users.split(';').map(str::trim).filter(|it| !it.is_empty());

@@ -4,7 +4,6 @@ use std::io::Write;
 
 use clap::Args;
 use milena_admin::acls::parse_principal;
-use milena_base::sort::StableSort;
 use milena_client::admin::{Acl, AclFilter, AclPatternFilter};
 
 use super::arguments::{Resources, write_acls_json, write_table};
@@ -47,7 +46,7 @@ pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
         }
         Ok(acls)
     })?;
-    acls.stable_sort();
+    acls.sort();
     acls.dedup();
     if arguments.json {
         return write_acls_json(&acls, out);

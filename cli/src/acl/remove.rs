@@ -4,7 +4,6 @@ use std::io::Write;
 
 use clap::Args;
 use milena_admin::acls::parse_principal;
-use milena_base::sort::StableSort;
 use milena_client::admin::{AclFilter, AclOperation, AclPatternFilter};
 
 use super::arguments::Rights;
@@ -40,7 +39,7 @@ pub fn run(arguments: &Remove, out: &mut impl Write) -> CliResult {
     for result in results {
         removed.extend(result.map_err(|refused| refused.of("ACLs"))?);
     }
-    removed.stable_sort();
+    removed.sort();
     removed.dedup();
     if removed.is_empty() {
         return Err(CliError::Cannot(

@@ -1,9 +1,9 @@
 //! `milena client metrics …`: manages the subscriptions that determine which metrics clients send.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::{Args, Subcommand};
-use milena_base::collections::OrdMap;
 use milena_client::admin::{Admin, ConfigChange};
 use serde_json::json;
 
@@ -95,7 +95,7 @@ pub fn run(command: &MetricsCommand, out: &mut impl Write) -> CliResult {
 
 async fn list(shared: &Shared, out: &mut impl Write) -> CliResult {
     let admin = shared.connect.admin().await?;
-    let mut subscriptions = OrdMap::new();
+    let mut subscriptions = BTreeMap::new();
     for name in admin.metrics_subscriptions().await? {
         let settings = settings(&admin, &name).await?;
         subscriptions.insert(name, settings);
@@ -121,7 +121,7 @@ async fn list(shared: &Shared, out: &mut impl Write) -> CliResult {
 }
 
 /// Returns the settings of a subscription, including defaults.
-async fn settings(admin: &Admin, name: &str) -> CliResult<OrdMap<String, String>> {
+async fn settings(admin: &Admin, name: &str) -> CliResult<BTreeMap<String, String>> {
     let entries = admin.describe_metrics_subscription(name).await?.into_iter();
     Ok(entries.map(|entry| (entry.name, entry.value.unwrap_or_default())).collect())
 }

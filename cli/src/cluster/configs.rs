@@ -1,11 +1,11 @@
 //! `milena cluster config`: settings of running brokers, with the source of each value.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use clap::{Args, Subcommand};
 use milena_admin::brokers::BrokerResponses;
 use milena_admin::record_loss::deleting_changes;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_base::spelling::did_you_mean_setting;
 use milena_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigSource, Resource};
 use milena_cluster::configs;
@@ -135,7 +135,7 @@ impl Configs {
         if !confirmation.is_needed() || deleting_changes(&[], changes).is_empty() {
             return Ok(());
         }
-        let mut losses = OrdSet::new();
+        let mut losses = BTreeSet::new();
         for (_, settings) in &self.fetch_settings(admin).await?.responses {
             losses.extend(deleting_changes(settings, changes));
         }
@@ -175,7 +175,7 @@ impl Configs {
             write_json(&told.iter().map(entry).collect::<Vec<_>>(), out)?;
             return whole.map(|()| told.len());
         }
-        let mut rows: OrdMap<SettingRow, Vec<NodeId>> = OrdMap::new();
+        let mut rows: BTreeMap<SettingRow, Vec<NodeId>> = BTreeMap::new();
         for (node_id, entry) in &told {
             let row = (entry.name.clone(), display_value(entry), set_where(entry.source));
             rows.entry(row).or_default().push(*node_id);

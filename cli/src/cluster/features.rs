@@ -1,10 +1,10 @@
 //! `milena cluster features`: shows and changes the feature levels of the cluster.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::{ArgGroup, Args, Subcommand};
 use milena_admin::brokers::query_all_brokers;
-use milena_base::collections::OrdMap;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, LevelChange};
 use milena_client::connection::Feature;
@@ -117,7 +117,7 @@ async fn supported_features(admin: &Admin) -> CliResult<(Vec<Feature>, CliResult
         Ok::<_, ClientError>(connection.features().to_vec())
     };
     let parts = query_all_brokers(admin, features).await?;
-    let mut common: OrdMap<String, (Feature, usize)> = OrdMap::new();
+    let mut common: BTreeMap<String, (Feature, usize)> = BTreeMap::new();
     for feature in parts.responses.iter().flat_map(|(_, features)| features) {
         let known = common.entry(feature.name.clone()).or_insert_with(|| (feature.clone(), 0));
         known.0.supported.min = known.0.supported.min.max(feature.supported.min);

@@ -1,10 +1,10 @@
 //! `milena cluster info`: shows the brokers, the metadata quorum and the features.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::Args;
 use milena_admin::brokers::query_each_broker;
-use milena_base::collections::OrdMap;
 use milena_client::admin::{Admin, ClusterDescription, DescribedBroker, QuorumStatus};
 use milena_client::error::ClientError;
 use milena_protocol::ids::NodeId;
@@ -50,7 +50,7 @@ struct ClusterReport {
     under_replicated: usize,
     /// The number of partitions being reassigned; `None` if the broker does not report it.
     moving: Option<usize>,
-    loads: OrdMap<NodeId, BrokerUsageSummary>,
+    loads: BTreeMap<NodeId, BrokerUsageSummary>,
     /// Unfenced brokers that do not respond.
     silent: Vec<NodeId>,
 }
@@ -66,7 +66,7 @@ impl ClusterReport {
         let (sizes, (quorum, moving)) =
             tokio::join!(sizes(&apart, &cluster), of_the_leader(&admin));
         let (bytes, silent) = sizes?;
-        let mut loads: OrdMap<NodeId, BrokerUsageSummary> = OrdMap::new();
+        let mut loads: BTreeMap<NodeId, BrokerUsageSummary> = BTreeMap::new();
         for (node_id, bytes) in bytes {
             loads.insert(
                 node_id,

@@ -1,11 +1,11 @@
 //! `milena cluster leaders`: shows how many partitions each broker leads, elects leaders and moves
 //! leadership.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
-use milena_base::collections::OrdMap;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, Election, Move, TopicPartition};
 use milena_client::metadata::{Partition, Topic};
@@ -152,7 +152,7 @@ struct LeadershipCounts {
 async fn show(admin: &Admin, json: bool, out: &mut impl Write) -> CliResult {
     let brokers = admin.describe_cluster().await?.brokers;
     let topics = admin.list_topics().await?;
-    let mut shares: OrdMap<NodeId, LeadershipCounts> = OrdMap::new();
+    let mut shares: BTreeMap<NodeId, LeadershipCounts> = BTreeMap::new();
     shares.extend(brokers.iter().map(|broker| (broker.node_id, LeadershipCounts::default())));
     let (mut elsewhere, mut leaderless) = (Vec::new(), Vec::new());
     for topic in &topics {

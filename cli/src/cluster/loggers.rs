@@ -1,9 +1,9 @@
 //! `milena cluster loggers`: shows and changes the log levels of a broker's components.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::{Args, Subcommand};
-use milena_base::collections::OrdMap;
 use milena_client::admin::{ConfigChange, Logger};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
@@ -113,7 +113,7 @@ fn write<'a>(
         });
         return Ok(write_json(&told.collect::<Vec<_>>(), out)?);
     }
-    let mut rows: OrdMap<(&str, &str), Vec<NodeId>> = OrdMap::new();
+    let mut rows: BTreeMap<(&str, &str), Vec<NodeId>> = BTreeMap::new();
     for (node_id, logger) in loggers {
         rows.entry((&logger.name, &logger.level)).or_default().push(node_id);
     }

@@ -1,11 +1,11 @@
 //! `milena config explain [KEY]`: the value of each key, its source and its meaning.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::Args;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_base::spelling::nearest_setting;
 use milena_cluster::configs::{
     ConfigDeclaration, ConfigEffect, ConfigUpdateMode, broker, client_metrics, group, of_brokers,
@@ -226,7 +226,7 @@ fn all_keys(config: &Config, json: bool, out: &mut impl Write) -> Result<(), Exp
     }
     for (title, is_refused) in [("unsupported", true), ("ignored", false)] {
         writeln!(out, "# {title}")?;
-        let mut by_reason: OrdMap<&str, OrdSet<&str>> = OrdMap::new();
+        let mut by_reason: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         for explanation in idle.iter().filter(|it| it.is_refused == is_refused) {
             let reason = explanation.why_not.unwrap_or_default();
             by_reason.entry(reason).or_default().insert(explanation.key);

@@ -1,9 +1,9 @@
 //! The values of a key in a running cluster: for each broker, and for topics with an override.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
 use milena_admin::brokers::query_all_brokers;
-use milena_base::collections::OrdMap;
 use milena_client::admin::{ConfigSource, Resource};
 use milena_protocol::ids::NodeId;
 use serde::Serialize;
@@ -19,7 +19,7 @@ pub struct ClusterValues {
     /// The values of the brokers.
     brokers: Vec<OfBrokers>,
     /// The topics with an override.
-    topics: OrdMap<String, String>,
+    topics: BTreeMap<String, String>,
 }
 
 /// A value and the brokers that have it.
@@ -39,7 +39,7 @@ impl ClusterValues {
             };
             let parts = query_all_brokers(&admin, of_broker).await?;
             ensure_complete(&parts.failures, "its value is missing")?;
-            let mut values: OrdMap<(String, &'static str), Vec<i32>> = OrdMap::new();
+            let mut values: BTreeMap<(String, &'static str), Vec<i32>> = BTreeMap::new();
             for (node_id, entries) in &parts.responses {
                 for entry in entries.iter().filter(|entry| entry.name == key) {
                     let value = (display_value(entry), set_where(entry.source));
@@ -49,7 +49,7 @@ impl ClusterValues {
             let brokers = values.into_iter();
             let brokers =
                 brokers.map(|((value, source), brokers)| OfBrokers { value, source, brokers });
-            let mut topics = OrdMap::new();
+            let mut topics = BTreeMap::new();
             if is_of_topics {
                 let all = admin.list_topics().await?;
                 let names: Vec<&str> = all.iter().map(|topic| &*topic.name).collect();

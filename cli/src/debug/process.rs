@@ -1,10 +1,10 @@
 //! Reads the state of a process from `/proc`: see proc(5).
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
-use milena_base::collections::OrdSet;
 use milena_cluster::configs;
 use milena_reports::format::names::{Name, NameKind};
 use milena_storage::disk::{Disk, RealDisk};
@@ -98,7 +98,7 @@ fn reachable(pid: u32, path: &Path) -> PathBuf {
 
 /// Returns the directories that contain a locked `.lock` and a `meta.properties`, as brokers' data
 /// directories do.
-fn locked_directories(pid: u32, files: &[PathBuf]) -> OrdSet<PathBuf> {
+fn locked_directories(pid: u32, files: &[PathBuf]) -> BTreeSet<PathBuf> {
     let locks = files.iter().filter(|file| file.file_name().is_some_and(|name| name == ".lock"));
     let directories = locks.filter_map(|lock| lock.parent().map(Path::to_owned));
     let is_data = |path: &PathBuf| reachable(pid, &path.join("meta.properties")).exists();
@@ -177,7 +177,7 @@ fn requests_under_way(directory: &Path) -> Option<u64> {
 
 /// Returns the listening sockets and the connections of a process.
 fn sockets(pid: u32, files: &[PathBuf]) -> (Vec<ListeningSocket>, Vec<Connection>) {
-    let own: OrdSet<&str> = files
+    let own: BTreeSet<&str> = files
         .iter()
         .filter_map(|file| file.to_str()?.strip_prefix("socket:[")?.strip_suffix(']'))
         .collect();

@@ -1,8 +1,8 @@
 //! Formats the diagnostic report of a process.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use milena_base::collections::OrdMap;
 use milena_broker::tools::Section;
 use milena_reports::format::names::{Name, NameKind};
 use milena_runtime::system::threads::ThreadState;
@@ -164,7 +164,7 @@ impl ReportStyle {
                 idle += stack.threads.len();
                 continue;
             }
-            let mut names: OrdMap<&str, Vec<String>> = OrdMap::new();
+            let mut names: BTreeMap<&str, Vec<String>> = BTreeMap::new();
             for thread in threads.iter().filter(|thread| stack.threads.contains(&thread.id)) {
                 names.entry(&thread.name).or_default().push(thread.id.to_string());
             }

@@ -3,7 +3,6 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_base::sort::StableSort;
 use milena_client::admin::{ConfigChange, ConfigEntry};
 use milena_cluster::configs;
 use serde_json::json;
@@ -52,7 +51,7 @@ pub fn run(arguments: &Config, out: &mut impl Write) -> CliResult {
 }
 
 fn show(mut entries: Vec<ConfigEntry>, json: bool, out: &mut impl Write) -> CliResult {
-    entries.stable_sort_by(|one, other| one.name.cmp(&other.name));
+    entries.sort_by(|one, other| one.name.cmp(&other.name));
     let source = |entry: &ConfigEntry| entry.source.name();
     if json {
         let told =

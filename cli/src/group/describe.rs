@@ -1,12 +1,12 @@
 //! `milena group describe`: shows a group's members, offsets and consumer lag, in records and in
 //! time.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use clap::Args;
 use milena_admin::groups::lag;
 use milena_admin::groups::{self, SHARE, STREAMS, blockers, waiting};
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::{Admin, DescribedGroup, StreamsGroup, TopicPartition, WaitingRecords};
 use milena_client::consumer::Isolation;
 use milena_reports::format::duration::format_duration;
@@ -36,7 +36,7 @@ pub struct Describe {
 }
 
 /// The members that read each partition.
-type Readers<'a> = OrdMap<&'a TopicPartition, String>;
+type Readers<'a> = BTreeMap<&'a TopicPartition, String>;
 
 pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
     let (group, mut progress, held, application, total) = arguments.connect.run(async |admin| {
@@ -140,7 +140,7 @@ fn write_blockers(progress: &mut [PartitionLag], out: &mut impl Write) -> CliRes
     writeln!(out, "{} blocked by key order\n", counted(blocked, "record"))?;
     let mut table =
         Table::new(&["BLOCKED KEY", "PARTITION", ">OFFSET", ">ATTEMPTS", ">BEHIND", "STATE"]);
-    let mut steps = OrdSet::new();
+    let mut steps = BTreeSet::new();
     for ((topic, index), blocker) in blockers::worst(progress) {
         table.row([
             blocker.key.clone().unwrap_or_else(|| "–".to_owned()),

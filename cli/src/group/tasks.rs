@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
-use milena_base::collect::CollectBTree;
 use milena_client::admin::{StreamsGroup, StreamsTask, Subtopology, TopologyNode};
 use serde_json::{Map, Value, json};
 
@@ -60,7 +59,7 @@ pub fn write(application: &StreamsGroup, out: &mut impl Write) -> io::Result<()>
 /// Returns the tasks of a subtopology that are active on some member.
 fn running<'a>(application: &'a StreamsGroup, part: &Subtopology) -> BTreeSet<&'a StreamsTask> {
     let active = application.members.iter().flat_map(|member| &member.active);
-    active.filter(|task| task.subtopology == part.id).collect_btree()
+    active.filter(|task| task.subtopology == part.id).collect()
 }
 
 /// Returns the same information as JSON fields of the group.

@@ -6,7 +6,6 @@
 
 use std::io;
 
-use milena_base::sort::StableSort;
 use milena_zookeeper::wire::{Create, CreateMode, ErrorCode, Request};
 use ring::rand::SystemRandom;
 
@@ -94,7 +93,7 @@ impl<'a> Contender<'a> {
             result => result?,
         };
         names.retain(|name| sequence(name).is_some());
-        names.stable_sort_by_key(|name| sequence(name));
+        names.sort_by_key(|name| sequence(name));
         Ok(names.into_iter().map(str::to_owned).collect())
     }
 

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use milena_base::sort::StableSort;
 use milena_cluster::metadata::snapshot;
 use milena_protocol::ids::PartitionIndex;
 use milena_storage::{DamagedRange, LogVerifier, VerifiedLog, verify_snapshot};
@@ -75,7 +74,7 @@ fn find_logs(directory: &Path) -> CliResult<(PathBuf, Vec<LogPath>)> {
         std::fs::read_dir(std::path::absolute(directory)?)?.map(|it| Ok(it?.path())).collect()
     };
     let mut entries = list().map_err(|error| with_path(directory, &error))?;
-    entries.stable_sort();
+    entries.sort();
     let logs: Vec<LogPath> = entries.iter().filter_map(|path| LogPath::of(path)).collect();
     if !logs.is_empty() {
         return Ok((directory.to_owned(), logs));

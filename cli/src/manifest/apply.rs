@@ -4,7 +4,6 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use milena_base::sort::StableSort;
 use milena_client::admin::Admin;
 use milena_protocol::error_code::ErrorCode;
 use milena_reports::format::controls::escape_controls;
@@ -202,7 +201,7 @@ impl Apply {
     }
 
     fn report(&self, mut problems: Vec<Problem>) -> String {
-        problems.stable_sort();
+        problems.sort();
         let mut lines =
             vec![format!("{}; nothing was changed", counted(problems.len(), "problem"))];
         lines.extend(problems.iter().take(MAX_REPORTED_PROBLEMS).map(|it| self.locate(it)));

@@ -1,11 +1,10 @@
 //! `milena export`: prints a cluster's topics, schemas, ACLs and quotas as a manifest.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::{Args, ValueEnum};
 use milena_admin::acls::{check_operations, find_mistake};
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
 use milena_client::admin::{
     Acl, AclFilter, AclPatternType, AclPermission, AclResourceType, Admin, ConfigEntry,
     QuotaEntity, Quotas,
@@ -171,8 +170,8 @@ fn write_overrides(settings: &[ConfigEntry], text: &mut Vec<u8>) -> CliResult {
 
 /// Writes one entry for the ACLs that differ only in their operation.
 fn write_acls(mut acls: Vec<Acl>, text: &mut Vec<u8>) -> CliResult {
-    acls.stable_sort();
-    let mut entries: OrdMap<_, Vec<String>> = OrdMap::new();
+    acls.sort();
+    let mut entries: BTreeMap<_, Vec<String>> = BTreeMap::new();
     for acl in acls {
         let is_verbatim = needs_verbatim(&acl);
         let Acl { principal, resource_type, resource_name, pattern, permission, host, operation } =

@@ -1,12 +1,11 @@
 //! Reads and validates a manifest: the TOML file that declares topics, schemas, ACLs and quotas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::Path;
 
 use milena_admin::acls::{Grant, check_denials, find_mistake, parse_host, parse_principal};
 use milena_admin::queues::NewQueue;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::{
     Acl, AclOperation, AclPatternType, AclPermission, AclResourceType, QuotaEntity, QuotaSubject,
     Quotas,
@@ -22,12 +21,12 @@ use super::subjects::declaration::{self, DeclaredScopes, ScopeEntry};
 /// What a file declares, each entry with its line. `None` for a kind that it does not mention.
 #[derive(Debug, Default)]
 pub struct Manifest {
-    pub topics: Option<OrdMap<String, DeclaredTopic>>,
+    pub topics: Option<BTreeMap<String, DeclaredTopic>>,
     /// The settings of groups, without units.
-    pub groups: OrdMap<String, (usize, BTreeMap<String, String>)>,
+    pub groups: BTreeMap<String, (usize, BTreeMap<String, String>)>,
     pub queues: Vec<(usize, NewQueue)>,
-    pub acls: Option<OrdMap<Acl, usize>>,
-    pub quotas: Option<OrdMap<QuotaEntity, (usize, Quotas)>>,
+    pub acls: Option<BTreeMap<Acl, usize>>,
+    pub quotas: Option<BTreeMap<QuotaEntity, (usize, Quotas)>>,
     /// Empty if it mentions neither a subject nor the registry.
     pub schemas: DeclaredScopes,
     pub warnings: Vec<Problem>,
@@ -42,7 +41,7 @@ pub struct DeclaredTopic {
     /// The settings, without units.
     pub config: BTreeMap<String, String>,
     /// The settings whose unit seems to be missing.
-    pub missing_units: OrdSet<String>,
+    pub missing_units: BTreeSet<String>,
 }
 
 #[derive(Deserialize)]
@@ -94,7 +93,7 @@ struct QueueEntry {
     config: ConfigTable,
 }
 
-type ConfigTable = OrdMap<Spanned<String>, Value>;
+type ConfigTable = BTreeMap<Spanned<String>, Value>;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -124,7 +123,7 @@ struct QuotaEntry {
     default_client_id: bool,
     ip: Option<String>,
     default_ip: bool,
-    limits: OrdMap<String, Value>,
+    limits: BTreeMap<String, Value>,
 }
 
 /// Names the character from a web page or word processor that causes an error at `span`, if any.
@@ -180,7 +179,7 @@ pub fn parse(text: &str, directory: &Path) -> Result<Manifest, Vec<Problem>> {
             let added = add_setting(key.into_inner(), value, &mut config);
             problems.extend(added.err().map(|message| Problem::at(line, message)));
         }
-        let mut missing_units = OrdSet::new();
+        let mut missing_units = BTreeSet::new();
         for (key, value) in &mut config {
             if let Some(warning) = missing_unit_warning(key, value) {
                 manifest.warnings.push(Problem::at(line, warning));
@@ -191,7 +190,7 @@ pub fn parse(text: &str, directory: &Path) -> Result<Manifest, Vec<Problem>> {
         (config, missing_units)
     };
     if let Some(entries) = document.topic {
-        let topics = manifest.topics.insert(OrdMap::new());
+        let topics = manifest.topics.insert(BTreeMap::new());
         for entry in entries {
             let (line, entry) = (line_of(entry.span().start), entry.into_inner());
             let TopicEntry { name, partitions, replication_factor, .. } = entry;
@@ -234,7 +233,7 @@ pub fn parse(text: &str, directory: &Path) -> Result<Manifest, Vec<Problem>> {
         manifest.queues.push((line, queue));
     }
     if let Some(entries) = document.acl {
-        let acls = manifest.acls.insert(OrdMap::new());
+        let acls = manifest.acls.insert(BTreeMap::new());
         for entry in entries {
             let line = line_of(entry.span().start);
             match entry.get_ref().acls() {
@@ -249,7 +248,7 @@ pub fn parse(text: &str, directory: &Path) -> Result<Manifest, Vec<Problem>> {
         }
     }
     if let Some(entries) = document.quota {
-        let quotas = manifest.quotas.insert(OrdMap::new());
+        let quotas = manifest.quotas.insert(BTreeMap::new());
         for entry in entries {
             let line = line_of(entry.span().start);
             let added = entry.into_inner().quota().and_then(|(entity, limits)| {
@@ -270,8 +269,8 @@ pub fn parse(text: &str, directory: &Path) -> Result<Manifest, Vec<Problem>> {
 
 /// Finds names that differ only in `.` and `_`. The controller validates each new topic on its own,
 /// and would reject the second only after the first has been created.
-fn name_collisions(topics: &OrdMap<String, DeclaredTopic>) -> Vec<Problem> {
-    let (mut seen, mut problems) = (OrdMap::new(), Vec::new());
+fn name_collisions(topics: &BTreeMap<String, DeclaredTopic>) -> Vec<Problem> {
+    let (mut seen, mut problems) = (BTreeMap::new(), Vec::new());
     for (name, topic) in topics {
         if let Some(other) = seen.insert(name.replace('.', "_"), name) {
             let message = format!("topics {other} and {name} differ only in '.' and '_'");

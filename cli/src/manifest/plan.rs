@@ -1,13 +1,12 @@
 //! Compares a manifest with a cluster, and lists the changes that make them equal.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::rc::Rc;
 
 use clap::ValueEnum;
 use milena_admin::queues::{self, CREATE_PERMISSIONS, NewQueue};
 use milena_admin::record_loss::can_delete_records;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::ClientError;
 use milena_client::admin::{Acl, AclFilter, Admin, ConfigEntry, NewTopic, QuotaEntity, Quotas};
 use milena_protocol::error_code::ErrorCode;
@@ -99,7 +98,7 @@ impl Plan {
 
     /// Follows the topics, and keeps those of queues from being pruned.
     async fn compare_queues(&mut self, admin: &Admin, manifest: &Manifest) {
-        let mut groups: OrdSet<String> = manifest.groups.keys().cloned().collect();
+        let mut groups: BTreeSet<String> = manifest.groups.keys().cloned().collect();
         for (line, queue) in &manifest.queues {
             let preview = NewQueue { validate_only: true, ..queue.clone() };
             let setup = match await_controller(admin, queues::create(admin, &preview)).await {
@@ -131,11 +130,11 @@ impl Plan {
     async fn compare_topics(
         &mut self,
         admin: &Admin,
-        declared: &OrdMap<String, DeclaredTopic>,
+        declared: &BTreeMap<String, DeclaredTopic>,
         prune: &[Prune],
     ) -> Result<(), ClientError> {
         let listed = state::topics(admin).await?;
-        let existing: OrdMap<&str, &TopicState> =
+        let existing: BTreeMap<&str, &TopicState> =
             listed.iter().map(|state| (&*state.topic.name, state)).collect();
         let prunes_configs = prune.contains(&Prune::Configs);
         for (name, wanted) in declared {
@@ -181,7 +180,7 @@ impl Plan {
             Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
                 let message = "recognizing the audit topic needs DESCRIBE_CONFIGS on the cluster";
                 self.warnings.push(Problem { line: None, message: message.to_owned() });
-                OrdSet::new()
+                BTreeSet::new()
             }
             kept => kept?,
         };
@@ -244,12 +243,12 @@ impl Plan {
 
     fn compare_quotas(
         &mut self,
-        declared: &OrdMap<QuotaEntity, (usize, Quotas)>,
-        existing: &OrdMap<QuotaEntity, Quotas>,
+        declared: &BTreeMap<QuotaEntity, (usize, Quotas)>,
+        existing: &BTreeMap<QuotaEntity, Quotas>,
         prunes: bool,
     ) {
         let none = Quotas::new();
-        for entity in declared.keys().chain(existing.keys()).collect::<OrdSet<_>>() {
+        for entity in declared.keys().chain(existing.keys()).collect::<BTreeSet<_>>() {
             let entry = declared.get(entity);
             let wanted = entry.map_or(&none, |(_, limits)| limits);
             let limits = differences(existing.get(entity).unwrap_or(&none), wanted, prunes);
@@ -262,13 +261,13 @@ impl Plan {
 
     fn compare_acls(
         &mut self,
-        declared: &OrdMap<Acl, usize>,
-        existing: &OrdSet<Acl>,
+        declared: &BTreeMap<Acl, usize>,
+        existing: &BTreeSet<Acl>,
         prunes: bool,
     ) {
         // Removing an ACL also removes those with another spelling of its host.
-        let present: OrdSet<Acl> = existing.iter().map(with_canonical_host).collect();
-        let wanted: OrdSet<Acl> = declared.keys().map(with_canonical_host).collect();
+        let present: BTreeSet<Acl> = existing.iter().map(with_canonical_host).collect();
+        let wanted: BTreeSet<Acl> = declared.keys().map(with_canonical_host).collect();
         let is_missing = |acl: &&Acl| !present.contains(&with_canonical_host(acl));
         let added: Vec<Acl> = declared.keys().filter(is_missing).cloned().collect();
         for acls in added.chunks(MAX_ACLS) {
@@ -297,7 +296,7 @@ fn differences<T: Clone + PartialEq>(
     new: &BTreeMap<String, T>,
     prunes: bool,
 ) -> Vec<ValueChange<T>> {
-    let names: OrdSet<&String> = new.keys().chain(old.keys().filter(|_| prunes)).collect();
+    let names: BTreeSet<&String> = new.keys().chain(old.keys().filter(|_| prunes)).collect();
     let changes = names.into_iter().map(|name| ValueChange {
         name: name.clone(),
         old: old.get(name).cloned(),

@@ -1,10 +1,9 @@
 //! Reads the parts of a cluster that a manifest can declare.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::{Admin, ConfigEntry, ConfigSource, Resource};
 use milena_client::metadata::{Partition, Topic};
 use milena_client::{ClientError, Refused};
@@ -36,7 +35,7 @@ pub struct TopicState {
 pub async fn topics(admin: &Admin) -> Result<Vec<TopicState>, ClientError> {
     let mut topics = admin.list_topics().await?;
     let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
-    let (mut targets, mut is_certain) = (OrdMap::new(), true);
+    let (mut targets, mut is_certain) = (BTreeMap::new(), true);
     // A reassignment completes within seconds once its replicas are in sync.
     if partitions.any(|partition| partition.isr.len() < partition.replicas.len()) {
         // One can start or complete while the topics are listed.
@@ -65,8 +64,8 @@ pub async fn topics(admin: &Admin) -> Result<Vec<TopicState>, ClientError> {
 }
 
 /// Returns the topics that the running brokers write audit events and client metrics to.
-pub async fn topics_of_brokers(admin: &Admin) -> Result<OrdSet<String>, ClientError> {
-    let mut topics = OrdSet::new();
+pub async fn topics_of_brokers(admin: &Admin) -> Result<BTreeSet<String>, ClientError> {
+    let mut topics = BTreeSet::new();
     for broker in admin.describe_cluster().await?.brokers.iter().filter(|it| !it.is_fenced) {
         for key in BROKER_TOPIC_KEYS {
             topics.extend(admin.broker_setting(broker.node_id, key).await?);
@@ -76,10 +75,10 @@ pub async fn topics_of_brokers(admin: &Admin) -> Result<OrdSet<String>, ClientEr
 }
 
 /// Lists the groups that override settings. Apache Kafka can list them from 4.1 on.
-pub async fn configured_groups(admin: &Admin) -> Result<OrdSet<String>, ClientError> {
+pub async fn configured_groups(admin: &Admin) -> Result<BTreeSet<String>, ClientError> {
     let connection = admin.client().any().await?;
     if connection.version_of::<ListConfigResourcesRequest>().unwrap_or(0) < 1 {
-        return Ok(OrdSet::new());
+        return Ok(BTreeSet::new());
     }
     let request = ListConfigResourcesRequest { resource_types: vec![ConfigResource::GROUP] };
     let listed = connection.ask(&request).await?;

@@ -2,7 +2,7 @@
 //!
 //! The files of one truncation are read twice: first for how their transactions end.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufWriter, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use clap::Args;
 use milena_admin::mirror::batches::marker_type;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::consumer::{ConsumedRecord, TimestampKind};
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp};
 use milena_protocol::record::Batch;
@@ -55,10 +54,10 @@ struct Truncation {
 }
 
 /// The files of each truncation, whose names sort by offset.
-type QuarantinedFiles = OrdMap<Truncation, OrdSet<PathBuf>>;
+type QuarantinedFiles = BTreeMap<Truncation, BTreeSet<PathBuf>>;
 
 /// Whether a transaction is committed, by producer and the leader epoch and offset of its marker.
-type Outcomes = OrdMap<(ProducerId, LeaderEpoch, Offset), bool>;
+type Outcomes = BTreeMap<(ProducerId, LeaderEpoch, Offset), bool>;
 
 /// The offsets of a partition that have been read. Files can overlap, and a leader epoch with an
 /// offset names one record. Maps an epoch and the start of a range to its end.
@@ -97,7 +96,7 @@ pub fn run(arguments: &Export, out: &mut impl Write) -> CliResult {
     }
     require_one_replica(&files, arguments.from_offset.is_some())?;
     let (mut out, mut counts) = (BufWriter::new(out), RecordCounts::default());
-    let mut read: OrdMap<(&str, PartitionIndex), (ReadOffsets, Outcomes)> = OrdMap::new();
+    let mut read: BTreeMap<(&str, PartitionIndex), (ReadOffsets, Outcomes)> = BTreeMap::new();
     let mut damage = Vec::new();
     for (truncation, paths) in &files {
         // A tiered log keeps its local records, with their markers, before the uploaded ones.
@@ -191,7 +190,7 @@ fn require_one_replica(files: &QuarantinedFiles, has_offset: bool) -> CliResult 
 
 /// Visits the intact batches of the files. Returns the damage that it has passed.
 fn for_each_batch(
-    paths: &OrdSet<PathBuf>,
+    paths: &BTreeSet<PathBuf>,
     visit: &mut dyn FnMut(&Batch<'_>) -> CliResult,
 ) -> CliResult<Vec<String>> {
     let mut damage = Vec::new();

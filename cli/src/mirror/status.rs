@@ -7,7 +7,6 @@ use std::time::Duration;
 use clap::Args;
 use milena_admin::mirror::status::{KeptTail, LinkStatus, MirrorState, MirrorTopicStatus};
 use milena_admin::mirror::{catch_up, read};
-use milena_base::sort::StableSort;
 use milena_client::admin::Admin;
 use tokio::time::timeout;
 
@@ -159,7 +158,7 @@ fn facts(status: &LinkStatus) -> Vec<(&'static str, String)> {
 fn write_topics(status: &LinkStatus, out: &mut impl Write) -> io::Result<()> {
     let mut topics: Vec<&MirrorTopicStatus> = status.topics.iter().collect();
     if topics.len() > MAX_TOPIC_ROWS {
-        topics.stable_sort_by_key(|topic| std::cmp::Reverse((topic.state, topic.lag.records)));
+        topics.sort_by_key(|topic| std::cmp::Reverse((topic.state, topic.lag.records)));
     }
     let mut table = Table::new(&["TOPIC", "STATE", ">PARTITIONS", ">LAG", ">TIME LAG"]);
     for topic in topics.iter().take(MAX_TOPIC_ROWS) {

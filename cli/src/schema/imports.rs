@@ -1,9 +1,9 @@
 //! Turns the local files that a schema imports into references. As with Confluent's serializers,
 //! the subject of a file is its import path.
 
+use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
-use milena_base::collections::OrdMap;
 use milena_schemas::context;
 use milena_schemas::inspection;
 use milena_schemas::registry::SchemaView;
@@ -39,7 +39,7 @@ pub async fn resolve(
     (file, schema): (&Path, &mut SchemaView),
     directories: &[&Path],
 ) -> CliResult<Vec<Import>> {
-    let (given, found, versions) = (schema.references.clone(), Vec::new(), OrdMap::new());
+    let (given, found, versions) = (schema.references.clone(), Vec::new(), BTreeMap::new());
     let mut search = Search { registry, subject, directories, given, found, versions };
     let own_path = directories.iter().find_map(|directory| path_within(directory, file));
     let own_path = own_path.filter(|_| kind(schema) == SchemaType::Json).unwrap_or_default();
@@ -74,7 +74,7 @@ struct Search<'a> {
     given: Vec<SchemaReference>,
     found: Vec<Import>,
     /// By import path; `None` while the file's own imports are resolved.
-    versions: OrdMap<String, Option<i32>>,
+    versions: BTreeMap<String, Option<i32>>,
 }
 
 impl Search<'_> {

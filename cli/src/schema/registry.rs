@@ -1,8 +1,8 @@
 //! The requests of Confluent's REST API, and its errors with their next steps.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
 use milena_base::spelling::did_you_mean;
 use milena_client::client::Client;
 use milena_client::http_client::Method;
@@ -28,7 +28,7 @@ pub const LEVEL: &str = "compatibility";
 /// for a context, or empty for the registry.
 pub type Settings = Map<String, Value>;
 /// Versions that are not registered yet, by subject and number.
-pub type Pending = OrdMap<(String, i32), SchemaView>;
+pub type Pending = BTreeMap<(String, i32), SchemaView>;
 
 /// A version of a subject. `schema` has no subject, number or id.
 #[derive(Clone, Debug)]
@@ -91,7 +91,7 @@ impl Registry {
     pub async fn subjects(&self, includes_deleted: bool) -> CliResult<Vec<String>> {
         let mut all: Vec<String> =
             self.get(&format!("subjects?deleted={includes_deleted}")).await?;
-        all.stable_sort();
+        all.sort();
         Ok(all)
     }
 
@@ -118,8 +118,8 @@ impl Registry {
         let mut all: Vec<i32> =
             self.find(&format!("{path}?deleted=true")).await?.unwrap_or_default();
         let mut live: Vec<i32> = self.find(&path).await?.unwrap_or_default();
-        all.stable_sort();
-        live.stable_sort();
+        all.sort();
+        live.sort();
         Ok(all.into_iter().map(|number| (number, live.binary_search(&number).is_err())).collect())
     }
 

@@ -1,7 +1,8 @@
 //! Warns of misspelled subjects, and of the rules of a schema that have no effect. The schemas are
 //! parsed here, so that this works with any registry.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_client::admin::{Admin, Resource};
 use milena_schemas::registry::{SchemaView, topic_of};
 use milena_schemas::usage::TopicPart;
@@ -67,7 +68,7 @@ async fn warn_of_subjects(admin: &Admin, topic: &str, set: &[(String, String)]) 
         if !parts.iter().any(|part| part.validates_data(&subject)) {
             continue;
         }
-        let mut printed = OrdSet::new();
+        let mut printed = BTreeSet::new();
         for (number, _) in registry.numbers(&subject).await?.into_iter().rev() {
             let schema = registry.version(&subject, Some(number)).await?.schema;
             let warnings = match registry.parse(&subject, &schema, &Pending::new()).await? {

@@ -1,11 +1,11 @@
 //! `milena tier flush`.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
 use milena_admin::brokers::{BrokerResponses, query_all_brokers};
-use milena_base::collections::OrdMap;
 use milena_reports::status;
 use milena_reports::tier::{FlushQuery, FlushReport};
 use serde_json::json;
@@ -44,9 +44,9 @@ struct PartitionProgress {
 
 #[derive(Debug, Default)]
 struct Progress {
-    partitions: OrdMap<(String, i32), PartitionProgress>,
+    partitions: BTreeMap<(String, i32), PartitionProgress>,
     /// Why each broker's group offsets or the topics are not saved; `None` once they are.
-    brokers: OrdMap<i32, Option<String>>,
+    brokers: BTreeMap<i32, Option<String>>,
 }
 
 pub fn run(arguments: &Flush, out: &mut impl Write) -> CliResult {

@@ -1,12 +1,11 @@
 //! `milena tier verify`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::sync::Arc;
 
 use clap::Args;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
 use milena_cluster::tier::{Checkpoints, TierPartition};
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_tier::TierError;
@@ -94,9 +93,9 @@ pub fn run(arguments: &Verify, out: &mut impl Write) -> CliResult {
 
 async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, TierError> {
     let mut verified = Verified::default();
-    let mut known: OrdMap<Uuid, (&'static str, String)> = OrdMap::new();
+    let mut known: BTreeMap<Uuid, (&'static str, String)> = BTreeMap::new();
     // The partition counts of the tiered topics, whose folders may be gone.
-    let mut expected: OrdMap<Uuid, usize> = OrdMap::new();
+    let mut expected: BTreeMap<Uuid, usize> = BTreeMap::new();
     let (mut checkpoints, mut times) = (Checkpoints::default(), Vec::new());
     match load_cluster(&**store).await {
         Ok(Some(cluster)) => {
@@ -120,7 +119,7 @@ async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, 
         Err(error) => return Err(error),
     }
     let depth = if arguments.quick { VerifyDepth::Sizes } else { VerifyDepth::Checksums };
-    let mut ids: OrdSet<Uuid> = stored_topics(&**store).await?.into_iter().collect();
+    let mut ids: BTreeSet<Uuid> = stored_topics(&**store).await?.into_iter().collect();
     ids.extend(expected.keys());
     for id in ids {
         let (state, name) = known.remove(&id).unwrap_or(("unknown", String::new()));
@@ -128,7 +127,7 @@ async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, 
             continue;
         }
         let indexes = 0..expected.get(&id).map_or(0, |count| *count as i32);
-        let mut partitions: OrdSet<TierPartition> = indexes
+        let mut partitions: BTreeSet<TierPartition> = indexes
             .clone()
             .map(|index| TierPartition { topic_id: id, index: PartitionIndex(index) })
             .collect();
@@ -160,6 +159,6 @@ async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, 
     }
     let as_of = checkpoints.restorable_as_of(times.into_iter());
     verified.restorable_as_of_ms = as_of.filter(|_| verified.damage.is_empty()).map(|at| at.0);
-    verified.topics.stable_sort_by(|left, right| left.name.cmp(&right.name));
+    verified.topics.sort_by(|left, right| left.name.cmp(&right.name));
     Ok(verified)
 }

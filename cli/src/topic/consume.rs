@@ -1,10 +1,10 @@
 //! `milena topic consume`.
 
+use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
 
 use clap::Args;
-use milena_base::collections::OrdMap;
 use milena_client::ClientError;
 use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Key, Reset, Start};
 use milena_protocol::error_code::ErrorCode;
@@ -166,9 +166,9 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> CliResult {
         Start::BeforeEnd(count @ 1..) => {
             last_records::find(&client, &keys, count, isolation).await?
         }
-        _ => OrdMap::new(),
+        _ => BTreeMap::new(),
     };
-    let mut stops: OrdMap<Key, Offset> = OrdMap::new();
+    let mut stops: BTreeMap<Key, Offset> = BTreeMap::new();
     for (topic, partition) in &keys {
         if let Some(until) = until
             && let Some(stop) = consumer.offset_at(topic, *partition, until).await?

@@ -1,12 +1,12 @@
 //! `milena topic describe`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::sync::Arc;
 
 use clap::Args;
 use milena_admin::brokers::{format_broker_error, query_each_broker};
 use milena_admin::offsets::offset_ranges;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::ClientError;
 use milena_client::admin::{Admin, ConfigEntry, ConfigSource, Resource};
 use milena_client::consumer::Isolation;
@@ -63,9 +63,9 @@ struct TopicDescription {
     mirror_link: Option<String>,
     configs: Vec<ConfigEntry>,
     /// The first and end offset of each partition, if its leader responds.
-    ends: OrdMap<PartitionIndex, Result<OffsetRange, ClientError>>,
+    ends: BTreeMap<PartitionIndex, Result<OffsetRange, ClientError>>,
     /// The size of each partition on its leader's disk, in bytes.
-    sizes: OrdMap<PartitionIndex, i64>,
+    sizes: BTreeMap<PartitionIndex, i64>,
 }
 
 impl TopicDescription {
@@ -202,12 +202,12 @@ fn nodes(nodes: &[NodeId]) -> String {
 
 /// Returns the size of each partition on its leader's disk, omitting partitions whose broker does
 /// not report it.
-async fn sizes(admin: &Admin, topic: &Topic) -> CliResult<OrdMap<PartitionIndex, i64>> {
-    let leaders: OrdSet<NodeId> =
+async fn sizes(admin: &Admin, topic: &Topic) -> CliResult<BTreeMap<PartitionIndex, i64>> {
+    let leaders: BTreeSet<NodeId> =
         topic.partitions.iter().filter_map(|partition| partition.leader).collect();
     let directories = async |leader| Ok(admin.describe_log_dirs(leader).await.unwrap_or_default());
     let parts = query_each_broker(leaders.into_iter(), directories).await?;
-    let mut sizes = OrdMap::new();
+    let mut sizes = BTreeMap::new();
     for (leader, directories) in parts.responses {
         let replicas = directories.iter().flat_map(|directory| &directory.replicas);
         for replica in replicas.filter(|replica| *replica.topic == *topic.name) {

@@ -1,9 +1,10 @@
 //! Encodes keys and values that are JSON with a registered schema, for `milena topic produce`.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use milena_base::collections::OrdMap;
 use milena_client::client::Client;
 use milena_client::producer::NewRecord;
 use milena_schemas::codec::RecordCodec;
@@ -179,7 +180,8 @@ impl RecordEncoder {
         if !self.is_active() {
             return line;
         }
-        let Ok(mut fields) = serde_json::from_slice::<OrdMap<String, Box<RawValue>>>(&line) else {
+        let Ok(mut fields) = serde_json::from_slice::<BTreeMap<String, Box<RawValue>>>(&line)
+        else {
             return line;
         };
         for (name, encoder) in [("key", &self.key), ("payload", &self.value)] {

@@ -1,10 +1,11 @@
 //! Parses the lines of `produce --input json`: those that `milena topic consume --json` prints, and
 //! those that the console exports.
 
+use std::collections::BTreeMap;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use milena_base::collections::OrdMap;
 use milena_client::producer::NewRecord;
 use milena_protocol::ids::{PartitionIndex, Timestamp};
 use serde_json::value::RawValue;
@@ -42,7 +43,7 @@ pub fn parse(line: &[u8], template: &NewRecord) -> Result<Option<NewRecord>, Str
 }
 
 fn is_exported(line: &[u8]) -> bool {
-    let fields: OrdMap<String, &RawValue> = serde_json::from_slice(line).unwrap_or_default();
+    let fields: BTreeMap<String, &RawValue> = serde_json::from_slice(line).unwrap_or_default();
     !fields.contains_key("payload")
         && fields.get("value").is_some_and(|it| it.get() == "null" || it.get().starts_with('{'))
 }

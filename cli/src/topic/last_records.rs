@@ -1,10 +1,10 @@
 //! Finds where the last records of partitions start. Transaction markers, aborted records and
 //! compaction leave offsets without a record, so the records have to be counted.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_admin::offsets::offset_ranges;
-use milena_base::collections::OrdMap;
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_client::client::Client;
@@ -59,11 +59,11 @@ pub async fn find(
     keys: &[Key],
     count: u64,
     isolation: Isolation,
-) -> Result<OrdMap<Key, Start>, ClientError> {
+) -> Result<BTreeMap<Key, Start>, ClientError> {
     let partitions: Vec<_> =
         keys.iter().map(|(topic, index)| (topic.to_string(), *index)).collect();
     let ranges = offset_ranges(&Admin::new(client.clone()), &partitions, isolation).await?;
-    let mut searches: OrdMap<Key, Search> = OrdMap::new();
+    let mut searches: BTreeMap<Key, Search> = BTreeMap::new();
     for ((topic, index), range) in ranges {
         let Ok(range) = range else { continue };
         let search = Search {
@@ -75,7 +75,7 @@ pub async fn find(
         };
         searches.insert((topic.into(), index), search);
     }
-    let mut starts = OrdMap::new();
+    let mut starts = BTreeMap::new();
     while !searches.is_empty() {
         searches.retain(|key, search| {
             starts.extend(search.needs_all().then(|| (key.clone(), Start::Beginning)));
@@ -94,14 +94,14 @@ pub async fn find(
 /// Reads the window of each search. Drops the searches whose partitions cannot be read.
 async fn read_windows(
     client: &Client,
-    searches: &mut OrdMap<Key, Search>,
+    searches: &mut BTreeMap<Key, Search>,
     isolation: Isolation,
 ) -> Result<(), ClientError> {
     // A fetch beyond a window must not hold up the next one on its connection.
     let (reset, max_wait) = (Reset::Beginning, Duration::from_millis(10));
     let options = ConsumerOptions { isolation, reset, max_wait, ..Default::default() };
     let mut consumer = Consumer::new(client, options);
-    let mut unread = OrdMap::new();
+    let mut unread = BTreeMap::new();
     for (key, search) in &*searches {
         consumer.assign(key.0.clone(), key.1, Start::Offset(search.window_start()));
         unread.insert(key.clone(), search.window_end);

@@ -1,6 +1,7 @@
 //! Finds out which topics are mirrors.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_client::ClientError;
 use milena_client::admin::{AclOperation, Admin};
 use milena_cluster::metadata::image::{ConfigResource, MILENA_VERSION};
@@ -14,8 +15,8 @@ const DESCRIBED_TOGETHER: usize = 500;
 pub(super) async fn find_links(
     admin: &Admin,
     names: &[&str],
-) -> Result<OrdMap<String, String>, ClientError> {
-    let (connection, mut links) = (admin.client().any().await?, OrdMap::new());
+) -> Result<BTreeMap<String, String>, ClientError> {
+    let (connection, mut links) = (admin.client().any().await?, BTreeMap::new());
     let is_milena = connection.features().iter().any(|feature| feature.name == MILENA_VERSION);
     for names in names.chunks(DESCRIBED_TOGETHER).filter(|_| is_milena) {
         let named =

@@ -4,6 +4,7 @@
 //! command fails at the end. If no broker can be reached, it stops reading. With
 //! `--expect-offset`, the whole input is one batch instead.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -11,7 +12,6 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use milena_admin::key_hash::KeyHash;
-use milena_base::collections::OrdSet;
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_client::client::Client;
@@ -444,18 +444,18 @@ impl<W: Write> RecordWriter<'_, W> {
     async fn tombstone_partitions(
         &mut self,
         record: &NewRecord,
-    ) -> CliResult<OrdSet<PartitionIndex>> {
+    ) -> CliResult<BTreeSet<PartitionIndex>> {
         let Produce { partitioner, repartition, connect, .. } = self.arguments;
         let is_placed = record.partition.is_some() || partitioner.is_some() || *repartition;
         let Some(key) = record.key.as_ref().filter(|_| record.value.is_none() && !is_placed) else {
-            return Ok(OrdSet::new());
+            return Ok(BTreeSet::new());
         };
         if !std::mem::replace(&mut self.has_seen_tombstone, true) {
             // The search must find the records before this one.
             self.settle().await?;
             self.keys = KeyIndex::new(&self.client, &record.topic).await;
         }
-        let Some(keys) = &mut self.keys else { return Ok(OrdSet::new()) };
+        let Some(keys) = &mut self.keys else { return Ok(BTreeSet::new()) };
         Ok(keys.partitions(key, connect.limit().unwrap_or(tombstones::TIME_LIMIT)).await)
     }
 

@@ -1,13 +1,12 @@
 //! `milena topic skip-damaged`: skips damaged records that no replica has intact, so that consumers
 //! and followers can continue.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::ops::Range;
 use std::time::Duration;
 
 use clap::Args;
-use milena_base::collections::OrdSet;
-use milena_base::sort::StableSort;
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_protocol::error_code::ErrorCode;
@@ -52,7 +51,7 @@ pub struct SkipDamaged {
 /// The damaged ranges of the partition's replicas.
 type Reports = Vec<(NodeId, DamageReport)>;
 /// The transactions that at least one replica would abort.
-type Undecided = OrdSet<UndecidedTransaction>;
+type Undecided = BTreeSet<UndecidedTransaction>;
 
 pub fn run(arguments: &SkipDamaged, out: &mut impl Write) -> CliResult {
     block_on(skip_damaged(arguments, out))
@@ -80,7 +79,7 @@ async fn skip_damaged(arguments: &SkipDamaged, out: &mut impl Write) -> CliResul
     }
     let mut unavailable: Vec<i32> =
         found.iter().flat_map(|(_, report)| report.unavailable_replicas.clone()).collect();
-    unavailable.stable_sort();
+    unavailable.sort();
     unavailable.dedup();
     let undecided: Undecided =
         found.iter().flat_map(|(_, it)| &it.undecided_transactions).copied().collect();
@@ -144,21 +143,21 @@ fn overlaps(report: &DamageReport, offsets: &Range<i64>) -> bool {
 fn lost_ranges(reports: &Reports) -> Vec<Range<i64>> {
     let mut candidates: Vec<&DamageReport> =
         reports.iter().map(|(_, report)| report).filter(|report| report.has_no_copy).collect();
-    candidates.stable_sort_by_key(|report| report.end_offset - report.start_offset);
+    candidates.sort_by_key(|report| report.end_offset - report.start_offset);
     let mut lost: Vec<Range<i64>> = Vec::new();
     for report in candidates {
         if !lost.iter().any(|offsets| overlaps(report, offsets)) {
             lost.push(report.start_offset..report.end_offset);
         }
     }
-    lost.stable_sort_by_key(|offsets| offsets.start);
+    lost.sort_by_key(|offsets| offsets.start);
     lost
 }
 
 /// Returns the offsets that a replica withholds until a lost range is skipped.
 fn unconfirmed_ranges(reports: &Reports, lost: &[Range<i64>]) -> Vec<Range<i64>> {
     let skipped = reports.iter().filter(|(_, report)| lost.iter().any(|it| overlaps(report, it)));
-    let ranges: OrdSet<_> = skipped.filter_map(|(_, report)| report.unconfirmed).collect();
+    let ranges: BTreeSet<_> = skipped.filter_map(|(_, report)| report.unconfirmed).collect();
     ranges.into_iter().map(|(start, end)| start..end).collect()
 }
 

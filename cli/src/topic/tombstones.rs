@@ -3,13 +3,13 @@
 //!
 //! The first tombstone reads the keys of the topic, and later ones read only what was added.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use milena_admin::key_hash::KeyHash;
 use milena_admin::offsets::offset_ranges;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::ClientError;
 use milena_client::admin::{Admin, Resource};
 use milena_client::client::Client;
@@ -32,10 +32,10 @@ pub struct KeyIndex {
     topic: Arc<str>,
     partition_count: usize,
     /// The hash of each key with each of its partitions. Hashes take less memory than keys.
-    entries: OrdSet<(u64, PartitionIndex)>,
+    entries: BTreeSet<(u64, PartitionIndex)>,
     hasher: RandomState,
     /// The offset up to which each partition has been read.
-    read_to: OrdMap<PartitionIndex, Offset>,
+    read_to: BTreeMap<PartitionIndex, Offset>,
     read_at: Option<Instant>,
     /// Whether reading has failed, so that a key may be in other partitions too.
     is_incomplete: bool,
@@ -57,9 +57,9 @@ impl KeyIndex {
             client: client.clone(),
             topic: Arc::clone(topic),
             partition_count,
-            entries: OrdSet::new(),
+            entries: BTreeSet::new(),
             hasher: RandomState::new(),
-            read_to: OrdMap::new(),
+            read_to: BTreeMap::new(),
             read_at: None,
             is_incomplete: false,
         })
@@ -73,7 +73,7 @@ impl KeyIndex {
 
     /// Returns the partitions for a tombstone, which are none if the key does not exist. If the
     /// topic cannot be read within `limit`, warns once, and adds the partition of the key's hash.
-    pub async fn partitions(&mut self, key: &[u8], limit: Duration) -> OrdSet<PartitionIndex> {
+    pub async fn partitions(&mut self, key: &[u8], limit: Duration) -> BTreeSet<PartitionIndex> {
         if !self.is_incomplete && self.read_at.is_none_or(|at| at.elapsed() > MAX_AGE) {
             let problem = match timeout(limit, self.read_new_keys()).await {
                 Ok(Ok(())) => None,
@@ -105,7 +105,7 @@ impl KeyIndex {
         let (reset, max_wait) = (Reset::Beginning, POLL);
         let options = ConsumerOptions { isolation, reset, max_wait, ..Default::default() };
         let mut consumer = Consumer::new(&self.client, options);
-        let mut unread = OrdMap::new();
+        let mut unread = BTreeMap::new();
         for ((_, index), range) in offset_ranges(&admin, &partitions, isolation).await? {
             let range = range?;
             let next = self.read_to.insert(index, range.end).unwrap_or(range.first);

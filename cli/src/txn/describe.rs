@@ -1,9 +1,9 @@
 //! `milena txn describe`.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::Args;
-use milena_base::collections::OrdMap;
 use milena_client::admin::DescribedTransaction;
 use milena_reports::format::duration::{format_age, format_duration};
 use serde_json::json;
@@ -54,7 +54,7 @@ fn write(one: &DescribedTransaction, out: &mut impl Write) -> CliResult {
     if one.began_at.0 >= 0 {
         writeln!(out, "began        {} ago", format_age(one.began_at, now()))?;
     }
-    let mut topics: OrdMap<&str, Vec<String>> = OrdMap::new();
+    let mut topics: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (topic, partition) in &one.partitions {
         topics.entry(topic).or_default().push(partition.to_string());
     }

@@ -1,12 +1,12 @@
 //! `milena txn list`.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
 use milena_admin::brokers::query_all_brokers;
-use milena_base::collections::OrdSet;
 use milena_client::admin::{
     HangingTransaction, ListedTransaction, TopicPartition, TransactionFilter,
 };
@@ -61,7 +61,7 @@ fn list_ids(arguments: &List, out: &mut impl Write) -> CliResult {
         let query = async |node_id| admin.transactions_of(node_id, &filter).await;
         Ok(query_all_brokers(&admin, query).await?)
     })?;
-    let listed: OrdSet<&ListedTransaction> =
+    let listed: BTreeSet<&ListedTransaction> =
         parts.responses.iter().flat_map(|(_, listed)| listed).collect();
     let whole =
         ensure_complete(&parts.failures, "the transactions that it coordinates are missing");

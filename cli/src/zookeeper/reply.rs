@@ -1,7 +1,6 @@
 //! The response to one request, decoded on demand.
 
 use bytes::BytesMut;
-use milena_base::sort::StableSort;
 use milena_zookeeper::wire::{Opcode, Response, ResponseHeader, Stat};
 
 use super::error::SessionError;
@@ -44,7 +43,7 @@ impl Reply {
         let Response::Names(mut names) = self.decode()? else {
             return Err(SessionError::Malformed);
         };
-        names.stable_sort();
+        names.sort();
         Ok(names)
     }
 }

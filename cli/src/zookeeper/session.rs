@@ -3,12 +3,11 @@
 //! It has no task of its own. It stays alive as long as its owner sends requests or waits in
 //! [`Session::next_notice`]. Watches end with their connection, which is reported as a notice.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use milena_base::collections::OrdMap;
 use milena_client::security::Security;
 use milena_zookeeper::wire::{
     AUTH_XID, ConnectRequest, ConnectResponse, Create, CreateMode, EVENT_XID, ErrorCode, EventType,
@@ -255,7 +254,7 @@ impl Session {
     /// Tries the servers in turn, until one opens or resumes the session.
     async fn connect(&mut self) -> Result<Link, SessionError> {
         let deadline = Instant::now() + self.options.connect_timeout;
-        let mut errors = OrdMap::new();
+        let mut errors = BTreeMap::new();
         loop {
             for _ in 0..self.options.servers.len() {
                 self.next_server = (self.next_server + 1) % self.options.servers.len();

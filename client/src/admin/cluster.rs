@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collect::CollectBTree;
 use milena_protocol::api::describe_cluster::DescribeClusterRequest;
 use milena_protocol::api::describe_quorum::{
     DescribeQuorumListener, DescribeQuorumNode, DescribeQuorumPartition,
@@ -134,7 +133,7 @@ impl QuorumStatus {
             high_watermark: partition.high_watermark,
             voters: partition.current_voters.iter().map(replica).collect(),
             observers: partition.observers.iter().map(replica).collect(),
-            listeners: response.nodes.iter().map(listeners).collect_btree(),
+            listeners: response.nodes.iter().map(listeners).collect(),
         })
     }
 

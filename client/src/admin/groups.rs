@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::collect::CollectBTree;
 use milena_protocol::api::consumer_group_describe::ConsumerGroupDescribeRequest;
 use milena_protocol::api::delete_groups::DeleteGroupsRequest;
 use milena_protocol::api::describe_groups::DescribeGroupsRequest;
@@ -245,7 +244,7 @@ fn pairs<'a>(
         .flat_map(|(topic, partitions)| {
             partitions.iter().map(move |index| (topic.clone(), *index)).collect::<Vec<_>>()
         })
-        .collect_btree()
+        .collect()
 }
 
 #[cfg(test)]

@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use milena_base::collect::CollectBTree;
-use milena_base::sort::StableSort;
 use milena_protocol::api::alter_client_quotas::{
     AlterClientQuotasEntity, AlterClientQuotasEntry, AlterClientQuotasOp, AlterClientQuotasRequest,
 };
@@ -98,7 +96,7 @@ impl Admin {
                 .map_err(|rejected| rejected.of("the list of quotas"))?;
             let mut found: Vec<(QuotaEntity, Quotas)> =
                 response.entries.iter().flatten().map(described).collect();
-            found.stable_sort_by(|(one, _), (other, _)| one.cmp(other));
+            found.sort_by(|(one, _), (other, _)| one.cmp(other));
             Ok(found)
         })
     }
@@ -156,5 +154,5 @@ fn described(entry: &DescribeClientQuotasEntry) -> (QuotaEntity, Quotas) {
         Some((subject, part.entity_name.as_ref().map(ToString::to_string)))
     });
     let values = entry.values.iter().map(|value| (value.key.to_string(), value.value));
-    (QuotaEntity(parts.collect_btree()), values.collect_btree())
+    (QuotaEntity(parts.collect()), values.collect())
 }

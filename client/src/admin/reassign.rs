@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::collect::CollectBTree;
 use milena_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsPartition, AlterPartitionReassignmentsRequest,
     AlterPartitionReassignmentsTopic,
@@ -162,7 +161,7 @@ impl Admin {
         let led: Vec<(&Reassignment, NodeId)> = led.collect();
         let new = led.iter().flat_map(|(one, _)| one.adding.iter().copied());
         let requested: BTreeSet<NodeId> =
-            led.iter().map(|(_, leader)| *leader).chain(new).collect_btree();
+            led.iter().map(|(_, leader)| *leader).chain(new).collect();
         let partitions: Vec<TopicPartition> =
             led.iter().map(|(one, _)| (one.topic.clone(), one.partition)).collect();
         let mut sizes = BTreeMap::new();

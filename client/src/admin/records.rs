@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collect::CollectBTree;
 use milena_protocol::api::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopic,
 };
@@ -149,10 +148,9 @@ impl Admin {
         spec: OffsetSpec,
         isolation: Isolation,
     ) -> PartitionOffsets {
-        let lookups =
-            partitions.iter().map(|index| ((topic.to_owned(), *index), spec)).collect_btree();
+        let lookups = partitions.iter().map(|index| ((topic.to_owned(), *index), spec)).collect();
         let found = self.offsets_at_broker(node_id, &lookups, isolation).await;
-        found.into_iter().map(|((_, index), offset)| (index, offset)).collect_btree()
+        found.into_iter().map(|((_, index), offset)| (index, offset)).collect()
     }
 
     /// Deletes the records below an offset in each of the given partitions; `None` deletes all
@@ -244,7 +242,7 @@ fn by_leader<T>(
 
 /// Returns the same error for each partition.
 fn error_for_each<T>(partitions: &[PartitionIndex], error: &ClientError) -> PartitionResults<T> {
-    partitions.iter().map(|index| (*index, Err(error.clone()))).collect_btree()
+    partitions.iter().map(|index| (*index, Err(error.clone()))).collect()
 }
 
 fn wanted(
@@ -263,7 +261,7 @@ fn trimmed_by(
 ) -> PartitionResults<Offset> {
     let what = |index: PartitionIndex| format!("trimming {topic} {index}");
     let pending = |index: &PartitionIndex| (*index, Err(missing().of(what(*index))));
-    let mut trimmed: PartitionResults<Offset> = partitions.iter().map(pending).collect_btree();
+    let mut trimmed: PartitionResults<Offset> = partitions.iter().map(pending).collect();
     for reply in response.topics.iter().flat_map(|topic| &topic.partitions) {
         let index = reply.partition_index;
         let outcome = Refused::check(reply.error_code, None);

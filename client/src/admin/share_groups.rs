@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::collect::CollectBTree;
 use milena_protocol::api::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
     AlterShareGroupOffsetsRequestTopic,
@@ -71,7 +70,7 @@ impl Admin {
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, SharePosition>, ClientError> {
         let all = self.share_group_partitions(group).await?.into_iter();
-        Ok(all.filter_map(|(partition, position)| Some((partition, position?))).collect_btree())
+        Ok(all.filter_map(|(partition, position)| Some((partition, position?))).collect())
     }
 
     /// Like [`Admin::share_group_offsets`], with `None` for each partition that the group has not
@@ -84,7 +83,7 @@ impl Admin {
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, Option<SharePosition>>, ClientError> {
         let all = self.share_group_progress(group).await?.into_iter();
-        Ok(all.map(|(partition, progress)| (partition, progress.position)).collect_btree())
+        Ok(all.map(|(partition, progress)| (partition, progress.position)).collect())
     }
 
     /// Like [`Admin::share_group_partitions`], with the records that wait in each partition.
@@ -96,7 +95,7 @@ impl Admin {
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, ShareProgress>, ClientError> {
         let all = self.share_group_reports(group).await?.into_iter();
-        Ok(all.map(|(partition, (progress, _))| (partition, progress)).collect_btree())
+        Ok(all.map(|(partition, (progress, _))| (partition, progress)).collect())
     }
 
     /// Like [`Admin::share_group_progress`], with each leader's report for Milena's own tools.

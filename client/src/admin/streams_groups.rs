@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::collect::CollectBTree;
 use milena_protocol::api::streams_group_describe::{
     StreamsGroupDescribeGroup, StreamsGroupDescribeMember, StreamsGroupDescribeNode,
     StreamsGroupDescribeRequest, StreamsGroupDescribeTaskIds,
@@ -131,7 +130,7 @@ fn streams_group(found: StreamsGroupDescribeGroup, coordinator: NodeId) -> Strea
     let nodes: BTreeMap<Text, Vec<TopologyNode>> = described
         .into_iter()
         .map(|part| (part.subtopology_id, part.nodes.iter().map(topology_node).collect()))
-        .collect_btree();
+        .collect();
     let subtopologies = parts.into_iter().map(|part| {
         let internal = part.repartition_source_topics.iter().map(|topic| topic.name.to_string());
         Subtopology {
@@ -171,7 +170,7 @@ fn streams_member(member: StreamsGroupDescribeMember) -> StreamsMember {
                 partition: *partition,
             })
         });
-        each.collect_btree()
+        each.collect()
     };
     StreamsMember {
         active: tasks(&member.assignment.active_tasks),
@@ -188,17 +187,14 @@ impl From<StreamsGroup> for DescribedGroup {
     /// Assigns each member the partitions that its active tasks may read. If a subtopology reads
     /// topics with different partition counts, some of these partitions do not exist.
     fn from(group: StreamsGroup) -> Self {
-        let sources: BTreeMap<&str, &[String]> = group
-            .subtopologies
-            .iter()
-            .map(|it| (it.id.as_str(), it.sources.as_slice()))
-            .collect_btree();
+        let sources: BTreeMap<&str, &[String]> =
+            group.subtopologies.iter().map(|it| (it.id.as_str(), it.sources.as_slice())).collect();
         let assigned = |member: &StreamsMember| -> BTreeSet<TopicPartition> {
             let each = member.active.iter().flat_map(|task| {
                 let topics = sources.get(task.subtopology.as_str()).copied().unwrap_or_default();
                 topics.iter().map(|topic| (topic.clone(), task.partition))
             });
-            each.collect_btree()
+            each.collect()
         };
         let members = group.members.iter().map(|member| GroupMember {
             assigned: assigned(member),

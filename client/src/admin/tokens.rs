@@ -4,7 +4,6 @@
 use std::fmt;
 use std::time::Duration;
 
-use milena_base::sort::StableSort;
 use milena_protocol::api::create_delegation_token::{
     CreateDelegationTokenRenewer, CreateDelegationTokenRequest,
 };
@@ -111,7 +110,7 @@ impl Admin {
         Refused::check(response.error_code, None)
             .map_err(|rejected| rejected.of("the list of delegation tokens"))?;
         let mut tokens: Vec<DelegationToken> = response.tokens.iter().map(described).collect();
-        tokens.stable_sort_by(|one, other| {
+        tokens.sort_by(|one, other| {
             (&one.owner, one.expires_at, &one.id).cmp(&(&other.owner, other.expires_at, &other.id))
         });
         Ok(tokens)

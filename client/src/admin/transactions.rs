@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use milena_base::backoff::Backoff;
-use milena_base::collect::CollectBTree;
 use milena_protocol::api::describe_producers::{
     DescribeProducersProducer, DescribeProducersRequest, DescribeProducersTopicRequest,
 };
@@ -295,7 +294,7 @@ impl Admin {
             return Ok(open);
         }
         let producer_ids: BTreeSet<ProducerId> =
-            open.iter().map(|one| one.producer.producer_id).collect_btree();
+            open.iter().map(|one| one.producer.producer_id).collect();
         let known = self.known_partitions(producer_ids).await?;
         open.retain(|one| !known.contains(&(one.producer.producer_id, one.place.clone())));
         if !open.is_empty() {
@@ -389,15 +388,12 @@ impl Admin {
 }
 
 fn partitions(found: &DescribeTransactionsTransaction) -> BTreeSet<TopicPartition> {
-    let topics: BTreeMap<&str, &[PartitionIndex]> = found
-        .topics
-        .iter()
-        .map(|topic| (&*topic.topic, topic.partitions.as_slice()))
-        .collect_btree();
+    let topics: BTreeMap<&str, &[PartitionIndex]> =
+        found.topics.iter().map(|topic| (&*topic.topic, topic.partitions.as_slice())).collect();
     let places = topics.into_iter().flat_map(|(topic, partitions)| {
         partitions.iter().map(move |partition| (topic.to_owned(), *partition))
     });
-    places.collect_btree()
+    places.collect()
 }
 
 fn producer(response: &DescribeProducersProducer) -> PartitionProducer {

@@ -3,7 +3,6 @@
 use std::fmt;
 
 pub use milena_auth::sasl::scram::{MIN_ITERATIONS, ScramMechanism};
-use milena_base::sort::StableSort;
 use milena_protocol::api::alter_user_scram_credentials::{
     AlterUserScramCredentialsDeletion, AlterUserScramCredentialsRequest,
     AlterUserScramCredentialsResult, AlterUserScramCredentialsUpsertion,
@@ -101,7 +100,7 @@ impl Admin {
             });
             each.push((result.user.to_string(), checked.map(|()| credentials.collect())));
         }
-        each.stable_sort_by(|(one, _), (other, _)| one.cmp(other));
+        each.sort_by(|(one, _), (other, _)| one.cmp(other));
         Ok(each)
     }
 

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::collect::CollectBTree;
 use milena_protocol::acl::WILDCARD;
 use milena_protocol::api::describe_transactions::DescribeTransactionsRequest;
 use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
@@ -60,7 +59,7 @@ impl Admin {
             acls => acls?,
         };
         let names: BTreeSet<&str> =
-            acls.iter().map(|acl| acl.resource_name.as_str()).chain([WILDCARD]).collect_btree();
+            acls.iter().map(|acl| acl.resource_name.as_str()).chain([WILDCARD]).collect();
         Ok(Some(names.into_iter().map(Text::from).collect()))
     }
 }

@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::sort::StableSort;
 use milena_protocol::api::fetch::{FetchAbortedTransaction, FetchPartitionResponse};
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp};
 use milena_protocol::record::batch::{BatchError, TimestampType};
@@ -242,7 +241,7 @@ impl AbortedProducers {
             Isolation::ReadCommitted => response.aborted_transactions.clone().unwrap_or_default(),
             Isolation::ReadUncommitted => Vec::new(),
         };
-        ahead.stable_sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
+        ahead.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
         Self { ahead, open: BTreeSet::new() }
     }
 

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::collect::CollectBTree;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
 /// A set of offsets, stored as disjoint, non-adjacent ranges.
@@ -24,7 +23,7 @@ impl SentRanges {
             let (first, last) = range.split_once('-').unwrap_or((range, range));
             Some((first.parse().ok()?, last.parse::<i64>().ok()?.checked_add(1)?))
         });
-        Self { ranges: ranges.collect_btree(), ..Self::default() }
+        Self { ranges: ranges.collect(), ..Self::default() }
     }
 
     /// Formats the ranges as the text of a note.
@@ -90,7 +89,7 @@ impl SentRanges {
 
 impl FromIterator<(Offset, Offset)> for SentRanges {
     fn from_iter<T: IntoIterator<Item = (Offset, Offset)>>(ranges: T) -> Self {
-        let ranges = ranges.into_iter().map(|(first, end)| (first.0, end.0)).collect_btree();
+        let ranges = ranges.into_iter().map(|(first, end)| (first.0, end.0)).collect();
         Self { ranges, ..Self::default() }
     }
 }

@@ -3,8 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_base::collect::CollectBTree;
-use milena_base::sort::StableSort;
 use milena_protocol::ids::PartitionIndex;
 
 use super::options::ClassicAssignor;
@@ -46,7 +44,7 @@ pub fn assign(
 }
 
 fn empty_assignment(members: &GroupSubscriptions) -> GroupAssignment {
-    members.keys().map(|id| (id.clone(), BTreeSet::new())).collect_btree()
+    members.keys().map(|id| (id.clone(), BTreeSet::new())).collect()
 }
 
 /// Divides each topic into one range per subscriber; the first ranges are longer by one if needed.
@@ -57,7 +55,7 @@ fn range(members: &GroupSubscriptions, counts: &BTreeMap<Arc<str>, usize>) -> Gr
             members.iter().filter(|(_, member)| member.topics.contains(topic)).collect();
         // Static members come first, sorted by instance id: they keep their ranges when their
         // member id changes.
-        readers.stable_sort_by_key(|(id, member)| {
+        readers.sort_by_key(|(id, member)| {
             (member.instance_id.is_none(), member.instance_id.clone(), (*id).clone())
         });
         let Some(least) = count.checked_div(readers.len()) else { continue };
@@ -95,7 +93,7 @@ fn current(
             }
         }
     }
-    owners.into_iter().map(|(key, (_, id))| (key, id)).collect_btree()
+    owners.into_iter().map(|(key, (_, id))| (key, id)).collect()
 }
 
 /// Every member keeps its partitions, free ones go to the member with the fewest, and then single
@@ -133,7 +131,7 @@ fn next_balancing_move(
     current: &BTreeMap<Key, String>,
 ) -> Option<(String, String, Key)> {
     let mut poor: Vec<(&String, usize)> = shares.iter().map(|(id, has)| (id, has.len())).collect();
-    poor.stable_sort_by_key(|(_, has)| *has);
+    poor.sort_by_key(|(_, has)| *has);
     for (to, has) in poor {
         let topics = &members.get(to)?.topics;
         let rich = shares.iter().filter(|(_, share)| share.len() > has + 1);

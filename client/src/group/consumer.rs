@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collect::CollectBTree;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -481,7 +480,7 @@ impl GroupConsumer {
         tracing::info!(group = self.options.group, partitions = ?keys, "partitions assigned");
         self.assignments += 1;
         let number = self.assignments;
-        let sought: BTreeMap<Key, u64> = keys.into_iter().map(|key| (key, number)).collect_btree();
+        let sought: BTreeMap<Key, u64> = keys.into_iter().map(|key| (key, number)).collect();
         self.owned.extend(sought.clone());
         self.look_up(sought);
     }
@@ -500,8 +499,8 @@ impl GroupConsumer {
     fn revoke_partitions(&mut self, number: u64, keys: BTreeSet<Key>) {
         tracing::info!(group = self.options.group, partitions = ?keys, "partitions revoked");
         let positions = keys.iter().filter(|key| self.placed.contains(*key));
-        let positions: Offsets = positions.filter_map(|key| self.position_of(key)).collect_btree();
-        let reported: BTreeSet<Key> = keys.intersection(&self.placed).cloned().collect_btree();
+        let positions: Offsets = positions.filter_map(|key| self.position_of(key)).collect();
+        let reported: BTreeSet<Key> = keys.intersection(&self.placed).cloned().collect();
         let open = self.uncommitted_offsets();
         self.forget(&keys);
         if reported.is_empty() {
@@ -515,8 +514,7 @@ impl GroupConsumer {
             self.handle_task(OffsetTaskResult::Settled(number, reported));
             return;
         }
-        let offsets: Offsets =
-            open.into_iter().filter(|(key, _)| keys.contains(key)).collect_btree();
+        let offsets: Offsets = open.into_iter().filter(|(key, _)| keys.contains(key)).collect();
         let committer = self.committer();
         self.tasks.spawn_boxed(async move {
             // If the commit fails, the new owner reads the records again.

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collect::CollectBTree;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use milena_protocol::api::join_group::JoinGroupRequest;
@@ -323,7 +322,7 @@ impl MembershipDriver {
             let known = |client: &Client| -> BTreeMap<Uuid, Arc<str>> {
                 let metadata = client.metadata();
                 let topics = metadata.topics.values().filter(|topic| ids.contains(&topic.id));
-                topics.map(|topic| (topic.id, Arc::clone(&topic.name))).collect_btree()
+                topics.map(|topic| (topic.id, Arc::clone(&topic.name))).collect()
             };
             let mut names = known(&client);
             if names.len() < ids.len() {
@@ -348,7 +347,7 @@ impl MembershipDriver {
                 let topic = metadata.topic(name)?;
                 Some((Arc::clone(name), topic.partitions.len()))
             };
-            DriverEvent::Counted(topics.iter().filter_map(count).collect_btree())
+            DriverEvent::Counted(topics.iter().filter_map(count).collect())
         });
     }
 }

@@ -5,7 +5,6 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use milena_auth::{properties, text};
-use milena_base::collect::CollectBTree;
 
 use super::environment::Environment;
 use super::error::SettingsError;
@@ -75,7 +74,7 @@ impl PropertiesFile {
             None => {
                 let entries = properties::parse(&bytes);
                 let entries = entries.map_err(|error| SettingsError::about(self, error))?;
-                entries.into_iter().map(|entry| (entry.key, entry.value)).collect_btree()
+                entries.into_iter().map(|entry| (entry.key, entry.value)).collect()
             }
         };
         if let Some(directory) = directory {

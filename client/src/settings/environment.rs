@@ -6,7 +6,6 @@ use std::fmt;
 use std::path::PathBuf;
 
 use milena_auth::properties::key_of_variable;
-use milena_base::collect::CollectBTree;
 
 use super::error::SettingsError;
 
@@ -27,7 +26,7 @@ impl fmt::Debug for Environment {
 impl<K: Into<OsString>, V: Into<OsString>> FromIterator<(K, V)> for Environment {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(variables: I) -> Self {
         let variables = variables.into_iter();
-        Self(variables.map(|(name, value)| (name.into(), value.into())).collect_btree())
+        Self(variables.map(|(name, value)| (name.into(), value.into())).collect())
     }
 }
 

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 
 use milena_auth::jaas::{self, LoginModule};
 use milena_auth::text;
-use milena_base::collect::CollectBTree;
 
 use super::error::SettingsError;
 
@@ -39,7 +38,7 @@ pub(super) fn parse(bytes: &[u8]) -> Option<Properties> {
         let (key, value) = line.split_once('=')?;
         Some((key.trim().to_owned(), value.trim().to_owned()))
     });
-    let entries: Properties = entries.collect::<Option<Vec<_>>>()?.into_iter().collect_btree();
+    let entries: Properties = entries.collect::<Option<Vec<_>>>()?.into_iter().collect();
     let own = RENAMED.iter().chain(&INLINED).map(|(own, _)| *own);
     let has_own = own.chain(["sasl.password"]).any(|key| entries.contains_key(key));
     let is_java = |key: &String| key == "sasl.jaas.config" || key.starts_with("ssl.truststore.");

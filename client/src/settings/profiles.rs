@@ -14,9 +14,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use milena_base::collect::CollectBTree;
-use milena_base::sort::StableSort;
-
 use super::environment::Environment;
 use super::error::SettingsError;
 
@@ -91,13 +88,13 @@ impl Profiles {
             paths.push(entry.map_err(wrong)?.path());
         }
         // Of two files that differ only in case, the lower-case one sorts last and wins.
-        paths.stable_sort();
+        paths.sort();
         let named = paths.into_iter().filter_map(|path| {
             let name = path.file_name()?.to_str()?.strip_suffix(".properties")?;
             let profile: ProfileName = name.parse().ok()?;
             name.eq_ignore_ascii_case(&profile.0).then_some((profile, path))
         });
-        Ok(named.collect_btree())
+        Ok(named.collect())
     }
 
     /// Returns the file of a profile.

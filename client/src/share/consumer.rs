@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::backoff::Backoff;
-use milena_base::collect::CollectBTree;
 use milena_protocol::api::share_acknowledge::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 use milena_protocol::api::share_fetch::{
     ShareFetchPartitionResponse, ShareFetchRequest, ShareFetchResponse,
@@ -99,7 +98,7 @@ impl ShareConsumer {
         options: ShareOptions,
     ) -> Self {
         let client = client.apart();
-        let topics: BTreeSet<Arc<str>> = topics.into_iter().map(Into::into).collect_btree();
+        let topics: BTreeSet<Arc<str>> = topics.into_iter().map(Into::into).collect();
         let member = fresh_id();
         let membership = Membership::begin(&client, &options, &member, &topics);
         let who =
@@ -351,7 +350,7 @@ impl ShareConsumer {
     fn by_leader(&mut self, partitions: &BTreeSet<TopicIdPartition>) -> PartitionsByLeader {
         let metadata = self.client.metadata();
         let names: BTreeMap<Uuid, &Arc<str>> =
-            metadata.topics.values().map(|topic| (topic.id, &topic.name)).collect_btree();
+            metadata.topics.values().map(|topic| (topic.id, &topic.name)).collect();
         let mut by_leader = PartitionsByLeader::new();
         for key in partitions {
             let leader =
@@ -375,7 +374,7 @@ impl ShareConsumer {
         self.refresh_at = Instant::now() + self.backoff.next_delay();
         let client = self.client.clone();
         let partitions = self.membership.standing().partitions;
-        let ids: BTreeSet<Uuid> = partitions.iter().map(|key| key.topic_id).collect_btree();
+        let ids: BTreeSet<Uuid> = partitions.iter().map(|key| key.topic_id).collect();
         self.tasks.spawn_boxed(async move {
             ShareEvent::Refreshed(client.refresh(Topics::WithIds(&ids), false).await)
         });
@@ -447,11 +446,8 @@ impl ShareConsumer {
             }
         };
         let metadata = self.client.metadata();
-        let names: BTreeMap<Uuid, Arc<str>> = metadata
-            .topics
-            .values()
-            .map(|topic| (topic.id, Arc::clone(&topic.name)))
-            .collect_btree();
+        let names: BTreeMap<Uuid, Arc<str>> =
+            metadata.topics.values().map(|topic| (topic.id, Arc::clone(&topic.name))).collect();
         let (mut has_records, mut is_rejected, mut trouble) = (false, false, None);
         for topic in &response.responses {
             let Some(name) = names.get(&topic.topic_id) else { continue };

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::backoff::Backoff;
-use milena_base::collect::CollectBTree;
 use milena_protocol::api::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };
@@ -185,7 +184,7 @@ impl ShareMember {
                 .flat_map(|it| {
                     it.partitions.iter().map(|index| TopicIdPartition::new(it.topic_id, *index))
                 })
-                .collect_btree::<BTreeSet<TopicIdPartition>>()
+                .collect::<BTreeSet<TopicIdPartition>>()
         });
         self.report.send_if_modified(|standing| {
             let is_news = !standing.is_member || standing.trouble.is_some() || reported.is_some();

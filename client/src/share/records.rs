@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::ops::Deref;
 
-use milena_base::collect::CollectBTree;
 use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::api::share_fetch::ShareFetchPartitionResponse;
 use milena_protocol::ids::{NodeId, Offset};
@@ -67,7 +66,7 @@ pub(super) fn read(
         FetchPartitionResponse { records: response.records.clone(), ..Default::default() };
     let records = read_records(key, first, &fetched, &reading)?;
     let mut by_offset: BTreeMap<Offset, ConsumedRecord> =
-        records.into_iter().map(|record| (record.offset, record)).collect_btree();
+        records.into_iter().map(|record| (record.offset, record)).collect();
     let mut acquired = AcquiredPartition::default();
     for range in &response.acquired_records {
         let delivery_count = range.delivery_count;

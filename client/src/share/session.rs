@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::backoff::Backoff;
-use milena_base::collect::CollectBTree;
 use milena_protocol::api::share_acknowledge::ShareAcknowledgeRequest;
 use milena_protocol::api::share_fetch::{
     ShareFetchAcknowledgementBatch, ShareFetchForgottenTopic, ShareFetchPartition,
@@ -100,10 +99,8 @@ impl LeaderSession {
         let noted = std::mem::take(&mut self.noted);
         self.carries = !noted.is_empty();
         self.has_lost |= self.carries && !self.is_open();
-        let mut listed: BTreeMap<TopicIdPartition, Vec<ShareFetchAcknowledgementBatch>> = wanted
-            .difference(&self.known)
-            .map(|partition| (*partition, Vec::new()))
-            .collect_btree();
+        let mut listed: BTreeMap<TopicIdPartition, Vec<ShareFetchAcknowledgementBatch>> =
+            wanted.difference(&self.known).map(|partition| (*partition, Vec::new())).collect();
         // What was acquired before the session was opened is not locked any more.
         let acknowledged = noted.ranges().filter(|_| self.is_open());
         for (partition, ranges) in acknowledged {

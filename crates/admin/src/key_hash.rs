@@ -1,6 +1,7 @@
 //! The hashes by which Kafka clients choose the partition of a key. Their defaults differ.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_client::producer::partition_of_key;
 use milena_protocol::ids::PartitionIndex;
 
@@ -38,7 +39,7 @@ impl KeyHash {
 }
 
 /// Returns the partitions, out of `count`, that any of the hashes chooses for a key.
-pub fn likely_partitions(key: &[u8], count: usize) -> OrdSet<PartitionIndex> {
+pub fn likely_partitions(key: &[u8], count: usize) -> BTreeSet<PartitionIndex> {
     KeyHash::ALL.into_iter().map(|hash| hash.partition(key, count)).collect()
 }
 

@@ -1,6 +1,5 @@
 //! Transactions: those of a coordinator, and aborting one.
 
-use milena_base::sort::StableSort;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, DescribedTransaction, TransactionFilter};
 use milena_coordinators::transaction::TransactionState;
@@ -37,7 +36,7 @@ pub async fn of_coordinator(
 ) -> Result<CoordinatedTransactions, ClientError> {
     let all = TransactionFilter::default();
     let (mut listed, completeness) = admin.available_transactions_of(node_id, &all).await?;
-    listed.stable_sort_by_key(|transaction| !is_open(&transaction.state));
+    listed.sort_by_key(|transaction| !is_open(&transaction.state));
     let ids: Vec<String> = listed.into_iter().map(|it| it.transactional_id).collect();
     let first: Vec<&str> = ids.iter().take(max_described).map(String::as_str).collect();
     let described = admin.describe_transactions_at(node_id, &first).await?;

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use milena_base::sort::StableSort;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, ClusterDescription, Listener, QuorumReplica, QuorumStatus};
 use milena_cluster::controller::features::KRAFT_VERSION;
@@ -149,7 +148,7 @@ impl VoterChange {
         };
         from.retain(|it| it.node_id != replica.node_id);
         to.push(*replica);
-        to.stable_sort_by_key(|it| it.node_id);
+        to.sort_by_key(|it| it.node_id);
     }
 }
 

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use milena_base::sort::StableSort;
 use milena_protocol::ids::Timestamp;
 
 use crate::time::{ClockReading, MonotonicTime};
@@ -133,7 +132,7 @@ impl ClockTrust {
             return;
         }
         origins.push(origin(now));
-        origins.stable_sort();
+        origins.sort();
         let middle = [(origins.len() - 1) / 2, origins.len() / 2];
         let [Some(&low), Some(&high)] = middle.map(|index| origins.get(index)) else { return };
         let accepted = match self.comparison {

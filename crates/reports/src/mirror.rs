@@ -2,9 +2,9 @@
 //!
 //! Times are in milliseconds since 1970, on the reporting broker's clock.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::mirror::commands::ReversedTopic;
 use milena_cluster::mirror::ledger::{Link, MirroredTopic, ReadOnlyFence, TopicLinkage};
 use milena_cluster::mirror::progress::PartitionProgress;
@@ -37,9 +37,9 @@ pub struct NodeMirrors {
     pub now: i64,
     /// The offset of the metadata that it is based on.
     pub metadata_offset: i64,
-    pub links: OrdMap<String, NodeLink>,
+    pub links: BTreeMap<String, NodeLink>,
     /// The topics of this cluster that another one has made read-only.
-    pub fences: OrdMap<String, ReadOnlyFence>,
+    pub fences: BTreeMap<String, ReadOnlyFence>,
     /// The ledger's keys of the ACLs and quotas that were copied from the requested cluster.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub copied_access: Vec<String>,
@@ -50,7 +50,7 @@ pub struct NodeMirrors {
 pub struct NodeLink {
     pub link: Link,
     /// All topics of the link, by their name in this cluster.
-    pub topics: OrdMap<String, NodeTopic>,
+    pub topics: BTreeMap<String, NodeTopic>,
     /// The number of those that are left out, because the requester may not describe them.
     pub hidden_topics: usize,
     /// What this broker has copied since it started.
@@ -73,7 +73,7 @@ pub struct NodeTopic {
     /// The partitions that this broker leads.
     pub partitions: Vec<PartitionProgress>,
     /// This broker's files with the records that cuts have removed, by partition.
-    pub tail_files: OrdMap<i32, Vec<String>>,
+    pub tail_files: BTreeMap<i32, Vec<String>>,
 }
 
 /// What the coordinator of a link knows. A new coordinator starts with the default.
@@ -87,9 +87,9 @@ pub struct CoordinatorReport {
     /// Whether each topic that the patterns select is a mirror or in `skipped_topics`.
     pub has_listed_topics: bool,
     /// The selected topics that are not mirrored, by their name at the source, with the reason.
-    pub skipped_topics: OrdMap<String, String>,
+    pub skipped_topics: BTreeMap<String, String>,
     /// The mirrors whose settings or partitions differ from the source's, with the reason.
-    pub topic_warnings: OrdMap<String, String>,
+    pub topic_warnings: BTreeMap<String, String>,
     /// The number of groups that have offsets for the link's topics at the source.
     pub group_count: usize,
     /// The offsets that the source had at this time are copied.
@@ -97,7 +97,7 @@ pub struct CoordinatorReport {
     /// What newer offsets wait for.
     pub offsets_wait: Option<String>,
     /// The groups whose offsets cannot be read or committed, with the reason.
-    pub skipped_groups: OrdMap<String, String>,
+    pub skipped_groups: BTreeMap<String, String>,
     /// What the copies of share groups lack.
     pub group_omissions: Vec<Omission>,
     /// The groups that have members here. They keep their own offsets.
@@ -107,7 +107,7 @@ pub struct CoordinatorReport {
     /// The groups that have members at the source.
     pub active_groups: Vec<String>,
     /// The groups whose offsets the last promotion could not make equal, with the reason.
-    pub differing_groups: OrdMap<String, String>,
+    pub differing_groups: BTreeMap<String, String>,
     /// What a promotion waits for.
     pub promotion_wait: Option<String>,
     /// Why ACLs or quotas are not copied.
@@ -116,7 +116,7 @@ pub struct CoordinatorReport {
     pub access_differences: Vec<String>,
     /// The source's high watermarks, by local topic and partition, read every few seconds. They
     /// include paused, stopped and promoted topics, but none that has been reversed.
-    pub source_ends: OrdMap<String, Vec<Option<i64>>>,
+    pub source_ends: BTreeMap<String, Vec<Option<i64>>>,
 }
 
 /// One line of the coverage report. Names are apart from the text, so that ACLs can hide them.
@@ -150,7 +150,7 @@ pub struct MirrorProgressQuery<'a>(pub &'a str);
 
 impl StatusQuery for MirrorProgressQuery<'_> {
     const KIND: StatusKind = StatusKind::MirrorProgress;
-    json_report!(OrdMap<String, Vec<PartitionProgress>>);
+    json_report!(BTreeMap<String, Vec<PartitionProgress>>);
 
     fn name(&self) -> &str {
         self.0
@@ -219,7 +219,7 @@ pub struct SourceCheck {
     pub is_milena: bool,
     pub broker_count: usize,
     /// The topics that the patterns select, by their name at the source.
-    pub topics: OrdMap<String, CheckedTopic>,
+    pub topics: BTreeMap<String, CheckedTopic>,
     /// What the link cannot copy or guarantee, one sentence each.
     pub warnings: Vec<String>,
     /// The source's SCRAM users that have no password in this cluster. Passwords cannot be copied.

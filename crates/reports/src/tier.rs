@@ -1,6 +1,7 @@
 //! The state of tiered storage, as each broker reports it and summed over the cluster.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::{Deserialize, Serialize};
 
 use crate::status::{StatusKind, StatusQuery, json_report};
@@ -46,7 +47,7 @@ impl StatusQuery for UploadQuery<'_> {
 #[serde(default)]
 pub struct FlushReport {
     /// The requested topics that are tiered, by name.
-    pub topics: OrdMap<String, FlushedTopic>,
+    pub topics: BTreeMap<String, FlushedTopic>,
     /// Why those topics or the broker's group offsets are not saved yet.
     pub unsaved: Option<String>,
 }
@@ -56,7 +57,7 @@ pub struct FlushReport {
 pub struct FlushedTopic {
     pub partitions: usize,
     /// The partitions that the broker leads, by index.
-    pub led: OrdMap<i32, FlushedPartition>,
+    pub led: BTreeMap<i32, FlushedPartition>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,9 +77,9 @@ pub struct FlushedPartition {
 #[serde(default)]
 pub struct TierReport {
     /// The tiered partitions that the broker leads, by topic.
-    pub topics: OrdMap<String, TieredTopic>,
+    pub topics: BTreeMap<String, TieredTopic>,
     /// The deleted topics that can still be restored, by id.
-    pub deleted_topics: OrdMap<String, RestorableTopic>,
+    pub deleted_topics: BTreeMap<String, RestorableTopic>,
     /// Since the broker started.
     pub requests: StoreRequests,
     pub problems: TierProblems,
@@ -128,22 +129,22 @@ pub struct StoreRequests {
 #[serde(default)]
 pub struct TierProblems {
     /// Why the cluster's metadata or group offsets cannot be saved, in sentences.
-    pub backup: OrdSet<String>,
+    pub backup: BTreeSet<String>,
     /// Whether `backup` or `uploads` has a failure to save something, and not only delays.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_backup_broken: bool,
     /// Why uploads fail or are late, by partition.
-    pub uploads: OrdMap<String, String>,
+    pub uploads: BTreeMap<String, String>,
     /// The damaged or missing object that a read or an audit has last found, by partition.
-    pub damage: OrdMap<String, String>,
+    pub damage: BTreeMap<String, String>,
     /// Why the store does not return uploaded records, by partition.
-    pub unreadable: OrdMap<String, String>,
+    pub unreadable: BTreeMap<String, String>,
     /// How the bucket contradicts a replica, by partition.
-    pub conflicts: OrdMap<String, String>,
+    pub conflicts: BTreeMap<String, String>,
     /// Why a leader that may have lost records cannot read the bucket and serve, by partition.
-    pub unavailable: OrdMap<String, String>,
+    pub unavailable: BTreeMap<String, String>,
     /// The topics that have `remote.storage.enable=true` although the cluster has no bucket.
-    pub untiered_topics: OrdSet<String>,
+    pub untiered_topics: BTreeSet<String>,
 }
 
 impl TierProblems {

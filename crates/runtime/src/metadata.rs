@@ -1,10 +1,10 @@
 //! The metadata that is in effect on this broker: an immutable image behind an atomic pointer.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
-use milena_base::collections::OrdMap;
 use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::codec::Text;
@@ -32,7 +32,7 @@ pub struct MetadataCache {
     /// Wakes the tasks that wait for such an image.
     configs_replaced: Notify,
     /// When each registered broker was last seen to become fenced.
-    fenced_at: Mutex<OrdMap<NodeId, Instant>>,
+    fenced_at: Mutex<BTreeMap<NodeId, Instant>>,
     clock: Arc<TrustedClock>,
 }
 

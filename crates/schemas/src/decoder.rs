@@ -1,6 +1,6 @@
 //! Converts keys and values to JSON and back, with the schemas that have been looked up for them.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
 
 use crate::context::{self, Contexts};
 use crate::lookup::{Lookup, MAX_CACHE_BYTES, SchemaQuery, SchemaVersion};
@@ -41,7 +41,7 @@ pub struct EncodedJson {
 #[derive(Debug, Default)]
 pub struct Decoder {
     /// By topic, then by id and whether it is for keys.
-    lookups: OrdMap<String, OrdMap<(SchemaId, bool), Lookup>>,
+    lookups: BTreeMap<String, BTreeMap<(SchemaId, bool), Lookup>>,
     bytes: usize,
 }
 

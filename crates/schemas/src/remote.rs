@@ -1,10 +1,10 @@
 //! Finds schemas in a registry with Confluent's REST API.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use milena_base::collections::OrdMap;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -38,9 +38,9 @@ pub struct RemoteRegistry(Mutex<Cache>);
 #[derive(Debug, Default)]
 struct Cache {
     created_at: Option<Instant>,
-    lookups: OrdMap<SchemaQuery, Result<Lookup, String>>,
+    lookups: BTreeMap<SchemaQuery, Result<Lookup, String>>,
     /// The number of failed lookups, by topic.
-    misses: OrdMap<String, usize>,
+    misses: BTreeMap<String, usize>,
     bytes: usize,
 }
 
@@ -152,7 +152,7 @@ async fn rival_contexts(query: &SchemaQuery, found: &str, api: &impl RegistryApi
 
 fn candidate((body, SubjectVersion { subject, version }): &Root) -> Candidate<'_> {
     // Not every registry reports a GUID.
-    let fields: OrdMap<String, Box<RawValue>> = serde_json::from_slice(body).unwrap_or_default();
+    let fields: BTreeMap<String, Box<RawValue>> = serde_json::from_slice(body).unwrap_or_default();
     let parts = ["schema", "references"].map(|name| fields.get(name).map_or("", |it| it.get()));
     let guid = u128::from_be_bytes(md5::compute(parts.concat()).0);
     Candidate { subject, version: *version, is_deleted: false, guid }

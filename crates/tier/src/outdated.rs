@@ -1,7 +1,8 @@
 //! Finds out whether an earlier version of a manifest has been put back. Such a manifest counts as
 //! damaged, and must not be claimed: the claim would turn the later objects into garbage.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_cluster::tier::{
     Change, FoundObject, Manifest, ObjectId, TierObject, TierPartition, Writer,
 };
@@ -53,7 +54,7 @@ pub async fn manifest_age(
     // A cut has lowered the end since it was reached.
     let was_cut = names().any(|it| layout::parse_kept_name(it).is_some());
     if !is_marked && newest.generation == manifest.generation {
-        let (mut first_offsets, mut appended) = (OrdSet::new(), None);
+        let (mut first_offsets, mut appended) = (BTreeSet::new(), None);
         for id in &later {
             let first = match store.get_range(&layout::object_key(partition, *id), 0..8).await {
                 Ok(head) => found_object::first_offset(&head),

@@ -1,6 +1,7 @@
 //! Checks that objects exist and have their size, without downloading them.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_cluster::tier::{ObjectId, TierObject, TierPartition};
 
 use crate::error::{StoreError, StoreErrorKind, TierError};
@@ -32,7 +33,7 @@ pub async fn first_lost_object(
     Ok(None)
 }
 
-pub(crate) fn object_sizes(listing: &Listing) -> OrdMap<ObjectId, u64> {
+pub(crate) fn object_sizes(listing: &Listing) -> BTreeMap<ObjectId, u64> {
     let objects = listing.objects.iter();
     objects.filter_map(|(name, bytes)| Some((layout::parse_object_name(name)?, *bytes))).collect()
 }
@@ -40,7 +41,7 @@ pub(crate) fn object_sizes(listing: &Listing) -> OrdMap<ObjectId, u64> {
 pub(crate) fn size_fault(
     partition: TierPartition,
     object: &TierObject,
-    sizes: &OrdMap<ObjectId, u64>,
+    sizes: &BTreeMap<ObjectId, u64>,
 ) -> Option<TierError> {
     let key = || layout::object_key(partition, object.id);
     match sizes.get(&object.id) {

@@ -2,12 +2,12 @@
 //!
 //! Nothing is inherited from parent nodes, and one matching entry is enough.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use base64::Engine;
 use bytes::BytesMut;
-use milena_base::collections::OrdSet;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 use crate::wire::{Acl, ErrorCode, Reader, Writer};
@@ -114,7 +114,7 @@ impl StoredAcl {
         if requested == [Acl::OPEN] {
             return Ok(Self(None));
         }
-        let (mut entries, mut seen) = (Vec::new(), OrdSet::new());
+        let (mut entries, mut seen) = (Vec::new(), BTreeSet::new());
         for entry in requested.iter().filter(|entry| seen.insert(**entry)) {
             let (permissions, before) = (entry.permissions, entries.len());
             if entry.scheme == "auth" {

@@ -4,10 +4,9 @@
 //! change that could still be lost, an event precedes every response that reflects its change, and
 //! it follows the response that set its watch.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Bytes, BytesMut};
-use milena_base::collections::OrdMap;
 
 /// A driver reports the bytes that it has written to a socket once they reach this number.
 pub const SENT_REPORT_BYTES: usize = 64 << 10;
@@ -53,7 +52,7 @@ impl Outbox {
 
 #[derive(Default)]
 pub(crate) struct Outboxes {
-    by_connection: OrdMap<u64, Outbox>,
+    by_connection: BTreeMap<u64, Outbox>,
     committed_round: u64,
     /// Pairs of an uncommitted round and a connection that waits for it.
     waiting: Vec<(u64, u64)>,

@@ -3,7 +3,7 @@
 //! That clock runs only while the leader can commit. A leader that is frozen, or cut off from the
 //! other replicas, therefore does not count the outage against its clients.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
 
 use crate::wire::PASSWORD_BYTES;
 
@@ -31,7 +31,7 @@ pub(crate) struct Session {
 
 #[derive(Default)]
 pub(crate) struct Sessions {
-    by_id: OrdMap<i64, Session>,
+    by_id: BTreeMap<i64, Session>,
     clock_ms: u64,
     /// The driver's time when the clock was last advanced, and until which it may run.
     advanced_at_ms: u64,

@@ -1,9 +1,8 @@
 //! The watches of all connections. They are not stored: a client sets them again after it
 //! reconnects.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-use milena_base::collections::{OrdMap, OrdSet};
 
 use crate::path::{self, MAX_PATH_BYTES};
 use crate::wire::{ErrorCode, EventType, WatchKind};
@@ -30,8 +29,8 @@ pub(crate) fn watch_set(kind: WatchKind) -> WatchSet {
 
 pub(crate) struct Watches {
     /// The connections that watch a path, sorted.
-    by_path: OrdMap<Arc<str>, Vec<(u64, WatchSet)>>,
-    by_connection: OrdSet<(u64, Arc<str>)>,
+    by_path: BTreeMap<Arc<str>, Vec<(u64, WatchSet)>>,
+    by_connection: BTreeSet<(u64, Arc<str>)>,
     /// Without recursive watches, a change need not look at the node's ancestors.
     recursive_count: usize,
     bytes: usize,

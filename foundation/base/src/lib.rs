@@ -3,10 +3,7 @@
 #![forbid(unsafe_code)]
 
 pub mod backoff;
-pub mod collect;
-pub mod collections;
 pub mod entropy;
 pub mod protobuf;
-pub mod sort;
 pub mod sorted_map;
 pub mod spelling;

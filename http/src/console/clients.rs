@@ -1,7 +1,8 @@
 //! The clients page: latencies, throttled clients, and the brokers that clients find slow.
 
+use std::collections::BTreeMap;
+
 use maud::{Markup, html};
-use milena_base::collections::OrdMap;
 use milena_broker::access::RequestedApi;
 use milena_broker::monitoring::{ClientSummary, ThrottledClient};
 use milena_protocol::ids::NodeId;
@@ -54,7 +55,7 @@ impl BrokerLatency {
 }
 
 fn broker_latencies(clients: &[ClientSummary]) -> Vec<(i32, BrokerLatency)> {
-    let mut latencies: OrdMap<i32, BrokerLatency> = OrdMap::new();
+    let mut latencies: BTreeMap<i32, BrokerLatency> = BTreeMap::new();
     for broker in clients.iter().flat_map(|client| &client.figures.brokers) {
         let latency = latencies.entry(broker.broker_id).or_default();
         latency.total_ms += broker.latency_ms;

@@ -1,10 +1,10 @@
 //! The dead-letter page: lists records that applications could not process, with a button to send
 //! them back.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use maud::{Markup, html};
-use milena_base::collections::OrdSet;
 use milena_broker::access::{AclOperation, AclResource, RequestedApi};
 use milena_broker::api::PeerPurpose;
 use milena_client::dead_letters::{
@@ -199,7 +199,7 @@ async fn send(
     let read_quota = at.within_quota(QuotaKind::Fetch).await;
     let write_quota = at.within_quota(QuotaKind::Produce).await;
     let _permit = request_limits::acquire(&READERS, "requests for dead letters").await?;
-    let (mut chosen_topics, mut denied) = (OrdSet::new(), OrdSet::new());
+    let (mut chosen_topics, mut denied) = (BTreeSet::new(), BTreeSet::new());
     let is_chosen = |letter: &DeadLetter| {
         let (origin, bytes) = (&letter.origin.topic, letter.size_bytes() as f64);
         read_quota.iter().for_each(|quota| quota.charge_ahead(bytes));

@@ -3,12 +3,11 @@
 //! The server has no notion of a lock, so locks are recognized by the names that the usual recipes
 //! give their ephemeral znodes.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::response::Response;
 use maud::{Markup, html};
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_protocol::api::ApiKey;
@@ -58,7 +57,7 @@ fn lock_of(znode: &str) -> Option<(&str, bool)> {
 }
 
 fn lock_rows(sessions: &[ZooKeeperSession]) -> Vec<LockRow<'_>> {
-    let mut queues: OrdMap<&str, Vec<Contender<'_>>> = OrdMap::new();
+    let mut queues: BTreeMap<&str, Vec<Contender<'_>>> = BTreeMap::new();
     for session in sessions {
         for znode in &session.ephemeral_nodes {
             if let Some((path, is_shared)) = lock_of(&znode.path) {
@@ -68,7 +67,7 @@ fn lock_rows(sessions: &[ZooKeeperSession]) -> Vec<LockRow<'_>> {
     }
     let mut rows = Vec::new();
     for (path, mut queue) in queues {
-        queue.stable_sort_by_key(|contender| contender.znode.czxid);
+        queue.sort_by_key(|contender| contender.znode.czxid);
         let holders = queue.iter().take_while(|contender| contender.is_shared).count().max(1);
         let waiting = queue.split_off(holders).len();
         rows.extend(queue.into_iter().map(|holder| LockRow { path, holder, waiting }));

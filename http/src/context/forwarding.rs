@@ -1,7 +1,8 @@
 //! Finds the broker that must handle a request: the coordinator of a group, or the leader of a
 //! partition.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
@@ -40,7 +41,7 @@ impl HttpRequestContext {
 
     /// Returns all brokers that coordinate groups. Includes [`NodeId::NONE`] if some groups have no
     /// coordinator.
-    pub fn coordinators(&self) -> OrdSet<NodeId> {
+    pub fn coordinators(&self) -> BTreeSet<NodeId> {
         let image = self.broker.metadata.image_owned();
         let topic = image.topic(self.broker.coordinators.groups.topic());
         let partitions = topic.into_iter().flat_map(|topic| topic.partitions());

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use milena_admin::reassignment::ControllerVerdicts;
 use milena_admin::transactions::CoordinatedTransactions;
-use milena_base::collections::OrdMap;
 use milena_broker::monitoring::{ClientSummary, TopicRate};
 use milena_client::admin::{QuorumStatus, TopicPartition};
 use milena_reports::health::BrokerReport;
@@ -24,9 +23,9 @@ pub struct KnownNodes {
     /// The transactions of each coordinator.
     pub transactions: ResponseCache<CoordinatedTransactions>,
     /// The topic rates on each broker.
-    pub rates: ResponseCache<OrdMap<String, TopicRate>>,
+    pub rates: ResponseCache<BTreeMap<String, TopicRate>>,
     /// The topic sizes on each broker; `None` for an earlier release, which does not report them.
-    pub topic_sizes: ResponseCache<Option<OrdMap<String, u64>>>,
+    pub topic_sizes: ResponseCache<Option<BTreeMap<String, u64>>>,
     /// The clients of each broker.
     pub clients: ResponseCache<Vec<ClientSummary>>,
     /// The size of each broker's replicas of the partitions being reassigned.

@@ -3,12 +3,12 @@
 //! has been unresponsive, while the request continues in the background.
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::NodeId;
 use milena_runtime::system::tasks;
 use parking_lot::Mutex;
@@ -82,7 +82,7 @@ type AnyResponse = dyn Any + Send + Sync;
 type Fetch = Box<dyn Fn() -> BoxFuture<'static, Option<Arc<AnyResponse>>> + Send>;
 
 #[derive(Clone, Default)]
-struct Entries(Arc<Mutex<OrdMap<NodeId, Entry>>>);
+struct Entries(Arc<Mutex<BTreeMap<NodeId, Entry>>>);
 
 struct Entry {
     last: Option<Arc<AnyResponse>>,

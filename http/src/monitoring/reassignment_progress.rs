@@ -1,12 +1,11 @@
 //! The progress of reassignments: bytes copied, speed, remaining time, and what they wait for.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use milena_admin::join::join_all;
 use milena_admin::reassignment::{PartitionWait, reassignment};
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::Reassignment;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicPartition;
@@ -79,10 +78,10 @@ impl HttpRequestContext {
         };
         let measured = || moving.iter().zip(&leaders).take(MAX_MEASURED);
         let adding = measured().flat_map(|(one, _)| one.moved.adding.iter().copied());
-        let asked: OrdSet<NodeId> =
+        let asked: BTreeSet<NodeId> =
             adding.chain(leaders.iter().copied().take(MAX_MEASURED)).collect();
         let sizes = self.replica_sizes(asked, measured().map(|(one, _)| &one.moved)).await;
-        let mut copied: OrdMap<TopicPartition, CopiedBytes> = OrdMap::new();
+        let mut copied: BTreeMap<TopicPartition, CopiedBytes> = BTreeMap::new();
         let mut missing = BTreeMap::new();
         for (one, leader) in measured() {
             let moved = &one.moved;
@@ -111,7 +110,7 @@ impl HttpRequestContext {
     /// Fetches replica sizes from the given brokers, omitting brokers that do not respond.
     async fn replica_sizes(
         &self,
-        brokers: OrdSet<NodeId>,
+        brokers: BTreeSet<NodeId>,
         moving: impl Iterator<Item = &Reassignment>,
     ) -> HashMap<NodeId, Arc<ReplicaSizes>> {
         let partitions: Arc<[_]> = moving.map(|one| (one.topic.clone(), one.partition)).collect();

@@ -1,6 +1,7 @@
 //! The replication throttle that the console sets for an operator's reassignments. This node
 //! removes it when none is left. If the node stops first, the throttle stays, and the page says so.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,6 @@ use milena_admin::reassignment::{
     ClusterSnapshot, PlannedMove, RATE_KEYS, REPLICA_LIST_KEYS, ReplicationThrottle, remove_limits,
     set_rates,
 };
-use milena_base::collections::OrdMap;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::api::PeerPurpose;
 use milena_client::ClientError;
@@ -188,7 +188,7 @@ fn throttled_resources(moves: &[PlannedMove]) -> impl Iterator<Item = AclResourc
 }
 
 /// Returns each broker's throttle in bytes per second: the lower of its send and receive rates.
-pub fn broker_rates(image: &MetadataImage) -> OrdMap<NodeId, i64> {
+pub fn broker_rates(image: &MetadataImage) -> BTreeMap<NodeId, i64> {
     let rate = |node: NodeId| {
         let overrides = image.config(&ConfigResource::broker(node.to_string().into()))?;
         RATE_KEYS.iter().filter_map(|key| overrides.get(*key)?.parse::<i64>().ok()).min()

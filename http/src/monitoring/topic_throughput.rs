@@ -1,10 +1,9 @@
 //! The throughput and size of topics, summed over all nodes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_admin::join::join_all;
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
 use milena_broker::access::AclResource;
 use milena_broker::api::Broker;
 use milena_broker::monitoring::{TopicRate, TopicRatesQuery, TopicSizesQuery, query_status};
@@ -17,7 +16,7 @@ use crate::context::response_cache::{CachedResponse, ResponseCache, TIMEOUT};
 #[derive(Debug, Default)]
 pub struct ClusterRates {
     /// The sum over all nodes that respond. Topics without traffic are omitted.
-    topics: OrdMap<String, TopicRate>,
+    topics: BTreeMap<String, TopicRate>,
     /// The nodes that did not respond.
     pub silent: Vec<NodeId>,
 }
@@ -32,7 +31,7 @@ impl ClusterRates {
         let bytes = |rate: &TopicRate| rate.bytes_in + rate.bytes_out;
         let mut topics: Vec<_> =
             self.topics.iter().map(|(name, it)| (name.as_str(), *it)).collect();
-        topics.stable_sort_by(|(_, left), (_, right)| bytes(right).total_cmp(&bytes(left)));
+        topics.sort_by(|(_, left), (_, right)| bytes(right).total_cmp(&bytes(left)));
         topics
     }
 }
@@ -64,14 +63,14 @@ impl HttpRequestContext {
     /// Returns the size of each topic that has records, counting each partition once. Returns
     /// `None` unless every live broker has reported, because a partial sum would be misleading.
     /// As in DescribeLogDirs, sizes need Describe on the cluster.
-    pub async fn topic_sizes(&self) -> Option<OrdMap<String, u64>> {
+    pub async fn topic_sizes(&self) -> Option<BTreeMap<String, u64>> {
         if !self.may_see(AclResource::Cluster) {
             return None;
         }
         let request = |broker: Arc<Broker>, node| async move {
             query_status(&broker, node, &TopicSizesQuery).await.ok()
         };
-        let mut sizes: OrdMap<String, u64> = OrdMap::new();
+        let mut sizes: BTreeMap<String, u64> = BTreeMap::new();
         for (_, response) in self.query_live_brokers(&self.nodes.topic_sizes, request).await {
             for (topic, size) in response.response.as_deref()?.as_ref()? {
                 *sizes.entry(topic.clone()).or_default() += size;

@@ -1,9 +1,10 @@
 //! Accepts, releases, rejects or renews records by their receipts.
 
+use std::collections::BTreeMap;
+
 use axum::Json;
 use axum::http::StatusCode;
 use futures_util::future::join_all;
-use milena_base::collections::OrdMap;
 use milena_coordinators::share::partition::AcknowledgeType;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::acknowledge_receipts::Receipt;
@@ -141,7 +142,7 @@ async fn send_to_leaders(
     receipts: &[String],
 ) -> Result<Vec<Option<ErrorCode>>, Failure> {
     let image = worker.call.broker.metadata.image_owned();
-    let mut by_leader: OrdMap<(NodeId, Uuid), Vec<(usize, Receipt)>> = OrdMap::new();
+    let mut by_leader: BTreeMap<(NodeId, Uuid), Vec<(usize, Receipt)>> = BTreeMap::new();
     for (index, text) in receipts.iter().enumerate() {
         let receipt = worker.decode(text).ok_or_else(|| {
             Failure::bad_request(format!(

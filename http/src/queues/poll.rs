@@ -3,13 +3,13 @@
 //! A call acquires from one leader at a time, and returns all that it gets. Calls that find nothing
 //! take turns and share one waiting request per leader, so a record wakes one call on each node.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::{Arc, LazyLock, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::acquire_records::{AcquireRecordsRequest, AcquireRecordsResponse};
@@ -30,9 +30,9 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 const MISS_PAUSE: Duration = Duration::from_millis(1);
 
 /// The waiting request at each leader. The lock is fair, and its holder gets the next records.
-type Waits = tokio::sync::Mutex<OrdMap<NodeId, JoinHandle<()>>>;
+type Waits = tokio::sync::Mutex<BTreeMap<NodeId, JoinHandle<()>>>;
 /// The waits by node (a process may run several), topic and group.
-type WaitTable = OrdMap<(NodeId, Uuid, Text), Weak<Waits>>;
+type WaitTable = BTreeMap<(NodeId, Uuid, Text), Weak<Waits>>;
 static WAITS: LazyLock<Mutex<WaitTable>> = LazyLock::new(Mutex::default);
 
 /// A leader and its records, if there are any.
@@ -94,7 +94,7 @@ impl QueuePoll {
             leaders.truncate(1);
             return Ok(leaders);
         }
-        let (first, mut seen) = (random_u64() as usize % leaders.len(), OrdSet::new());
+        let (first, mut seen) = (random_u64() as usize % leaders.len(), BTreeSet::new());
         leaders.rotate_left(first);
         leaders.retain(|leader| seen.insert(*leader));
         Ok(leaders)

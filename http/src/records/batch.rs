@@ -1,9 +1,10 @@
 //! Producing several records in one JSON document, each with an id and a result of its own.
 
+use std::collections::BTreeSet;
+
 use axum::Json;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use milena_base::collections::OrdSet;
 use milena_protocol::ids::Offset;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -148,7 +149,7 @@ pub async fn produce(
     }
     let entries: Vec<(String, NewRecord)> =
         batch.entries.into_iter().map(Entry::split).collect::<Result<_, _>>()?;
-    let mut ids = OrdSet::new();
+    let mut ids = BTreeSet::new();
     if let Some((id, _)) = entries.iter().find(|(id, _)| !ids.insert(id)) {
         let message = format!("two entries have the id {id}");
         return Err(Failure::unprocessable(message));

@@ -3,10 +3,9 @@
 //! Each partition is read in offset order whatever its timestamps are. A search therefore ends at
 //! one offset per partition, and a search that resumes there neither repeats nor skips a record.
 
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::time::{Duration, Instant};
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::OffsetSpec;
 use milena_protocol::ids::{NodeId, Timestamp};
 use tokio::time::timeout;
@@ -106,7 +105,7 @@ struct Search<'a> {
     direction: Direction,
     deadline: Instant,
     /// Leaders that did not respond in time, and are not queried again.
-    silent: OrdSet<NodeId>,
+    silent: BTreeSet<NodeId>,
     undecoded: Option<UndecodedRecord>,
     read: usize,
 }
@@ -144,7 +143,7 @@ impl HttpRequestContext {
             filter,
             direction,
             deadline: Instant::now() + TIME_LIMIT,
-            silent: OrdSet::new(),
+            silent: BTreeSet::new(),
             undecoded: None,
             read: 0,
         };
@@ -179,10 +178,10 @@ impl HttpRequestContext {
         ranges: &[SearchRange],
         direction: Direction,
         since: Option<Timestamp>,
-    ) -> OrdMap<i32, Timestamp> {
+    ) -> BTreeMap<i32, Timestamp> {
         let filled: Vec<i32> =
             ranges.iter().filter(|range| range.size() > 0).map(|range| range.partition).collect();
-        let mut bounds = OrdMap::new();
+        let mut bounds = BTreeMap::new();
         if filled.len() <= MANY_PARTITIONS {
             return bounds;
         }

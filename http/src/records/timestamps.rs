@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_admin::join::join_all;
-use milena_base::collect::CollectBTree;
 use milena_client::admin::{FoundOffset, OffsetSpec, TopicPartition};
 use milena_client::consumer::Isolation;
 use milena_protocol::ids::{NodeId, PartitionIndex};
@@ -34,6 +33,6 @@ impl HttpRequestContext {
             requests.push(timeout(limit, request));
         }
         let results = join_all(requests).await.into_iter().flatten().flatten();
-        results.filter_map(|((_, index), found)| Some((index.0, found.ok()?))).collect_btree()
+        results.filter_map(|((_, index), found)| Some((index.0, found.ok()?))).collect()
     }
 }

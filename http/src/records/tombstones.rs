@@ -4,11 +4,10 @@
 //! One pass over the topic serves all tombstones that have arrived together. A search never fails a
 //! record: without a result, the tombstone also goes to the partition of its hash.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use milena_admin::key_hash::likely_partitions;
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
 use milena_broker::access::{AclOperation, AclResource};
 use tokio::time::timeout;
 
@@ -23,7 +22,7 @@ const TIME_SHARE: u32 = 10;
 /// The partitions that hold the keys of the tombstones that are being produced.
 #[derive(Debug)]
 pub struct TombstoneKeys {
-    holders: OrdMap<Vec<u8>, OrdSet<i32>>,
+    holders: BTreeMap<Vec<u8>, BTreeSet<i32>>,
     /// Why the keys may be in other partitions too.
     problem: Option<&'static str>,
     began_at: Instant,
@@ -34,7 +33,7 @@ pub struct TombstoneKeys {
 impl TombstoneKeys {
     pub fn new() -> Self {
         let (began_at, spent) = (Instant::now(), Duration::ZERO);
-        Self { holders: OrdMap::new(), problem: None, began_at, spent }
+        Self { holders: BTreeMap::new(), problem: None, began_at, spent }
     }
 
     /// Searches a topic with `count` partitions for these keys, and forgets the earlier ones.
@@ -44,7 +43,7 @@ impl TombstoneKeys {
         (topic, count): (&str, u32),
         keys: Vec<Vec<u8>>,
     ) {
-        self.holders = keys.into_iter().map(|key| (key, OrdSet::new())).collect();
+        self.holders = keys.into_iter().map(|key| (key, BTreeSet::new())).collect();
         if self.holders.is_empty() {
             return;
         }
@@ -69,12 +68,10 @@ impl TombstoneKeys {
         deadline: Instant,
     ) -> Result<bool, Failure> {
         let likely = self.holders.keys().flat_map(|key| likely_partitions(key, count as usize));
-        let likely: OrdSet<i32> = likely.map(|index| index.0).collect();
+        let likely: BTreeSet<i32> = likely.map(|index| index.0).collect();
         let all: Vec<i32> = (0..).take(count as usize).collect();
         let LogRanges { mut logs, unavailable } = LogRanges::look_up(context, topic, &all).await;
-        logs.stable_sort_by(|a, b| {
-            likely.contains(&b.partition).cmp(&likely.contains(&a.partition))
-        });
+        logs.sort_by(|a, b| likely.contains(&b.partition).cmp(&likely.contains(&a.partition)));
         let request = context.read_request(topic, 0).await?;
         for mut log in logs {
             while log.size() > 0 {
@@ -100,7 +97,7 @@ impl TombstoneKeys {
 
     /// Returns the partitions in which a key was found, and why there may be others. `None` if the
     /// key was not searched for.
-    pub fn partitions(&self, key: &[u8]) -> Option<(OrdSet<i32>, Option<&'static str>)> {
+    pub fn partitions(&self, key: &[u8]) -> Option<(BTreeSet<i32>, Option<&'static str>)> {
         Some((self.holders.get(key)?.clone(), self.problem))
     }
 }

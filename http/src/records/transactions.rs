@@ -1,7 +1,7 @@
 //! Finds the records of a page whose transactions are not committed.
 
-use milena_base::collections::OrdSet;
-use milena_base::sort::StableSort;
+use std::collections::BTreeSet;
+
 use milena_protocol::api::fetch::{FetchAbortedTransaction, FetchPartitionResponse};
 use milena_protocol::ids::{Offset, ProducerId};
 use milena_protocol::record::Batch;
@@ -36,7 +36,7 @@ pub struct TransactionOutcomes {
     /// Aborted transactions that begin later, the last one first.
     ahead: Vec<FetchAbortedTransaction>,
     /// The producers with an aborted transaction at the current batch.
-    aborting: OrdSet<ProducerId>,
+    aborting: BTreeSet<ProducerId>,
     /// The offset from which outcomes are unknown.
     pub known_end: Option<Offset>,
 }
@@ -45,9 +45,9 @@ impl TransactionOutcomes {
     /// Takes the outcomes from the response to a `read_committed` fetch.
     pub fn of(committed: &FetchPartitionResponse) -> Self {
         let mut ahead = committed.aborted_transactions.clone().unwrap_or_default();
-        ahead.stable_sort_by(|a, b| b.first_offset.cmp(&a.first_offset));
+        ahead.sort_by(|a, b| b.first_offset.cmp(&a.first_offset));
         let known_end = batches(committed).last().map(|batch| batch.next_offset());
-        Self { ahead, aborting: OrdSet::new(), known_end }
+        Self { ahead, aborting: BTreeSet::new(), known_end }
     }
 
     /// Returns the state of a batch's records. Must be called for every batch, in order.

@@ -9,7 +9,6 @@ use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
 use milena_admin::acls::check_denials;
-use milena_base::sort::StableSort;
 use milena_client::admin::{
     Acl, AclFilter, AclOperation, AclPatternFilter, AclPatternType, AclPermission, AclResourceType,
 };
@@ -290,6 +289,6 @@ pub async fn delete(
 ) -> Result<Json<DeletedAcls>, Failure> {
     let deleted = at.delete_acls(query.parse(true)?).await?;
     let mut deleted: Vec<AclFields> = deleted.into_iter().map(AclFields::from).collect();
-    deleted.stable_sort();
+    deleted.sort();
     Ok(Json(DeletedAcls { data: deleted.into_iter().map(|it| it.into_resource(&at)).collect() }))
 }

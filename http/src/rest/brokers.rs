@@ -1,11 +1,11 @@
 //! Brokers: addresses, state, and removal of dead ones.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::Query;
 use axum::http::StatusCode;
-use milena_base::collections::OrdMap;
 use milena_client::admin::DescribedBroker;
 use milena_cluster::metadata::image::{BrokerImage, EndpointImage, MetadataImage};
 use milena_protocol::api::ApiKey;
@@ -73,7 +73,7 @@ impl BrokerEndpoint {
 struct BrokerView {
     image: Arc<MetadataImage>,
     controller: NodeId,
-    loads: OrdMap<NodeId, BrokerLoad>,
+    loads: BTreeMap<NodeId, BrokerLoad>,
 }
 
 /// The number of partitions on a broker.
@@ -86,7 +86,7 @@ struct BrokerLoad {
 impl BrokerView {
     fn at(call: &HttpRequestContext) -> Self {
         let image = call.broker.metadata.image_owned();
-        let mut loads: OrdMap<NodeId, BrokerLoad> = OrdMap::new();
+        let mut loads: BTreeMap<NodeId, BrokerLoad> = BTreeMap::new();
         for (_, partition) in image.topics().flat_map(|topic| topic.partitions()) {
             loads.entry(partition.leader).or_default().leaders += 1;
             for replica in &partition.replicas {

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::http::StatusCode;
-use milena_base::collect::CollectBTree;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{QuotaEntity, QuotaSubject};
 use serde::{Deserialize, Serialize};
@@ -57,11 +56,7 @@ pub async fn list(at: ClusterRequest<ClusterPath>) -> Result<Json<List<Quota>>, 
     let data = quotas.into_iter().map(|(entity, limits)| Quota {
         kind: "KafkaQuota",
         cluster_id: at.broker.cluster_id.to_string(),
-        clients: entity
-            .0
-            .into_iter()
-            .map(|(it, name)| (it.name().to_owned(), name))
-            .collect_btree(),
+        clients: entity.0.into_iter().map(|(it, name)| (it.name().to_owned(), name)).collect(),
         limits,
     });
     Ok(Json(at.list("KafkaQuotaList", "/quotas", data.collect())))

@@ -8,7 +8,6 @@ use axum::extract::Query;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
-use milena_base::collections::OrdMap;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{self, CreatedTopic};
 use milena_cluster::metadata::image::MetadataImage;
@@ -212,7 +211,7 @@ impl NewTopic {
             let message = "replicas_assignments excludes partitions_count and replication_factor";
             return Err(invalid(message.to_owned()));
         }
-        let mut assignment = OrdMap::new();
+        let mut assignment = BTreeMap::new();
         for (index, replicas) in self.replicas_assignments {
             let not_a_number =
                 |_| Failure::bad_request(format!("{index} is not a partition number"));

@@ -6,7 +6,6 @@
 
 use std::collections::{HashMap, HashSet};
 
-use milena_base::sort::StableSort;
 use milena_protocol::ids::{Offset, ProducerId};
 use milena_protocol::record::batch::Batch;
 use milena_protocol::record::control::ControlType;
@@ -39,7 +38,7 @@ pub(super) struct MarkerFate {
 impl TransactionTracker {
     /// Creates a tracker for a range with these aborted transactions.
     pub(super) fn new(mut aborted: Vec<AbortedTransaction>) -> Self {
-        aborted.stable_sort_by_key(|transaction| transaction.first_offset);
+        aborted.sort_by_key(|transaction| transaction.first_offset);
         Self { aborted, next: 0, open_aborted: HashMap::new(), open_committed: HashSet::new() }
     }
 
@@ -51,7 +50,7 @@ impl TransactionTracker {
         self.aborted.drain(..begun);
         self.next -= begun;
         self.aborted.extend(aborted.iter().filter(|new| Some(new.first_offset) > known));
-        self.aborted.stable_sort_by_key(|transaction| transaction.first_offset);
+        self.aborted.sort_by_key(|transaction| transaction.first_offset);
     }
 
     fn begin_up_to(&mut self, offset: Offset) {

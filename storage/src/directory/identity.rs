@@ -1,11 +1,11 @@
 //! Whose data directory this is: `meta.properties`, the lock, and new ids.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::path::Path;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::ids::{NodeId, Uuid};
 use rustix::fs::{FlockOperation, fcntl_lock, flock};
 use rustix::io::Errno;
@@ -72,7 +72,7 @@ impl MetaProperties {
                 reason: format!("directory.id {text} is not a valid id"),
             })?,
         };
-        let keys: OrdSet<&str> = properties.keys().copied().collect();
+        let keys: BTreeSet<&str> = properties.keys().copied().collect();
         let is_complete = ["version", "node.id", "directory.id"].iter().all(|k| keys.contains(k))
             && (cluster_id.is_none() || keys.contains("cluster.id"));
         let mut ids = format!("node.id={node_id}\ndirectory.id={directory_id}\n");
@@ -88,7 +88,7 @@ impl MetaProperties {
     }
 }
 
-fn parse(text: &str) -> OrdMap<&str, &str> {
+fn parse(text: &str) -> BTreeMap<&str, &str> {
     let lines = without_guard(text).lines().filter(|line| !line.starts_with('#'));
     let pairs = lines.filter_map(|line| line.split_once('='));
     pairs.map(|(key, value)| (key.trim(), value.trim())).collect()

@@ -11,15 +11,13 @@
 //!
 //! Failures need no handling here: they take the directory offline, and all callers see that.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use milena_base::collections::OrdSet;
-use milena_base::sort::StableSort;
 use milena_protocol::partition::TopicPartition;
 use parking_lot::Mutex;
 
@@ -71,7 +69,7 @@ pub(crate) struct LogRegistry {
 /// The logs whose newest tail marks may not be in the tail checkpoint.
 #[derive(Debug, Default)]
 struct SavedLogs {
-    logs: OrdSet<LogNumber>,
+    logs: BTreeSet<LogNumber>,
     /// When the file was last written for such logs, in seconds of the environment's clock.
     written_at: u32,
 }
@@ -90,7 +88,7 @@ struct PendingUnlinks {
     /// `.deleted` files of logs. A name that is used again counts from the last time.
     files: HashMap<PathBuf, Instant>,
     /// The paths of either kind whose unlink has failed.
-    failed: OrdSet<PathBuf>,
+    failed: BTreeSet<PathBuf>,
 }
 
 impl LogRegistry {
@@ -118,7 +116,7 @@ impl LogRegistry {
     /// Returns the open logs that are usable, in the order in which they were opened.
     pub(crate) fn open_logs(&self) -> Vec<Arc<LogState>> {
         let mut numbers: Vec<LogNumber> = self.logs.lock().by_number.keys().copied().collect();
-        numbers.stable_sort();
+        numbers.sort();
         self.by_numbers(&numbers)
     }
 
@@ -492,8 +490,8 @@ impl LogRegistry {
         let mut directories: Vec<_> = unlinks.directories.extract_if(|_, at| is_due(*at)).collect();
         drop(unlinks);
         // Keep the order deterministic for tests that count steps.
-        files.stable_sort();
-        directories.stable_sort();
+        files.sort();
+        directories.sort();
         let disk = &*self.environment.disk;
         let mut pacer = self.environment.appends.pacer();
         let began_at = Instant::now();

@@ -21,7 +21,7 @@
 //! and the files of the ledger (`environment/checkpoint_store.rs`). Whatever else is there is left
 //! alone and listed by [`LogDirectory::quarantined`].
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -29,8 +29,6 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use parking_lot::Mutex;
@@ -149,14 +147,14 @@ pub struct LogDirectory {
     /// The undelivered records of the node's other directories, whose logs may have moved here.
     undelivered_elsewhere: Mutex<Vec<Arc<UndeliveredFiles>>>,
     /// What the replay has repaired, by the names of logs that are not open yet.
-    replay_repairs: Mutex<OrdMap<String, Vec<String>>>,
+    replay_repairs: Mutex<BTreeMap<String, Vec<String>>>,
     /// The written marks from before a restart of the machine, of logs that are not open yet.
     marks_before_reboot: Mutex<HashMap<TopicIdPartition, LogMark>>,
-    known: Mutex<OrdMap<TopicPartition, Option<Uuid>>>,
+    known: Mutex<BTreeMap<TopicPartition, Option<Uuid>>>,
     /// The directories of future logs.
-    futures: Mutex<OrdMap<TopicPartition, PathBuf>>,
+    futures: Mutex<BTreeMap<TopicPartition, PathBuf>>,
     /// The logs whose directories are symbolic links.
-    links: OrdSet<TopicPartition>,
+    links: BTreeSet<TopicPartition>,
     quarantined: Vec<String>,
     threads: Vec<JoinHandle<()>>,
     /// Declared last, so that it is released after all other fields are dropped.
@@ -259,7 +257,7 @@ impl LogDirectory {
             marks_before_reboot: Mutex::new(marks_before_reboot),
             known: Mutex::default(),
             futures: Mutex::default(),
-            links: OrdSet::new(),
+            links: BTreeSet::new(),
             quarantined: Vec::new(),
             threads: Vec::new(),
             lock: Arc::new(lock),
@@ -338,7 +336,7 @@ impl LogDirectory {
                 known.remove(&TopicPartition::new(topic, partition));
             }
         }
-        self.quarantined.stable_sort();
+        self.quarantined.sort();
         Ok(())
     }
 

@@ -13,7 +13,6 @@ use std::io::{self, BufReader, Read as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
-use milena_base::sort::StableSort;
 use milena_protocol::record::batch::{HEADER_BYTES, LOG_OVERHEAD_BYTES};
 
 use super::names::{is_deleted_name, parse_log_name};
@@ -103,7 +102,7 @@ impl Wanted<'_> {
                 files.extend(entries.iter().map(|it| directory.join(&it.name)));
             }
         }
-        files.stable_sort();
+        files.sort();
         files
     }
 

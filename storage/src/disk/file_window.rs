@@ -3,12 +3,12 @@
 //! Bytes that are missing or that the disk cannot read are returned as zeros, which no batch check
 //! accepts. So a bad sector is damage like any other.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use milena_base::collections::OrdSet;
 use rustix::io::Errno;
 
 use super::aligned::BLOCK_BYTES;
@@ -37,7 +37,7 @@ pub(crate) struct FileWindow {
     start: u64,
     len: usize,
     /// The positions of the blocks that the disk could not read, and that were read as zeros.
-    unreadable: OrdSet<u64>,
+    unreadable: BTreeSet<u64>,
 }
 
 impl FileWindow {
@@ -48,7 +48,7 @@ impl FileWindow {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             opened => Some(opened?),
         };
-        let (buffer, unreadable) = (Vec::new(), OrdSet::new());
+        let (buffer, unreadable) = (Vec::new(), BTreeSet::new());
         Ok(Self { file, size, buffer, skew: 0, start: 0, len: 0, unreadable })
     }
 
@@ -117,7 +117,7 @@ fn read_or_zero(
     file: &File,
     target: &mut [u8],
     position: u64,
-    unreadable: &mut OrdSet<u64>,
+    unreadable: &mut BTreeSet<u64>,
 ) -> io::Result<()> {
     let mut filled = 0;
     while let Some(rest) = target.get_mut(filled..).filter(|rest| !rest.is_empty()) {

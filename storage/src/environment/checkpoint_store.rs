@@ -27,12 +27,12 @@
 //! may accept records only after the earlier log's lines are gone from the files: see
 //! [`CheckpointStore::purge_stale_entries`].
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::partition::TopicPartition;
 use parking_lot::Mutex;
@@ -140,9 +140,9 @@ struct Lowerings {
 pub(crate) struct CheckpointStore {
     root: PathBuf,
     kernel: KernelIdentity,
-    marks: Mutex<OrdMap<TopicPartition, LogCheckpoints>>,
+    marks: Mutex<BTreeMap<TopicPartition, LogCheckpoints>>,
     /// Removed logs whose lines may still be in the files.
-    stale: Mutex<OrdSet<TopicPartition>>,
+    stale: Mutex<BTreeSet<TopicPartition>>,
     lowerings: [Lowerings; CheckpointFile::ALL.len()],
     settling: Mutex<()>,
     writing: Mutex<()>,
@@ -163,7 +163,7 @@ pub(crate) struct CheckpointStore {
 impl CheckpointStore {
     /// Reads the files. Tail marks are foreign unless `kernel` wrote them.
     pub(crate) fn load(root: PathBuf, kernel: KernelIdentity) -> Self {
-        let mut marks: OrdMap<TopicPartition, LogCheckpoints> = OrdMap::new();
+        let mut marks: BTreeMap<TopicPartition, LogCheckpoints> = BTreeMap::new();
         let (mut is_inherited, mut outdates_marks, mut is_foreign) = (false, false, false);
         for page in CheckpointFile::ALL {
             let text = std::fs::read_to_string(root.join(page.name())).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! State shared by all logs of a data directory: the disk, its health, descriptors, and the work
 //! queues of the background threads.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::fs::File;
 use std::io::Read as _;
 use std::ops::Range;
@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-use milena_base::collections::OrdSet;
 use milena_protocol::partition::TopicPartition;
 use parking_lot::{Condvar, Mutex};
 
@@ -63,7 +62,7 @@ pub(crate) struct DirectoryEnvironment {
     pub(crate) checkpoints: CheckpointStore,
     pub(crate) marks: MarkStore,
     /// The logs that have a file `lost-records`.
-    pub(crate) loss_reports: Mutex<OrdSet<TopicPartition>>,
+    pub(crate) loss_reports: Mutex<BTreeSet<TopicPartition>>,
     pub(crate) suspected_logs: SuspectedLogs,
     /// The syncs for which acknowledgements wait.
     pub(crate) awaited_syncs: WaitTimer,
@@ -230,7 +229,7 @@ pub(crate) struct MaintenanceQueue {
 #[derive(Debug, Default)]
 struct MaintenanceRequests {
     /// Logs that are synced and saved every second.
-    awake: OrdSet<LogNumber>,
+    awake: BTreeSet<LogNumber>,
     /// Idle logs that are not released.
     parked: HashMap<LogNumber, ParkedLog>,
     /// Logs with mapped segments that could be unmapped.

@@ -1,9 +1,9 @@
 //! The logs of a directory in which damage was found or is suspected.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::OnceLock;
 
-use milena_base::collections::OrdSet;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use parking_lot::Mutex;
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 /// A set of logs, and a callback for additions to it.
 #[derive(Default)]
 pub(crate) struct SuspectedLogs {
-    logs: Mutex<OrdSet<TopicIdPartition>>,
+    logs: Mutex<BTreeSet<TopicIdPartition>>,
     callback: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
@@ -23,7 +23,7 @@ impl SuspectedLogs {
         }
     }
 
-    pub(crate) fn take(&self) -> OrdSet<TopicIdPartition> {
+    pub(crate) fn take(&self) -> BTreeSet<TopicIdPartition> {
         std::mem::take(&mut *self.logs.lock())
     }
 

@@ -1,17 +1,17 @@
 //! How far the index files of one segment can be trusted. They have no checksums, so whatever an
 //! earlier process wrote is verified before its first use (`derived/`).
 
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::{Offset, ProducerId};
 use parking_lot::Mutex;
 
 use crate::error::ReadError;
 
 /// The first offset of each producer's open transaction.
-pub(crate) type OpenTransactions = OrdMap<ProducerId, Offset>;
+pub(crate) type OpenTransactions = BTreeMap<ProducerId, Offset>;
 
 /// The verification state of a segment's indexes.
 #[derive(Debug, Default)]

@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_base::sort::StableSort;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::Batch;
 
@@ -89,7 +88,7 @@ impl SavedProducers<'_> {
         let snapshots = self.snapshots.iter().map(|offset| (*offset, SegmentFileKind::Snapshot));
         let mut files: Vec<_> = windows.chain(snapshots).filter(|(at, _)| *at <= end).collect();
         // Stable, so `.producers` comes before the snapshot of the same offset, which has less.
-        files.stable_sort_by_key(|(offset, _)| Reverse(*offset));
+        files.sort_by_key(|(offset, _)| Reverse(*offset));
         files.into_iter().find_map(|(offset, kind)| {
             Some((offset, kind, load(&segment.directory, kind, offset)?))
         })
@@ -142,7 +141,7 @@ pub(crate) fn first_known_from(
     let mut files: Vec<_> =
         entries.iter().filter_map(|it| SegmentFileKind::parse(&it.name)).collect();
     files.retain(|(offset, _)| (from..=state.log_end()).contains(offset));
-    files.stable_sort_by_key(|(offset, _)| *offset);
+    files.sort_by_key(|(offset, _)| *offset);
     let saved =
         files.into_iter().find_map(|(at, kind)| Some((at, load(&state.directory, kind, at)?)));
     Ok(saved.or_else(|| {

@@ -12,7 +12,6 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use milena_base::sort::StableSort;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::batch::{
     ATTRIBUTES_POSITION, Batch, CRC_POSITION, HEADER_BYTES, crc32c,
@@ -344,7 +343,7 @@ impl ProvenEnd<'_> {
             starts.retain(|known| known.0 < start && known.1 < epoch || known.1 > epoch);
             starts.push((start, epoch));
         }
-        starts.stable_sort();
+        starts.sort();
         starts.retain(|(_, epoch)| epoch_after.is_none_or(|after| *epoch <= after));
         let is_known =
             |epoch| Some(epoch) == epochs.latest() || starts.iter().any(|it| it.1 == epoch);

@@ -4,7 +4,6 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_base::sort::StableSort;
 use milena_protocol::ids::Offset;
 
 use super::misnamed::SegmentNames;
@@ -148,14 +147,14 @@ impl LogFiles {
                 None => remove_leftover(environment, &directory.join(&entry.name), &entry.name)?,
             }
         }
-        files.logs.stable_sort();
+        files.logs.sort();
         // A broker that does not know these files leaves them when it removes their segments.
         for offset in checks.into_iter().filter(|at| files.logs.binary_search(at).is_err()) {
             let path = SegmentFileKind::TransactionCheck.path(directory, offset);
             environment.disk.remove_file(&path)?;
         }
-        files.snapshots.stable_sort();
-        files.windows.stable_sort();
+        files.snapshots.sort();
+        files.windows.sort();
         Ok(files)
     }
 

@@ -5,12 +5,12 @@
 //! batch, so a file is renamed only if the manifest, the marks, index files or the previous segment
 //! agree.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use milena_base::collections::OrdSet;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::HEADER_BYTES;
 
@@ -49,7 +49,7 @@ impl SegmentNames<'_> {
     /// neither the manifest nor the tail checkpoint names, unless the marks name the only one.
     pub(crate) fn restore(&self, disk: &dyn Disk) -> io::Result<Vec<String>> {
         let files = self.entries.iter().filter_map(|entry| SegmentFileKind::parse(&entry.name));
-        let mut logs: OrdSet<Offset> =
+        let mut logs: BTreeSet<Offset> =
             files.filter(|(_, kind)| *kind == SegmentFileKind::Log).map(|(base, _)| base).collect();
         if logs.len() == 1 && logs.first() == self.last_marked.as_ref() {
             return Ok(Vec::new());
@@ -57,7 +57,7 @@ impl SegmentNames<'_> {
         let is_known =
             |base: &Offset| self.manifest.contains_key(base) || self.last_saved == Some(*base);
         let unknown: Vec<Offset> = logs.iter().copied().filter(|base| !is_known(base)).collect();
-        let mut vacant: OrdSet<Offset> = self.manifest.keys().copied().collect();
+        let mut vacant: BTreeSet<Offset> = self.manifest.keys().copied().collect();
         vacant.extend(holes::orphans(self.entries).into_iter().chain(self.last_saved));
         // A short log may never be saved, and then has neither indexes nor a tail checkpoint.
         vacant.extend(self.last_marked);
@@ -94,8 +94,8 @@ impl SegmentNames<'_> {
     fn examine(
         &self,
         name: Offset,
-        others: &OrdSet<Offset>,
-        vacant: &OrdSet<Offset>,
+        others: &BTreeSet<Offset>,
+        vacant: &BTreeSet<Offset>,
     ) -> Option<Misnamed> {
         let header = self.header(name)?;
         let first = BatchPrefix::decode(&header)?.base_offset;

@@ -1,8 +1,8 @@
 //! Locally generated batches for a damaged range.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::batch::{
     Attributes, Batch, LENGTH_POSITION, LOG_OVERHEAD_BYTES, MAGIC_POSITION, patch,
@@ -15,7 +15,7 @@ use crate::segment::batch_check::{DamagedRange, LAST_OFFSET_DELTA_POSITION, PREF
 use crate::segment::gap_witness::GapWitnesses;
 
 /// Batches with transaction markers, by the offsets that they get.
-pub(super) type Markers = OrdMap<Offset, Vec<u8>>;
+pub(super) type Markers = BTreeMap<Offset, Vec<u8>>;
 
 /// What confirms the headers in a damaged range.
 pub(super) struct HeaderEvidence<'e> {

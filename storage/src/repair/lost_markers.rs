@@ -6,7 +6,6 @@
 
 use std::ops::Range;
 
-use milena_base::sort::StableSort;
 use milena_protocol::ids::{Offset, ProducerEpoch, ProducerId, Timestamp};
 use milena_protocol::record::batch::{ATTRIBUTES_POSITION, Batch, CRC_POSITION};
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
@@ -82,7 +81,7 @@ pub(super) fn plan_skip(
     }
     plan.lacks_offsets = outcomes.iter().filter(|it| !it.joins_abort).count() > free.len();
     // A marker has to precede its producer's next transaction, which may begin in the range.
-    outcomes.stable_sort_by_key(|it| (it.joins_abort, it.next_start));
+    outcomes.sort_by_key(|it| (it.joins_abort, it.next_start));
     for (index, OpenOutcome { producer, is_committed, .. }) in outcomes.into_iter().enumerate() {
         let id = producer.producer_id;
         let kind = if is_committed { ControlType::Commit } else { ControlType::Abort };

@@ -1,6 +1,5 @@
 //! Keeps the offsets of lost records from being given to other records.
 
-use milena_base::sort::StableSort;
 use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, Timestamp};
 use milena_protocol::record::batch::patch;
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
@@ -52,7 +51,7 @@ impl Log {
         }
         let mut open = self.producers();
         open.retain(|producer| producer.transaction_start_offset.is_some());
-        open.stable_sort_by_key(|producer| producer.transaction_start_offset);
+        open.sort_by_key(|producer| producer.transaction_start_offset);
         for (producer, offset) in open.iter().zip(self.log_end_offset().0..) {
             let ActiveProducer { producer_id, producer_epoch, coordinator_epoch, .. } = *producer;
             let (kind, coordinator) = (ControlType::Abort, coordinator_epoch.max(0));

@@ -4,7 +4,6 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use milena_base::sort::StableSort;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::record::batch::HEADER_BYTES;
 use milena_protocol::record::control::ControlType;
@@ -63,7 +62,7 @@ impl LogVerifier {
         let manifest = SegmentManifest::read(directory, &entries).unwrap_or_default();
         let missing = manifest.entries().into_values().filter(|entry| entry.last_offset < first);
         bases.extend(missing.map(|entry| entry.base_offset));
-        bases.stable_sort();
+        bases.sort();
         bases.dedup();
         let epochs = std::fs::read_to_string(directory.join("leader-epoch-checkpoint"));
         let epochs = epochs.ok().and_then(|text| LeaderEpochHistory::parse(&text));

@@ -7,9 +7,9 @@
 //! | a later producer state | whether it was still open |
 //! | the epochs of the producer's next batches | that they belong to another transaction, or to it |
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::{Offset, ProducerId};
 
 use crate::error::StorageError;
@@ -92,8 +92,8 @@ fn read_later_writes(
     state: &LogState,
     offsets: Range<Offset>,
     open: &[ActiveProducer],
-) -> Result<OrdMap<ProducerId, LaterWrites>, StorageError> {
-    let mut found: OrdMap<_, _> = open
+) -> Result<BTreeMap<ProducerId, LaterWrites>, StorageError> {
+    let mut found: BTreeMap<_, _> = open
         .iter()
         .map(|it| (it.producer_id, (it.producer_epoch, LaterWrites::default())))
         .collect();

@@ -13,7 +13,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use milena_base::sort::StableSort;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::Batch;
 
@@ -216,7 +215,7 @@ impl SegmentRewrite {
         *segment.largest.lock() = Some(largest);
         // The sort is stable, so a known entry wins over a derived one.
         known.append(&mut derived);
-        known.stable_sort_by_key(|transaction| transaction.last_offset);
+        known.sort_by_key(|transaction| transaction.last_offset);
         known.dedup_by_key(|transaction| transaction.last_offset);
         self.write_indexes(&segment, known)?;
         self.write_witnesses(&witnesses)?;

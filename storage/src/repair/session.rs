@@ -15,7 +15,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use milena_base::sort::StableSort;
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::{
     ATTRIBUTES_POSITION, Batch, CRC_POSITION, HEADER_BYTES, LENGTH_POSITION,
@@ -503,7 +502,7 @@ impl<R: RepairRules> LogRepair<R> {
         }
         let is_last =
             |it: &SegmentRewrite| R::is_swapped_last(!it.source.integrity.damage.lock().is_empty());
-        self.segments.stable_sort_by_key(is_last);
+        self.segments.sort_by_key(is_last);
         let first_count = self.segments.partition_point(|it| !is_last(it));
         state.with_segments_locked(|| {
             state.ensure_available()?;

@@ -22,7 +22,6 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use bytes::Bytes;
-use milena_base::sort::StableSort;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::{Batch, CRC_POSITION, LENGTH_POSITION, LOG_OVERHEAD_BYTES};
 
@@ -198,7 +197,7 @@ impl GapWitnesses {
     /// Adds witnesses. For the same batch the older one stays, because the batch may have moved.
     pub(crate) fn with(&self, added: &[GapWitness]) -> Self {
         let mut all: Vec<GapWitness> = self.iter().chain(added.iter().copied()).collect();
-        all.stable_sort_by_key(|witness| witness.position);
+        all.sort_by_key(|witness| witness.position);
         all.dedup_by(|newer, older| {
             let is_same_position = newer.position == older.position;
             if is_same_position && newer.crc != older.crc {

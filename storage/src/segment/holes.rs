@@ -4,11 +4,11 @@
 //! the log was never compacted, if an index points into the gap, or if the gap holds the indexes of
 //! a segment whose `.log` file is gone.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use milena_base::collections::OrdSet;
 use milena_protocol::ids::Offset;
 
 use crate::disk::paths::with_suffix;
@@ -40,7 +40,7 @@ pub(crate) fn had_records(directory: &Path, base: Offset, gap: &Range<Offset>) -
 
 /// The base offsets of segments that have both indexes and no `.log` file under any name.
 pub(crate) fn orphans(entries: &[DirectoryEntry]) -> Vec<Offset> {
-    let files: OrdSet<(Offset, SegmentFileKind)> = entries
+    let files: BTreeSet<(Offset, SegmentFileKind)> = entries
         .iter()
         .filter_map(|entry| {
             let deleted = entry.name.strip_suffix(".deleted").filter(|it| it.ends_with(".log"));
@@ -64,7 +64,7 @@ pub(crate) fn prepare_directory(
 ) -> io::Result<Vec<Offset>> {
     settle_repaired_witnesses(disk, directory, entries)?;
     let mut suspects = Vec::new();
-    let (mut logs, mut removed) = (OrdSet::new(), OrdSet::new());
+    let (mut logs, mut removed) = (BTreeSet::new(), BTreeSet::new());
     for entry in entries {
         let stem = |suffix| SegmentFileKind::parse(entry.name.strip_suffix(suffix)?);
         if let Some((base, SegmentFileKind::Log)) = stem("") {

@@ -11,11 +11,11 @@
 //! log they remove leftover `.deleted` files, so the manifest counts only while an empty file with
 //! such a name, [`GUARD_NAME`], is still there.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::Offset;
 use parking_lot::Mutex;
 
@@ -59,7 +59,7 @@ impl ManifestEntry {
 }
 
 /// Entries by base offset.
-pub(crate) type ManifestEntries = OrdMap<Offset, ManifestEntry>;
+pub(crate) type ManifestEntries = BTreeMap<Offset, ManifestEntry>;
 
 /// The manifest of one log.
 #[derive(Debug, Default)]

@@ -16,11 +16,11 @@
 //! it became empty or was not discarded yet. It is kept, as are those after it: old segments are
 //! discarded in order, and superseded records are harmless next to the records that replaced them.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::path::Path;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::ids::Offset;
 use milena_protocol::record::run::{Batches, Tail};
 
@@ -115,7 +115,7 @@ pub(crate) fn recover_swaps(
         }
     }
     let undone = found.swaps.keys().copied().filter(|base| undone(*base));
-    let left: OrdSet<Offset> = undone.chain(found.cleaned.iter().copied()).collect();
+    let left: BTreeSet<Offset> = undone.chain(found.cleaned.iter().copied()).collect();
     left.into_iter().try_for_each(|base| undo(disk, directory, base))?;
     Ok(true)
 }
@@ -123,11 +123,11 @@ pub(crate) fn recover_swaps(
 /// The files that are relevant to swap recovery.
 #[derive(Default)]
 struct SwapFiles {
-    cleaned: OrdSet<Offset>,
+    cleaned: BTreeSet<Offset>,
     /// By base offset: whether the log is among the files.
-    swaps: OrdMap<Offset, bool>,
+    swaps: BTreeMap<Offset, bool>,
     /// Everything without a suffix.
-    old: OrdSet<(Offset, SegmentFileKind)>,
+    old: BTreeSet<(Offset, SegmentFileKind)>,
 }
 
 impl SwapFiles {

@@ -21,7 +21,8 @@
 //! - **A kill that loses no data.** It equals a sync followed by a crash.
 //! - **Snapshots and observers.** They hold committed records only.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use stateright::{Model, Property};
 
 use crate::check::DesignModel;
@@ -133,7 +134,7 @@ pub enum QuorumMessage {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ElectionState {
     nodes: Vec<QuorumNode>,
-    messages: OrdSet<QuorumMessage>,
+    messages: BTreeSet<QuorumMessage>,
     /// The longest committed log, and the epoch in which it was committed.
     committed: Log,
     committed_in: u8,
@@ -297,7 +298,7 @@ impl Model for ElectionModel {
     fn init_states(&self) -> Vec<ElectionState> {
         let empty = ElectionState {
             nodes: vec![QuorumNode::new(); usize::from(self.scope.voters + self.scope.others)],
-            messages: OrdSet::new(),
+            messages: BTreeSet::new(),
             committed: Log::default(),
             committed_in: 0,
             is_contradicted: false,
@@ -470,7 +471,7 @@ impl Model for ElectionModel {
         if self.scope.epochs > 1 {
             properties.push(Property::<Self>::sometimes(SOME_COMMIT, |_, state| {
                 let epochs = state.committed.records().iter().map(|record| record.epoch);
-                epochs.collect::<OrdSet<_>>().len() > 1
+                epochs.collect::<BTreeSet<_>>().len() > 1
             }));
         }
         if self.scope.crashes > 0 {

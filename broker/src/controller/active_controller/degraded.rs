@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::sort::StableSort;
 use milena_cluster::quorum::EndQuorumEpochRequest;
 use milena_cluster::wire::WireMessage;
 use milena_protocol::api::node_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
@@ -43,8 +42,7 @@ impl ActiveController {
         }
         let connected = self.connection.lock().await.as_ref().map(|(node, _)| *node);
         let mut candidates = other_voters(&view, self.local.node());
-        candidates
-            .stable_sort_by_key(|it| (Some(it.leader) != connected, it.leader != view.leader));
+        candidates.sort_by_key(|it| (Some(it.leader) != connected, it.leader != view.leader));
         for candidate in candidates {
             let exchange =
                 async { self.connection(&candidate).await.ok()?.ask(&request).await.ok() };

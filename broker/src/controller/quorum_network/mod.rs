@@ -7,7 +7,8 @@
 mod outbound_request;
 mod peer_sender;
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_cluster::quorum::{QuorumEndpoint, QuorumRequest};
 use milena_cluster::wire::WireContext;
 use milena_protocol::ids::NodeId;
@@ -50,7 +51,7 @@ pub struct QuorumNetwork {
     /// `controller.quorum.bootstrap.servers`, which a member queries for the leader while it knows
     /// no other member.
     bootstrap_servers: Vec<HostPort>,
-    senders: OrdMap<(NodeId, RequestLane), SenderTask>,
+    senders: BTreeMap<(NodeId, RequestLane), SenderTask>,
 }
 
 /// The task that sends requests to one address.
@@ -69,7 +70,7 @@ impl QuorumNetwork {
             runtime: Handle::current(),
             context: SenderContext { inbox, link, dialer },
             bootstrap_servers: config.quorum.bootstrap_servers.clone(),
-            senders: OrdMap::new(),
+            senders: BTreeMap::new(),
         }
     }
 

@@ -3,13 +3,13 @@
 //! The coordinator's lock is held while the machine decides and its records are copied into the
 //! log. The partition's lock is taken inside it, never the other way round.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::coordinator::{
     AtomicAppend, CoordinatorMachine, CoordinatorOutput, CoordinatorOutputs, OnFailure,
     ProducerIdentity, ReplayedRecord, RequestTicket,
@@ -70,7 +70,7 @@ pub(super) struct ShardContext<M: CoordinatorMachine> {
 
 struct ShardState<M: CoordinatorMachine> {
     machine: M,
-    waiting: OrdMap<RequestTicket, ShardReplySender<M::Reply>>,
+    waiting: BTreeMap<RequestTicket, ShardReplySender<M::Reply>>,
     next_ticket: u64,
     /// The condition under which the last append is committed. Responses wait for it.
     appended: AckRequirement,
@@ -98,7 +98,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
             epoch,
             state: YieldingMutex::new(ShardState {
                 machine,
-                waiting: OrdMap::new(),
+                waiting: BTreeMap::new(),
                 next_ticket: 0,
                 appended,
                 next_timer_at: None,

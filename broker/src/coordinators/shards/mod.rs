@@ -1,11 +1,11 @@
 //! The coordinators of one kind on this broker: one for each partition of their topic that the
 //! broker leads. Each is loaded for its first request, or when the broker becomes the leader.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::coordinator::placement::{KeyPlacement, may_have_legacy_keys};
 use milena_cluster::coordinator::{CoordinatorMachine, belongs};
 use milena_cluster::metadata::image::MetadataImage;
@@ -40,8 +40,8 @@ pub struct CoordinatorShards<M: CoordinatorMachine> {
     /// None for a topic that Milena 0.1.0 did not have.
     migration: Option<KeyMigration>,
     /// The coordinators, each with the placement by which it selected its keys.
-    slots: Mutex<OrdMap<PartitionIndex, (KeyPlacement, ShardSlot<M>)>>,
-    failed: Mutex<OrdMap<PartitionIndex, FailedLoad>>,
+    slots: Mutex<BTreeMap<PartitionIndex, (KeyPlacement, ShardSlot<M>)>>,
+    failed: Mutex<BTreeMap<PartitionIndex, FailedLoad>>,
     started_at: tokio::time::Instant,
 }
 

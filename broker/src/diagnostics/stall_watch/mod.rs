@@ -7,11 +7,11 @@ mod clocks;
 mod requests;
 pub mod threads;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use milena_base::collections::OrdMap;
 use milena_replication::replicas::ReplicaManager;
 use milena_reports::format::names::with_names;
 use milena_runtime::system::threads::{ThreadState, threads_of, waiting_for_devices};
@@ -114,7 +114,7 @@ struct StallWatch {
     requests: Vec<OpenRequest>,
     /// Threads that are blocked on a device: how often each has run, and since when it has been
     /// blocked.
-    devices: OrdMap<u32, (u64, Instant)>,
+    devices: BTreeMap<u32, (u64, Instant)>,
     on_devices: Vec<Stall>,
 }
 
@@ -129,7 +129,7 @@ impl StallWatch {
             clocks: ClockWatch::new(clocks),
             works: ThreadWatch::default(),
             requests: Vec::new(),
-            devices: OrdMap::new(),
+            devices: BTreeMap::new(),
             on_devices: Vec::new(),
         }
     }

@@ -1,9 +1,8 @@
 //! Detects requests that get no response although they are not expected to wait.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
 use milena_replication::replicas::ReplicaManager;
@@ -59,7 +58,7 @@ pub fn stalls(
     replicas: &ReplicaManager,
     now: Instant,
 ) -> Vec<Stall> {
-    let mut groups: OrdMap<(ApiKey, Stage), Vec<&OpenRequest>> = OrdMap::new();
+    let mut groups: BTreeMap<(ApiKey, Stage), Vec<&OpenRequest>> = BTreeMap::new();
     for request in open.iter().filter(|request| is_request_stalled(request, before)) {
         groups.entry((request.api, request.stage)).or_default().push(request);
     }
@@ -91,7 +90,7 @@ pub fn stalls(
 /// Explains why produce requests are not acknowledged: lists the lagging followers, the slowest
 /// first.
 fn awaited(replicas: &ReplicaManager) -> String {
-    let mut nodes: OrdMap<NodeId, (usize, Duration)> = OrdMap::new();
+    let mut nodes: BTreeMap<NodeId, (usize, Duration)> = BTreeMap::new();
     for partition in replicas.all() {
         for (node, lacks_for) in partition.awaited_followers() {
             let (count, longest) = nodes.entry(node).or_default();
@@ -100,7 +99,7 @@ fn awaited(replicas: &ReplicaManager) -> String {
         }
     }
     let mut nodes: Vec<_> = nodes.into_iter().collect();
-    nodes.stable_sort_by_key(|(_, (_, longest))| std::cmp::Reverse(*longest));
+    nodes.sort_by_key(|(_, (_, longest))| std::cmp::Reverse(*longest));
     let reported = nodes.iter().map(|(node, (count, _))| {
         format!("node {node} has not replicated {}", counted(*count, "partition"))
     });

@@ -1,10 +1,9 @@
 //! Detects threads that stall while holding a partition lock or waiting for the disk.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
 use milena_replication::replicas::ReplicaManager;
 use milena_reports::format::counts::counted;
 use milena_reports::format::names::{Name, NameKind};
@@ -24,7 +23,7 @@ const THE_DISK: &str = "the disk";
 
 /// What each thread was doing at the last check, and since when.
 #[derive(Debug, Default)]
-pub struct ThreadWatch(OrdMap<(u32, WorkKind), (ThreadWork, Instant)>);
+pub struct ThreadWatch(BTreeMap<(u32, WorkKind), (ThreadWork, Instant)>);
 
 impl ThreadWatch {
     /// Updates the state and returns the stalled work, with the time it was first seen.
@@ -68,7 +67,7 @@ pub fn stalls(standing: &[(ThreadWork, Instant)], replicas: &ReplicaManager) -> 
             Stall { key: format!("{work:?}"), what, since: *since, lasts: true }
         })
         .collect();
-    reported.stable_sort_by_key(|stall| !stall.what.starts_with(THE_DISK));
+    reported.sort_by_key(|stall| !stall.what.starts_with(THE_DISK));
     reported
 }
 

@@ -4,9 +4,9 @@
 //! few. The tally visits only the partitions that have signalled. It decides only that the wait
 //! continues: whatever else it finds is left to a pass.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::record::run::Batches;
 
 use super::pass::ReadPass;
@@ -14,7 +14,7 @@ use super::*;
 
 /// The sizes that a pass would find.
 pub(super) struct SizeTally {
-    slots: OrdMap<SlotId, CountedRead>,
+    slots: BTreeMap<SlotId, CountedRead>,
     bytes: usize,
     /// Only kept for its memory.
     signalled: Vec<SlotId>,
@@ -37,7 +37,7 @@ impl FetchOperation<'_> {
         if self.limits.min_bytes <= 1 || !pass.results.iter().all(|(_, found)| is_local(found)) {
             return None;
         }
-        let mut slots = OrdMap::new();
+        let mut slots = BTreeMap::new();
         for (id, found) in pass.results.iter().filter(|(_, found)| !found.records.is_empty()) {
             slots.insert(*id, CountedRead { bytes: found.records.len(), end: found.readable_end });
         }

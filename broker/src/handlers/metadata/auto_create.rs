@@ -1,8 +1,8 @@
 //! Creates missing topics that a client names (`auto.create.topics.enable`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collections::OrdSet;
 use milena_cluster::metadata::image::INTERNAL_TOPICS;
 use milena_protocol::api::create_topics::CreateTopicsTopic;
 use milena_protocol::codec::Text;
@@ -22,27 +22,27 @@ pub async fn create_missing(
     broker: &Arc<Broker>,
     context: &RequestContext,
     names: impl Iterator<Item = &Text>,
-) -> OrdSet<Text> {
+) -> BTreeSet<Text> {
     let image = broker.metadata.image_owned();
     let allows = |operation, resource| broker.allows(context, operation, resource);
-    let missing: OrdSet<&Text> = names
+    let missing: BTreeSet<&Text> = names
         .filter(|name| image.topic(name).is_none())
         .filter(|name| allows(AclOperation::Describe, AclResource::Topic(name)))
         .collect();
     if missing.is_empty() {
-        return OrdSet::new();
+        return BTreeSet::new();
     }
     let requester = &context.peer.requester;
     let may_create_all =
         broker.security.authorizer.sees(requester, AclOperation::Create, AclResource::Cluster);
-    let (missing, denied): (OrdSet<&Text>, OrdSet<&Text>) = missing
+    let (missing, denied): (BTreeSet<&Text>, BTreeSet<&Text>) = missing
         .into_iter()
         .partition(|name| may_create_all || allows(AclOperation::Create, AclResource::Topic(name)));
     create(broker, context, missing).await;
     denied.into_iter().cloned().collect()
 }
 
-async fn create(broker: &Arc<Broker>, context: &RequestContext, missing: OrdSet<&Text>) {
+async fn create(broker: &Arc<Broker>, context: &RequestContext, missing: BTreeSet<&Text>) {
     // The coordinators create their topics with settings of their own.
     let is_missing = |name: &'static str| missing.contains(&Text::from_static(name));
     let (groups, transactions) = (&broker.coordinators.groups, &broker.coordinators.transactions);

@@ -8,11 +8,11 @@ pub mod auto_create;
 mod fenced_brokers;
 mod listed_response;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::{MetadataImage, TopicImage};
 use milena_protocol::api::metadata::{
@@ -83,7 +83,7 @@ pub fn handle(
                 requested.iter().filter(|topic| !is_by_id(topic)).filter_map(|t| t.name.as_ref());
             auto_create::create_missing(&broker, &context, names).await
         } else {
-            OrdSet::new()
+            BTreeSet::new()
         };
         // A response without topics names no leader.
         if all || !requested.is_empty() {
@@ -180,7 +180,7 @@ async fn wait_for_new_leaders(metadata: &MetadataCache, absent: &UnreachableLead
 
 /// Deduplicates topics: a small request must not cause a huge response.
 fn distinct(requested: &[MetadataRequestTopic]) -> impl Iterator<Item = &MetadataRequestTopic> {
-    let mut seen = OrdSet::new();
+    let mut seen = BTreeSet::new();
     requested.iter().filter(move |topic| {
         // The name beside an id is ignored.
         seen.insert((topic.name.as_ref().filter(|_| !is_by_id(topic)), topic.topic_id))
@@ -222,7 +222,7 @@ struct TopicDescriber<'a> {
     image: &'a MetadataImage,
     with_operations: bool,
     /// Missing topics that the client wants to create, and may not.
-    not_creatable: &'a OrdSet<Text>,
+    not_creatable: &'a BTreeSet<Text>,
 }
 
 impl TopicDescriber<'_> {

@@ -6,9 +6,9 @@
 //! it. Its result is valid until the next marker.
 
 use std::cell::LazyCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_coordinators::transaction::verification::{InitialSequence, VerificationGuard};
@@ -36,7 +36,7 @@ const FIRST_ABORTABLE: i16 = 11;
 
 /// The coordinator's result for each partition; partitions whose transaction is already open are
 /// omitted.
-pub type VerificationResults = OrdMap<PartitionSlot, Result<VerificationGuard, ErrorCode>>;
+pub type VerificationResults = BTreeMap<PartitionSlot, Result<VerificationGuard, ErrorCode>>;
 
 /// Whether a request needs verification before it is appended.
 pub enum VerificationStatus {
@@ -123,7 +123,7 @@ fn status_in_transaction(
             places.into_iter().map(|one| (one.at, Ok(one.guard))).collect(),
         );
     }
-    let mut by_topic: OrdMap<Text, Vec<PartitionIndex>> = OrdMap::new();
+    let mut by_topic: BTreeMap<Text, Vec<PartitionIndex>> = BTreeMap::new();
     for UnverifiedPartition { topic, partition, .. } in &places {
         by_topic.entry(topic.clone()).or_default().push(partition.index());
     }
@@ -219,7 +219,7 @@ async fn verify_once(
         let results = topic.results_by_partition.iter();
         results.map(|it| ((&topic.name, it.partition_index), it.partition_error_code))
     });
-    let codes: OrdMap<(&Text, PartitionIndex), ErrorCode> = codes.collect();
+    let codes: BTreeMap<(&Text, PartitionIndex), ErrorCode> = codes.collect();
     let verify = |place: &UnverifiedPartition| {
         let code = codes.get(&(&place.topic, place.partition.index())).copied();
         let code = code.unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR);

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_base::sort::StableSort;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::liveness::{
     DegradedDirectory, DirectorySample, DiskMonitor, DiskOutput, DiskSample, is_demotion_enabled,
@@ -95,7 +94,7 @@ impl DiskWatch {
             }
             DiskOutput::CheckPeers => {
                 let (voters, mut peers) = (self.voters(), other_brokers(&self.broker));
-                peers.stable_sort_by_key(|id| !voters.contains(id));
+                peers.sort_by_key(|id| !voters.contains(id));
                 peers.truncate(COMPARED_PEERS.max(voters.len()));
                 self.peer_checks = Some(tasks::spawn(check_peers(self.connections.clone(), peers)));
             }

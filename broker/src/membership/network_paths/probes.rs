@@ -1,9 +1,9 @@
 //! Runs rounds of probes to other brokers.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_base::collections::OrdMap;
 use milena_cluster::liveness::{PATH_PROBE_TIMEOUT, ProbeRound};
 use milena_protocol::ids::NodeId;
 use milena_replication::peers::{BrokerConnectionPool, BrokerConnector};
@@ -20,13 +20,13 @@ const CONNECTIONS: usize = 3;
 /// Its connections close when it is dropped and its rounds have ended.
 pub(super) struct PathProber {
     pools: [BrokerConnectionPool; CONNECTIONS],
-    running: OrdMap<NodeId, JoinHandle<ProbeRound>>,
+    running: BTreeMap<NodeId, JoinHandle<ProbeRound>>,
 }
 
 impl PathProber {
     pub(super) fn new(connector: &BrokerConnector) -> Self {
         let pools = std::array::from_fn(|_| BrokerConnectionPool::new(connector.clone()));
-        Self { pools, running: OrdMap::new() }
+        Self { pools, running: BTreeMap::new() }
     }
 
     pub(super) fn start_round(&mut self, peer: NodeId, query: &PathProbeQuery) {

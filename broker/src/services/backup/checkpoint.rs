@@ -1,10 +1,10 @@
 //! Keeps a broker's part of the cluster's state saved, and notes in the bucket as of when it and
 //! the led partitions can be restored.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::{
@@ -156,7 +156,7 @@ pub(super) async fn are_topics_saved(
     if saved.metadata_offset < settings_revision(image) {
         return Ok(false);
     }
-    let overrides: OrdMap<Uuid, _> =
+    let overrides: BTreeMap<Uuid, _> =
         saved.metadata.topics.iter().map(|topic| (topic.id, &topic.overrides)).collect();
     let resolver = broker.resolver(image);
     let mut wanted = TopicTiering::topics(&resolver)

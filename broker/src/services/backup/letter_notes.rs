@@ -3,10 +3,10 @@
 //! A note must not reach the bucket before its resent records, or a restore would lose them. The
 //! records can therefore be ahead of the notes, and a restore searches them for the rest.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::ClientError;
 use milena_client::client::Client;
 use milena_client::dead_letters::{NOTES_TOPIC, notes, recovery};
@@ -49,7 +49,7 @@ pub(super) fn may_have_notes(broker: &Broker, saved: &[SavedOffset]) -> bool {
 pub(super) async fn save(
     broker: &Broker,
     owner: BucketOwner,
-    hashes: &mut OrdMap<(GroupKind, PartitionIndex), (u64, bool)>,
+    hashes: &mut BTreeMap<(GroupKind, PartitionIndex), (u64, bool)>,
 ) -> Result<bool, TierError> {
     let groups = &broker.coordinators.groups;
     if groups.ensure_topic().await.is_err() {
@@ -86,10 +86,10 @@ pub(super) async fn save(
 }
 
 /// A note does not say to which topics its letters went.
-fn uploaded_topics(broker: &Broker) -> OrdSet<Text> {
+fn uploaded_topics(broker: &Broker) -> BTreeSet<Text> {
     let image = broker.metadata.image_owned();
     let resolver = broker.resolver(&image);
-    let mut topics: OrdSet<Text> = image.topics().map(|it| it.name().clone()).collect();
+    let mut topics: BTreeSet<Text> = image.topics().map(|it| it.name().clone()).collect();
     topics.retain(|name| TopicTiering::of(&resolver, name).is_some_and(|it| !it.is_copy_disabled));
     topics
 }
@@ -102,7 +102,7 @@ async fn connect(broker: &Broker) -> Result<Client, ClientError> {
 async fn read(broker: &Broker, image: &MetadataImage) -> Result<Vec<SavedOffset>, ClientError> {
     let (client, uploaded) = (connect(broker).await?, uploaded_topics(broker));
     let all = notes::read_all(&client, &notes::consumer_options()).await?;
-    let restorable: OrdSet<_> = DeletedTopic::ids(image).collect();
+    let restorable: BTreeSet<_> = DeletedTopic::ids(image).collect();
     let is_kept = |id| image.topic_by_id(id).is_some() || restorable.contains(&id);
     let mut saved = Vec::new();
     for (topic_id, mut sent) in all.into_iter().filter(|(id, _)| is_kept(*id)) {

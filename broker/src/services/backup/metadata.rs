@@ -4,11 +4,11 @@
 //! A topic is purged only after the bucket has metadata that says so. A controller that has lost
 //! the bucket to a restored cluster therefore deletes nothing that the new cluster needs.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::backoff::Backoff;
-use milena_base::collections::OrdMap;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::OWN_FORMATS_LEVEL;
 use milena_cluster::tier::{
@@ -36,7 +36,7 @@ const FIRST_REPEAT_PAUSE: Duration = Duration::from_secs(2);
 const MAX_REPEAT_PAUSE: Duration = Duration::from_secs(3600);
 
 /// For each purged topic, the start and length of the pause before its next purge, and the rest.
-type Repeats = OrdMap<Uuid, (Instant, Duration, Backoff)>;
+type Repeats = BTreeMap<Uuid, (Instant, Duration, Backoff)>;
 
 /// What this controller has last saved.
 struct Saved {

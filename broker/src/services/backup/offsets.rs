@@ -1,8 +1,8 @@
 //! Saves the offsets of the groups that this broker coordinates.
 
+use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use milena_base::collections::OrdSet;
 use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::image::{MetadataImage, QUEUES_LEVEL};
 use milena_cluster::tier::{BucketOwner, SavedOffset};
@@ -46,7 +46,7 @@ async fn save(broker: &Broker, uploads_outputs: bool) -> Result<bool, TierError>
     let image = broker.metadata.image_owned();
     let Some(owner) = BucketOwner::of(&image) else { return Ok(false) };
     let (mut is_complete, mut is_checked) = (true, false);
-    let (mut waiting, mut all_outputs) = (Vec::new(), OrdSet::new());
+    let (mut waiting, mut all_outputs) = (Vec::new(), BTreeSet::new());
     let led = led_coordinators(broker, &image).into_iter();
     let parts: Vec<_> = led.flat_map(|it| GroupKind::ALL.map(|kind| (kind, it))).collect();
     for (kind, (index, epoch)) in parts {
@@ -67,7 +67,8 @@ async fn save(broker: &Broker, uploads_outputs: bool) -> Result<bool, TierError>
                 check_owner(&*store, owner).await?;
             }
             let has_outputs = uploads_outputs && kind == GroupKind::Share;
-            let outputs = if has_outputs { output_topics(broker, &offsets) } else { OrdSet::new() };
+            let outputs =
+                if has_outputs { output_topics(broker, &offsets) } else { BTreeSet::new() };
             if outputs.is_empty() {
                 save_offsets(&*store, owner, (kind, index), epoch, &offsets).await?;
                 hashes.insert((kind, index), saved);

@@ -3,10 +3,10 @@
 //! They must reach the bucket before the state in which their records are finished. Otherwise a
 //! restored cluster would lack them, and never write them again.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::configs::queues::{SCHEDULE_GROUP, schedule_target};
 use milena_cluster::metadata::image::QUEUES_LEVEL;
@@ -24,7 +24,7 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_PAUSE: Duration = Duration::from_millis(200);
 
 /// The targets and dead-letter topics of these share partitions, if they are uploaded.
-pub(super) fn output_topics(broker: &Broker, offsets: &[SavedOffset]) -> OrdSet<Text> {
+pub(super) fn output_topics(broker: &Broker, offsets: &[SavedOffset]) -> BTreeSet<Text> {
     let image = broker.metadata.image_owned();
     let resolver = broker.resolver(&image);
     let output = |saved: &SavedOffset| match saved.group.as_str() {
@@ -35,13 +35,13 @@ pub(super) fn output_topics(broker: &Broker, offsets: &[SavedOffset]) -> OrdSet<
         }
         group => dead_letter_topic(&resolver, group),
     };
-    let mut topics: OrdSet<Text> = offsets.iter().filter_map(output).collect();
+    let mut topics: BTreeSet<Text> = offsets.iter().filter_map(output).collect();
     topics.retain(|name| TopicTiering::of(&resolver, name).is_some_and(|it| !it.is_copy_disabled));
     topics
 }
 
 /// Uploads the records that these topics have now, and returns the topics for which that fails.
-pub(super) async fn upload_topics(broker: &Broker, topics: OrdSet<Text>) -> OrdSet<Text> {
+pub(super) async fn upload_topics(broker: &Broker, topics: BTreeSet<Text>) -> BTreeSet<Text> {
     let mut uploads = Vec::new();
     for name in &topics {
         uploads.push(timeout(UPLOAD_TIMEOUT, upload_topic(broker, name)));
@@ -54,10 +54,10 @@ pub(super) async fn upload_topics(broker: &Broker, topics: OrdSet<Text>) -> OrdS
 async fn upload_topic(broker: &Broker, name: &str) -> Option<()> {
     let image = broker.metadata.image_owned();
     let Some(topic) = image.topic(name) else { return Some(()) };
-    let (mut leaders, mut ends) = (OrdMap::new(), OrdMap::new());
+    let (mut leaders, mut ends) = (BTreeMap::new(), BTreeMap::new());
     leaders.extend(topic.partitions().map(|(index, it)| (index.0, it.leader)));
     loop {
-        let awaited: OrdSet<_> = leaders.values().copied().collect();
+        let awaited: BTreeSet<_> = leaders.values().copied().collect();
         for node in awaited {
             let report = if node == broker.node_id {
                 upload_report(broker, name)

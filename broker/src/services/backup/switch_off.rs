@@ -1,10 +1,10 @@
 //! Lets the active controller end a switch-off of tiering once the leaders have cleared their
 //! manifests. From then on, the topic is available without the store.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::tier::{BucketOwner, PendingSwitchOff, TierPartition};
@@ -19,7 +19,7 @@ use crate::broker::Broker;
 pub(super) struct SwitchOffWatch {
     broker: Arc<Broker>,
     /// How many of each topic's first partitions are known to be cleared.
-    cleared_counts: OrdMap<PendingSwitchOff, usize>,
+    cleared_counts: BTreeMap<PendingSwitchOff, usize>,
 }
 
 impl Job for SwitchOffWatch {
@@ -34,7 +34,7 @@ impl Job for SwitchOffWatch {
 
 impl SwitchOffWatch {
     pub(super) fn new(broker: &Arc<Broker>) -> Self {
-        Self { broker: broker.clone(), cleared_counts: OrdMap::new() }
+        Self { broker: broker.clone(), cleared_counts: BTreeMap::new() }
     }
 
     async fn end_switch_offs(&mut self) -> Result<(), JobError> {

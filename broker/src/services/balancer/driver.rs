@@ -1,9 +1,9 @@
 //! Carries out the balancer's steps while this node is the active controller.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::balance::ledger::{self, BalanceOrders};
 use milena_cluster::balance::{BalanceHold, BalanceStep, BalanceWatch, MoveReason};
 use milena_cluster::configs::BalanceMode;
@@ -171,7 +171,7 @@ async fn apply(balancer: &Balancer, step: BalanceStep) -> Result<bool, ErrorCode
             warn!(%partition, "cancelled a move that made no progress");
         }
     }
-    let mut by_reason: OrdMap<MoveReason, (usize, u64)> = OrdMap::new();
+    let mut by_reason: BTreeMap<MoveReason, (usize, u64)> = BTreeMap::new();
     for step in &started {
         let (partition, reason) = (&step.id, step.reason.name());
         debug!(%partition, from = ?step.before, to = ?step.after, reason, "moving");

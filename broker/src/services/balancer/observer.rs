@@ -1,9 +1,9 @@
 //! The balancer's tasks that change nothing.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::balance::BalanceWatch;
 use milena_cluster::configs::BalanceMode;
 use milena_cluster::metadata::image::MetadataImage;
@@ -52,13 +52,13 @@ struct WriteRate {
 
 /// Measures this broker's replicas once a minute. The broker with the lowest id also plans.
 pub(super) fn spawn_advisor(balancer: Arc<Balancer>, jobs: &JobBoard) {
-    let job = Advisor { balancer, rates: OrdMap::new(), sampled_at: Instant::now() };
+    let job = Advisor { balancer, rates: BTreeMap::new(), sampled_at: Instant::now() };
     jobs.spawn(JobSpec::auxiliary("balancer advice").delayed().without_retries(), Box::new(job));
 }
 
 struct Advisor {
     balancer: Arc<Balancer>,
-    rates: OrdMap<TopicIdPartition, WriteRate>,
+    rates: BTreeMap<TopicIdPartition, WriteRate>,
     sampled_at: Instant,
 }
 
@@ -105,9 +105,9 @@ impl Advisor {
 fn sample(
     balancer: &Balancer,
     image: &MetadataImage,
-    earlier: &OrdMap<TopicIdPartition, WriteRate>,
+    earlier: &BTreeMap<TopicIdPartition, WriteRate>,
     seconds: f64,
-) -> OrdMap<TopicIdPartition, WriteRate> {
+) -> BTreeMap<TopicIdPartition, WriteRate> {
     let rates = balancer.replicas.all().into_iter().filter_map(|partition| {
         // A replica that catches up writes faster than the producers do.
         let known = image.partition(partition.topic_id(), partition.index())?;

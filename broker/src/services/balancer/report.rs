@@ -1,7 +1,8 @@
 //! Collects the brokers' loads, plans a round of the balancer with them, and reports both.
 
+use std::collections::BTreeMap;
+
 use futures_util::future::join_all;
-use milena_base::collections::OrdMap;
 use milena_cluster::balance::{
     BalanceInput, BalanceRound, BalanceWatch, BrokerLoad, ReplicaLoad, ledger,
 };
@@ -83,7 +84,7 @@ pub async fn plan_round(
     let _turn = balancer.planning.lock().await;
     let image = balancer.metadata.image_owned();
     let live = image.brokers().filter(|it| !it.fenced).map(|it| load_of(balancer, it.id));
-    let loads: OrdMap<_, _> = join_all(live).await.into_iter().flatten().collect();
+    let loads: BTreeMap<_, _> = join_all(live).await.into_iter().flatten().collect();
     // The queries may have taken seconds.
     let image = balancer.metadata.image_owned();
     let now = ClockReading { instant: balancer.clock.now(), wall: WallClock.now() };

@@ -1,8 +1,8 @@
 //! What a node keeps in memory for the balancer.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::balance::BalanceWatch;
 use milena_cluster::configs::{BalanceMode, ConfigResolver, StaticValues, broker_keys};
 use milena_cluster::metadata::image::MetadataImage;
@@ -29,7 +29,7 @@ pub struct Balancer {
     pub(super) clock: SteadyClock,
     pub(super) watch: Mutex<BalanceWatch>,
     /// The bytes per second of this broker's replicas that have been measured for long enough.
-    pub(super) rates: Mutex<OrdMap<TopicIdPartition, u64>>,
+    pub(super) rates: Mutex<BTreeMap<TopicIdPartition, u64>>,
     /// For health checks. Only one broker of the cluster has any.
     pub(super) advice: Mutex<BalanceAdvice>,
     /// Connections for the other brokers' loads. On shared ones, two brokers that plan at the same

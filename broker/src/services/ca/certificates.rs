@@ -1,10 +1,10 @@
 //! Keeps the certificates of a node valid while it runs.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use milena_auth::tls::{AllowedChanges, Renewal, Validity, ValidityProblem};
-use milena_base::collections::OrdMap;
 use milena_cluster::configs::broker_keys;
 use milena_runtime::config::{Config, SecureFiles};
 use milena_runtime::jobs::{Failure, Job, JobError, JobSpec, Step};
@@ -145,7 +145,7 @@ fn unfit_certificates(config: &Config, now: SystemTime) -> Vec<UnfitCertificate>
 
 /// Returns the validity period, by file, of this node's certificates that peers reject or will soon
 /// reject.
-pub fn expiring_certificates(config: &Config, now: SystemTime) -> OrdMap<String, String> {
+pub fn expiring_certificates(config: &Config, now: SystemTime) -> BTreeMap<String, String> {
     let unfit = unfit_certificates(config, now).into_iter();
     unfit.map(|one| (one.place.clone(), one.describe_validity())).collect()
 }

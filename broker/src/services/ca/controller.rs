@@ -1,7 +1,8 @@
 //! Changes of the registry on the active controller, and what they are based on.
 
+use std::collections::BTreeSet;
+
 use milena_auth::authority::Authority;
-use milena_base::collections::OrdSet;
 use milena_cluster::controller::{Controller, ControllerDecision};
 use milena_cluster::quorum::{QuorumRequest, ResponseBody};
 use milena_cluster::trust::{CaState, ClusterNodes, NewCa, RotationStage, TrustRegistry};
@@ -55,7 +56,7 @@ pub(super) async fn cluster_nodes(broker: &Broker) -> Result<ClusterNodes, Error
     Ok(ClusterNodes { voters: voters(&broker.controllers.local), alive })
 }
 
-fn voters(controller: &ControllerHandle) -> OrdSet<i32> {
+fn voters(controller: &ControllerHandle) -> BTreeSet<i32> {
     controller.quorum().members.iter().map(|voter| voter.key.id.0).collect()
 }
 

@@ -1,6 +1,7 @@
 //! The state of the CA as `milena cluster ca` and health checks show it.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_cluster::trust::{CaState, NodeEntry, RotationStage};
 use milena_reports::status::{StatusKind, StatusQuery};
 use milena_runtime::security::TrustView;
@@ -22,9 +23,9 @@ pub struct CaStatus {
     /// The trusted CAs; `None` while the nodes share one identity.
     pub ca: Option<CaState>,
     /// The nodes by id.
-    pub nodes: OrdMap<i32, NodeEntry>,
+    pub nodes: BTreeMap<i32, NodeEntry>,
     /// The nodes that have not completed the current step of a migration or rotation.
-    pub pending: OrdSet<i32>,
+    pub pending: BTreeSet<i32>,
 }
 
 impl CaStatus {

@@ -1,10 +1,10 @@
 //! Checks a source before a link is created or reversed: versions, permissions and formats.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_base::collections::OrdMap;
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_client::client::Client;
@@ -114,7 +114,7 @@ impl Mirrors {
         let settings = source::describe_settings(&connection, &names).await.map_err(sentence)?;
         let linkage = source::describe_linkage(&connection, &names).await.map_err(sentence)?;
         let view = LinkView::of(&image, &request.link);
-        let mut own = OrdMap::new();
+        let mut own = BTreeMap::new();
         for topic in view.iter().flat_map(|view| view.topics.values()) {
             own.insert(topic.entry.source.name.as_str(), topic);
         }

@@ -1,10 +1,10 @@
 //! Finds what a source has and its link leaves out, for a check and for the coverage report.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::backoff::Backoff;
-use milena_base::collections::OrdSet;
 use milena_client::admin::{AclFilter, Admin};
 use milena_client::client::Topics;
 use milena_client::metadata::Metadata;
@@ -113,11 +113,11 @@ pub(super) async fn survey(
     }
     let mirrors = view.iter().flat_map(|it| it.topics.values()).map(|it| &*it.entry.source.name);
     let selected = select_topics(metadata, settings)?.into_iter().map(|it| &*it.name);
-    let selected: OrdSet<&str> = selected.chain(mirrors).collect();
+    let selected: BTreeSet<&str> = selected.chain(mirrors).collect();
     let mut others: Vec<&str> = names.iter().map(String::as_str).collect();
     others.retain(|name| !selected.contains(name));
     // Each topic is named once, so that the report cannot outgrow the metadata.
-    let mut unnamed: OrdSet<&str> = others.iter().copied().collect();
+    let mut unnamed: BTreeSet<&str> = others.iter().copied().collect();
     for (id, group) in &groups.groups {
         let inputs = || group.offsets.keys().map(|at| at.topic.as_str());
         // The topics of the brokers' own group are unrelated.

@@ -1,8 +1,8 @@
 //! Starts and ends the tasks of links as the metadata and this broker's leaderships change.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::mirror::ledger;
 use milena_reports::mirror::CoordinatorReport;
 use milena_runtime::system::tasks;
@@ -33,7 +33,7 @@ struct RunningLink {
 /// Runs until the runtime shuts down. Without a link it only waits for one.
 pub async fn drive_links(mirrors: Arc<Mirrors>) {
     let mut leadership = mirrors.replicas.shared().leadership();
-    let mut running = OrdMap::new();
+    let mut running = BTreeMap::new();
     loop {
         if running.is_empty() {
             mirrors.metadata.until(ledger::has_links).await;
@@ -53,8 +53,8 @@ pub async fn drive_links(mirrors: Arc<Mirrors>) {
 
 fn apply(
     mirrors: &Arc<Mirrors>,
-    views: &OrdMap<String, LinkView>,
-    running: &mut OrdMap<String, RunningLink>,
+    views: &BTreeMap<String, LinkView>,
+    running: &mut BTreeMap<String, RunningLink>,
 ) {
     running.retain(|name, link| {
         views.get(name).is_some_and(|view| view.link.source_cluster_id == link.source_cluster_id)

@@ -1,9 +1,9 @@
 //! Metrics of mirroring. They appear once the cluster has a link.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::mirror::ledger::MirrorPhase;
 use milena_reports::health::mirror_lag_ms;
 use milena_reports::mirror::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
@@ -74,7 +74,7 @@ impl MirrorMetrics {
         });
         let help = "Time since the led partitions last had all of the source's records";
         page.rows("milena_mirror_lag_seconds", help, times)?;
-        let mut stopped = OrdMap::<_, usize>::new();
+        let mut stopped = BTreeMap::<_, usize>::new();
         for ([link, _], topic) in self.mirrors() {
             for reason in topic.partitions.iter().filter_map(|it| it.stop.as_ref()) {
                 *stopped.entry([link, ("reason", reason.name())]).or_default() += 1;

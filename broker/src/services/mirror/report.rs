@@ -1,6 +1,7 @@
 //! What this broker reports about links.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_cluster::mirror::ledger;
 use milena_cluster::mirror::progress::PartitionProgress;
 use milena_protocol::ids::PartitionIndex;
@@ -55,13 +56,13 @@ impl Mirrors {
     }
 
     /// The partitions of a link that this broker leads, by topic id.
-    pub fn progress(&self, link: &str) -> OrdMap<String, Vec<PartitionProgress>> {
+    pub fn progress(&self, link: &str) -> BTreeMap<String, Vec<PartitionProgress>> {
         let state = self.links.lock().get(link).cloned();
         state.map(|state| state.fetcher.progress()).unwrap_or_default()
     }
 
-    fn tail_files(&self, topic: &LinkedTopic) -> OrdMap<i32, Vec<String>> {
-        let mut files = OrdMap::new();
+    fn tail_files(&self, topic: &LinkedTopic) -> BTreeMap<i32, Vec<String>> {
+        let mut files = BTreeMap::new();
         for index in topic.entry.cuts.keys() {
             let key = TopicIdPartition::new(topic.image.id(), PartitionIndex(*index));
             let Some(partition) = self.replicas.find(key) else { continue };

@@ -1,6 +1,7 @@
 //! Checks which topics here can follow their former mirrors, and with which settings.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_client::connection::Connection;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::mirror::commands::ReversedTopic;
@@ -70,7 +71,7 @@ pub(super) fn evidence(
 pub(super) async fn inherit(
     source: &Connection,
     image: &MetadataImage,
-    linkage: &OrdMap<String, TopicLinkage>,
+    linkage: &BTreeMap<String, TopicLinkage>,
     request: &CheckRequest,
     check: &SourceCheck,
 ) -> Result<(LinkSettings, Option<String>), String> {
@@ -78,9 +79,9 @@ pub(super) async fn inherit(
         return Ok((request.settings.clone(), None));
     }
     let their_links = match query_over(source, NodeId::NONE, &MirrorsQuery("")).await {
-        _ if !check.is_milena => OrdMap::new(),
+        _ if !check.is_milena => BTreeMap::new(),
         Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
-            OrdMap::new()
+            BTreeMap::new()
         }
         report => report.map_err(sentence)?.unwrap_or_default().links,
     };

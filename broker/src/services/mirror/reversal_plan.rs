@@ -1,9 +1,9 @@
 //! Compares both clusters before a reversal: what it truncates, deletes, takes over and aborts.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::ClientError;
 use milena_client::admin::{Admin, OffsetSpec, TransactionFilter};
 use milena_client::client::{Client, Topics};
@@ -30,7 +30,7 @@ use super::state::Mirrors;
 /// The settings by which a topic deletes records.
 const DELETING_SETTINGS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
 
-type Offsets = OrdMap<TopicPartition, (Offset, LeaderEpoch)>;
+type Offsets = BTreeMap<TopicPartition, (Offset, LeaderEpoch)>;
 
 /// Makes the plan, and notes in `check` where the partitions are cut. Those that share no record
 /// with the source are quarantined whole, because no leader epoch shows where they have diverged.
@@ -44,7 +44,7 @@ pub(super) async fn plan(
     let local = mirrors.brokers.client().await.map_err(local_failure)?;
     let logs = ComparedLogs::read(&local, client, metadata, check).await?;
     let (link, mut found) = (&request.settings, ReversalCheck::default());
-    let (mut names, mut fenced) = (OrdSet::new(), Vec::new());
+    let (mut names, mut fenced) = (BTreeSet::new(), Vec::new());
     found.plan.extend([
         format!("select the topics {:?}, except {:?}", link.topics, link.excluded_topics),
         format!(
@@ -132,7 +132,7 @@ impl ComparedLogs {
         // Afterwards, because a purge also moves the end of an epoch.
         let (their_starts, their_settings) = read_starts(client, metadata, &their_names).await?;
         // This cluster may have lost records that were mirrored, and written others in their place.
-        let renamed: OrdMap<&str, &str> = own_names.into_iter().zip(their_names).collect();
+        let renamed: BTreeMap<&str, &str> = own_names.into_iter().zip(their_names).collect();
         let last_shared = |at: &TopicPartition| {
             Some(switches.get(&TopicPartition::new(*renamed.get(&*at.topic)?, at.partition))?.1)
         };
@@ -230,7 +230,7 @@ impl ComparedLogs {
 /// whose coordinator is offline, or whose marker was lost in a power cut.
 async fn find_transactions(
     admin: &Admin,
-    topics: &OrdSet<String>,
+    topics: &BTreeSet<String>,
     ends: &Offsets,
     found: &mut ReversalCheck,
 ) -> Result<(), ClientError> {
@@ -282,7 +282,7 @@ async fn read_epoch_ends(
     metadata: &Metadata,
     epoch_of: &(dyn Fn(&TopicPartition) -> Option<LeaderEpoch> + Sync),
 ) -> Result<Offsets, ClientError> {
-    let mut requests: OrdMap<NodeId, OffsetForLeaderEpochRequest> = OrdMap::new();
+    let mut requests: BTreeMap<NodeId, OffsetForLeaderEpochRequest> = BTreeMap::new();
     for topic in metadata.topics.values() {
         for partition in &topic.partitions {
             let at = TopicPartition::new(&*topic.name, partition.index);
@@ -298,7 +298,7 @@ async fn read_epoch_ends(
             requests.entry(leader).or_default().topics.push(wanted);
         }
     }
-    let mut ends = OrdMap::new();
+    let mut ends = BTreeMap::new();
     for (leader, request) in requests {
         for topic in client.broker(leader).await?.ask(&request).await?.topics {
             for found in topic.partitions.iter().filter(|it| it.end_offset >= Offset::ZERO) {

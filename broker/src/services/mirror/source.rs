@@ -1,11 +1,11 @@
 //! Requests to the source of a link. Its responses are untrusted input.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_base::collections::OrdMap;
 use milena_client::client::{Client, Topics};
 use milena_client::connection::Connection;
 use milena_client::metadata::{Metadata, Topic};
@@ -112,7 +112,7 @@ async fn describe(
 }
 
 /// The settings of topics by name, or why they cannot be read.
-pub(super) type TopicSettings = OrdMap<String, Result<Vec<SourceSetting>, ErrorCode>>;
+pub(super) type TopicSettings = BTreeMap<String, Result<Vec<SourceSetting>, ErrorCode>>;
 
 pub(super) async fn describe_settings(
     connection: &Connection,
@@ -126,7 +126,7 @@ pub(super) async fn describe_settings_of(
     resource_type: i8,
     names: &[&str],
 ) -> Result<TopicSettings, ClientError> {
-    let mut described = OrdMap::new();
+    let mut described = BTreeMap::new();
     for result in describe(connection, resource_type, names, None).await? {
         let public = result.configs.iter().filter(|config| !config.is_sensitive);
         let settings = public.filter_map(|config| {
@@ -149,9 +149,9 @@ pub(super) async fn describe_settings_of(
 /// What a Milena source says about its topics' part in other links, by name.
 #[derive(Debug, Default)]
 pub(super) struct LinkageReading {
-    pub(super) linkage: OrdMap<String, TopicLinkage>,
+    pub(super) linkage: BTreeMap<String, TopicLinkage>,
     /// The topics that may exist and cannot be described, so that they may have any linkage.
-    pub(super) failures: OrdMap<String, ErrorCode>,
+    pub(super) failures: BTreeMap<String, ErrorCode>,
 }
 
 pub(super) async fn read_linkage(
@@ -179,7 +179,7 @@ pub(super) async fn read_linkage(
 pub(super) async fn describe_linkage(
     connection: &Connection,
     names: &[&str],
-) -> Result<OrdMap<String, TopicLinkage>, ClientError> {
+) -> Result<BTreeMap<String, TopicLinkage>, ClientError> {
     Ok(read_linkage(connection, names).await?.linkage)
 }
 
@@ -188,8 +188,8 @@ pub(super) async fn list_offsets(
     connection: &Connection,
     partitions: &[(TopicPartition, LeaderEpoch)],
     timestamp: Timestamp,
-) -> Result<OrdMap<TopicPartition, Result<(Offset, LeaderEpoch), ErrorCode>>, ClientError> {
-    let mut by_topic: OrdMap<Text, Vec<ListOffsetsPartition>> = OrdMap::new();
+) -> Result<BTreeMap<TopicPartition, Result<(Offset, LeaderEpoch), ErrorCode>>, ClientError> {
+    let mut by_topic: BTreeMap<Text, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for (at, epoch) in partitions {
         by_topic.entry(at.topic.clone()).or_default().push(ListOffsetsPartition {
             partition_index: at.partition,
@@ -204,7 +204,7 @@ pub(super) async fn list_offsets(
         topics: topics.collect(),
         ..Default::default()
     };
-    let mut offsets = OrdMap::new();
+    let mut offsets = BTreeMap::new();
     for topic in connection.ask(&request).await?.topics {
         for found in topic.partitions {
             let offset = match found.error_code {
@@ -226,8 +226,8 @@ pub(super) async fn read_offsets(
     metadata: &Metadata,
     names: &[&str],
     timestamp: Timestamp,
-) -> Result<OrdMap<TopicPartition, (Offset, LeaderEpoch)>, String> {
-    let mut by_leader: OrdMap<NodeId, Vec<_>> = OrdMap::new();
+) -> Result<BTreeMap<TopicPartition, (Offset, LeaderEpoch)>, String> {
+    let mut by_leader: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
     for topic in names.iter().filter_map(|name| metadata.topic(name)) {
         for partition in &topic.partitions {
             let Some(leader) = partition.leader else { continue };
@@ -235,7 +235,7 @@ pub(super) async fn read_offsets(
             by_leader.entry(leader).or_default().push((at, partition.leader_epoch));
         }
     }
-    let mut offsets = OrdMap::new();
+    let mut offsets = BTreeMap::new();
     for (leader, partitions) in by_leader {
         let connection = client.broker(leader).await.map_err(sentence)?;
         let found = list_offsets(&connection, &partitions, timestamp).await;
@@ -250,7 +250,7 @@ pub(super) async fn read_offsets(
 pub(super) struct EndReading {
     pub(super) ends: SourceEnds,
     /// Why the end of a partition is unknown. A topic that the source lacks has no ends.
-    pub(super) failures: OrdMap<TopicIdPartition, String>,
+    pub(super) failures: BTreeMap<TopicIdPartition, String>,
 }
 
 /// Reads the ends from the leaders that `metadata` names, in its leader epochs.
@@ -260,7 +260,7 @@ pub(super) async fn read_ends(
     topics: &[&LinkedTopic],
 ) -> EndReading {
     let mut reading = EndReading::default();
-    let mut by_leader: OrdMap<NodeId, (Vec<TopicIdPartition>, Vec<_>)> = OrdMap::new();
+    let mut by_leader: BTreeMap<NodeId, (Vec<TopicIdPartition>, Vec<_>)> = BTreeMap::new();
     for topic in topics {
         let Some(found) = find(metadata, &topic.entry.source) else { continue };
         let name = Text::from(&*found.name);

@@ -1,8 +1,8 @@
 //! What the tasks of all links share.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::configs::{ConfigResolver, StaticValues};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
@@ -30,7 +30,7 @@ pub struct Mirrors {
     pub(super) brokers: BrokerConnector,
     /// For requests to sync logs, which may take long.
     pub(super) syncs: BrokerConnectionPool,
-    pub(super) links: Mutex<OrdMap<String, Arc<LinkState>>>,
+    pub(super) links: Mutex<BTreeMap<String, Arc<LinkState>>>,
 }
 
 /// This broker's part in one link.

@@ -1,8 +1,8 @@
 //! A link with its topics, as of one image of the metadata.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::metadata::image::{MetadataImage, TopicImage};
 use milena_cluster::mirror::ledger::{
     self, Link, MirrorPhase, MirroredTopic, PromotionAttempt, TopicLinkage,
@@ -16,9 +16,9 @@ pub(super) struct LinkView {
     pub(super) link: Link,
     pub(super) image: Arc<MetadataImage>,
     /// The topics that exist, by their id in this cluster.
-    pub(super) topics: OrdMap<Uuid, LinkedTopic>,
+    pub(super) topics: BTreeMap<Uuid, LinkedTopic>,
     /// The source's names of the topics that have moved here for good, and were deleted since.
-    pub(super) retired: OrdSet<String>,
+    pub(super) retired: BTreeSet<String>,
 }
 
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl LinkedTopic {
     }
 
     /// Whether its source has followed it since its promotion, given the source's topics by name.
-    pub(super) fn is_reversed(&self, linkage: &OrdMap<String, TopicLinkage>) -> bool {
+    pub(super) fn is_reversed(&self, linkage: &BTreeMap<String, TopicLinkage>) -> bool {
         let theirs = linkage.get(&self.entry.source.name).and_then(|it| it.mirror.as_ref());
         theirs.zip(self.entry.phase.promotion()).is_some_and(|(theirs, own)| {
             theirs.source.id() == self.image.id()
@@ -66,8 +66,8 @@ impl LinkView {
     pub(super) fn all(
         image: &Arc<MetadataImage>,
         is_selected: impl Fn(&str) -> bool,
-    ) -> OrdMap<String, Self> {
-        let mut views = OrdMap::new();
+    ) -> BTreeMap<String, Self> {
+        let mut views = BTreeMap::new();
         for (name, link) in ledger::links(image).into_iter().filter(|(name, _)| is_selected(name)) {
             let (topics, retired) = Default::default();
             views.insert(name.clone(), Self { name, link, image: image.clone(), topics, retired });

@@ -1,8 +1,8 @@
 //! Caches the parsed schemas with which records are validated.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_schemas::registry::{PreparedSchema, Registry, Version};
@@ -18,7 +18,7 @@ pub(super) struct PreparedSchemas {
 #[derive(Default)]
 struct Cache {
     /// By the address of the version. Its id may mean another schema after an import.
-    entries: OrdMap<usize, Entry>,
+    entries: BTreeMap<usize, Entry>,
     bytes: usize,
 }
 

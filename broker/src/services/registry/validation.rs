@@ -3,11 +3,11 @@
 //! An id that this node knows is accepted at once. One that it does not know is rejected only by a
 //! snapshot that has caught up after the request arrived.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::record::Batch;
 use milena_protocol::record::record::Record;
@@ -103,7 +103,7 @@ struct PartCheck<'a> {
     /// The last id that has passed, if the id is all that is checked.
     accepted: Option<SchemaId>,
     /// The schemas that this batch has needed, so that no record takes the cache's lock again.
-    schemas: OrdMap<SchemaId, Option<RegisteredSchema>>,
+    schemas: BTreeMap<SchemaId, Option<RegisteredSchema>>,
 }
 
 struct RegisteredSchema {
@@ -119,7 +119,7 @@ enum Fault {
 
 impl<'a> PartCheck<'a> {
     fn new(name: &'static str, rule: &'a SchemaRule) -> Self {
-        Self { name, rule, accepted: None, schemas: OrdMap::new() }
+        Self { name, rule, accepted: None, schemas: BTreeMap::new() }
     }
 }
 

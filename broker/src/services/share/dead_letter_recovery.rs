@@ -3,10 +3,10 @@
 //! A share partition is otherwise loaded only when a member requests it, and a group may have no
 //! members for a long time.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_client::admin::Admin;
 use milena_client::error::ClientError;
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
@@ -29,7 +29,7 @@ use super::partitions::SharePartitions;
 const SETTLING: Duration = Duration::from_secs(2);
 
 /// The share partitions that were loaded, with the leader epoch at that time.
-type ReadPartitions = OrdMap<SharePartitionKey, LeaderEpoch>;
+type ReadPartitions = BTreeMap<SharePartitionKey, LeaderEpoch>;
 
 /// Starts a job that loads the share partitions of groups with dead letters when this broker
 /// becomes their leader, which writes the pending records.

@@ -3,10 +3,10 @@
 //! If the topic rejects a letter, it is written compressed, and then without its copy. Only a topic
 //! that takes no letter at all holds them up.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_client::dead_letters::{EMPTY_RECORD, GENERATED_KEY};
 use milena_client::error::ClientError;
 use milena_client::producer::{Delivery, NewRecord, Producer, ProducerOptions};
@@ -38,7 +38,7 @@ pub struct DeadLetterWriter {
     network: BrokerConnector,
     /// One for each codec. There is none until the first write, and after an error.
     producers: Mutex<Vec<(Compression, Arc<Producer>)>>,
-    counts: parking_lot::Mutex<OrdMap<Text, DeadLetterCounts>>,
+    counts: parking_lot::Mutex<BTreeMap<Text, DeadLetterCounts>>,
 }
 
 /// The source and destination of dead-letter records.

@@ -2,10 +2,10 @@
 //! partitions, which may be unloaded before an operator looks. Each write of a state stores them,
 //! and the next leader continues from there.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::metadata::image::{EVIDENCE_LEVEL, MetadataImage};
 use milena_coordinators::losses::is_recent;
 use milena_coordinators::share::partition::{DropReason, DroppedRecords};
@@ -21,7 +21,7 @@ use tokio::time::Instant;
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 pub struct DropCounts {
-    histories: Mutex<OrdMap<(SharePartitionKey, DropReason), DropHistory>>,
+    histories: Mutex<BTreeMap<(SharePartitionKey, DropReason), DropHistory>>,
     clock: Arc<TrustedClock>,
 }
 

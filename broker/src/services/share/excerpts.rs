@@ -4,10 +4,10 @@
 //! each of them. All batches with delivery times can be in use at once, so each keeps only the few
 //! records that are due next.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_coordinators::share::partition::LogBatch;
 use milena_protocol::ids::Offset;
@@ -32,7 +32,7 @@ pub struct ExcerptCache(Mutex<CachedExcerpts>);
 #[derive(Default)]
 struct CachedExcerpts {
     /// By share partition, and by the end of the batch.
-    entries: OrdMap<(u64, Offset), (LogBatch, Arc<Excerpt>, MonotonicTime)>,
+    entries: BTreeMap<(u64, Offset), (LogBatch, Arc<Excerpt>, MonotonicTime)>,
     bytes: usize,
 }
 

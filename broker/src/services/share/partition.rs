@@ -1,13 +1,13 @@
 //! One share partition on the leader of its topic partition: runs its state machine, reads the log
 //! for it, and stores its changes.
 
+use std::collections::BTreeMap;
 use std::iter::once;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::time::MonotonicTime;
 use milena_coordinators::share::partition::{
     AcknowledgeId, Acknowledgement, AcquireMode, AcquireRequest, AcquiredRange, Acquisition,
@@ -79,7 +79,7 @@ struct LiveState {
     /// The last sent-back dead letters that were read before their transaction had ended.
     undecided: Option<Offset>,
     /// Requests that wait until their acknowledgements are stored.
-    replies: OrdMap<AcknowledgeId, oneshot::Sender<Result<(), ErrorCode>>>,
+    replies: BTreeMap<AcknowledgeId, oneshot::Sender<Result<(), ErrorCode>>>,
     next_id: u64,
     /// When [`LiveSharePartition::run`] wakes up without a signal.
     wakes_at: Option<MonotonicTime>,
@@ -142,7 +142,7 @@ impl LiveSharePartition {
                 settings_at: Offset::NONE,
                 log_end: Offset::NONE,
                 undecided: None,
-                replies: OrdMap::new(),
+                replies: BTreeMap::new(),
                 next_id: 0,
                 wakes_at: None,
                 ended: None,

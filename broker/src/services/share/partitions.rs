@@ -1,10 +1,10 @@
 //! The share partitions on this broker: loaded when a member first requests them, and dropped when
 //! the group has no member here. One with an index of keys or delivery times stays a while longer.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_coordinators::share::partition::{AppendTimes, ShareInput};
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
@@ -33,12 +33,12 @@ pub struct SharePartitions {
 
 #[derive(Default)]
 struct ShareTable {
-    entries: OrdMap<SharePartitionKey, ShareEntry>,
+    entries: BTreeMap<SharePartitionKey, ShareEntry>,
     /// The number of holds of each group that has any.
-    groups: OrdMap<Text, usize>,
+    groups: BTreeMap<Text, usize>,
     /// What was known of the log when the last member of a group with a delivery delay left.
     /// Otherwise the delay would start again, and brief members would never get a record.
-    append_times: OrdMap<SharePartitionKey, (LeaderEpoch, AppendTimes)>,
+    append_times: BTreeMap<SharePartitionKey, (LeaderEpoch, AppendTimes)>,
 }
 
 /// Keeps the share partitions of a group loaded. Dropping it releases no records.
@@ -242,8 +242,8 @@ impl SharePartitions {
 
     /// The groups whose dead letters cannot be written.
     #[must_use]
-    pub fn held_letters(&self) -> OrdMap<String, HeldLetters> {
-        let mut groups: OrdMap<String, HeldLetters> = OrdMap::new();
+    pub fn held_letters(&self) -> BTreeMap<String, HeldLetters> {
+        let mut groups: BTreeMap<String, HeldLetters> = BTreeMap::new();
         for live in self.all_live() {
             if let Some(held) = live.held_letters() {
                 let group = groups.entry(live.key().group.to_string()).or_default();

@@ -1,12 +1,12 @@
 //! Reports and metrics on the records that wait for their key or their delivery time.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_base::collections::OrdMap;
 use milena_coordinators::share::partition::{BlockerState, DropReason, KeyBlocker};
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
@@ -25,7 +25,7 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Selection<'a> = &'a (dyn Fn(&SharePartitionKey) -> bool + Sync);
 /// The dropped records by group, topic, partition and reason.
-type DropTotals = OrdMap<(Text, Text, i32, DropReason), i64>;
+type DropTotals = BTreeMap<(Text, Text, i32, DropReason), i64>;
 
 impl ShareGroups {
     /// Reports on a group in the partitions of a topic that this broker leads.
@@ -87,7 +87,7 @@ impl ShareGroups {
 
     fn reports(&self, selects: Selection<'_>, max_blockers: usize) -> Vec<QueueReport> {
         let context = self.partitions.context();
-        let mut found: OrdMap<SharePartitionKey, QueueStatus> = OrdMap::new();
+        let mut found: BTreeMap<SharePartitionKey, QueueStatus> = BTreeMap::new();
         for live in self.indexed(selects) {
             found.insert(live.key().clone(), status(&live, max_blockers));
         }
@@ -171,7 +171,7 @@ struct QueueMetrics {
 impl FeatureMetrics for QueueMetrics {
     fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         let mut gauge = |name: &str, help: &str, value: fn(&QueueStatus) -> i64| {
-            let mut sums: OrdMap<[(&str, &str); 2], i64> = OrdMap::new();
+            let mut sums: BTreeMap<[(&str, &str); 2], i64> = BTreeMap::new();
             for QueueReport { group, topic, status, .. } in &self.reports {
                 let labels = [("consumergroup", group.as_str()), ("topic", topic.as_str())];
                 *sums.entry(labels).or_default() += value(status);

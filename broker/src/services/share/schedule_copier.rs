@@ -3,11 +3,11 @@
 //! A task on the leader of each source partition acquires records for [`SCHEDULE_GROUP`], and
 //! accepts each after its copy is synced. A failure between the two repeats the copy.
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_client::producer::Producer;
 use milena_cluster::configs::queues::{SCHEDULE_GROUP, schedule_sources, schedule_target};
 use milena_coordinators::share::partition::{
@@ -49,7 +49,7 @@ const PAUSE_PER_FAILURE: Duration = Duration::from_millis(5);
 pub struct ScheduleCopier {
     partitions: Arc<SharePartitions>,
     writer: ScheduleWriter,
-    failures: Mutex<OrdMap<String, String>>,
+    failures: Mutex<BTreeMap<String, String>>,
     group: ScheduleGroup,
 }
 
@@ -61,7 +61,7 @@ impl ScheduleCopier {
     }
 
     /// Why records are not copied, by the name of their partition.
-    pub fn failures(&self) -> OrdMap<String, String> {
+    pub fn failures(&self) -> BTreeMap<String, String> {
         self.failures.lock().clone()
     }
 
@@ -69,7 +69,7 @@ impl ScheduleCopier {
     pub async fn run(self: Arc<Self>, replicas: Arc<ReplicaManager>) {
         let context = self.partitions.context();
         let metadata = &context.metadata;
-        let mut routes: OrdMap<SharePartitionKey, watch::Sender<ScheduleRoute>> = OrdMap::new();
+        let mut routes: BTreeMap<SharePartitionKey, watch::Sender<ScheduleRoute>> = BTreeMap::new();
         let (mut sources, mut sources_at) = (Vec::new(), None);
         loop {
             let version = metadata.configs_version();

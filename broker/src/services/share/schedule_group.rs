@@ -3,7 +3,8 @@
 //! A state may be used only while the group lists its partition. Any other is left from before the
 //! topic was deleted and restored, and would finish new records.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_client::error::{ClientError, Refused};
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_protocol::api::node_share::{
@@ -27,9 +28,9 @@ pub(super) struct ScheduleGroup {
 #[derive(Default)]
 struct Listing {
     requested_at: Option<Instant>,
-    partitions: OrdSet<TopicIdPartition>,
+    partitions: BTreeSet<TopicIdPartition>,
     /// The topics that were subscribed to since then.
-    subscribed: OrdSet<Text>,
+    subscribed: BTreeSet<Text>,
 }
 
 impl ScheduleGroup {

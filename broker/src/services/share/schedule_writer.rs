@@ -1,11 +1,10 @@
 //! Writes copies of acquired records to the target of their topic.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
 use milena_client::error::ClientError;
 use milena_client::producer::{Delivered, NewRecord, Producer, ProducerOptions};
 use milena_cluster::metadata::image::MetadataImage;
@@ -30,7 +29,7 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
 const LARGE_BATCH_BYTES: usize = 64 << 10;
 
 /// The records that were not copied, each with the reason.
-pub(super) type FailedCopies = OrdMap<Offset, String>;
+pub(super) type FailedCopies = BTreeMap<Offset, String>;
 
 pub(super) struct ScheduleWriter {
     network: BrokerConnector,
@@ -76,13 +75,13 @@ impl ScheduleWriter {
             failed: FailedCopies::new(),
             rejected: Vec::new(),
             outage: None,
-            written: OrdSet::new(),
+            written: BTreeSet::new(),
         };
         let before = self.metadata.image_owned();
         round.send(&batches, &offsets, false).await;
         // A broker rejects a whole batch for one record, so each gets a batch of its own.
         let mut rejected = std::mem::take(&mut round.rejected);
-        rejected.stable_sort();
+        rejected.sort();
         round.send(&batches, &rejected, true).await;
         match self.sync(&before, target, &round.written).await {
             Ok(()) => round.failed,
@@ -96,7 +95,7 @@ impl ScheduleWriter {
         &self,
         before: &MetadataImage,
         target: &ScheduleTarget,
-        written: &OrdSet<PartitionIndex>,
+        written: &BTreeSet<PartitionIndex>,
     ) -> Result<(), String> {
         let (image, mut partitions) = (self.metadata.image_owned(), Vec::new());
         for index in written.iter().copied() {
@@ -142,7 +141,7 @@ struct CopyRound<'a> {
     rejected: Vec<Offset>,
     /// An error that the remaining records would wait for too.
     outage: Option<String>,
-    written: OrdSet<PartitionIndex>,
+    written: BTreeSet<PartitionIndex>,
 }
 
 impl CopyRound<'_> {

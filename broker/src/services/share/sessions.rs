@@ -5,10 +5,10 @@
 //! from 2³¹−1 to 1; −1 ends the session. It also ends with its connection. The member's records are
 //! then released immediately, but count as failed only if the member seems to have crashed.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_coordinators::share::partition::ShareInput;
 use milena_protocol::api::share_fetch::ShareFetchRequest;
 use milena_protocol::codec::Text;
@@ -46,7 +46,7 @@ pub struct ShareSessions {
 
 #[derive(Default)]
 struct SessionTable {
-    sessions: OrdMap<ShareMember, ShareSession>,
+    sessions: BTreeMap<ShareMember, ShareSession>,
     /// The partitions of all sessions together.
     partitions: usize,
     last_connection: u64,
@@ -55,8 +55,8 @@ struct SessionTable {
 struct ShareSession {
     next_epoch: i32,
     /// In the order of reading.
-    order: OrdMap<u64, TopicIdPartition>,
-    places: OrdMap<TopicIdPartition, u64>,
+    order: BTreeMap<u64, TopicIdPartition>,
+    places: BTreeMap<TopicIdPartition, u64>,
     next_place: u64,
     /// The connection with which it ends.
     connection: u64,
@@ -226,8 +226,8 @@ impl ShareSession {
     fn new(connection: u64, hold: GroupHold) -> Self {
         Self {
             next_epoch: FIRST_EPOCH,
-            order: OrdMap::new(),
-            places: OrdMap::new(),
+            order: BTreeMap::new(),
+            places: BTreeMap::new(),
             next_place: 0,
             connection,
             _hold: hold,

@@ -1,11 +1,11 @@
 //! Applies state changes for a share group's partitions through the share coordinators, and reports
 //! the outcome to the group coordinator.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use milena_base::collections::OrdMap;
 use milena_cluster::mirror::ledger;
 use milena_coordinators::group::{
     GroupCoordinator, GroupRequest, ShareStatesChange, ShareStatesEffect, ShareStatesReport,
@@ -67,7 +67,7 @@ async fn change(
             partitions.into_iter().map(|partition| (partition, StateChange::Delete)).collect()
         }
     };
-    let (mut failed, mut deleted) = (OrdMap::new(), DeletedStates::new());
+    let (mut failed, mut deleted) = (BTreeMap::new(), DeletedStates::new());
     for some in changes.chunks(MAX_CONCURRENT) {
         let changed = some.iter().map(|(partition, change)| async {
             (*partition, change_one(partitions.context(), &group, *partition, *change).await)

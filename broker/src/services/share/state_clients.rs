@@ -1,10 +1,9 @@
 //! Requests about the states of share partitions, to their coordinators (KIP-932).
 
+use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
 use milena_coordinators::share::coordinator::{ShareStateApi, ShareStateOperation};
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::api::ApiKey;
@@ -44,7 +43,7 @@ impl<A: ShareStateApi> BatchedRequest for ShareStateBatch<A> {
         });
         let mut requests =
             Vec::from_iter(alone.map(|it| A::of_group(it.0.group.clone(), vec![it])));
-        items.stable_sort_by(|(left, _), (right, _)| left.cmp(right));
+        items.sort_by(|(left, _), (right, _)| left.cmp(right));
         while let Some((first, _)) = items.first() {
             let group = first.group.clone();
             let others = items.split_off(items.partition_point(|(key, _)| key.group <= group));
@@ -53,7 +52,7 @@ impl<A: ShareStateApi> BatchedRequest for ShareStateBatch<A> {
         requests
     }
 
-    fn split_response(request: &A, response: A::Response) -> OrdMap<Self::Key, Self::Reply> {
+    fn split_response(request: &A, response: A::Response) -> BTreeMap<Self::Key, Self::Reply> {
         A::results(request.group(), response).into_iter().collect()
     }
 }

@@ -4,10 +4,9 @@
 //! An audit reads the manifest, lists the objects, and reads from the oldest one. It also reads
 //! those that the scrubber or an earlier audit has found faulty.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collections::OrdSet;
-use milena_base::sort::StableSort;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::tier::{Change, ObjectId, TierObject};
 use milena_protocol::ids::Offset;
@@ -32,7 +31,7 @@ pub(super) struct Auditor {
     audited_at: Option<Instant>,
     is_unfinished: bool,
     /// The objects that the last audit could not read.
-    faulty: OrdSet<ObjectId>,
+    faulty: BTreeSet<ObjectId>,
     /// The start of a lost object whose last records are on the disk, and must stay there.
     pub(super) intact_end: Option<Offset>,
 }
@@ -134,7 +133,7 @@ impl Auditor {
         chosen.extend(objects.last().filter(|_| self.audited_at.is_none()));
         chosen.dedup();
         chosen.retain(|object| faults.iter().all(|(lost, _)| lost != *object));
-        let mut faulty = OrdSet::new();
+        let mut faulty = BTreeSet::new();
         for object in chosen {
             let read = match was_faulty(object) || object.total_bytes() <= WHOLE_READ_BYTES {
                 true => reader.verify(log.id(), object).await,
@@ -162,7 +161,7 @@ impl Auditor {
             }
         }
         self.faulty = faulty;
-        faults.stable_sort_by_key(|(object, _)| object.base_offset);
+        faults.sort_by_key(|(object, _)| object.base_offset);
         Ok(faults)
     }
 }

@@ -1,12 +1,12 @@
 //! What a broker knows about one of its partitions in the bucket.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use milena_base::collections::OrdSet;
 use milena_cluster::tier::{Checkpoint, EpochStart, LocalLog, Manifest, ObjectId, TierPartition};
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_replication::replicas::partition::Partition;
@@ -71,7 +71,7 @@ pub(super) struct RemoteLogState {
     /// The offset at which a reader met damage.
     pub(super) damage: Option<(Offset, TieringError)>,
     /// The offsets that background tasks are loading for readers.
-    pub(super) loading: OrdSet<Offset>,
+    pub(super) loading: BTreeSet<Offset>,
     /// Since when the leader's oldest committed record has been waiting for its upload.
     pub(super) pending_since: Option<Instant>,
     /// When the leader last had only committed records that are uploaded now.

@@ -7,7 +7,6 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use milena_base::sort::StableSort;
 use milena_cluster::configs::broker_keys;
 use milena_runtime::jobs::{Failure, Job, JobError, Step};
 use milena_runtime::system::entropy;
@@ -55,7 +54,7 @@ impl BucketScrubber {
     /// A round must not keep deleted partitions open.
     fn all_logs(&self) -> Vec<Weak<RemoteLog>> {
         let mut logs: Vec<_> = self.tiering.partitions.read().values().cloned().collect();
-        logs.stable_sort_by_key(|log| log.id());
+        logs.sort_by_key(|log| log.id());
         logs.iter().map(Arc::downgrade).collect()
     }
 

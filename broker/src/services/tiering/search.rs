@@ -1,10 +1,10 @@
 //! Finds records of a partition by timestamp, and timestamps by offset, in both tiers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use milena_base::collections::OrdMap;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::tier::{Manifest, TierObject};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
@@ -265,7 +265,7 @@ async fn search_disks(
     searches: &[TimestampSearch],
 ) -> Vec<Option<Result<Option<FoundOffset>, ReadError>>> {
     let mut results: Vec<_> = searches.iter().map(|_| None).collect();
-    let mut directories = OrdMap::new();
+    let mut directories = BTreeMap::new();
     for (position, TimestampSearch { partition, wanted, upper }) in searches.iter().enumerate() {
         let (_, listed) =
             directories.entry(partition.directory_id()).or_insert((partition.gate(), Vec::new()));

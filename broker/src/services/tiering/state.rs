@@ -1,10 +1,8 @@
 //! The object store of a node, and the tiered partitions of its broker.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
 
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
 use milena_cluster::configs::{
     ConfigKey, ConfigResolver, ConfigValue, HIDDEN, StaticValues, TopicTiering, broker_keys,
     topic_keys,
@@ -66,11 +64,11 @@ pub struct Tiering {
     pub(super) partitions: RwLock<HashMap<TopicIdPartition, Arc<RemoteLog>>>,
     pub(super) copy_quota: TransferQuota,
     pub(super) fetch_quota: TransferQuota,
-    budgets: OrdMap<Uuid, Semaphore>,
+    budgets: BTreeMap<Uuid, Semaphore>,
     pub(super) compaction_shares: Arc<Semaphore>,
     /// For each group coordinator, a hash of the offsets that it has last saved, and whether there
     /// were any.
-    pub saved_offsets: tokio::sync::Mutex<OrdMap<(GroupKind, PartitionIndex), (u64, bool)>>,
+    pub saved_offsets: tokio::sync::Mutex<BTreeMap<(GroupKind, PartitionIndex), (u64, bool)>>,
     state_saved_at: Mutex<Option<Timestamp>>,
 }
 
@@ -152,7 +150,7 @@ impl Tiering {
             let limits = (self.retention_bytes(&log.partition), local.unwrap_or(-1));
             log.status(lag_bytes, limits, self.state_saved_at())
         };
-        let mut directories = OrdMap::<_, Vec<_>>::new();
+        let mut directories = BTreeMap::<_, Vec<_>>::new();
         for log in tiered {
             directories.entry(log.partition.directory_id()).or_default().push(Arc::clone(log));
         }
@@ -167,9 +165,7 @@ impl Tiering {
                 logs.iter().zip(lags.unwrap_or_else(|| measure(&logs, false))).map(describe),
             );
         }
-        all.stable_sort_by(|left, right| {
-            (&left.topic, left.index).cmp(&(&right.topic, right.index))
-        });
+        all.sort_by(|left, right| (&left.topic, left.index).cmp(&(&right.topic, right.index)));
         all
     }
 
@@ -202,7 +198,7 @@ impl Tiering {
         let is_led = |it: &Partition| it.is_leading() && it.is_tiered();
         let led = logs.iter().filter(|log| is_led(&log.partition));
         let mut all: Vec<_> = led.map(|log| log.checkpoint(self.state_saved_at())).collect();
-        all.stable_sort_by_key(|checkpoint| checkpoint.partition);
+        all.sort_by_key(|checkpoint| checkpoint.partition);
         all
     }
 

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use milena_base::sort::StableSort;
 use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_cluster::tier::{BucketOwner, TokenHolder, TokenStep, WriterToken, settings_revision};
 use milena_protocol::ids::{NodeId, Offset};
@@ -280,7 +279,7 @@ impl Tiering {
         }
         let mut logs: Vec<_> = self.partitions.read().values().cloned().collect();
         // A simulation must wake them in the same order in every run.
-        logs.stable_sort_by_key(|log| log.id());
+        logs.sort_by_key(|log| log.id());
         logs.iter().for_each(|log| log.changed.notify_one());
     }
 }

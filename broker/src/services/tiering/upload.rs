@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::sort::StableSort;
 use milena_cluster::configs::{TopicTiering, broker_keys, topic_keys};
 use milena_cluster::tier::{Change, UploadBacklog, UploadPlan, UploadPolicy};
 use milena_protocol::ids::{LeaderEpoch, Offset};
@@ -237,7 +236,7 @@ fn read_content(
         content.end_offset = end;
     }
     content.aborted.retain(|aborted| aborted.first_offset < content.end_offset);
-    content.aborted.stable_sort_by_key(|aborted| aborted.last_offset);
+    content.aborted.sort_by_key(|aborted| aborted.last_offset);
     content.aborted.dedup();
     Ok(content)
 }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use milena_base::sort::StableSort;
 use milena_protocol::error_code::ErrorCode;
 use milena_runtime::system::blocking;
 use milena_runtime::system::clock::SteadyClock;
@@ -216,7 +215,7 @@ impl LeaderState {
         let Some(link) = self.links.remove(&link) else { return };
         let relayed = self.routes.iter().filter(|(_, route)| route.same_channel(&link.route));
         let mut connections: Vec<u64> = relayed.map(|(connection, _)| *connection).collect();
-        connections.stable_sort();
+        connections.sort();
         for connection in connections {
             self.routes.remove(&connection);
             self.server.close(connection);

@@ -1,13 +1,13 @@
 //! Additional columns of a report, such as goals or the cost without a broker.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
 
 /// A column whose cells come from a file.
 #[derive(Clone, Debug)]
 pub struct ExtraColumn {
     pub title: String,
     /// By workload and metric.
-    cells: OrdMap<(String, String), String>,
+    cells: BTreeMap<(String, String), String>,
 }
 
 impl ExtraColumn {
@@ -19,7 +19,7 @@ impl ExtraColumn {
     }
 
     fn parse(title: &str, text: &str) -> Result<Self, String> {
-        let mut cells = OrdMap::new();
+        let mut cells = BTreeMap::new();
         for (number, line) in (1..).zip(text.lines()) {
             match line.splitn(3, ',').collect::<Vec<_>>()[..] {
                 [""] => {}

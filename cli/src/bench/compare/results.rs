@@ -1,7 +1,6 @@
 //! The runs of one workload, and the statistics that reports derive from them.
 
 use hdrhistogram::Histogram;
-use milena_base::sort::StableSort;
 
 use super::load::{Load, LoadSource, LoadUnit};
 use super::stage::Outcome;
@@ -176,7 +175,7 @@ impl BrokerRuns {
 
 impl Summary {
     fn of(mut values: Vec<f64>) -> Option<Self> {
-        values.stable_sort_by(f64::total_cmp);
+        values.sort_by(f64::total_cmp);
         let upper = *values.get(values.len() / 2)?;
         let lower = *values.get((values.len() - 1) / 2)?;
         let median = f64::midpoint(lower, upper);

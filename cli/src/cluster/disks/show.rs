@@ -1,10 +1,10 @@
 //! Shows the brokers' disks and the progress of replica moves between them.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Duration;
 
 use milena_admin::brokers::query_each_broker;
-use milena_base::collections::OrdMap;
 use milena_client::admin::{Admin, LogDirStatus};
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_reports::format::duration::format_duration;
@@ -70,7 +70,7 @@ pub async fn show(
     let mut told = brokers.query(admin, async |id| admin.all_log_dirs(id).await).await?;
     let mut moves = moving(&told.responses);
     if !moves.is_empty() {
-        let before: OrdMap<_, i64> =
+        let before: BTreeMap<_, i64> =
             moves.iter().map(|one| (one.key(), one.copied_bytes)).collect();
         let began = Instant::now();
         tokio::time::sleep(MEASURED_OVER).await;

@@ -6,8 +6,8 @@
 mod capture;
 mod program;
 
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_runtime::system::threads::ThreadState;
 
 pub use self::capture::NoStacks;
@@ -36,19 +36,19 @@ pub fn stacks_of(process: u32, threads: &[ThreadState]) -> Result<Vec<CommonStac
     let snapshots = capture::capture(process, threads)?;
     let frames: Vec<(u32, Vec<u64>)> =
         snapshots.iter().map(|it| (it.thread, program.unwind(it, MAX_FRAMES))).collect();
-    let places: OrdSet<u64> = frames.iter().flat_map(|(_, places)| places).copied().collect();
+    let places: BTreeSet<u64> = frames.iter().flat_map(|(_, places)| places).copied().collect();
     let names = program.names(&places);
-    let mut common: OrdMap<Vec<String>, Vec<u32>> = OrdMap::new();
+    let mut common: BTreeMap<Vec<String>, Vec<u32>> = BTreeMap::new();
     for (thread, places) in frames {
         common.entry(functions(&places, &names)).or_default().push(thread);
     }
     let mut common: Vec<CommonStack> =
         common.into_iter().map(|(functions, threads)| CommonStack { threads, functions }).collect();
-    common.stable_sort_by_key(|it| it.threads.first().copied());
+    common.sort_by_key(|it| it.threads.first().copied());
     Ok(common)
 }
 
-fn functions(places: &[u64], names: &OrdMap<u64, String>) -> Vec<String> {
+fn functions(places: &[u64], names: &BTreeMap<u64, String>) -> Vec<String> {
     let named = places.iter().map(|place| match names.get(place) {
         Some(name) => name.clone(),
         None => "?".to_owned(),

@@ -1,5 +1,6 @@
 //! Unwind tables and symbol names of a process's executable and libraries.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::ops::Range;
 
@@ -7,7 +8,6 @@ use framehop::{
     CacheNative, ExplicitModuleSectionInfo, FrameAddress, MayAllocateDuringUnwind, Module,
     Unwinder as _, UnwinderNative,
 };
-use milena_base::collections::{OrdMap, OrdSet};
 use object::elf::PF_X;
 use object::{
     Object as _, ObjectSection as _, ObjectSegment as _, ObjectSymbol as _, ReadCache, SegmentFlags,
@@ -100,8 +100,8 @@ impl Program {
     }
 
     /// Resolves code addresses to function names.
-    pub fn names(&self, places: &OrdSet<u64>) -> OrdMap<u64, String> {
-        let mut names = OrdMap::new();
+    pub fn names(&self, places: &BTreeSet<u64>) -> BTreeMap<u64, String> {
+        let mut names = BTreeMap::new();
         for file in &self.files {
             file.add_names(places, &mut names);
         }
@@ -131,8 +131,8 @@ struct Mapping {
 }
 
 /// Parses `/proc/PID/maps` and returns the files that contain code.
-fn mapped_files(maps: &str) -> OrdMap<&str, Vec<Mapping>> {
-    let mut files: OrdMap<&str, Vec<Mapping>> = OrdMap::new();
+fn mapped_files(maps: &str) -> BTreeMap<&str, Vec<Mapping>> {
+    let mut files: BTreeMap<&str, Vec<Mapping>> = BTreeMap::new();
     for line in maps.lines() {
         // Address, permissions, offset, device, inode, path: see proc_pid_maps(5).
         let mut fields = line.splitn(6, ' ');
@@ -191,7 +191,7 @@ fn open(path: String, parts: &[Mapping]) -> Option<(MappedFile, Module<Vec<u8>>)
 }
 
 impl MappedFile {
-    fn add_names(&self, places: &OrdSet<u64>, names: &mut OrdMap<u64, String>) {
+    fn add_names(&self, places: &BTreeSet<u64>, names: &mut BTreeMap<u64, String>) {
         let here: Vec<u64> = places.range(self.memory.clone()).copied().collect();
         if here.is_empty() {
             return;

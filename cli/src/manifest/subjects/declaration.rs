@@ -1,8 +1,8 @@
 //! Reads and validates the subjects of a manifest.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use milena_base::collections::OrdMap;
 use milena_schemas::context;
 use milena_schemas::registry::{Document, Mode, SchemaView};
 use milena_schemas::schema::SchemaType;
@@ -17,7 +17,7 @@ use crate::schema::registry::{LEVEL, Settings, scope_name};
 use crate::text_file::read_text;
 
 /// The declared scopes by name: subjects, contexts as `:.name:`, and the registry without a name.
-pub type DeclaredScopes = OrdMap<String, DeclaredScope>;
+pub type DeclaredScopes = BTreeMap<String, DeclaredScope>;
 
 #[derive(Debug)]
 pub struct DeclaredScope {
@@ -45,7 +45,7 @@ pub struct ScopeEntry {
     name: String,
     compatibility: Option<String>,
     mode: Option<String>,
-    config: OrdMap<String, Value>,
+    config: BTreeMap<String, Value>,
     version: Vec<Spanned<VersionEntry>>,
 }
 

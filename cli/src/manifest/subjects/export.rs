@@ -1,8 +1,8 @@
 //! Writes a registry's subjects as entries of a manifest.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 
-use milena_base::collections::OrdSet;
 use milena_schemas::context;
 use milena_schemas::registry::{ALL_CONTEXTS, CompatibilityLevel, Mode, RESERVED_SUBJECT};
 
@@ -15,7 +15,7 @@ use crate::table::printable;
 /// Includes the soft-deleted versions, because records may still use their ids.
 pub async fn write_subjects(registry: &Registry, out: &mut Vec<u8>) -> CliResult {
     write_defaults(registry, out).await?;
-    let mut scopes = OrdSet::from([ALL_CONTEXTS.to_owned()]);
+    let mut scopes = BTreeSet::from([ALL_CONTEXTS.to_owned()]);
     for subject in registry.subjects(true).await? {
         if context::split(&subject).1 != RESERVED_SUBJECT {
             scopes.extend([context::resolve("", &subject), subject]);

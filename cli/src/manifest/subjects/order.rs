@@ -1,9 +1,8 @@
 //! The order in which to register the versions of a manifest.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 
-use milena_base::collections::OrdMap;
 use milena_schemas::context;
 
 use super::declaration::{DeclaredScopes, DeclaredVersion};
@@ -17,7 +16,7 @@ use crate::manifest::problem::Problem;
 pub fn registration_order(
     scopes: &DeclaredScopes,
 ) -> Result<Vec<(&str, &DeclaredVersion)>, Problem> {
-    let (mut all, mut numbered, mut unnumbered) = (Vec::new(), OrdMap::new(), OrdMap::new());
+    let (mut all, mut numbered, mut unnumbered) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
     for (subject, scope) in scopes {
         for version in &scope.versions {
             match version.number {

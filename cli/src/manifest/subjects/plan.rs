@@ -3,8 +3,8 @@
 //! A registry can check a schema only against what it has now, so the new ones are parsed and
 //! compared here, with each other too. An id is kept only if no other schema can have had it.
 
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
+use std::collections::BTreeMap;
+
 use milena_schemas::context;
 use milena_schemas::definition::{Definition, WorkBudget};
 use milena_schemas::registry::{ALL_CONTEXTS, CompatibilityLevel, Config, Mode, SchemaView};
@@ -31,7 +31,7 @@ struct ScopeState {
     settings: Settings,
     mode: Option<Mode>,
     /// The version numbers, each with whether it is soft-deleted.
-    numbers: OrdMap<i32, bool>,
+    numbers: BTreeMap<i32, bool>,
     /// Whether it had no live version before the first change.
     was_empty: bool,
 }
@@ -40,12 +40,12 @@ struct Planner<'a> {
     registry: &'a Registry,
     keeps_ids: bool,
     plan: SchemaPlan,
-    scopes: OrdMap<String, ScopeState>,
+    scopes: BTreeMap<String, ScopeState>,
     pending: Pending,
     /// A pending version for each id that is imported, by context and id.
-    imported: OrdMap<(String, u32), (String, i32)>,
+    imported: BTreeMap<(String, u32), (String, i32)>,
     /// By context, the highest id that may have been assigned when the next change is made.
-    highest_ids: OrdMap<String, u32>,
+    highest_ids: BTreeMap<String, u32>,
     /// The lines of the versions that do not get, or do not have, their declared ids.
     other_ids: Vec<usize>,
 }
@@ -64,10 +64,10 @@ impl SchemaPlan {
             registry,
             keeps_ids,
             plan: Self::default(),
-            scopes: OrdMap::new(),
+            scopes: BTreeMap::new(),
             pending: Pending::new(),
-            imported: OrdMap::new(),
-            highest_ids: OrdMap::new(),
+            imported: BTreeMap::new(),
+            highest_ids: BTreeMap::new(),
             other_ids: Vec::new(),
         };
         for (scope, wanted) in declared {
@@ -112,7 +112,7 @@ impl Planner<'_> {
         if self.scopes.contains_key(&scope) {
             return Ok(());
         }
-        let mut numbers = OrdMap::new();
+        let mut numbers = BTreeMap::new();
         if !context::split(&scope).1.is_empty() {
             numbers.extend(self.registry.numbers(&scope).await?);
         }
@@ -357,7 +357,7 @@ impl Planner<'_> {
     ) -> CliResult<bool> {
         let identity = |schema: &SchemaView| {
             let mut references = schema.references.clone();
-            references.stable_sort();
+            references.sort();
             (kind(schema), references)
         };
         let documents =

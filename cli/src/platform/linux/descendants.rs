@@ -3,10 +3,10 @@
 //! A child subreaper adopts its orphaned descendants, so none can hide by forking twice or by
 //! starting a session or a process group.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 use std::{fs, io};
 
-use milena_base::collections::OrdMap;
 use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, waitpid,
 };
@@ -53,7 +53,7 @@ impl Descendants {
 
 /// Lists the descendants of a process, parents first, without the `spared` ones and theirs.
 pub fn descendants_of(root: Pid, spared: &[Pid]) -> Vec<Pid> {
-    let mut children: OrdMap<i32, Vec<Pid>> = OrdMap::new();
+    let mut children: BTreeMap<i32, Vec<Pid>> = BTreeMap::new();
     for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
         let pid = entry.file_name().to_str().and_then(|name| Pid::from_raw(name.parse().ok()?));
         if let Some(pid) = pid.filter(|pid| !spared.contains(pid))

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::backoff::Backoff;
-use milena_base::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
 use tokio::task::JoinSet;
@@ -505,7 +504,7 @@ impl Consumer {
     /// Requests new metadata for partitions that could not be read, unless it is too early.
     fn refresh(&mut self) {
         let stale = self.partitions.iter().filter(|(_, assigned)| assigned.is_stale);
-        let topics: BTreeSet<Arc<str>> = stale.map(|(key, _)| Arc::clone(&key.0)).collect_btree();
+        let topics: BTreeSet<Arc<str>> = stale.map(|(key, _)| Arc::clone(&key.0)).collect();
         if topics.is_empty() || self.is_refreshing || Instant::now() < self.refresh_at {
             return;
         }

@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::backoff::Backoff;
-use milena_base::collect::CollectBTree;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::heartbeat::HeartbeatRequest;
 use milena_protocol::api::join_group::{
@@ -284,7 +283,7 @@ impl ClassicMember {
             candidate.instance_id = member.group_instance_id.as_ref().map(ToString::to_string);
             (member.member_id.to_string(), candidate)
         });
-        let (members, counts) = (members.collect_btree(), BTreeMap::new());
+        let (members, counts) = (members.collect(), BTreeMap::new());
         self.phase = ClassicPhase::Assigning;
         let leading =
             GroupLeadership { assignor, members, counts, count_at: now, is_counting: false };
@@ -321,7 +320,7 @@ impl ClassicMember {
         if !leading.is_counting && now >= leading.count_at {
             leading.is_counting = true;
             let topics = leading.members.values().flat_map(|member| member.topics.iter().cloned());
-            outputs.push(MemberAction::CountPartitions(topics.collect_btree()));
+            outputs.push(MemberAction::CountPartitions(topics.collect()));
         }
     }
 
@@ -342,8 +341,8 @@ impl ClassicMember {
         let share = embedded::read_assignment(&response.assignment).unwrap_or_default();
         self.phase = ClassicPhase::In;
         self.due_at = now + self.options.heartbeat_interval;
-        let leaving: BTreeSet<Key> = self.owned.difference(&share).cloned().collect_btree();
-        let coming: BTreeSet<Key> = share.difference(&self.owned).cloned().collect_btree();
+        let leaving: BTreeSet<Key> = self.owned.difference(&share).cloned().collect();
+        let coming: BTreeSet<Key> = share.difference(&self.owned).cloned().collect();
         self.owned.extend(coming.clone());
         if !coming.is_empty() {
             outputs.push(MemberAction::Notify(MembershipNotice::Assigned(coming)));

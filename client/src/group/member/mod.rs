@@ -17,7 +17,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::backoff::Backoff;
-use milena_base::collect::CollectBTree;
 use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatAssignment, ConsumerGroupHeartbeatRequest,
     ConsumerGroupHeartbeatResponse, ConsumerGroupHeartbeatTopicPartitions,
@@ -272,14 +271,13 @@ impl ConsumerMember {
             return;
         }
         let unnamed = self.target.iter().map(|place| place.topic_id);
-        let unnamed: BTreeSet<Uuid> =
-            unnamed.filter(|id| !self.names.contains_key(id)).collect_btree();
+        let unnamed: BTreeSet<Uuid> = unnamed.filter(|id| !self.names.contains_key(id)).collect();
         if !unnamed.is_empty() && !self.is_naming {
             self.is_naming = true;
             outputs.push(MemberAction::ResolveTopicNames(unnamed));
         }
         let leaving: BTreeSet<TopicIdPartition> =
-            self.owned.difference(&self.target).copied().collect_btree();
+            self.owned.difference(&self.target).copied().collect();
         if !leaving.is_empty() {
             self.notices += 1;
             let keys = self.keys(&leaving);
@@ -289,7 +287,7 @@ impl ConsumerMember {
         }
         let coming = self.target.difference(&self.owned).copied();
         let coming: BTreeSet<TopicIdPartition> =
-            coming.filter(|place| self.names.contains_key(&place.topic_id)).collect_btree();
+            coming.filter(|place| self.names.contains_key(&place.topic_id)).collect();
         if !coming.is_empty() {
             let keys = self.keys(&coming);
             self.owned.extend(coming);
@@ -406,7 +404,7 @@ impl ConsumerMember {
         let key = |place: &TopicIdPartition| {
             Some((Arc::clone(self.names.get(&place.topic_id)?), place.partition))
         };
-        places.iter().filter_map(key).collect_btree()
+        places.iter().filter_map(key).collect()
     }
 }
 
@@ -419,7 +417,7 @@ fn places(assignment: &ConsumerGroupHeartbeatAssignment) -> BTreeSet<TopicIdPart
                 .iter()
                 .map(|partition| TopicIdPartition::new(topic.topic_id, *partition))
         })
-        .collect_btree()
+        .collect()
 }
 
 fn owned_partitions(

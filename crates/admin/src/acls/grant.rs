@@ -1,6 +1,5 @@
 //! Builds ACLs from what users specify, and rejects those that would have no effect.
 
-use milena_base::sort::StableSort;
 use milena_client::admin::{Acl, AclOperation, AclPatternType, AclPermission, AclResourceType};
 use milena_cluster::authorization::StandardAuthorizer;
 use milena_protocol::acl::WILDCARD;
@@ -74,7 +73,7 @@ impl Grant<'_> {
                 }
             }));
         }
-        acls.stable_sort();
+        acls.sort();
         acls.dedup();
         Ok(acls)
     }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use milena_base::sort::StableSort;
 use milena_client::admin::{Admin, TopicPartition};
 use milena_protocol::ids::Offset;
 use milena_reports::lag::PartitionLag;
@@ -24,7 +23,7 @@ pub fn worst(lags: &mut [PartitionLag]) -> Vec<(&TopicPartition, &mut BlockingRe
             all.push((&*partition, blocker));
         }
     }
-    all.stable_sort_by_key(|(_, blocker)| (!blocker.has_failed(), -blocker.behind));
+    all.sort_by_key(|(_, blocker)| (!blocker.has_failed(), -blocker.behind));
     all.truncate(MAX_FETCHES);
     all
 }

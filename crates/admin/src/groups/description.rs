@@ -1,6 +1,7 @@
 //! The description of a group of any kind.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_client::ClientError;
 use milena_client::admin::{Admin, DescribedGroup, GroupDetails};
 use milena_client::client::Topics;
@@ -38,7 +39,7 @@ async fn remove_missing_partitions(
     admin: &Admin,
     group: &mut DescribedGroup,
 ) -> Result<(), ClientError> {
-    let mut topics = OrdSet::new();
+    let mut topics = BTreeSet::new();
     for member in &group.members {
         topics.extend(member.assigned.iter().map(|(topic, _)| topic.as_str()));
     }

@@ -1,8 +1,8 @@
 //! Looks up the consumer lag of a group, which [`milena_reports::lag`] defines.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, DescribedGroup, TopicPartition};
 use milena_client::client::{Client, Topics};
@@ -39,7 +39,7 @@ pub struct LagTotal {
 impl LagTotal {
     /// Sums lags. `partition_count` returns the size of a topic.
     pub fn of(lags: &[PartitionLag], partition_count: &dyn Fn(&str) -> usize) -> Self {
-        let mut omitted: OrdMap<&str, usize> = OrdMap::new();
+        let mut omitted: BTreeMap<&str, usize> = BTreeMap::new();
         for topic in lags.iter().map(|lag| lag.partition.0.as_str()) {
             let left = omitted.entry(topic).or_insert_with(|| partition_count(topic));
             *left = left.saturating_sub(1);
@@ -126,7 +126,7 @@ pub async fn progress(
     group: &DescribedGroup,
 ) -> Result<Vec<PartitionLag>, ClientError> {
     let committed = committed(admin, group).await?.into_iter();
-    let mut lags: OrdMap<_, _> = committed.map(|lag| (lag.partition.clone(), lag)).collect();
+    let mut lags: BTreeMap<_, _> = committed.map(|lag| (lag.partition.clone(), lag)).collect();
     for partition in group.members.iter().flat_map(|member| &member.assigned) {
         lags.entry(partition.clone()).or_insert_with(|| PartitionLag {
             // A share group gets its offset with its first fetch.

@@ -1,9 +1,8 @@
 //! The list of groups, of which each coordinator holds a part.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
 use milena_client::admin::{Admin, ListedGroup};
 use milena_client::{ClientError, Refused};
 use milena_protocol::ids::NodeId;
@@ -36,12 +35,12 @@ pub async fn list_at(
 
 fn merge(parts: BrokerResponses<(Vec<ListedGroup>, Result<(), Refused>)>) -> GroupListing {
     // While a group moves, two coordinators may list it.
-    let mut groups = OrdMap::new();
+    let mut groups = BTreeMap::new();
     let mut missing = parts.failures;
     for (node_id, (listed, completeness)) in parts.responses {
         groups.extend(listed.into_iter().map(|group| (group.group.clone(), group)));
         missing.extend(completeness.err().map(|refused| (node_id, refused.to_string())));
     }
-    missing.stable_sort();
+    missing.sort();
     GroupListing { groups: groups.into_values().collect(), missing }
 }

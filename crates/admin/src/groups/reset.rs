@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::collect::CollectBTree;
 use milena_client::admin::{Admin, DescribedGroup, TopicPartition};
 use milena_client::{ClientError, Refused};
 use milena_protocol::error_code::ErrorCode;
@@ -90,11 +89,8 @@ impl ResetPlan {
     /// When the group has members, or the coordinator does not respond or rejects a partition.
     pub async fn apply(&self, admin: &Admin) -> Result<(), ClientError> {
         self.check_inactive()?;
-        let offsets: BTreeMap<TopicPartition, Offset> = self
-            .resets
-            .iter()
-            .map(|it| ((self.topic.clone(), it.partition), it.next))
-            .collect_btree();
+        let offsets: BTreeMap<TopicPartition, Offset> =
+            self.resets.iter().map(|it| ((self.topic.clone(), it.partition), it.next)).collect();
         let deadline = Instant::now() + admin.client().options().patience;
         loop {
             let sent_at = Instant::now();

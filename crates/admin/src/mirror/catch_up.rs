@@ -1,8 +1,8 @@
 //! Waits until a link has copied what its source had at one moment.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_client::admin::Admin;
 use milena_protocol::ids::NodeId;
 use milena_reports::format::controls::escape_controls;
@@ -29,7 +29,7 @@ pub async fn wait(
 ) -> Result<LinkStatus, OperationError> {
     let (pace, mut stopped_since) = (Pace::start(), None::<Pace>);
     // When each broker first reported, on its own clock.
-    let mut began_at: OrdMap<NodeId, i64> = OrdMap::new();
+    let mut began_at: BTreeMap<NodeId, i64> = BTreeMap::new();
     loop {
         let reports = match read::reports(admin, link, Urgency::Prompt).await {
             Err(OperationError::Client(error)) if error.is_retriable() => {
@@ -79,7 +79,7 @@ fn require_mirror(status: LinkStatus) -> Result<LinkStatus, OperationError> {
 }
 
 /// Says what is missing; `None` if nothing is.
-fn awaited(status: &LinkStatus, began_at: &OrdMap<NodeId, i64>) -> Option<String> {
+fn awaited(status: &LinkStatus, began_at: &BTreeMap<NodeId, i64>) -> Option<String> {
     let is_current = |broker: Option<i32>, at: Option<i64>| {
         let began_at = broker.and_then(|broker| began_at.get(&NodeId(broker)));
         began_at.zip(at).is_some_and(|(began_at, at)| at >= *began_at)

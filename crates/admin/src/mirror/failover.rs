@@ -1,8 +1,8 @@
 //! The switch without the source, and the report of what it may have lost.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_client::admin::Admin;
 use milena_client::dead_letters::recovery;
 use milena_cluster::mirror::commands::MirrorCommand;
@@ -61,7 +61,7 @@ pub async fn fail_over(
     let started_at = Instant::now();
     let before = read::reports(admin, link, Urgency::Prompt).await?;
     let status = before.link(link).map(|link| link.status(topics));
-    let mut lags = OrdMap::new();
+    let mut lags = BTreeMap::new();
     for topic in status.iter().flat_map(|it| &it.topics).filter(|it| it.switch.is_none()) {
         let lag = KnownLag { records: topic.lag.records, current_at: topic.lag.current_at };
         lags.insert(topic.name.clone(), lag);

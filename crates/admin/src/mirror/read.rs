@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use milena_base::sort::StableSort;
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_client::client::Topics;
@@ -134,7 +133,7 @@ pub(super) async fn reports_of(
     }
     let reason = format!("no response within {}", format_duration(started_at.elapsed()));
     found.failures.extend(silent.into_iter().map(|broker| (broker, reason.clone())));
-    found.reports.stable_sort_by_key(|(broker, _)| *broker);
+    found.reports.sort_by_key(|(broker, _)| *broker);
     match found.reports.is_empty() {
         false => Ok(found),
         true if unsupported > 0 => Err(unsupported_destination()),

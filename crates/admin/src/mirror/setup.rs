@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collect::CollectBTree;
 use milena_client::admin::Admin;
 use milena_cluster::metadata::image::{MILENA_VERSION, MIRROR_LEVEL};
 use milena_cluster::mirror::commands::MirrorCommand;
@@ -255,7 +254,7 @@ impl LinkSetup {
         Self {
             link: status.name,
             source_cluster_id: status.source_cluster_id,
-            topics: topics.collect_btree(),
+            topics: topics.collect(),
             skipped_topics: status.skipped_topics,
             has_listed_topics: true,
             ..Self::default()

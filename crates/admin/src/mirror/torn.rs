@@ -4,11 +4,10 @@
 //! With transaction version 2, records of epoch e and a marker of epoch e + 1 are one transaction
 //! in all partitions. With version 1 an epoch spans many, and only timestamps relate them.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
 use milena_client::admin::Admin;
 use milena_client::consumer::Isolation;
 use milena_client::{ClientError, Refused};
@@ -141,9 +140,9 @@ pub(super) async fn find_aborted(
     });
     let mut found: Vec<AbortedTransaction> = search.found.into_values().collect();
     for transaction in &mut found {
-        transaction.aborted_in.stable_sort();
-        transaction.committed_in.stable_sort();
-        transaction.possibly_committed_in.stable_sort();
+        transaction.aborted_in.sort();
+        transaction.committed_in.sort();
+        transaction.possibly_committed_in.sort();
     }
     (found, warning)
 }
@@ -152,21 +151,21 @@ pub(super) async fn find_aborted(
 struct Search {
     deadline: Instant,
     /// By producer id and epoch, as `found`.
-    open: OrdMap<(i64, i16), OpenTransaction>,
-    found: OrdMap<(i64, i16), AbortedTransaction>,
+    open: BTreeMap<(i64, i16), OpenTransaction>,
+    found: BTreeMap<(i64, i16), AbortedTransaction>,
     /// The producers that may have written to each partition.
-    producers: Vec<OrdSet<i64>>,
-    unread: OrdMap<usize, String>,
+    producers: Vec<BTreeSet<i64>>,
+    unread: BTreeMap<usize, String>,
 }
 
 impl Search {
     fn new(partition_count: usize) -> Self {
         Self {
             deadline: Instant::now() + SEARCH_TIMEOUT,
-            open: OrdMap::new(),
-            found: OrdMap::new(),
-            producers: vec![OrdSet::new(); partition_count],
-            unread: OrdMap::new(),
+            open: BTreeMap::new(),
+            found: BTreeMap::new(),
+            producers: vec![BTreeSet::new(); partition_count],
+            unread: BTreeMap::new(),
         }
     }
 

@@ -3,13 +3,11 @@
 //! A mirror is compared up to the source's ends at the start, and a promoted topic up to where the
 //! source's records end in it. Memory is bounded by two fetches for each parallel partition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::join;
 use futures_util::{StreamExt as _, stream};
-use milena_base::collections::OrdSet;
-use milena_base::sort::StableSort;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, OffsetSpec};
 use milena_client::consumer::Isolation;
@@ -158,7 +156,7 @@ pub async fn verify(
         bytes += partition.equal_bytes;
         partitions.push(partition);
     }
-    partitions.stable_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     let worst = partitions.iter().map(|it| it.result).max().unwrap_or_default();
     Ok(Verification {
         link: link.to_owned(),
@@ -193,7 +191,7 @@ async fn compacted_topics(
     admin: &Admin,
     source: &Admin,
     topics: &[MirrorTopicStatus],
-) -> OrdSet<String> {
+) -> BTreeSet<String> {
     let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
     let source_names: Vec<&str> = topics.iter().map(|topic| topic.source_name.as_str()).collect();
     let here = admin.topics_setting(&names, "cleanup.policy").await.unwrap_or_default();

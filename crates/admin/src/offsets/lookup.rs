@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::collect::CollectBTree;
 use milena_client::admin::{Admin, OffsetSpec, TopicPartition};
 use milena_client::client::Topics;
 use milena_client::consumer::Isolation;
@@ -38,7 +37,7 @@ pub async fn offset_ranges(
         let end = ends.remove(&partition).unwrap_or_else(|| first.clone());
         (partition, first.and_then(|first| Ok(OffsetRange { first, end: end? })))
     });
-    Ok(ranges.collect_btree())
+    Ok(ranges.collect())
 }
 
 /// Looks up one offset in each partition, and retries those whose leader is changing. The result
@@ -51,8 +50,7 @@ pub(super) async fn find_offsets(
     let started_at = Instant::now();
     let mut found = PerPartition::new();
     while !pending.is_empty() {
-        let topics: BTreeSet<&str> =
-            pending.keys().map(|(topic, _)| topic.as_str()).collect_btree();
+        let topics: BTreeSet<&str> = pending.keys().map(|(topic, _)| topic.as_str()).collect();
         let topics = Vec::from_iter(topics);
         let metadata = admin.client().refresh(Topics::Named(&topics), false).await?;
         let mut by_leader: BTreeMap<NodeId, Lookups> = BTreeMap::new();
@@ -84,7 +82,7 @@ pub(super) async fn find_offsets(
 }
 
 fn lookups(partitions: &[TopicPartition], spec: OffsetSpec) -> Lookups {
-    partitions.iter().map(|partition| (partition.clone(), spec)).collect_btree()
+    partitions.iter().map(|partition| (partition.clone(), spec)).collect()
 }
 
 fn leader_of(metadata: &Metadata, (name, index): &TopicPartition) -> Result<NodeId, ClientError> {

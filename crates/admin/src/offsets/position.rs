@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collect::CollectBTree;
 use milena_client::admin::{Admin, OffsetSpec, TopicPartition};
 use milena_client::consumer::Isolation;
 use milena_client::metadata::Topic;
@@ -172,7 +171,7 @@ pub(crate) async fn resolve(
             "it was deleted and recreated in the meantime; nothing was changed".to_owned();
         return Err(Refused { code: ErrorCode::INVALID_REQUEST, message: Some(message) }.of(name));
     }
-    let positions: BTreeMap<_, _> = positions.into_iter().collect_btree();
+    let positions: BTreeMap<_, _> = positions.into_iter().collect();
     let resolved = ranges.into_iter().filter_map(|(partition, range)| {
         let position = positions.get(&partition)?;
         let offset = range.and_then(|range| {
@@ -182,7 +181,7 @@ pub(crate) async fn resolve(
         });
         Some((partition.1, offset))
     });
-    Ok(resolved.collect_btree())
+    Ok(resolved.collect())
 }
 
 fn nothing_to_shift((topic, index): &TopicPartition) -> ClientError {

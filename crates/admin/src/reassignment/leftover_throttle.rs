@@ -5,7 +5,8 @@
 //! same replicas on both sides, and one that is set ahead of a move names a broker without a
 //! replica.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_client::ClientError;
 use milena_client::admin::{Admin, Resource};
 use milena_cluster::placement::{ClusterSnapshot, PartitionPlacement, PlacementGoal};
@@ -18,7 +19,7 @@ const TOPICS_PER_REQUEST: usize = 500;
 #[derive(Debug)]
 pub(super) struct LeftoverThrottle {
     /// The lists of each affected topic, without the entries that were left.
-    topics: OrdMap<String, PreviousSettings>,
+    topics: BTreeMap<String, PreviousSettings>,
     /// Whether other replicas are throttled too, and so need the brokers' rates.
     has_other_lists: bool,
 }
@@ -31,7 +32,7 @@ impl LeftoverThrottle {
         seen: &ClusterSnapshot,
     ) -> Result<Option<Self>, ClientError> {
         let mut lists = fetch_lists(admin, seen).await?;
-        let mut affected = OrdSet::new();
+        let mut affected = BTreeSet::new();
         for partition in &seen.partitions {
             let topic = partition.id.topic.as_str();
             if let Some(lists) = lists.get_mut(topic)
@@ -74,10 +75,10 @@ impl LeftoverThrottle {
 async fn fetch_lists(
     admin: &Admin,
     seen: &ClusterSnapshot,
-) -> Result<OrdMap<String, PreviousSettings>, ClientError> {
+) -> Result<BTreeMap<String, PreviousSettings>, ClientError> {
     let mut names: Vec<&str> = seen.partitions.iter().map(|it| it.id.topic.as_str()).collect();
     names.dedup();
-    let mut lists: OrdMap<String, PreviousSettings> = OrdMap::new();
+    let mut lists: BTreeMap<String, PreviousSettings> = BTreeMap::new();
     for names in names.chunks(TOPICS_PER_REQUEST) {
         for (side, key) in REPLICA_LIST_KEYS.into_iter().enumerate() {
             for (topic, list) in admin.topics_setting(names, key).await? {

@@ -1,8 +1,8 @@
 //! Connects the planners of [`milena_cluster::placement`] to what the admin client returns.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_client::admin::{DescribedBroker, Reassignment};
 use milena_client::metadata::Topic;
 use milena_cluster::metadata::image::PartitionImage;
@@ -26,7 +26,7 @@ pub fn build_snapshot(
         rack: broker.rack.as_deref().map(Text::from),
         is_live: !broker.is_fenced,
     });
-    let moving: OrdMap<_, _> =
+    let moving: BTreeMap<_, _> =
         moving.iter().map(|one| ((one.topic.as_str(), one.partition), one)).collect();
     let mut partitions = Vec::new();
     for topic in topics {

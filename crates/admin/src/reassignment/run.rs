@@ -2,9 +2,9 @@
 //! in sync, so no partition ever has fewer in-sync replicas than before. An interrupted run can be
 //! repeated, and resumes the moves that it finds.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use milena_base::collections::OrdSet;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, Move, Reassignment};
 use milena_cluster::placement::{
@@ -262,11 +262,11 @@ impl ReplicaMigration {
 #[derive(Default)]
 struct MigrationState {
     /// Partitions whose move has started, perhaps in an interrupted run.
-    begun: OrdSet<TopicPartition>,
+    begun: BTreeSet<TopicPartition>,
     idle_looks: usize,
     leaderless_looks: usize,
     /// The fenced brokers that the reassignment waits for.
-    fenced: OrdSet<NodeId>,
+    fenced: BTreeSet<NodeId>,
     reported: String,
     leftover: Option<LeftoverThrottle>,
 }
@@ -320,7 +320,7 @@ impl MigrationState {
         observer: &mut impl MigrationObserver,
     ) {
         let targets = under_way.iter().flat_map(Reassignment::target);
-        let fenced: OrdSet<NodeId> = targets.filter(|id| !seen.is_live(*id)).collect();
+        let fenced: BTreeSet<NodeId> = targets.filter(|id| !seen.is_live(*id)).collect();
         for id in fenced.difference(&self.fenced) {
             observer.warn(&format!(
                 "waiting for broker {id}, which is fenced: start it, or stop this command and run \
@@ -421,7 +421,7 @@ async fn fetch_snapshot(
     Ok((build_snapshot(&brokers, &topics, &moving), moving))
 }
 
-fn are_fenced(ids: &OrdSet<NodeId>) -> String {
+fn are_fenced(ids: &BTreeSet<NodeId>) -> String {
     let (noun, verb) = if ids.len() == 1 { ("broker", "is") } else { ("brokers", "are") };
     format!("{noun} {} {verb} fenced", join_ids(ids))
 }

@@ -4,7 +4,8 @@
 //! Existing limits are read first. New entries are added to a topic's lists, and the previous
 //! values are restored at the end.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_client::ClientError;
 use milena_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigSource, Resource};
 use milena_cluster::placement::{ClusterSnapshot, PlannedMove};
@@ -21,7 +22,7 @@ pub const RATE_KEYS: [&str; 2] =
     ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 
 /// Throttled replicas of a topic, as partition and broker.
-type ThrottledReplicas = OrdSet<(PartitionIndex, NodeId)>;
+type ThrottledReplicas = BTreeSet<(PartitionIndex, NodeId)>;
 /// The previous values of two settings, if they were set.
 pub(super) type PreviousSettings = [Option<String>; 2];
 
@@ -44,14 +45,14 @@ struct OnTopic {
 #[derive(Debug)]
 pub struct ReplicationThrottle {
     bytes_per_second: i64,
-    topics: OrdMap<String, OnTopic>,
-    brokers: OrdMap<NodeId, PreviousSettings>,
+    topics: BTreeMap<String, OnTopic>,
+    brokers: BTreeMap<NodeId, PreviousSettings>,
 }
 
 impl ReplicationThrottle {
     /// Creates a per-broker limit in bytes per second, without applying it yet.
     pub fn new(bytes_per_second: i64) -> Self {
-        Self { bytes_per_second, topics: OrdMap::new(), brokers: OrdMap::new() }
+        Self { bytes_per_second, topics: BTreeMap::new(), brokers: BTreeMap::new() }
     }
 
     /// Extends the limit to these reassignments. Must be called before they start.
@@ -62,7 +63,7 @@ impl ReplicationThrottle {
         snapshot: &ClusterSnapshot,
     ) -> Result<(), ClientError> {
         let changed = steps.iter().map(|step| step.id.topic.as_str());
-        let changed: OrdSet<&str> = changed.collect();
+        let changed: BTreeSet<&str> = changed.collect();
         for name in &changed {
             self.record_topic(admin, name).await?;
         }
@@ -254,7 +255,7 @@ fn merge_replicas(before: Option<&str>, more: &ThrottledReplicas) -> String {
         return before.to_owned();
     }
     let there: Vec<&str> = before.split(',').map(str::trim).filter(|it| !it.is_empty()).collect();
-    let known: OrdSet<&str> = there.iter().copied().collect();
+    let known: BTreeSet<&str> = there.iter().copied().collect();
     let more = more.iter().map(|(index, id)| format!("{index}:{id}"));
     let more = more.filter(|pair| !known.contains(pair.as_str()));
     there.iter().map(|pair| (*pair).to_owned()).chain(more).collect::<Vec<_>>().join(",")

@@ -1,8 +1,8 @@
 //! The active controller's verdicts: what reassignments wait for, and which brokers to avoid.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use milena_base::collections::OrdMap;
 use milena_client::admin::Admin;
 use milena_protocol::api::node_reassignments::ListPartitionReassignmentsRequest;
 use milena_protocol::ids::NodeId;
@@ -21,7 +21,7 @@ pub struct ControllerVerdicts {
     /// The brokers that should get a new replica only if no other can take it.
     pub avoided: Vec<NodeId>,
     /// The reassignments that cannot complete yet.
-    pub waits: OrdMap<TopicPartition, PartitionWait>,
+    pub waits: BTreeMap<TopicPartition, PartitionWait>,
 }
 
 /// What the reassignment of one partition waits for.
@@ -41,7 +41,7 @@ impl ControllerVerdicts {
             ListPartitionReassignmentsRequest { include_verdicts: true, ..Default::default() };
         let response = timeout(RESPONSE_TIMEOUT, admin.client().ask_any(&request)).await;
         let response = response.ok()?.ok().filter(|it| it.error_code.is_none())?;
-        let mut waits = OrdMap::new();
+        let mut waits = BTreeMap::new();
         for topic in response.topics {
             for it in topic.partitions.into_iter().filter(|it| !it.wait_reason.is_empty()) {
                 let id = TopicPartition::new(topic.name.clone(), it.partition_index);
@@ -67,7 +67,7 @@ pub struct WaitReason {
 pub struct ReassignmentWaits {
     queried_at: Option<Instant>,
     /// The number of consecutive queries that have returned each reason.
-    streaks: OrdMap<String, usize>,
+    streaks: BTreeMap<String, usize>,
 }
 
 impl ReassignmentWaits {
@@ -83,7 +83,7 @@ impl ReassignmentWaits {
         }
         let verdicts = ControllerVerdicts::query(admin).await.unwrap_or_default();
         self.queried_at = Some(Instant::now());
-        let mut waiting: OrdMap<String, (TopicPartition, bool, usize)> = OrdMap::new();
+        let mut waiting: BTreeMap<String, (TopicPartition, bool, usize)> = BTreeMap::new();
         for (id, wait) in verdicts.waits {
             if is_selected(&id, &wait.replicas) {
                 let entry = waiting.entry(wait.reason);

@@ -3,7 +3,8 @@
 //! Clones share unchanged data, so each image has its own index. An update costs the same with a
 //! hundred ACLs as with a hundred thousand.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_base::sorted_map::SortedMap;
 use milena_protocol::acl::{AclOperation, AclResourceType};
 use milena_protocol::ids::Uuid;
@@ -17,7 +18,7 @@ use super::rules::{AclSubject, PatternRules};
 pub struct AclIndex {
     by_id: SortedMap<Uuid, Acl>,
     /// The ACLs by resource type code and pattern.
-    by_resource: OrdMap<i8, PatternTree>,
+    by_resource: BTreeMap<i8, PatternTree>,
     /// The ACLs that affect writing to topics, across all patterns.
     topic_writers: PatternRules,
 }

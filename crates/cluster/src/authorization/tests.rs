@@ -1,6 +1,6 @@
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use milena_base::collections::OrdSet;
 use milena_protocol::acl::{AclOperation, AclPatternType, AclPermission, AclResourceType};
 use milena_protocol::ids::Uuid;
 use milena_protocol::metadata_record::AccessControlEntryRecord;
@@ -148,7 +148,7 @@ impl NaiveAuthorizer<'_> {
                 && [2, 4].contains(&acl.operation())
                 && Self::applies_to(acl, subject)
         });
-        let (mut denied, mut allowed) = (OrdSet::new(), OrdSet::new());
+        let (mut denied, mut allowed) = (BTreeSet::new(), BTreeSet::new());
         for acl in about_writing {
             let patterns = if acl.permission_type() == 2 { &mut denied } else { &mut allowed };
             patterns.insert((acl.pattern_type(), acl.resource_name()));

@@ -8,10 +8,9 @@
 //! | A topic id | `pinned` | `true` if an operator has assigned the topic's replicas |
 //! | A topic id | A partition index | The partition's last [`StartedMove`] in JSON, for an hour |
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
 use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 use serde::{Deserialize, Serialize};
@@ -77,7 +76,7 @@ impl StartedMove {
 
 fn sorted_ids(nodes: impl Iterator<Item = NodeId>) -> Vec<i32> {
     let mut ids: Vec<i32> = nodes.map(|node| node.0).collect();
-    ids.stable_sort();
+    ids.sort();
     ids
 }
 
@@ -85,7 +84,7 @@ fn sorted_ids(nodes: impl Iterator<Item = NodeId>) -> Vec<i32> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BalanceOrders {
     pub run: Option<BalanceRun>,
-    pub drains: OrdMap<NodeId, Drain>,
+    pub drains: BTreeMap<NodeId, Drain>,
 }
 
 impl BalanceOrders {
@@ -116,7 +115,7 @@ impl BalanceOrders {
 #[derive(Debug, Default)]
 pub struct TopicLedger {
     pub is_pinned: bool,
-    pub moves: OrdMap<PartitionIndex, StartedMove>,
+    pub moves: BTreeMap<PartitionIndex, StartedMove>,
 }
 
 impl TopicLedger {
@@ -176,7 +175,7 @@ pub fn copy_rate(resolver: &ConfigResolver<'_>) -> i64 {
     };
     // The receivers share it, so that it also holds for a broker that sends to all of them.
     let adding = image.reassignments().flat_map(|(_, _, partition)| &partition.adding_replicas);
-    (throttle / adding.collect::<OrdSet<_>>().len().max(1) as i64).max(1)
+    (throttle / adding.collect::<BTreeSet<_>>().len().max(1) as i64).max(1)
 }
 
 /// The record that starts or ends a run.
@@ -209,7 +208,7 @@ pub fn pruning_records(
     image: &MetadataImage,
     is_kept: impl Fn(&StartedMove) -> bool,
 ) -> impl Iterator<Item = MetadataRecord> {
-    let topics: OrdMap<String, _> = image.topics().map(|it| (it.id().to_string(), it)).collect();
+    let topics: BTreeMap<String, _> = image.topics().map(|it| (it.id().to_string(), it)).collect();
     let own = BALANCER.siblings(image);
     let entries = own.flat_map(|(name, entries)| entries.iter().map(move |entry| (name, entry)));
     let obsolete = entries.filter(move |(name, (key, value))| {

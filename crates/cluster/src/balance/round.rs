@@ -1,8 +1,8 @@
 //! One round of the balancer: the plan, whether it may be carried out, and its next moves.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicPartition;
@@ -78,7 +78,7 @@ pub struct BalanceRound {
     /// The number of reassignments in progress.
     pub moving: usize,
     /// The bytes that each broker has to copy, for the plan and the reassignments in progress.
-    pub incoming_bytes: OrdMap<NodeId, u64>,
+    pub incoming_bytes: BTreeMap<NodeId, u64>,
     pub pinned_topics: Vec<String>,
 }
 
@@ -179,7 +179,7 @@ fn hold(
         return Some(BalanceHold::ManyBrokersAway(away().map(|broker| broker.id).collect()));
     }
     let present = members().filter(|broker| !is_away(broker.role));
-    let racks: OrdSet<&Text> = present.filter_map(|broker| broker.rack.as_ref()).collect();
+    let racks: BTreeSet<&Text> = present.filter_map(|broker| broker.rack.as_ref()).collect();
     if let Some(rack) = away().filter_map(|it| it.rack.as_ref()).find(|it| !racks.contains(it)) {
         return Some(BalanceHold::RackAway(rack.clone()));
     }
@@ -205,7 +205,7 @@ fn within_slots<'a>(
     survey: &Survey<'_>,
 ) -> Vec<BalanceMove> {
     let slots = |bytes: u64| if bytes >= LARGE_BYTES { SLOTS_PER_LARGE_MOVE } else { 1 };
-    let mut used: OrdMap<NodeId, usize> = OrdMap::new();
+    let mut used: BTreeMap<NodeId, usize> = BTreeMap::new();
     for moving in survey.moving.iter().filter(|it| it.is_own) {
         for broker in moving.partition.adding_replicas.iter().chain([&moving.partition.leader]) {
             *used.entry(*broker).or_default() += slots(moving.bytes);

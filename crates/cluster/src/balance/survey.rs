@@ -1,6 +1,7 @@
 //! Builds the planner's model from the metadata and from what brokers report.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -25,13 +26,13 @@ pub struct BrokerLoad {
     pub total_bytes: u64,
     pub free_bytes: u64,
     /// The ids of its directories that are low on space or full.
-    pub short_directories: OrdSet<String>,
+    pub short_directories: BTreeSet<String>,
     /// Whether one of its directories is degraded, so that it gets no replicas.
     pub is_degraded: bool,
     /// Whether none of its directories has space for copies. Releases up to 0.5.0 omit it.
     pub pauses_copies: bool,
     /// By topic and partition.
-    pub replicas: OrdMap<String, OrdMap<i32, ReplicaLoad>>,
+    pub replicas: BTreeMap<String, BTreeMap<i32, ReplicaLoad>>,
 }
 
 impl BrokerLoad {
@@ -49,14 +50,14 @@ impl BrokerLoad {
 pub struct ReplicaLoad(pub u64, pub Option<u64>);
 
 /// The reports about one topic, by broker and partition.
-type TopicLoads<'a> = OrdMap<NodeId, &'a OrdMap<i32, ReplicaLoad>>;
+type TopicLoads<'a> = BTreeMap<NodeId, &'a BTreeMap<i32, ReplicaLoad>>;
 
 /// Everything that a round of the balancer depends on, except its [`BalanceWatch`].
 #[derive(Clone, Copy, Debug)]
 pub struct BalanceInput<'a> {
     pub resolver: ConfigResolver<'a>,
     /// The reports of the brokers that responded.
-    pub loads: &'a OrdMap<NodeId, BrokerLoad>,
+    pub loads: &'a BTreeMap<NodeId, BrokerLoad>,
     pub now: ClockReading,
 }
 
@@ -77,10 +78,10 @@ pub(super) struct Survey<'a> {
     pub(super) partitions: Vec<PartitionModel>,
     pub(super) moving: Vec<MoveInProgress<'a>>,
     /// What each broker holds, without the replicas that it is still copying.
-    pub(super) totals: OrdMap<NodeId, BrokerTotals>,
+    pub(super) totals: BTreeMap<NodeId, BrokerTotals>,
     /// The bytes that each broker has still to copy.
-    pub(super) arriving: OrdMap<NodeId, u64>,
-    leaving: OrdMap<NodeId, u64>,
+    pub(super) arriving: BTreeMap<NodeId, u64>,
+    leaving: BTreeMap<NodeId, u64>,
     /// The number of partitions whose rate is known.
     measured: usize,
     pub(super) pinned_topics: Vec<String>,
@@ -91,7 +92,7 @@ impl<'a> Survey<'a> {
         let image = input.resolver.image;
         let mut survey = Self::default();
         survey.totals.extend(image.brokers().map(|broker| (broker.id, BrokerTotals::default())));
-        let mut loads: OrdMap<&str, TopicLoads<'_>> = OrdMap::new();
+        let mut loads: BTreeMap<&str, TopicLoads<'_>> = BTreeMap::new();
         for (broker, load) in input.loads {
             for (topic, replicas) in &load.replicas {
                 loads.entry(topic).or_default().insert(*broker, replicas);

@@ -4,9 +4,9 @@
 //! Every node watches, so a new active controller knows the same as the old one. A node that has
 //! just started counts from its own start, which can only delay a move.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::{BrokerEpoch, NodeId};
 use milena_protocol::partition::TopicIdPartition;
 
@@ -17,12 +17,12 @@ use crate::time::MonotonicTime;
 #[derive(Clone, Debug, Default)]
 pub struct BalanceWatch {
     /// The epoch with which each broker was last active.
-    epochs: OrdMap<NodeId, BrokerEpoch>,
-    absent_since: OrdMap<NodeId, MonotonicTime>,
+    epochs: BTreeMap<NodeId, BrokerEpoch>,
+    absent_since: BTreeMap<NodeId, MonotonicTime>,
     joined_at: Option<MonotonicTime>,
     restarted_at: Option<MonotonicTime>,
     /// The bytes that each move had copied when that last changed.
-    progress: OrdMap<TopicIdPartition, (u64, MonotonicTime)>,
+    progress: BTreeMap<TopicIdPartition, (u64, MonotonicTime)>,
 }
 
 impl BalanceWatch {

@@ -1,6 +1,6 @@
 //! Matching of clients against subscriptions.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
 
 use crate::configs::elements;
 use crate::pattern::{Alphabet, NamePattern, StepBudget};
@@ -42,12 +42,12 @@ impl<'a> ClientAttributes<'a> {
 
 /// Regular expressions by attribute name, all of which must match.
 #[derive(Clone, Debug, Default)]
-pub struct ClientPatterns(OrdMap<String, NamePattern>);
+pub struct ClientPatterns(BTreeMap<String, NamePattern>);
 
 impl ClientPatterns {
     /// Reads a list such as `client_id=app-.*,client_software_name=librdkafka`.
     pub fn read(list: &str) -> Result<Self, String> {
-        let mut patterns = OrdMap::new();
+        let mut patterns = BTreeMap::new();
         let mut budget = StepBudget::for_one_name();
         for pattern in elements(list) {
             let invalid =

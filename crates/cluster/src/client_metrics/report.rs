@@ -1,7 +1,7 @@
 //! The latest metrics of a client, bounded in size.
 
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
+use std::collections::BTreeMap;
+
 use milena_protocol::otlp::{Attributes, MetricPoint, OtlpError, PointKind, read_points};
 
 const MAX_DATA_POINTS: usize = 500;
@@ -36,7 +36,7 @@ pub struct ClientReport {
     pub identity: ClientIdentity,
     /// The attributes that the client reports about itself, such as `group_id`, `transactional_id`
     /// and `client_rack`.
-    pub about: OrdMap<String, String>,
+    pub about: BTreeMap<String, String>,
     /// The data points, sorted by name and attributes.
     pub figures: Vec<ClientDataPoint>,
     pub(super) text_bytes: usize,
@@ -67,7 +67,7 @@ impl ClientReport {
         };
         let mut report = Self { identity, ..Self::default() };
         read_points(metrics, |point| report.add(&point))?;
-        report.figures.stable_sort_by(|one, other| one.key().cmp(&other.key()));
+        report.figures.sort_by(|one, other| one.key().cmp(&other.key()));
         report.figures.dedup_by(|one, other| one.key() == other.key());
         Ok(report)
     }

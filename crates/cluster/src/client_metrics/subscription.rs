@@ -1,9 +1,9 @@
 //! Subscriptions: which metrics a client should push, and how often.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_base::collections::OrdSet;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::Uuid;
 use milena_protocol::record::batch::crc32c;
@@ -44,7 +44,7 @@ struct Subscription {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestedMetrics {
     /// Sorted metric name prefixes. A single empty prefix matches all metrics.
-    prefixes: OrdSet<Cow<'static, str>>,
+    prefixes: BTreeSet<Cow<'static, str>>,
     pub interval: Duration,
 }
 
@@ -73,7 +73,7 @@ impl Subscriptions {
             return RequestedMetrics { prefixes, interval };
         }
         let mut requested = RequestedMetrics {
-            prefixes: OrdSet::new(),
+            prefixes: BTreeSet::new(),
             interval: client_metrics_keys::INTERVAL_MS.read(|_| None),
         };
         for one in matching {
@@ -82,7 +82,7 @@ impl Subscriptions {
         }
         if requested.prefixes.contains(ALL) {
             // Some clients treat `*` as a literal prefix, but all of them support the empty prefix.
-            requested.prefixes = OrdSet::from([Cow::Borrowed("")]);
+            requested.prefixes = BTreeSet::from([Cow::Borrowed("")]);
         }
         requested
     }

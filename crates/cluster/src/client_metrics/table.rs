@@ -3,10 +3,10 @@
 //! Clients can invent ids freely, so their number and memory are bounded, and the least recently
 //! seen client is evicted first. An evicted client starts over with its next request.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
 
@@ -26,9 +26,9 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub struct ClientTable {
-    clients: OrdMap<Uuid, KnownClient>,
+    clients: BTreeMap<Uuid, KnownClient>,
     /// The clients in LRU order, keyed by the sequence number of their last request.
-    turns: OrdMap<u64, Uuid>,
+    turns: BTreeMap<u64, Uuid>,
     last_turn: u64,
     report_bytes: usize,
     swept_at: MonotonicTime,

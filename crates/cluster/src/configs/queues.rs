@@ -1,8 +1,8 @@
 //! The settings for key order and scheduled delivery, which need [`QUEUES_LEVEL`].
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::codec::Text;
 
 use super::resolve::ConfigResolver;
@@ -152,7 +152,7 @@ fn target_in(overrides: &ConfigOverrides) -> Option<&Text> {
 
 /// The targets that a request has set so far, which the image does not have yet.
 #[derive(Debug, Default)]
-pub struct ScheduleTargets(OrdMap<Text, Text>);
+pub struct ScheduleTargets(BTreeMap<Text, Text>);
 
 impl ScheduleTargets {
     /// Checks and notes the target among a topic's new overrides. It need not exist.

@@ -1,9 +1,8 @@
 //! The static configuration that a broker reads at start.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Deref;
-
-use milena_base::collections::{OrdMap, OrdSet};
 
 use super::secret::HIDDEN;
 
@@ -11,9 +10,9 @@ use super::secret::HIDDEN;
 /// provider are secret and never displayed.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct StaticValues {
-    values: OrdMap<String, String>,
-    secret: OrdSet<String>,
-    lowered_defaults: OrdMap<String, String>,
+    values: BTreeMap<String, String>,
+    secret: BTreeSet<String>,
+    lowered_defaults: BTreeMap<String, String>,
 }
 
 impl StaticValues {
@@ -48,7 +47,7 @@ impl StaticValues {
 }
 
 impl Deref for StaticValues {
-    type Target = OrdMap<String, String>;
+    type Target = BTreeMap<String, String>;
 
     fn deref(&self) -> &Self::Target {
         &self.values

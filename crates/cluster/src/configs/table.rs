@@ -2,8 +2,6 @@
 
 use std::sync::LazyLock;
 
-use milena_base::sort::StableSort;
-
 use super::declaration::ConfigDeclaration;
 use super::{broker_keys, client_metrics_keys, group_keys, topic_keys};
 
@@ -16,7 +14,7 @@ static CLIENT_METRICS: DeclarationTable = LazyLock::new(|| sorted(client_metrics
 
 fn sorted(keys: &[&'static ConfigDeclaration]) -> Vec<&'static ConfigDeclaration> {
     let mut keys = keys.to_vec();
-    keys.stable_sort_by_key(|declaration| declaration.name);
+    keys.sort_by_key(|declaration| declaration.name);
     keys
 }
 

@@ -1,6 +1,7 @@
 //! Creation and deletion of access control entries.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_protocol::acl::{
     AclOperation, AclPatternType, AclPermission, AclResourceType, CLUSTER_NAME,
 };
@@ -79,7 +80,7 @@ impl Controller {
         &self,
         filters: &[AclFilter],
     ) -> ControllerDecision<Result<Vec<Vec<Acl>>, ControllerError>> {
-        let mut deleted: OrdSet<Uuid> = OrdSet::new();
+        let mut deleted: BTreeSet<Uuid> = BTreeSet::new();
         let mut response = Vec::new();
         let (mut comparisons, mut matches) = (0, 0_usize);
         for filter in filters {

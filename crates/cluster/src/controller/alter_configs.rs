@@ -5,7 +5,8 @@
 //! group's is INVALID_CONFIG. Values are stored in their canonical form, and the changed
 //! configuration is checked as a whole.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::spelling::did_you_mean_setting;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -70,7 +71,7 @@ impl Controller {
         }
         let mut records = Vec::new();
         let mut targets = ScheduleTargets::default();
-        let mut counts: OrdMap<&ConfigResource, usize> = OrdMap::new();
+        let mut counts: BTreeMap<&ConfigResource, usize> = BTreeMap::new();
         for alteration in alterations {
             *counts.entry(&alteration.resource).or_default() += 1;
         }
@@ -125,7 +126,7 @@ impl Controller {
         topic: &str,
         configs: &[(Text, Option<Text>)],
     ) -> Result<ConfigOverrides, ControllerError> {
-        let mut overrides = OrdMap::new();
+        let mut overrides = BTreeMap::new();
         for (name, value) in configs {
             let declaration = declared(ConfigResource::TOPIC, name)?;
             let Some(value) = value else {
@@ -251,7 +252,7 @@ impl Controller {
         let current = self.image.config(resource).map(|entries| (**entries).clone());
         let current = current.unwrap_or_default();
         let mut after = current.clone();
-        let mut names = OrdSet::new();
+        let mut names = BTreeSet::new();
         for (name, operation, value) in &alteration.changes {
             if !names.insert(name.as_str()) {
                 let message = format!("Error due to duplicate config keys: {name}");
@@ -288,7 +289,7 @@ impl Controller {
         before: &ConfigOverrides,
         after: &ConfigOverrides,
     ) -> Result<Vec<MetadataRecord>, ControllerError> {
-        let names: OrdSet<&Text> = before.keys().chain(after.keys()).collect();
+        let names: BTreeSet<&Text> = before.keys().chain(after.keys()).collect();
         let changed: Vec<&Text> =
             names.into_iter().filter(|name| before.get(*name) != after.get(*name)).collect();
         let mut records: Vec<MetadataRecord> = changed
@@ -441,7 +442,7 @@ impl Controller {
             }
             ConfigOperation::Subtract => {
                 let mut list = self.list_in_force(resource, name, declaration);
-                let gone: OrdSet<&str> = elements(value).collect();
+                let gone: BTreeSet<&str> = elements(value).collect();
                 list.retain(|word| !gone.contains(word.as_str()));
                 list.join(",").into()
             }
@@ -565,7 +566,7 @@ fn check_dynamic(
 pub fn resources_of_kind(
     image: &crate::metadata::image::MetadataImage,
     kind: i8,
-) -> OrdMap<Text, i8> {
+) -> BTreeMap<Text, i8> {
     image
         .config_resources()
         .filter(|resource| resource.kind == kind)

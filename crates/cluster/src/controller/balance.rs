@@ -1,6 +1,7 @@
 //! The controller's part in balancing: operators' commands, and the steps of the balancer.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
@@ -234,7 +235,7 @@ impl Controller {
             let target = wanted.replicas.as_ref()?;
             (target.len() == current.len() && *target != current).then(|| topic.id())
         });
-        let topics: OrdSet<Uuid> = topics.collect();
+        let topics: BTreeSet<Uuid> = topics.collect();
         topics.into_iter().filter_map(|id| ledger::assignment_record(&self.image, id)).collect()
     }
 }

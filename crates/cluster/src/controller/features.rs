@@ -7,7 +7,6 @@
 
 use std::fmt;
 
-use milena_base::sort::StableSort;
 use milena_base::spelling::did_you_mean;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -111,7 +110,7 @@ pub fn bootstrap(static_values: &StaticValues) -> Vec<MetadataRecord> {
     let mut features: Vec<&FeatureSupport> =
         SUPPORTED.iter().filter(|feature| feature.initial_level > 0).collect();
     // Kafka expects the metadata version first.
-    features.stable_sort_by_key(|feature| (feature.name != METADATA_VERSION, feature.name));
+    features.sort_by_key(|feature| (feature.name != METADATA_VERSION, feature.name));
     let level = |feature: &FeatureSupport| {
         MetadataRecord::FeatureLevel(FeatureLevelRecord {
             name: feature.name.into(),

@@ -4,7 +4,8 @@
 //! leader epoch and partition epoch, and the broker epoch of each replica. If any of them is stale,
 //! the proposal is rejected, so a replica that has since restarted cannot rejoin the ISR unnoticed.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, PartitionChangeRecord, PartitionRecord};
@@ -70,7 +71,7 @@ impl Controller {
         if let Err(error) = self.registered(broker, broker_epoch) {
             return ControllerDecision { records, response: Err(error) };
         }
-        let mut seen = OrdSet::new();
+        let mut seen = BTreeSet::new();
         let response = changes
             .iter()
             .map(|wanted| {
@@ -213,7 +214,7 @@ fn check_members(
     wanted: &IsrChange,
 ) -> Result<(), ControllerError> {
     let reject = |message: &str| Err(ControllerError::new(ErrorCode::INVALID_REQUEST, message));
-    let ids: OrdSet<NodeId> = wanted.isr.iter().map(|(id, _)| *id).collect();
+    let ids: BTreeSet<NodeId> = wanted.isr.iter().map(|(id, _)| *id).collect();
     if ids.len() != wanted.isr.len() || !ids.iter().all(|id| partition.replicas.contains(id)) {
         return reject("the ISR contains a duplicate node or a node without a replica");
     }

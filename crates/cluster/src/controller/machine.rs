@@ -1,10 +1,10 @@
 //! The controller's state, and how records change it.
 
 use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, ProducerId, Timestamp, Uuid};
@@ -59,11 +59,11 @@ pub struct Controller {
     pub(super) static_values: StaticValues,
     pub(super) image: MetadataImage,
     /// Topics whose names contain dots or underscores, by their name in metrics.
-    pub(super) metric_names: Arc<OrdMap<String, OrdSet<Text>>>,
+    pub(super) metric_names: Arc<BTreeMap<String, BTreeSet<Text>>>,
     /// Empty, except in a view from [`Controller::with_reports`].
     pub(super) reports: BrokerReports,
     /// The partitions that are to lose replicas, each with an offset by which it last changed.
-    pub(super) removals: OrdMap<TopicIdPartition, Offset>,
+    pub(super) removals: BTreeMap<TopicIdPartition, Offset>,
 }
 
 impl Controller {
@@ -226,7 +226,7 @@ impl Controller {
             .topics()
             .filter(|topic| ambiguous_metric_name(topic.name()).is_some())
             .count();
-        assert_eq!(ambiguous, self.metric_names.values().map(OrdSet::len).sum::<usize>());
-        assert!(!self.metric_names.values().any(OrdSet::is_empty), "a deleted name stays taken");
+        assert_eq!(ambiguous, self.metric_names.values().map(BTreeSet::len).sum::<usize>());
+        assert!(!self.metric_names.values().any(BTreeSet::is_empty), "a deleted name stays taken");
     }
 }

@@ -1,7 +1,7 @@
 //! Which brokers the controller offers to the placement of new partitions.
 
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
+use std::collections::BTreeMap;
+
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 
@@ -31,7 +31,7 @@ impl Controller {
         };
         let mut eligible: Vec<Verdict> =
             self.image.brokers().map(verdict).filter(|it| it.is_eligible()).collect();
-        eligible.stable_sort();
+        eligible.sort();
         let (best, worst) = (eligible.first().copied(), eligible.get(factor.saturating_sub(1)));
         let brokers = self.image.brokers().filter(|broker| {
             broker.takes_new_replicas() && worst.is_none_or(|worst| verdict(broker) <= *worst)
@@ -57,7 +57,7 @@ impl Controller {
         if self.resolver().broker(broker_keys::MILENA_BALANCE_MODE) != BalanceMode::On {
             return None;
         }
-        let mut counts: OrdMap<NodeId, usize> = OrdMap::new();
+        let mut counts: BTreeMap<NodeId, usize> = BTreeMap::new();
         for (_, partition) in self.image.topics().flat_map(|topic| topic.partitions()) {
             partition.target_replicas().for_each(|id| *counts.entry(id).or_default() += 1);
         }

@@ -1,8 +1,8 @@
 //! Validation and filtering of quotas for users, client ids and IP addresses (KIP-546).
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::metadata_record::{ClientQuotaEntity, ClientQuotaRecord, MetadataRecord};
@@ -44,7 +44,7 @@ impl Controller {
     ) -> ControllerDecision<Vec<Result<(), ControllerError>>> {
         let entities: Vec<Result<QuotaEntity, ControllerError>> =
             alterations.iter().map(|alteration| checked_entity(&alteration.entity)).collect();
-        let mut counts: OrdMap<&QuotaEntity, usize> = OrdMap::new();
+        let mut counts: BTreeMap<&QuotaEntity, usize> = BTreeMap::new();
         entities.iter().flatten().for_each(|entity| *counts.entry(entity).or_default() += 1);
         let mut records = Vec::new();
         let alter = |(entity, alteration): (&Result<QuotaEntity, _>, QuotaAlteration)| {
@@ -65,7 +65,7 @@ impl Controller {
         entity: &QuotaEntity,
         changes: Vec<(Text, Option<f64>)>,
     ) -> Result<Vec<MetadataRecord>, ControllerError> {
-        let mut named = OrdSet::new();
+        let mut named = BTreeSet::new();
         let mut records = Vec::new();
         for (key, value) in changes {
             if !named.insert(key.clone()) {
@@ -94,7 +94,7 @@ impl Controller {
 
 /// Validates an entity and returns it sorted by type, with IP addresses in canonical form.
 fn checked_entity(entity: &QuotaEntity) -> Result<QuotaEntity, ControllerError> {
-    let mut checked: OrdMap<Text, Option<Text>> = OrdMap::new();
+    let mut checked: BTreeMap<Text, Option<Text>> = BTreeMap::new();
     for (entity_type, name) in entity {
         check_type(entity_type)
             .or_else(|_| invalid(format!("Unhandled client quota entity type: {entity_type}")))?;
@@ -178,7 +178,7 @@ fn display(entity: &QuotaEntity) -> String {
     entity.iter().map(part).collect::<Vec<_>>().join(", ")
 }
 
-pub type EntityQuotas<'a> = (&'a QuotaEntity, &'a OrdMap<Text, f64>);
+pub type EntityQuotas<'a> = (&'a QuotaEntity, &'a BTreeMap<Text, f64>);
 
 /// Returns the quotas of the entities that match all filters. `strict` excludes entities with
 /// additional components.
@@ -191,7 +191,7 @@ pub fn matching_quotas<'a>(
     filters: &[QuotaFilter],
     strict: bool,
 ) -> Result<Vec<EntityQuotas<'a>>, ControllerError> {
-    let mut wanted: OrdMap<&str, QuotaMatch> = OrdMap::new();
+    let mut wanted: BTreeMap<&str, QuotaMatch> = BTreeMap::new();
     for QuotaFilter { entity_type, wanted: part } in filters {
         if entity_type.is_empty() {
             return invalid("Invalid empty entity type.");

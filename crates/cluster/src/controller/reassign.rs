@@ -12,7 +12,8 @@
 //! the ISR may have the only copy of a record. Every change that removes a replica starts a new
 //! leader epoch, so that the leader stops counting that replica.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
@@ -109,7 +110,7 @@ impl Controller {
         wanted: &[PartitionReassignment],
         may_change_factor: bool,
     ) -> ControllerDecision<Vec<Result<(), ControllerError>>> {
-        let mut counts: OrdMap<(&str, PartitionIndex), usize> = OrdMap::new();
+        let mut counts: BTreeMap<(&str, PartitionIndex), usize> = BTreeMap::new();
         for it in wanted {
             *counts.entry((it.topic.as_str(), it.partition)).or_default() += 1;
         }

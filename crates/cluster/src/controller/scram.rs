@@ -1,9 +1,9 @@
 //! SCRAM credentials (KIP-554). Keys are derived from the passwords before a change reaches the
 //! controller.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::metadata_record::{
@@ -69,13 +69,13 @@ impl Controller {
         changes: Vec<CredentialChange>,
         is_reserved: impl Fn(&str) -> bool,
     ) -> ControllerDecision<CredentialResults> {
-        let mut by_user: OrdMap<Text, Vec<CredentialChange>> = OrdMap::new();
+        let mut by_user: BTreeMap<Text, Vec<CredentialChange>> = BTreeMap::new();
         for change in changes {
             by_user.entry(change.user().clone()).or_default().push(change);
         }
         let mut records = Vec::new();
         let mut response = Vec::new();
-        let mut revoked = OrdSet::new();
+        let mut revoked = BTreeSet::new();
         for (user, mut changes) in by_user {
             let result = match (changes.pop(), changes.is_empty()) {
                 (Some(change), true) => {

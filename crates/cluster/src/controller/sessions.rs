@@ -8,10 +8,10 @@
 //! updates the sessions after every replayed batch ([`BrokerSessions::update_from_image`]). There
 //! is one session for each registered broker, under its current broker epoch.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
 
 use crate::eligibility::{BrokerReport, BrokerReports, ReplicaCondition};
@@ -31,7 +31,7 @@ const THAW_TIME: Duration = Duration::from_millis(500);
 #[derive(Clone, Debug)]
 pub struct BrokerSessions {
     timeout: Duration,
-    brokers: OrdMap<NodeId, BrokerSession>,
+    brokers: BTreeMap<NodeId, BrokerSession>,
     pub(super) hold: Option<DiskHold>,
     pub(crate) network: NetworkArbiter,
 }

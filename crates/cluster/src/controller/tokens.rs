@@ -7,9 +7,9 @@
 //! Whoever had a user's password may have created or read the tokens that the user owns or has
 //! requested. These tokens are therefore removed when the password is changed or removed.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_base::collections::OrdSet;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
@@ -160,7 +160,7 @@ impl Controller {
 
     /// The records that remove the tokens behind the passwords of these users. Brokers expire the
     /// ones that exceed the limit of one change: see [`orphaned_tokens`].
-    pub(super) fn remove_tokens_of(&self, users: &OrdSet<Text>) -> Vec<MetadataRecord> {
+    pub(super) fn remove_tokens_of(&self, users: &BTreeSet<Text>) -> Vec<MetadataRecord> {
         let is_revoked =
             |token: &&DelegationTokenRecord| users_of(token).any(|it| users.contains(it));
         self.image.tokens().filter(is_revoked).take(MAX_REMOVALS).map(removal).collect()

@@ -3,9 +3,9 @@
 //! This is not in the log: a controller that becomes active gets a heartbeat from every broker at
 //! once. A broker that reports nothing, as Apache Kafka does, is healthy.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::{NodeId, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 
@@ -26,7 +26,7 @@ pub struct BrokerReport {
     /// The brokers whose data it cannot get reliably.
     pub paths: Vec<(NodeId, PathCondition)>,
     /// The logs for which a reassignment or its cancellation has to wait.
-    pub logs: OrdMap<TopicIdPartition, ReplicaCondition>,
+    pub logs: BTreeMap<TopicIdPartition, ReplicaCondition>,
     /// A condition that any of its logs may have.
     pub any_log: Option<ReplicaCondition>,
 }
@@ -34,7 +34,7 @@ pub struct BrokerReport {
 /// The last report of each broker that has any findings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BrokerReports {
-    pub(crate) by_broker: OrdMap<NodeId, Arc<BrokerReport>>,
+    pub(crate) by_broker: BTreeMap<NodeId, Arc<BrokerReport>>,
     /// The broker that has the [hold](crate::liveness::DiskHold).
     pub(crate) held: Option<NodeId>,
     pub(crate) network_holds: Vec<NetworkHold>,

@@ -6,10 +6,10 @@
 //!
 //! Any contact resets the sequence, and so does a pause of this node.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::ids::NodeId;
 
 use super::rules::{DefaultDetectorRules, DetectorRules};
@@ -33,7 +33,7 @@ const TICK_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DetectorInput {
     /// Watch exactly these peers from now on.
-    Watch(OrdSet<NodeId>),
+    Watch(BTreeSet<NodeId>),
     /// The [deadline](FailureDetector::deadline) has passed. Harmless at any other time.
     Tick,
 }
@@ -48,7 +48,7 @@ pub enum DetectorOutput {
 
 #[derive(Clone, Debug)]
 pub struct FailureDetector<R = DefaultDetectorRules> {
-    peers: OrdMap<NodeId, PeerState>,
+    peers: BTreeMap<NodeId, PeerState>,
     deadline: Option<MonotonicTime>,
     rules: PhantomData<R>,
 }
@@ -67,7 +67,7 @@ enum PeerState {
 
 impl<R> Default for FailureDetector<R> {
     fn default() -> Self {
-        Self { peers: OrdMap::new(), deadline: None, rules: PhantomData }
+        Self { peers: BTreeMap::new(), deadline: None, rules: PhantomData }
     }
 }
 
@@ -114,7 +114,7 @@ impl<R: DetectorRules> FailureDetector<R> {
         self.deadline = self.peers.values().map(due_at).min();
     }
 
-    fn watch(&mut self, now: MonotonicTime, peers: &OrdSet<NodeId>) {
+    fn watch(&mut self, now: MonotonicTime, peers: &BTreeSet<NodeId>) {
         self.peers.retain(|id, _| peers.contains(id) && R::keeps_silence());
         for id in peers {
             // This node may have a new role, in which it acts on a verdict differently.

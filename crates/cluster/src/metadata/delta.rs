@@ -4,11 +4,10 @@
 //! changes between two images, so that a broker can apply them in one place. Strings are copied out
 //! of the batch, so that an image does not keep the batch in memory.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
 use milena_base::sorted_map::SortedMap;
 use milena_protocol::codec::{SecretBytes, Text};
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
@@ -47,17 +46,17 @@ pub enum ReplayError {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MetadataChanges {
     /// New and changed partitions, by topic id; all partitions of a new topic.
-    pub partitions: OrdMap<Uuid, OrdSet<PartitionIndex>>,
-    pub created_topics: OrdSet<Uuid>,
-    pub removed_topics: OrdMap<Uuid, Text>,
-    pub configs: OrdSet<ConfigResource>,
-    pub brokers: OrdSet<NodeId>,
+    pub partitions: BTreeMap<Uuid, BTreeSet<PartitionIndex>>,
+    pub created_topics: BTreeSet<Uuid>,
+    pub removed_topics: BTreeMap<Uuid, Text>,
+    pub configs: BTreeSet<ConfigResource>,
+    pub brokers: BTreeSet<NodeId>,
     pub features: bool,
     /// Whether ACLs, credentials, tokens or quotas changed.
     pub security: bool,
     pub quotas: bool,
     /// Users whose last credential was removed, even if they have a new one since.
-    pub removed_users: OrdSet<Text>,
+    pub removed_users: BTreeSet<Text>,
 }
 
 impl MetadataChanges {
@@ -81,7 +80,7 @@ impl MetadataChanges {
                 before.and_then(|topic| topic.partition(index)) != Some(partition)
             };
             let partitions = topic.partitions().filter(|(index, it)| is_new(*index, *it));
-            let partitions: OrdSet<PartitionIndex> = partitions.map(|(index, _)| index).collect();
+            let partitions: BTreeSet<PartitionIndex> = partitions.map(|(index, _)| index).collect();
             if !partitions.is_empty() {
                 changes.partitions.insert(topic.id(), partitions);
             }
@@ -427,7 +426,7 @@ impl MetadataImage {
             .iter()
             .map(|part| (part.entity_type.detach(), part.entity_name.as_ref().map(Text::detach)))
             .collect();
-        entity.stable_sort_by(Ord::cmp);
+        entity.sort_by(Ord::cmp);
         match self.quotas.get_mut(&entity).map(Arc::make_mut) {
             Some(quotas) if record.remove => {
                 quotas.remove(&record.key);

@@ -3,9 +3,9 @@
 //! Clones share unchanged parts, so creating an image for each change is cheap. An image depends
 //! only on the log: the same records produce the same image on every node.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_base::sorted_map::SortedMap;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{
@@ -102,7 +102,7 @@ impl ConfigResource {
     }
 }
 
-pub type ConfigOverrides = OrdMap<Text, Text>;
+pub type ConfigOverrides = BTreeMap<Text, Text>;
 /// The users, clients or addresses that a quota applies to: pairs of entity type and name. No name
 /// means the default.
 pub type QuotaEntity = Vec<(Text, Option<Text>)>;
@@ -113,12 +113,12 @@ pub struct MetadataImage {
     pub(super) epoch: LeaderEpoch,
     pub(super) topics: SortedMap<Uuid, Arc<TopicImage>>,
     pub(super) names: SortedMap<Text, Uuid>,
-    pub(super) brokers: Arc<OrdMap<NodeId, Arc<BrokerImage>>>,
+    pub(super) brokers: Arc<BTreeMap<NodeId, Arc<BrokerImage>>>,
     pub(super) configs: SortedMap<ConfigResource, Arc<ConfigOverrides>>,
-    pub(super) features: Arc<OrdMap<Text, i16>>,
+    pub(super) features: Arc<BTreeMap<Text, i16>>,
     pub(super) next_producer_id: ProducerId,
-    pub(super) controllers: Arc<OrdMap<NodeId, RegisterControllerRecord>>,
-    pub(super) quotas: SortedMap<QuotaEntity, Arc<OrdMap<Text, f64>>>,
+    pub(super) controllers: Arc<BTreeMap<NodeId, RegisterControllerRecord>>,
+    pub(super) quotas: SortedMap<QuotaEntity, Arc<BTreeMap<Text, f64>>>,
     pub(super) acls: Arc<AclIndex>,
     /// By user and mechanism.
     pub(super) credentials: SortedMap<(Text, i8), Arc<UserScramCredentialRecord>>,
@@ -245,11 +245,20 @@ impl MetadataImage {
         self.feature(METADATA_VERSION).max(MINIMUM_METADATA_VERSION)
     }
 
-    /// The level of `milena.version`. At 0, nodes of earlier releases and of Apache Kafka may be in
-    /// the cluster or take over its directories. From 1 on they cannot register. The level never
-    /// decreases.
+    /// The level of `milena.version`, which never decreases.
     pub fn milena_version(&self) -> i16 {
         self.feature(MILENA_VERSION)
+    }
+
+    /// Whether nodes of Apache Kafka may be in the cluster or take over its directories. Nothing
+    /// may then be stored or sent that Kafka would misread.
+    pub fn admits_kafka(&self) -> bool {
+        self.milena_version() == 0
+    }
+
+    /// Whether no node of the previous release can be in the cluster, or return to it.
+    pub fn is_upgrade_finished(&self) -> bool {
+        self.milena_version() >= NEWEST_LEVEL
     }
 
     /// The first producer id that has not been allocated.
@@ -261,12 +270,12 @@ impl MetadataImage {
         self.controllers.values()
     }
 
-    pub fn quotas(&self) -> impl Iterator<Item = (&QuotaEntity, &OrdMap<Text, f64>)> {
+    pub fn quotas(&self) -> impl Iterator<Item = (&QuotaEntity, &BTreeMap<Text, f64>)> {
         self.quotas.iter().map(|(entity, quotas)| (entity, &**quotas))
     }
 
     /// The quotas of one entity, whose parts are ordered by type.
-    pub fn quotas_of(&self, entity: &QuotaEntity) -> Option<&OrdMap<Text, f64>> {
+    pub fn quotas_of(&self, entity: &QuotaEntity) -> Option<&BTreeMap<Text, f64>> {
         self.quotas.get(entity).map(|quotas| &**quotas)
     }
 
@@ -459,7 +468,7 @@ pub struct BrokerImage {
     pub incarnation_id: Uuid,
     pub endpoints: Vec<EndpointImage>,
     /// The lowest and highest supported level of each feature.
-    pub features: OrdMap<Text, (i16, i16)>,
+    pub features: BTreeMap<Text, (i16, i16)>,
     pub rack: Option<Text>,
     /// Whether it is fenced: it leads no partition and is in no ISR.
     pub fenced: bool,

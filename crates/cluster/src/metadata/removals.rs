@@ -6,7 +6,8 @@
 //! The controller removes a replica only once those that replace it have synced its records. That
 //! says nothing about a log that is newer than the removal, or that an unclean election has passed.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_protocol::ids::{LeaderEpoch, NodeId, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, PartitionChangeRecord};
 use milena_protocol::partition::TopicIdPartition;
@@ -61,14 +62,14 @@ impl ReplicaHistory {
 #[derive(Debug)]
 pub struct RemovalSearch {
     node: NodeId,
-    wanted: OrdSet<Uuid>,
-    deleted: OrdSet<Uuid>,
-    replicas: OrdMap<TopicIdPartition, ReplicaHistory>,
+    wanted: BTreeSet<Uuid>,
+    deleted: BTreeSet<Uuid>,
+    replicas: BTreeMap<TopicIdPartition, ReplicaHistory>,
 }
 
 impl RemovalSearch {
-    pub fn new(node: NodeId, wanted: OrdSet<Uuid>) -> Self {
-        Self { node, wanted, deleted: OrdSet::new(), replicas: OrdMap::new() }
+    pub fn new(node: NodeId, wanted: BTreeSet<Uuid>) -> Self {
+        Self { node, wanted, deleted: BTreeSet::new(), replicas: BTreeMap::new() }
     }
 
     /// Reads the next committed record.

@@ -13,7 +13,6 @@
 //! Offsets start at 0 in each file and have no meaning.
 
 use bytes::Bytes;
-use milena_base::sort::StableSort;
 use milena_protocol::control_record::{SnapshotFooterRecord, SnapshotHeaderRecord};
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, ProducerId, Timestamp};
 use milena_protocol::message::{EncodeError, Message};
@@ -72,7 +71,7 @@ pub fn image_records(image: &MetadataImage) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     // `metadata.version` comes first, because it determines the versions of the other records.
     let mut features: Vec<(&str, i16)> = image.features().collect();
-    features.stable_sort_by_key(|(name, _)| (*name != METADATA_VERSION, *name));
+    features.sort_by_key(|(name, _)| (*name != METADATA_VERSION, *name));
     records.extend(features.into_iter().map(|(name, level)| {
         MetadataRecord::from(FeatureLevelRecord { name: name.into(), feature_level: level })
     }));

@@ -5,9 +5,8 @@
 //! is then ahead neither of its input nor of the output that it had written: after a failover it
 //! may repeat records, but skips none.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use milena_base::collections::OrdMap;
 use milena_protocol::partition::TopicIdPartition;
 
 use super::progress::{PartitionProgress, StopReason};
@@ -25,7 +24,7 @@ pub struct SourceEnd {
 }
 
 /// End offsets at the source, by the mirror's topic id and partition.
-pub type SourceEnds = OrdMap<TopicIdPartition, SourceEnd>;
+pub type SourceEnds = BTreeMap<TopicIdPartition, SourceEnd>;
 
 /// Readings of offsets `T` that wait for their data.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -1,6 +1,7 @@
 //! The changes to the ledger. Their JSON is part of the wire protocol, and each can be repeated.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::ledger::{FenceMethod, KnownLag, ReadOnlyFence, SourceTopic};
@@ -50,7 +51,7 @@ pub enum MirrorCommand {
     Failover {
         link: String,
         topics: Vec<String>,
-        lags: OrdMap<String, KnownLag>,
+        lags: BTreeMap<String, KnownLag>,
     },
     /// Makes topics mirrors of their former mirrors, and creates the link if it is new.
     Reverse {
@@ -131,7 +132,7 @@ pub enum LinkChange {
     /// Sets or removes overrides of one mirror.
     Configure {
         topic_id: String,
-        changes: OrdMap<String, Option<String>>,
+        changes: BTreeMap<String, Option<String>>,
     },
     /// Cuts the tails of a reversal.
     Cut(Vec<StoppedPartition>),
@@ -141,7 +142,7 @@ pub enum LinkChange {
     /// Completes a promotion at the source's end offsets, by topic and partition.
     Open {
         attempt: i64,
-        ends: OrdMap<String, Vec<i64>>,
+        ends: BTreeMap<String, Vec<i64>>,
     },
     /// Notes that the fence of a cancelled promotion is gone.
     ForgetFence {
@@ -149,7 +150,7 @@ pub enum LinkChange {
         topic_ids: Vec<String>,
     },
     /// Notes when compacted mirrors had all records, in milliseconds since 1970.
-    NoteCurrent(OrdMap<String, i64>),
+    NoteCurrent(BTreeMap<String, i64>),
     /// Notes which ACLs, quotas and group offsets the source owns, before they are copied.
     NoteCopied {
         added: Vec<String>,
@@ -164,7 +165,7 @@ pub struct NewMirror {
     /// Its id is new, so that the log of a deleted mirror cannot pass for this one's.
     pub shape: SourceShape,
     pub source: SourceTopic,
-    pub overrides: OrdMap<String, String>,
+    pub overrides: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

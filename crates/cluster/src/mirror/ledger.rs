@@ -9,9 +9,9 @@
 //! | `fences` | A topic id | A [`ReadOnlyFence`] in JSON, in the source of a promotion |
 //! | `copied:` and a link's name | An ACL, a quota, or a group's offsets in a topic, that the source owns | `true` |
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::Uuid;
 use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
 use serde::{Deserialize, Serialize};
@@ -186,9 +186,9 @@ pub struct MirroredTopic {
     /// The promotion whose fence may be in place at the source.
     pub held_fence: Option<PromotionAttempt>,
     /// The last cut of each partition.
-    pub cuts: OrdMap<i32, TailCut>,
+    pub cuts: BTreeMap<i32, TailCut>,
     /// By partition, the end offset after which an operator has accepted a gap.
-    pub accepted_gaps: OrdMap<i32, i64>,
+    pub accepted_gaps: BTreeMap<i32, i64>,
 }
 
 impl MirroredTopic {
@@ -333,7 +333,7 @@ pub fn has_links(image: &MetadataImage) -> bool {
     LINKS.stored(image).is_some()
 }
 
-pub fn links(image: &MetadataImage) -> OrdMap<String, Link> {
+pub fn links(image: &MetadataImage) -> BTreeMap<String, Link> {
     LINKS.entries(image).map(|(name, json)| (name.to_owned(), parse_link(json))).collect()
 }
 

@@ -1,6 +1,6 @@
 //! Which topics and topic settings can be copied.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
 
 use super::settings::LinkSettings;
 use crate::configs::{self, ConfigResolver, queues, topic_keys};
@@ -56,7 +56,7 @@ pub struct SourceSetting {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CopiedSettings {
     /// The overrides, in canonical form.
-    pub overrides: OrdMap<String, String>,
+    pub overrides: BTreeMap<String, String>,
     /// The source's effective values that the mirror does not get, as `key=value`.
     pub unsupported: Vec<String>,
     /// The source's name of the `milena.schedule.target`, which is not among the overrides.
@@ -72,7 +72,7 @@ impl CopiedSettings {
         mirror: &str,
     ) -> Self {
         let mut copied = Self::default();
-        let mut rest: OrdMap<&str, _> = source.iter().map(|it| (it.key.as_str(), it)).collect();
+        let mut rest: BTreeMap<&str, _> = source.iter().map(|it| (it.key.as_str(), it)).collect();
         let old_limit = rest.remove(OLD_TIMESTAMP_LIMIT).map(|it| it.value.as_str());
         for (key, lenient) in ALWAYS_COPIED.into_iter().filter(|it| is_copied(link, it.0)) {
             let given = match (key, rest.remove(key).map(|it| it.value.as_str())) {

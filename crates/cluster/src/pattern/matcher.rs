@@ -1,9 +1,9 @@
 //! Matches whole names with a lazy DFA: a transition is computed from the NFA when a name first
 //! needs it, and only that costs steps. So the steps hardly grow with the number of names.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use milena_base::collections::OrdMap;
 use regex_automata::nfa::thompson::{self, NFA, State, WhichCaptures};
 use regex_automata::util::primitives::StateID;
 use regex_syntax::is_word_byte;
@@ -48,7 +48,7 @@ impl NamePattern {
             nfa,
             budget,
             transitions: vec![UNKNOWN; nfa.byte_classes().alphabet_len()],
-            numbers: OrdMap::from([(Rc::clone(&start), 0)]),
+            numbers: BTreeMap::from([(Rc::clone(&start), 0)]),
             states: vec![start],
             visited_in: vec![0; nfa.states().len()],
             round: 0,
@@ -72,7 +72,7 @@ pub struct NameMatcher<'a> {
     /// 1 if a name that ends here matches.
     transitions: Vec<u32>,
     states: Vec<Rc<DfaState>>,
-    numbers: OrdMap<Rc<DfaState>, u32>,
+    numbers: BTreeMap<Rc<DfaState>, u32>,
     /// For each NFA state, the last round that has visited it.
     visited_in: Vec<u32>,
     round: u32,

@@ -1,7 +1,7 @@
 //! Plans the replica moves that even out a broker's disk usage.
 
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_protocol::partition::TopicPartition;
 
 /// Disks whose utilisation differs by less than this fraction count as balanced.
@@ -50,9 +50,9 @@ impl PlannedDisk<'_> {
 /// disks and disks that do not report their size are ignored, and cordoned disks receive no
 /// replicas. Replicas that are already moving count towards their destination.
 pub fn balance_disks(disks: &[DiskState]) -> Vec<DiskMove> {
-    let moving: OrdSet<&TopicPartition> =
+    let moving: BTreeSet<&TopicPartition> =
         disks.iter().flat_map(|disk| &disk.future_replicas).map(|(id, _)| id).collect();
-    let sizes: OrdMap<&TopicPartition, i64> =
+    let sizes: BTreeMap<&TopicPartition, i64> =
         disks.iter().flat_map(|disk| &disk.replicas).map(|(id, bytes)| (id, *bytes)).collect();
     let mut planned = Vec::new();
     for state in disks.iter().filter(|disk| !disk.is_offline && disk.total_bytes > 0) {
@@ -69,7 +69,7 @@ pub fn balance_disks(disks: &[DiskState]) -> Vec<DiskMove> {
 }
 
 fn next_move(disks: &mut [PlannedDisk<'_>]) -> Option<DiskMove> {
-    disks.stable_sort_by(|one, other| one.utilisation().total_cmp(&other.utilisation()));
+    disks.sort_by(|one, other| one.utilisation().total_cmp(&other.utilisation()));
     let emptiest = disks.iter().position(|disk| !disk.state.is_cordoned)?;
     let (from, emptier) = disks.split_last_mut()?;
     let to = emptier.get_mut(emptiest)?;

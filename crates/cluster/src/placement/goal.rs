@@ -1,8 +1,8 @@
 //! What an operator wants from a partition reassignment.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicPartition;
 
@@ -15,7 +15,7 @@ pub enum PlacementGoal {
     /// Each partition of the topic has this many replicas.
     ReplicationFactor(String, usize),
     /// Each of these partitions has exactly these replicas, the preferred leader first.
-    Replicas(OrdMap<TopicPartition, Vec<NodeId>>),
+    Replicas(BTreeMap<TopicPartition, Vec<NodeId>>),
     /// Replicas are on these brokers only.
     Among(Vec<NodeId>),
 }

@@ -4,9 +4,9 @@
 //! replicas rotate over racks and their brokers, and further replicas go to the next racks. Brokers
 //! that are not live are used only if there are too few others, and never as the first replica.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::NodeId;
 
 use super::selection::{Rackless, next_replica};
@@ -72,7 +72,7 @@ fn replicas(
 
 /// The live brokers, or the others, in stripes: one of each rack, then the next of each rack.
 fn striped(brokers: &[BrokerState], is_live: bool) -> Vec<&BrokerState> {
-    let mut racks: OrdMap<Option<&str>, Vec<&BrokerState>> = OrdMap::new();
+    let mut racks: BTreeMap<Option<&str>, Vec<&BrokerState>> = BTreeMap::new();
     for broker in brokers.iter().filter(|broker| broker.is_live == is_live) {
         racks.entry(broker.rack.as_deref()).or_default().push(broker);
     }
@@ -84,7 +84,7 @@ fn striped(brokers: &[BrokerState], is_live: bool) -> Vec<&BrokerState> {
 
 #[cfg(test)]
 mod tests {
-    use milena_base::collections::OrdSet;
+    use std::collections::BTreeSet;
 
     use super::*;
 
@@ -98,8 +98,8 @@ mod tests {
         });
         let mut leaders = [0; 6];
         for replicas in place_partitions(&brokers, 0..600, 3).unwrap() {
-            assert_eq!(replicas.iter().collect::<OrdSet<_>>().len(), 3);
-            assert_eq!(replicas.iter().map(|id| id.0 % 3).collect::<OrdSet<_>>().len(), 3);
+            assert_eq!(replicas.iter().collect::<BTreeSet<_>>().len(), 3);
+            assert_eq!(replicas.iter().map(|id| id.0 % 3).collect::<BTreeSet<_>>().len(), 3);
             leaders[replicas[0].0 as usize] += 1;
         }
         assert_eq!(leaders, [100; 6]);

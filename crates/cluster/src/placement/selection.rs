@@ -1,6 +1,7 @@
 //! The rules for choosing among brokers: spread over racks first, then even out the counts.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::ids::NodeId;
 
 use super::snapshot::{BrokerState, PartitionPlacement};
@@ -29,7 +30,7 @@ pub(super) fn next_replica<'a, Cost: Ord>(
 }
 
 #[derive(Debug, Default)]
-pub(super) struct ReplicaCounts(OrdMap<NodeId, usize>);
+pub(super) struct ReplicaCounts(BTreeMap<NodeId, usize>);
 
 impl ReplicaCounts {
     /// Counts all replicas, as they will be once all reassignments are complete.
@@ -55,7 +56,7 @@ impl ReplicaCounts {
 /// The number of partitions for which each broker is the preferred leader, per topic and overall.
 #[derive(Debug, Default)]
 pub(super) struct PreferredLeaders<'a> {
-    by_topic: OrdMap<&'a str, ReplicaCounts>,
+    by_topic: BTreeMap<&'a str, ReplicaCounts>,
     overall: ReplicaCounts,
 }
 

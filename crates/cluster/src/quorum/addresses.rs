@@ -5,7 +5,8 @@
 //! only where requests go: a vote request names the voter that it is for, and no other member
 //! grants it.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::ids::NodeId;
 
 use super::machine::QuorumParticipant;
@@ -72,7 +73,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     }
 
     /// The current endpoints of the voters for which the voter set has outdated ones.
-    pub fn moved_voters(&self) -> OrdMap<NodeId, Vec<QuorumEndpoint>> {
+    pub fn moved_voters(&self) -> BTreeMap<NodeId, Vec<QuorumEndpoint>> {
         let moved = |voter: &Voter| {
             let is_me = voter.key == self.me.key;
             let current =

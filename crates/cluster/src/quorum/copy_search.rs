@@ -8,9 +8,9 @@
 //! is at least as up to date, or leads. Two logs with the same epoch at an offset are identical up
 //! to that offset (Raft, section 5.3), which decides whether a batch is a copy.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_base::collections::OrdSet;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Uuid};
 use milena_protocol::record::batch::ATTRIBUTES_POSITION;
@@ -50,14 +50,14 @@ pub struct CopySearch {
     /// The end of the log, with the damage.
     log_end: LogEnd,
     /// The other voters that have not responded yet.
-    awaited: OrdSet<NodeId>,
+    awaited: BTreeSet<NodeId>,
     next_request_at: MonotonicTime,
     superseded_at: Option<MonotonicTime>,
     exhausted_at: Option<MonotonicTime>,
 }
 
 impl CopySearch {
-    pub fn new(offset: Offset, log_end: LogEnd, other_voters: OrdSet<NodeId>) -> Self {
+    pub fn new(offset: Offset, log_end: LogEnd, other_voters: BTreeSet<NodeId>) -> Self {
         Self {
             offset,
             log_end,

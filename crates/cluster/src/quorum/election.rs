@@ -357,7 +357,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             seeking: None,
         });
         self.leave_role(leader, outputs);
-        let mut unacknowledged = milena_base::collections::OrdMap::new();
+        let mut unacknowledged = std::collections::BTreeMap::new();
         for successor in preferred.clone() {
             let request = EndQuorumEpochRequest {
                 leader: self.me.key.id,

@@ -1,10 +1,9 @@
 //! The leader's state: how far each replica has fetched, the delayed fetches, and what a majority
 //! holds.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
 use milena_protocol::ids::{NodeId, Offset, Timestamp, Uuid};
 
 use super::input::QuorumEnvelope;
@@ -24,11 +23,11 @@ pub struct QuorumLeader {
     pub epoch_start_offset: Offset,
     /// The time from which the silence of voters is measured.
     listening_since: MonotonicTime,
-    voters: OrdMap<NodeId, ReplicaProgress>,
-    observers: OrdMap<ReplicaKey, ReplicaProgress>,
-    waiting: OrdMap<ReplicaKey, DelayedFetch>,
+    voters: BTreeMap<NodeId, ReplicaProgress>,
+    observers: BTreeMap<ReplicaKey, ReplicaProgress>,
+    waiting: BTreeMap<ReplicaKey, DelayedFetch>,
     /// Voters that were sent BeginQuorumEpoch, with the correlation id of the request.
-    pub pending_epoch_notices: OrdMap<NodeId, CorrelationId>,
+    pub pending_epoch_notices: BTreeMap<NodeId, CorrelationId>,
     /// When BeginQuorumEpoch is sent again to voters that do not fetch.
     pub next_epoch_notice_at: MonotonicTime,
     /// The change of voters that is not committed yet.
@@ -80,10 +79,10 @@ impl QuorumLeader {
             me,
             epoch_start_offset,
             listening_since: now.instant,
-            voters: OrdMap::new(),
-            observers: OrdMap::new(),
-            waiting: OrdMap::new(),
-            pending_epoch_notices: OrdMap::new(),
+            voters: BTreeMap::new(),
+            observers: BTreeMap::new(),
+            waiting: BTreeMap::new(),
+            pending_epoch_notices: BTreeMap::new(),
             next_epoch_notice_at: now.instant,
             change: None,
         };
@@ -221,7 +220,7 @@ impl QuorumLeader {
     /// The other voters, the one with the longest log first.
     pub fn successors(&self) -> Vec<ReplicaKey> {
         let mut known: Vec<&ReplicaProgress> = self.voters.values().collect();
-        known.stable_sort_by_key(|known| std::cmp::Reverse(known.end_offset));
+        known.sort_by_key(|known| std::cmp::Reverse(known.end_offset));
         known.into_iter().map(|known| known.key).collect()
     }
 
@@ -308,7 +307,7 @@ impl QuorumLeader {
         let mut observers: Vec<_> =
             self.observers.values().map(ReplicaProgress::describe).collect();
         if is_voter { &mut voters } else { &mut observers }.push(own);
-        voters.stable_sort_by_key(|replica| replica.key);
+        voters.sort_by_key(|replica| replica.key);
         (voters, observers)
     }
 }

@@ -8,10 +8,10 @@
 //!   with the generation that was current when the sync began.
 //! - It delivers a message at most once. Late and reordered messages are harmless.
 
+use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 
@@ -66,9 +66,9 @@ pub struct QuorumParticipant<R> {
     pub(super) role: QuorumRole,
     pub(super) bootstrap_count: usize,
     pub(super) update_voter_at: MonotonicTime,
-    pub(super) moved: OrdMap<NodeId, MovedVoter>,
+    pub(super) moved: BTreeMap<NodeId, MovedVoter>,
     /// While this member catches up: the end of each other voter's log, from its last vote request.
-    pub(super) candidate_logs: OrdMap<NodeId, LogEnd>,
+    pub(super) candidate_logs: BTreeMap<NodeId, LogEnd>,
     /// The last high watermark that a leader reported, which may be beyond this member's log.
     pub(super) leader_high_watermark: Option<Offset>,
     pub(super) incomplete: Option<IncompleteVoter>,
@@ -107,8 +107,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             role: QuorumRole::default(),
             bootstrap_count: restored.bootstrap_count,
             update_voter_at: now.instant,
-            moved: OrdMap::new(),
-            candidate_logs: OrdMap::new(),
+            moved: BTreeMap::new(),
+            candidate_logs: BTreeMap::new(),
             leader_high_watermark: None,
             incomplete: None,
             installing: None,

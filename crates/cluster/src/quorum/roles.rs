@@ -11,7 +11,8 @@
 //!   Observer: follows a leader or looks for one, and never votes for itself.
 //! ```
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::ids::NodeId;
 
 use super::follower::{FollowedLeader, LeaderSearch, ObserverMode, QuorumFollower, QuorumObserver};
@@ -114,7 +115,7 @@ impl UnattachedVoter {
 pub struct ResignedLeader {
     pub election_deadline: MonotonicTime,
     /// Voters that have not acknowledged the resignation, with the correlation id of the request.
-    pub unacknowledged: OrdMap<NodeId, CorrelationId>,
+    pub unacknowledged: BTreeMap<NodeId, CorrelationId>,
     /// The search for a leader after a restart, as in [`UnattachedVoter`].
     pub seeking: Option<LeaderSearch>,
 }
@@ -124,7 +125,7 @@ pub struct VoteTally {
     pub deadline: MonotonicTime,
     granted: Vec<NodeId>,
     refused: Vec<NodeId>,
-    requested: OrdMap<NodeId, VoterPoll>,
+    requested: BTreeMap<NodeId, VoterPoll>,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -8,7 +8,7 @@
 //! does not report its advertised address is accepted at any address that is not in use for another
 //! node.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::voters::ReplicaKey;
 
@@ -30,11 +30,11 @@ pub struct AddressVisit<A> {
 #[derive(Clone, Debug)]
 pub struct VoterSearch<A> {
     own: Option<A>,
-    seeds: OrdSet<A>,
-    reported: OrdSet<A>,
-    visiting: OrdSet<A>,
+    seeds: BTreeSet<A>,
+    reported: BTreeSet<A>,
+    visiting: BTreeSet<A>,
     /// The voter at each address as of the last visit, and whether it advertises that address.
-    found: OrdMap<A, (ReplicaKey, bool)>,
+    found: BTreeMap<A, (ReplicaKey, bool)>,
 }
 
 impl<A: Clone + Ord> VoterSearch<A> {
@@ -43,9 +43,9 @@ impl<A: Clone + Ord> VoterSearch<A> {
         Self {
             own,
             seeds: seeds.into_iter().collect(),
-            reported: OrdSet::new(),
-            visiting: OrdSet::new(),
-            found: OrdMap::new(),
+            reported: BTreeSet::new(),
+            visiting: BTreeSet::new(),
+            found: BTreeMap::new(),
         }
     }
 
@@ -53,7 +53,7 @@ impl<A: Clone + Ord> VoterSearch<A> {
     /// `voters` has the address in use for each other voter.
     pub fn start_visits(&mut self, voters: &[(ReplicaKey, A)]) -> Vec<A> {
         let in_use = voters.iter().map(|(_, address)| address);
-        let known: OrdSet<&A> = self.seeds.iter().chain(&self.reported).chain(in_use).collect();
+        let known: BTreeSet<&A> = self.seeds.iter().chain(&self.reported).chain(in_use).collect();
         self.found.retain(|address, _| known.contains(address));
         let due = known.into_iter().filter(|address| self.visiting.insert((*address).clone()));
         due.cloned().collect()

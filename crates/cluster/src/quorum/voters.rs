@@ -4,7 +4,8 @@
 //! reverts it. At `kraft.version` 0 the voters come from the configuration and their directory ids
 //! are unknown; a key without a directory id matches the node with any directory.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::ids::{NodeId, Offset, Uuid};
 
 /// A replica of the metadata log: a node and its log directory.
@@ -57,7 +58,7 @@ pub const KRAFT_VERSIONS: (i16, i16) = (0, 1);
 pub const DYNAMIC_VOTERS: i16 = 1;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct VoterSet(OrdMap<NodeId, Voter>);
+pub struct VoterSet(BTreeMap<NodeId, Voter>);
 
 impl FromIterator<Voter> for VoterSet {
     fn from_iter<I: IntoIterator<Item = Voter>>(voters: I) -> Self {
@@ -129,14 +130,14 @@ pub struct QuorumMembership {
 pub struct VoterHistory {
     /// The membership below the first record: from the configuration or a snapshot.
     base: QuorumMembership,
-    versions: OrdMap<Offset, i16>,
-    sets: OrdMap<Offset, VoterSet>,
+    versions: BTreeMap<Offset, i16>,
+    sets: BTreeMap<Offset, VoterSet>,
 }
 
 impl VoterHistory {
     /// A history that starts with the configured membership or with a snapshot's.
     pub fn new(base: QuorumMembership) -> Self {
-        Self { base, versions: OrdMap::new(), sets: OrdMap::new() }
+        Self { base, versions: BTreeMap::new(), sets: BTreeMap::new() }
     }
 
     pub fn voters(&self) -> &VoterSet {

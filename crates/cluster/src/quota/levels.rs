@@ -1,8 +1,8 @@
 //! Which quota applies to a client.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::codec::Text;
 
 use super::kind::QuotaKind;
@@ -34,7 +34,7 @@ pub enum QuotaScope {
 pub struct ClientQuotas {
     /// In the order of [`QuotaKind::ALL`].
     kinds: [QuotaLevels; 4],
-    connections: OrdMap<IpAddr, f64>,
+    connections: BTreeMap<IpAddr, f64>,
     default_connections: Option<f64>,
 }
 
@@ -52,7 +52,7 @@ struct UserQuotas {
 
 #[derive(Clone, Debug, PartialEq)]
 struct ByName<T> {
-    named: OrdMap<Text, T>,
+    named: BTreeMap<Text, T>,
     default: Option<T>,
 }
 
@@ -141,7 +141,7 @@ impl QuotaLevels {
 
 impl<T> Default for ByName<T> {
     fn default() -> Self {
-        Self { named: OrdMap::new(), default: None }
+        Self { named: BTreeMap::new(), default: None }
     }
 }
 

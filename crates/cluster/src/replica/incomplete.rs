@@ -16,10 +16,10 @@
 //! leader. That one compares the logs in the same way, but waits only for a limited time, and hands
 //! over only to a log that extends its own. So it never loses more than it would by leading.
 
+use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, Uuid};
 
 use super::comparison::{LogSummary, best_log};
@@ -113,7 +113,7 @@ pub struct IncompleteReplica<R = KafkaReplicaRules> {
     was_excluded: bool,
     is_withdrawing: bool,
     withdrawals: u32,
-    followers: OrdMap<NodeId, FollowerLog>,
+    followers: BTreeMap<NodeId, FollowerLog>,
     /// When it was elected, if its log is only in doubt because of a power cut.
     elected_at: Option<MonotonicTime>,
     rules: PhantomData<R>,
@@ -127,7 +127,7 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
             was_excluded: false,
             is_withdrawing: false,
             withdrawals: 0,
-            followers: OrdMap::new(),
+            followers: BTreeMap::new(),
             elected_at: None,
             rules: PhantomData,
         }

@@ -1,6 +1,7 @@
 //! The committed state of a partition and of its replicas' brokers.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, Uuid};
 
@@ -25,7 +26,7 @@ pub struct PartitionEpochState {
     pub isr: Vec<NodeId>,
     /// Whether its leader still has to recover from an unclean election (KIP-704).
     pub is_recovering: bool,
-    pub peers: OrdMap<NodeId, ReplicaBroker>,
+    pub peers: BTreeMap<NodeId, ReplicaBroker>,
 }
 
 impl PartitionEpochState {

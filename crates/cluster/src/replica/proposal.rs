@@ -4,9 +4,9 @@
 //! epoch increases, because neither a timeout nor a rejection proves that no duplicate of the
 //! proposal will be accepted.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_base::collections::OrdSet;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId};
 
@@ -52,7 +52,7 @@ pub(super) struct ProposalTracker {
     attempts: u64,
     status: ProposalStatus,
     /// Replicas that any of the proposals would add.
-    joining: OrdSet<NodeId>,
+    joining: BTreeSet<NodeId>,
     /// The ISR of the last proposal.
     last: Option<Vec<NodeId>>,
     no_joins_before: Option<MonotonicTime>,

@@ -10,9 +10,9 @@
 //! A rejection covers the following batch only once. A producer that has abandoned the rejected
 //! batch learns of the gap on its next attempt.
 
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use milena_base::collections::OrdMap;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence, Uuid};
 use milena_protocol::record::Batch;
@@ -26,7 +26,7 @@ pub struct RejectedBatches {
     /// The errors, by a hash of the partition and sequence at which the following batch starts.
     /// Clients choose the names, so they are not stored; a collision costs a producer one more
     /// attempt.
-    errors: OrdMap<u64, ErrorCode>,
+    errors: BTreeMap<u64, ErrorCode>,
 }
 
 /// A partition as a produce request names it, whether it exists or not.

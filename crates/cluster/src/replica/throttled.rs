@@ -1,6 +1,7 @@
 //! The throttled replicas of a topic (KIP-73).
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -9,7 +10,7 @@ pub enum ThrottledPartitions {
     Nothing,
     /// All partitions, including later ones.
     Everything,
-    These(OrdSet<PartitionIndex>),
+    These(BTreeSet<PartitionIndex>),
 }
 
 impl ThrottledPartitions {
@@ -25,7 +26,7 @@ impl ThrottledPartitions {
             let is_it = broker.parse() == Ok(node.0);
             index.parse().ok().filter(|_| is_it).map(PartitionIndex)
         };
-        let these: OrdSet<_> = list.split(',').filter_map(of_node).collect();
+        let these: BTreeSet<_> = list.split(',').filter_map(of_node).collect();
         if these.is_empty() { Self::Nothing } else { Self::These(these) }
     }
 

@@ -1,7 +1,8 @@
 //! What brokers note in the bucket about how complete it is. A manifest cannot say whether its
 //! partition was idle after the last upload.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 
 use super::manifest::{Manifest, TierPartition};
@@ -29,7 +30,7 @@ impl Checkpoint {
 
 /// The notes of all brokers, including those that have stopped leading.
 #[derive(Clone, Debug, Default)]
-pub struct Checkpoints(OrdMap<TierPartition, Vec<Checkpoint>>);
+pub struct Checkpoints(BTreeMap<TierPartition, Vec<Checkpoint>>);
 
 impl Checkpoints {
     pub fn add(&mut self, checkpoint: Checkpoint) {

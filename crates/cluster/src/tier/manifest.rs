@@ -3,7 +3,6 @@
 //! Its objects cover `log_start..end_offset` without a gap or an overlap. Its fence and generation
 //! never fall, and its log start only with [`super::Change::Clear`].
 
-use milena_base::sort::StableSort;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, Uuid};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -148,7 +147,7 @@ impl Manifest {
     /// holds however old the manifest is, so a writer that has been fenced may still delete them.
     pub fn garbage(&self, mut found: Vec<ObjectId>) -> Vec<ObjectId> {
         let mut listed: Vec<ObjectId> = self.listed_ids().collect();
-        listed.stable_sort();
+        listed.sort();
         found.retain(|id| id.generation < self.generation && listed.binary_search(id).is_err());
         found
     }

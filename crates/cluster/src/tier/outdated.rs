@@ -5,8 +5,8 @@
 //! committed, or may have expired. Those of earlier generations prove nothing: whatever lowers the
 //! end of a manifest starts a generation.
 
-use milena_base::collections::OrdSet;
-use milena_base::sort::StableSort;
+use std::collections::BTreeSet;
+
 use milena_protocol::ids::Offset;
 
 use super::manifest::{Manifest, ObjectId};
@@ -14,10 +14,10 @@ use super::manifest::{Manifest, ObjectId};
 impl Manifest {
     /// Keeps those of the `found` objects that only a later manifest could list, newest first.
     pub fn later_objects(&self, mut found: Vec<ObjectId>) -> Vec<ObjectId> {
-        let listed: OrdSet<ObjectId> = self.listed_ids().collect();
+        let listed: BTreeSet<ObjectId> = self.listed_ids().collect();
         found.retain(|id| id.generation >= self.generation && !listed.contains(id));
         // A writer counts its uploads from its id.
-        found.stable_sort_by_key(|id| (id.generation, id.nonce.wrapping_sub(self.writer_id)));
+        found.sort_by_key(|id| (id.generation, id.nonce.wrapping_sub(self.writer_id)));
         found.reverse();
         found
     }
@@ -26,7 +26,7 @@ impl Manifest {
     /// committed. `reached_end` is an end that the partition's manifest is known to have had.
     pub fn lacks_commits(
         &self,
-        first_offsets: &OrdSet<Offset>,
+        first_offsets: &BTreeSet<Offset>,
         reached_end: Offset,
         exists: impl Fn(ObjectId) -> bool,
     ) -> bool {

@@ -4,10 +4,9 @@
 //! overlap, the later upload counts. Offsets that no object has are listed under an id that does
 //! not exist, so that their loss is reported, and a leader that has them uploads them again.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
 use milena_protocol::ids::{Offset, ProducerId, Timestamp};
 
 use super::manifest::{AbortedRange, EpochStart, Manifest, ObjectId, TierObject};
@@ -25,9 +24,9 @@ pub struct FoundObject {
     /// The aborted transactions that its index lists.
     pub aborted: Vec<AbortedRange>,
     /// The offset of each producer's first marker, and whether that aborts.
-    pub first_markers: OrdMap<ProducerId, (Offset, bool)>,
+    pub first_markers: BTreeMap<ProducerId, (Offset, bool)>,
     /// The first offset in this object of each transaction that is open at its end.
-    pub open: OrdMap<ProducerId, Offset>,
+    pub open: BTreeMap<ProducerId, Offset>,
 }
 
 #[derive(Clone, Debug)]
@@ -81,22 +80,23 @@ pub fn rebuild_manifest(
         (manifest.end_offset, was_sparse) = (entry.end_offset, object.is_sparse);
     }
     let mut listed: Vec<ObjectId> = manifest.listed_ids().collect();
-    listed.stable_sort();
+    listed.sort();
     unused.retain(|id| listed.binary_search(id).is_err());
     RebuiltManifest { manifest, missing, unverified, unused }
 }
 
 /// Returns objects that do not overlap, in the order of their offsets.
 fn newest_objects(mut found: Vec<FoundObject>) -> impl Iterator<Item = FoundObject> {
-    found.stable_sort_by_key(|object| object.entry.id);
-    let mut chosen: OrdMap<Offset, FoundObject> = OrdMap::new();
+    found.sort_by_key(|object| object.entry.id);
+    let mut chosen: BTreeMap<Offset, FoundObject> = BTreeMap::new();
     for mut object in found.into_iter().rev() {
         let TierObject { base_offset, end_offset, .. } = object.entry;
         let earlier = chosen.range(..=base_offset).next_back();
         if earlier.is_some_and(|(_, it)| it.entry.end_offset > base_offset) {
             continue;
         }
-        match chosen.range(base_offset..end_offset).next().map(|(start, _)| *start) {
+        let next = chosen.range(base_offset..).next().map(|(start, _)| *start);
+        match next.filter(|start| *start < end_offset) {
             Some(cut) => (object.entry.end_offset, object.entry.producers_bytes) = (cut, 0),
             None if object.was_cut => continue,
             None => {}
@@ -114,7 +114,7 @@ fn placeholder(id: ObjectId, offsets: Range<Offset>, max_timestamp: Timestamp) -
 #[derive(Default)]
 struct OpenTransactions {
     /// The first offset of each transaction, and the one of its abort if an index lists that.
-    by_producer: OrdMap<ProducerId, (Offset, Option<Offset>)>,
+    by_producer: BTreeMap<ProducerId, (Offset, Option<Offset>)>,
     /// Whether the last object may have batches beyond its end.
     is_after_cut: bool,
 }

@@ -1,7 +1,8 @@
 //! The part of the metadata that is saved in the bucket: everything that does not name a node, and
 //! no secret other than password hashes.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
@@ -65,7 +66,7 @@ impl SavedOffset {
 impl SavedMetadata {
     pub fn of(resolver: &ConfigResolver<'_>) -> Self {
         let image = resolver.image;
-        let missing: OrdMap<Uuid, usize> = registry::missing_replicas(image).collect();
+        let missing: BTreeMap<Uuid, usize> = registry::missing_replicas(image).collect();
         let mut saved = Self::default();
         for topic in image.topics().filter(|topic| !topic.is_internal()) {
             let mut topic = SavedTopic::of(topic, resolver);

@@ -1,6 +1,6 @@
 //! How nodes get, replace and lose their identity.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
 
 use super::registry::{JoinTokenEntry, NodeEntry, NodeReport, RotationStage, TrustRegistry};
 
@@ -128,7 +128,7 @@ impl TrustRegistry {
     pub fn join(
         &mut self,
         request: &JoinRequest,
-        alive: &OrdSet<i32>,
+        alive: &BTreeSet<i32>,
         now_ms: i64,
     ) -> Result<i32, JoinRejection> {
         let token = self.tokens.get(&request.token).ok_or(JoinRejection::UnknownToken)?;

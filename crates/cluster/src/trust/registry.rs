@@ -9,10 +9,10 @@
 //! | `token.HASH` | [`JoinTokenEntry`] |
 //! | `revoked.KEY` | the id of the node that had the key |
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::metadata_record::MetadataRecord;
 use serde::{Deserialize, Serialize};
 
@@ -28,13 +28,13 @@ pub struct TrustRegistry {
     /// `None` below [`NODE_IDENTITY_LEVEL`], and in clusters without `--secure`.
     pub ca: Option<CaState>,
     /// The nodes by id.
-    pub nodes: OrdMap<i32, NodeEntry>,
+    pub nodes: BTreeMap<i32, NodeEntry>,
     /// Join tokens by the hash of their secret. Used ones are kept until they expire.
-    pub tokens: OrdMap<String, JoinTokenEntry>,
+    pub tokens: BTreeMap<String, JoinTokenEntry>,
     /// The key fingerprints of removed nodes, with their node ids.
-    pub revoked: OrdMap<String, i32>,
+    pub revoked: BTreeMap<String, i32>,
     /// The keys of the entries that cannot be read. Such a node or token is not accepted.
-    unreadable: OrdSet<String>,
+    unreadable: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,9 +72,9 @@ pub struct CaState {
     /// Whether the certificate that all nodes shared below [`NODE_IDENTITY_LEVEL`] is accepted.
     pub accepts_shared_identity: bool,
     /// Removed nodes that had the key of a trusted CA, with the newest generation that they had.
-    pub exposed_by: OrdMap<i32, u32>,
+    pub exposed_by: BTreeMap<i32, u32>,
     /// The fingerprints by which join tokens have named the CAs of this cluster.
-    pub fingerprints: OrdSet<String>,
+    pub fingerprints: BTreeSet<String>,
 }
 
 impl CaState {
@@ -233,7 +233,7 @@ impl TrustRegistry {
         (records.collect(), outcome)
     }
 
-    fn entries(&self) -> OrdMap<String, String> {
+    fn entries(&self) -> BTreeMap<String, String> {
         let ca = self.ca.iter().map(|ca| ("ca".to_owned(), to_json(ca)));
         let nodes = self.nodes.iter().map(|(id, node)| (format!("node.{id}"), to_json(node)));
         let tokens =

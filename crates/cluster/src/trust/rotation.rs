@@ -2,7 +2,7 @@
 //! when the nodes that are alive have reported the previous step. Nodes that are down catch up when
 //! they return.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::registry::{CaCertificate, CaState, NodeEntry, RotationStage, TrustRegistry};
 
@@ -13,9 +13,9 @@ const JOINING_MS: i64 = 30_000;
 
 #[derive(Clone, Debug, Default)]
 pub struct ClusterNodes {
-    pub voters: OrdSet<i32>,
+    pub voters: BTreeSet<i32>,
     /// Unfenced brokers, and nodes that have recently fetched metadata.
-    pub alive: OrdSet<i32>,
+    pub alive: BTreeSet<i32>,
 }
 
 /// A CA that was just created, or that the cluster had before it had a registry.
@@ -59,7 +59,7 @@ impl TrustRegistry {
             stage: RotationStage::Stable,
             waits_for_clients: false,
             accepts_shared_identity: true,
-            exposed_by: OrdMap::new(),
+            exposed_by: BTreeMap::new(),
             fingerprints: ca.fingerprints.into_iter().collect(),
         });
         let entry = NodeEntry { granted_generation: 1, ..NodeEntry::default() };
@@ -161,8 +161,8 @@ impl TrustRegistry {
         }
     }
 
-    pub fn pending_nodes(&self) -> OrdSet<i32> {
-        let Some(ca) = &self.ca else { return OrdSet::new() };
+    pub fn pending_nodes(&self) -> BTreeSet<i32> {
+        let Some(ca) = &self.ca else { return BTreeSet::new() };
         let generation = ca.newest.generation;
         let is_done = |entry: &NodeEntry| match ca.stage {
             RotationStage::Distributing => {

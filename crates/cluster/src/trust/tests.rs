@@ -1,4 +1,5 @@
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_protocol::ids::LeaderEpoch;
 
 use super::*;
@@ -63,7 +64,7 @@ fn join(
     node_id: Option<i32>,
 ) -> Result<i32, JoinRejection> {
     let request = JoinRequest { token: token.to_owned(), key: key.to_owned(), node_id };
-    registry.join(&request, &OrdSet::from([1, 2]), NOW)
+    registry.join(&request, &BTreeSet::from([1, 2]), NOW)
 }
 
 #[test]

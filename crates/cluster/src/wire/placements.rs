@@ -1,6 +1,5 @@
 //! AlterPartitionReassignments (45), ListPartitionReassignments (46) and AssignReplicasToDirs (73).
 
-use milena_base::sort::StableSort;
 use milena_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsPartition, AlterPartitionReassignmentsPartitionResponse,
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
@@ -129,7 +128,7 @@ pub fn assign_replicas_request(
     placed: &[DirectoryAssignment],
 ) -> AssignReplicasToDirsRequest {
     let mut sorted = placed.to_vec();
-    sorted.stable_sort_by_key(|it| (it.directory, it.topic_id, it.partition));
+    sorted.sort_by_key(|it| (it.directory, it.topic_id, it.partition));
     let mut directories: Vec<AssignReplicasToDirsDirectory> = Vec::new();
     for it in sorted {
         if directories.last().is_none_or(|last| last.id != it.directory) {

@@ -195,7 +195,7 @@ proptest! {
     fn any_history_survives_restarts_and_snapshots(asks in prop::collection::vec(ask(), 1..80)) {
         let mut node = Node::new(StaticValues::new());
         node.append(bootstrap(&StaticValues::new()));
-        let mut epochs = milena_base::collections::OrdMap::new();
+        let mut epochs = std::collections::BTreeMap::new();
         for (step, ask) in asks.iter().enumerate() {
             handle(&mut node, ask, step);
             check_leaders(&node.image);

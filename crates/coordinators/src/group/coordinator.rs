@@ -1,8 +1,8 @@
 //! The coordinator of the groups in one partition of `__consumer_offsets`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::{
     AtomicAppend, CoordinatorMachine, CoordinatorOutput, CoordinatorRecord, OnFailure,
     ProducerIdentity, ReplayedRecord, RequestTicket,
@@ -47,7 +47,7 @@ pub struct GroupCoordinator {
     pub(super) groups: GroupRegistry,
     pub(super) offsets: GroupOffsets,
     /// The checks of offsets that a commit has replaced meanwhile, by group and partition.
-    pub(super) overwritten: OrdMap<(Text, TopicIdPartition), OffsetCheck>,
+    pub(super) overwritten: BTreeMap<(Text, TopicIdPartition), OffsetCheck>,
     pub(super) topics: Arc<MetadataImage>,
     record_reader: ClassicRecordReader,
     /// When offsets are checked for expiry next; none until everything is loaded.
@@ -62,7 +62,7 @@ impl GroupCoordinator {
             groups: GroupRegistry::new(settings.heartbeat_budget.clone()),
             settings,
             offsets: GroupOffsets::default(),
-            overwritten: OrdMap::new(),
+            overwritten: BTreeMap::new(),
             topics: Arc::default(),
             record_reader: ClassicRecordReader::default(),
             expires_at: None,
@@ -132,7 +132,7 @@ impl GroupCoordinator {
             outputs.push(CoordinatorOutput::Reply(ticket, rejected));
             return;
         }
-        let mut named = OrdSet::new();
+        let mut named = BTreeSet::new();
         request.protocols.retain(|protocol| named.insert(protocol.name.clone()));
         // An empty group can change its protocol, whatever the migration policy is.
         match self.groups.get(&group_id) {

@@ -1,8 +1,8 @@
 //! Committed offsets, and those of open transactions.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::{ProducerIdentity, ReplayedRecord};
 use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::offset::{OffsetCommitKey, OffsetCommitValue};
@@ -20,10 +20,10 @@ pub struct StoredOffset {
 
 #[derive(Clone, Debug, Default)]
 pub struct GroupOffsets {
-    groups: OrdMap<Text, OrdMap<TopicPartition, StoredOffset>>,
+    groups: BTreeMap<Text, BTreeMap<TopicPartition, StoredOffset>>,
     /// The offsets that are committed in each producer's open transaction.
     pending_transactional_offsets:
-        OrdMap<ProducerIdentity, OrdMap<(Text, TopicPartition), StoredOffset>>,
+        BTreeMap<ProducerIdentity, BTreeMap<(Text, TopicPartition), StoredOffset>>,
 }
 
 impl GroupOffsets {
@@ -66,7 +66,7 @@ impl GroupOffsets {
     }
 
     pub fn count(&self, group: &str) -> usize {
-        self.groups.get(group).map_or(0, OrdMap::len)
+        self.groups.get(group).map_or(0, BTreeMap::len)
     }
 
     /// The committed offsets of a group after this partition, or all.
@@ -92,8 +92,8 @@ impl GroupOffsets {
     }
 
     /// The partitions of a group with offsets in open transactions.
-    pub fn undecided_places(&self, group: &str) -> OrdSet<TopicPartition> {
-        let places = self.pending_transactional_offsets.values().flat_map(OrdMap::keys);
+    pub fn undecided_places(&self, group: &str) -> BTreeSet<TopicPartition> {
+        let places = self.pending_transactional_offsets.values().flat_map(BTreeMap::keys);
         places.filter(|(owner, _)| *owner == *group).map(|(_, place)| place.clone()).collect()
     }
 
@@ -139,7 +139,7 @@ impl GroupOffsets {
     }
 
     pub fn check_invariants(&self) {
-        assert!(!self.groups.values().any(OrdMap::is_empty), "a group without offsets is listed");
+        assert!(!self.groups.values().any(BTreeMap::is_empty), "a group without offsets is listed");
     }
 
     fn set(&mut self, group: Text, place: TopicPartition, committed: StoredOffset) {

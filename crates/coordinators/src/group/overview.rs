@@ -1,6 +1,7 @@
 //! Describes, lists and deletes groups, and expires groups and offsets.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_cluster::coordinator::{CoordinatorOutput, CoordinatorRecord, OnFailure, RequestTicket};
 use milena_cluster::time::ClockReading;
 use milena_protocol::api::delete_groups::DeleteGroupsResult;
@@ -100,7 +101,7 @@ impl GroupCoordinator {
         }
         let undecided = self.offsets.undecided_places(id);
         let decided = self.offsets.of_group(id).map(|(place, _)| place.clone());
-        let places: OrdSet<TopicPartition> = decided.chain(undecided).collect();
+        let places: BTreeSet<TopicPartition> = decided.chain(undecided).collect();
         let places: Vec<TopicPartition> = places.into_iter().collect();
         let mut records = self.without(id, &places);
         records.extend(self.without_group(id));
@@ -139,7 +140,7 @@ impl GroupCoordinator {
         outputs: &mut GroupOutputs,
     ) {
         let gone = self.offsets.all().filter(|(_, place, committed)| is_gone(place, committed));
-        let mut gone: OrdSet<(&Text, &TopicPartition)> =
+        let mut gone: BTreeSet<(&Text, &TopicPartition)> =
             gone.map(|(group, place, _)| (group, place)).collect();
         // A tombstone deletes all offsets of a partition. It must not delete what an open
         // transaction commits for a new topic with the same name.
@@ -162,7 +163,7 @@ impl GroupCoordinator {
         let expires =
             |group: &HostedGroup| group.is_recorded() && !matches!(group, HostedGroup::Share(_));
         let recorded = self.groups.iter().filter(|(_, group)| expires(group));
-        let ids: OrdSet<Text> = with_offsets.chain(recorded.map(|(id, _)| id.clone())).collect();
+        let ids: BTreeSet<Text> = with_offsets.chain(recorded.map(|(id, _)| id.clone())).collect();
         for id in ids {
             let expired = self.expired(&id, reached);
             let left = self.offsets.of_group(&id).count() - expired.len();

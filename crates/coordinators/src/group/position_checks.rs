@@ -5,7 +5,8 @@
 //! with the epoch in which the log had reached its offset. If a later leader ends that epoch below
 //! the offset, records are lost. A commit beyond the log end has no such epoch, and always stays.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_cluster::coordinator::OnFailure;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::mirror::ledger;
@@ -82,7 +83,7 @@ impl GroupCoordinator {
         ends: Vec<(OffsetCheck, Offset)>,
         outputs: &mut GroupOutputs,
     ) -> Vec<(OffsetCheck, Offset)> {
-        let (mut losses, mut changed) = (OrdMap::new(), OrdMap::new());
+        let (mut losses, mut changed) = (BTreeMap::new(), BTreeMap::new());
         for (check, end) in ends {
             let TopicIdPartition { topic_id, partition } = check.partition;
             // A mirror gets the same records again.

@@ -1,9 +1,9 @@
 //! Lists the committed offsets and assigned partitions of all groups page by page for monitoring,
 //! so that no call blocks other requests for long.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use milena_base::collections::OrdSet;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::partition::TopicPartition;
@@ -47,7 +47,7 @@ impl GroupCoordinator {
         &self,
         id: &Text,
         after: Option<&TopicPartition>,
-    ) -> OrdSet<TopicPartition> {
+    ) -> BTreeSet<TopicPartition> {
         let assigned = match self.groups.get(id) {
             Some(HostedGroup::Classic(group)) => group.assigned_partitions(),
             Some(HostedGroup::Consumer(group)) => group.assigned_partitions(&self.topics),

@@ -1,8 +1,8 @@
 //! The groups of a coordinator, and their timer deadlines.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::codec::Text;
 
@@ -92,9 +92,9 @@ impl HostedGroup {
 
 #[derive(Debug)]
 pub(super) struct GroupRegistry {
-    groups: OrdMap<Text, HostedGroup>,
+    groups: BTreeMap<Text, HostedGroup>,
     /// The next deadline of each group.
-    due: OrdSet<(MonotonicTime, Text)>,
+    due: BTreeSet<(MonotonicTime, Text)>,
     /// Counts the members of all `groups`.
     budget: HeartbeatBudget,
 }
@@ -107,7 +107,7 @@ impl Drop for GroupRegistry {
 
 impl GroupRegistry {
     pub(super) fn new(budget: HeartbeatBudget) -> Self {
-        Self { groups: OrdMap::new(), due: OrdSet::new(), budget }
+        Self { groups: BTreeMap::new(), due: BTreeSet::new(), budget }
     }
 
     pub(super) fn get(&self, id: &str) -> Option<&HostedGroup> {

@@ -1,6 +1,7 @@
 //! What the group coordinator knows about a request beside its body.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, Offset, Uuid};
 use milena_protocol::partition::TopicIdPartition;
@@ -8,7 +9,7 @@ use milena_protocol::partition::TopicIdPartition;
 use super::topic_filter::TopicFilter;
 
 /// For each partition, a leader epoch and an offset that its log has reached in that epoch.
-pub type LogEnds = OrdMap<TopicIdPartition, (LeaderEpoch, Offset)>;
+pub type LogEnds = BTreeMap<TopicIdPartition, (LeaderEpoch, Offset)>;
 
 #[derive(Clone, Debug, Default)]
 pub struct GroupRequestContext {

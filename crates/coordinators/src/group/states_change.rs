@@ -1,6 +1,7 @@
 //! Changes to share partition states, which groups request from the share coordinators.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
@@ -20,7 +21,7 @@ pub enum ShareStatesChange {
         /// The group epoch, which fences what belongs to older states.
         state_epoch: i32,
         /// The first offset of each partition; none leaves it to the partition's leader.
-        starts: OrdMap<TopicIdPartition, Option<Offset>>,
+        starts: BTreeMap<TopicIdPartition, Option<Offset>>,
     },
     Delete(Vec<TopicIdPartition>),
 }
@@ -30,7 +31,7 @@ pub enum ShareStatesChange {
 pub struct ShareStatesReport {
     pub group: Text,
     /// The partitions whose state could not be changed, and why.
-    pub failed: OrdMap<TopicIdPartition, ErrorCode>,
+    pub failed: BTreeMap<TopicIdPartition, ErrorCode>,
 }
 
 /// An action of a group other than an append or a response.

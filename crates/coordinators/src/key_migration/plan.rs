@@ -6,11 +6,10 @@
 //! never deletes a copy.
 
 use std::cmp::{Ordering, Reverse};
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 
 use bytes::Bytes;
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
 use milena_cluster::coordinator::placement::KeyPlacement;
 use milena_cluster::coordinator::{CoordinatorRecord, ProducerIdentity, ReplayedRecord, record};
 use milena_protocol::codec::Text;
@@ -36,7 +35,7 @@ pub enum StateKind {
 }
 
 /// The records of one group that are not offsets.
-type GroupRecords<'a> = OrdMap<&'a Bytes, &'a Version>;
+type GroupRecords<'a> = BTreeMap<&'a Bytes, &'a Version>;
 
 /// The records that bring the target up to date with the source, in the order to append them.
 pub fn plan_copy(kind: StateKind, source: &MovedKeys, target: &MovedKeys) -> Vec<MigrationRecord> {
@@ -68,7 +67,7 @@ fn tombstones<'a>(keys: impl Iterator<Item = (&'a Bytes, Timestamp)>) -> Vec<Mig
         transaction: None,
     };
     let mut records: Vec<_> = keys.map(tombstone).collect();
-    records.stable_sort_by_key(|it| Reverse(key_type(&it.record.key)));
+    records.sort_by_key(|it| Reverse(key_type(&it.record.key)));
     records
 }
 
@@ -93,7 +92,7 @@ fn replaces(source: &Version, target: Option<&Version>) -> bool {
 /// The target's hidden offsets, and then the offsets and tombstones of the source that win.
 fn copy_committed_offsets(source: &MovedKeys, target: &MovedKeys) -> Vec<MigrationRecord> {
     // The last entry of a key stays, which is its first pending commit.
-    let pending_since: OrdMap<&Bytes, Timestamp> =
+    let pending_since: BTreeMap<&Bytes, Timestamp> =
         target.pending().iter().rev().map(|(_, key, it)| (*key, it.timestamp)).collect();
     let wins = |(key, version): &(&Bytes, &Version)| {
         let known = target.latest(key);
@@ -110,7 +109,7 @@ fn copy_committed_offsets(source: &MovedKeys, target: &MovedKeys) -> Vec<Migrati
 
 fn copy_offsets(source: &MovedKeys, target: &MovedKeys) -> Vec<MigrationRecord> {
     let mut records = copy_committed_offsets(source, target);
-    let mut copied_at: OrdMap<Bytes, Timestamp> =
+    let mut copied_at: BTreeMap<Bytes, Timestamp> =
         records.iter().map(|it| (it.record.key.clone(), it.timestamp)).collect();
     // An interrupted copy may have written a record that this one does not repeat.
     for (_, key, pending) in target.pending() {
@@ -147,12 +146,12 @@ fn copy_offsets(source: &MovedKeys, target: &MovedKeys) -> Vec<MigrationRecord> 
 /// `copied_at` has the timestamp of each key's first copy.
 fn repeat_pending(
     target: &MovedKeys,
-    copied_at: &OrdMap<Bytes, Timestamp>,
+    copied_at: &BTreeMap<Bytes, Timestamp>,
 ) -> Vec<MigrationRecord> {
     let mut pending = target.pending();
     // An interrupted copy may have repeated only some of them, which changed their order.
-    pending.stable_sort_by_key(|(_, _, version)| version.first_offset);
-    let (mut records, mut repeated_keys) = (Vec::new(), OrdSet::new());
+    pending.sort_by_key(|(_, _, version)| version.first_offset);
+    let (mut records, mut repeated_keys) = (Vec::new(), BTreeSet::new());
     for (producer, key, version) in pending.into_iter().filter(|it| !is_copy(it.0)) {
         let was_repeated = version.first_offset != version.offset;
         let is_newer = copied_at.get(key).map_or(was_repeated, |at| *at < version.timestamp);
@@ -164,8 +163,8 @@ fn repeat_pending(
     records
 }
 
-fn groups_of(keys: &MovedKeys) -> OrdMap<&str, GroupRecords<'_>> {
-    let mut groups = OrdMap::<_, GroupRecords<'_>>::new();
+fn groups_of(keys: &MovedKeys) -> BTreeMap<&str, GroupRecords<'_>> {
+    let mut groups = BTreeMap::<_, GroupRecords<'_>>::new();
     for (key, version) in keys.committed.iter().filter(|(key, _)| key_type(key) > OFFSET_COMMIT) {
         if let Some(id) = record::owner(key) {
             groups.entry(id).or_default().insert(key, version);
@@ -180,7 +179,7 @@ fn copy_group(source: &GroupRecords<'_>, target: &GroupRecords<'_>) -> Vec<Migra
     let latest = |group: &GroupRecords<'_>| group.values().map(|it| it.timestamp).max();
     let Some(changed_at) = latest(source) else { return Vec::new() };
     let mut live: Vec<_> = source.iter().filter(|(_, it)| it.value.is_some()).collect();
-    live.stable_sort_by_key(|(_, version)| version.offset);
+    live.sort_by_key(|(_, version)| version.offset);
     let is_newer = match Some(changed_at).cmp(&latest(target)) {
         Ordering::Greater => true,
         Ordering::Equal => !live.is_empty(),

@@ -4,8 +4,9 @@
 //! and the value version 0 without fields. The compaction guard is a tombstone with the key type
 //! `0x4d01` and the same string. Earlier releases and Apache Kafka skip records of an unknown type.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
-use milena_base::collections::OrdSet;
 use milena_cluster::coordinator::{CoordinatorRecord, ProducerIdentity};
 use milena_protocol::ids::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
@@ -45,7 +46,7 @@ pub fn is_copy(producer: ProducerIdentity) -> bool {
 #[derive(Clone, Debug, Default)]
 pub struct CopyProgress {
     is_copied: bool,
-    open_copies: OrdSet<ProducerIdentity>,
+    open_copies: BTreeSet<ProducerIdentity>,
 }
 
 impl CopyProgress {

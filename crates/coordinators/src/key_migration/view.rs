@@ -1,8 +1,8 @@
 //! The latest records of the keys that move between two partitions.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
 use milena_cluster::coordinator::placement::KeyPlacement;
 use milena_cluster::coordinator::{ProducerIdentity, record};
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
@@ -28,11 +28,11 @@ pub struct MovedKeys {
     pub(super) target: PartitionIndex,
     pub(super) partition_count: usize,
     /// The latest committed record of each key, including tombstones.
-    pub(super) committed: OrdMap<Bytes, Version>,
-    pending: OrdMap<ProducerIdentity, OrdMap<Bytes, Version>>,
+    pub(super) committed: BTreeMap<Bytes, Version>,
+    pending: BTreeMap<ProducerIdentity, BTreeMap<Bytes, Version>>,
     /// The latest commit of each key by a client's transaction, unless a record without a
     /// transaction follows its marker.
-    transactional: OrdMap<Bytes, Version>,
+    transactional: BTreeMap<Bytes, Version>,
     /// The producer of the compaction guard, while its transaction is open.
     guard: Option<ProducerIdentity>,
 }
@@ -43,9 +43,9 @@ impl MovedKeys {
         Self {
             target,
             partition_count,
-            committed: OrdMap::new(),
-            pending: OrdMap::new(),
-            transactional: OrdMap::new(),
+            committed: BTreeMap::new(),
+            pending: BTreeMap::new(),
+            transactional: BTreeMap::new(),
             guard: None,
         }
     }
@@ -122,7 +122,7 @@ impl MovedKeys {
         let mut records: Vec<_> = by_producer
             .flat_map(|(producer, records)| records.iter().map(|(key, it)| (*producer, key, it)))
             .collect();
-        records.stable_sort_by_key(|(_, _, version)| version.offset);
+        records.sort_by_key(|(_, _, version)| version.offset);
         records
     }
 

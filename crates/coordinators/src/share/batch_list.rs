@@ -11,10 +11,10 @@
 //! | flags | delivery count × 16 + state × 2 + whether a time follows |
 //! | time | when it failed, less the time before it in the chunk |
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::{from_fn, once};
 use std::ops::Range;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::record::put_varint;
 
@@ -30,14 +30,14 @@ const MAX_COUNTED_CHUNKS: usize = 16_384;
 #[derive(Clone, Debug, Default)]
 pub(super) struct BatchList {
     /// By their first offset.
-    chunks: OrdMap<Offset, Chunk>,
+    chunks: BTreeMap<Offset, Chunk>,
     len: usize,
     records: u64,
     holes: usize,
     /// Orders `due`, which is empty without it.
     backoff: Option<RetryBackoff>,
     /// The first offsets of the chunks, by when their first retry is due.
-    due: OrdSet<(Timestamp, Offset)>,
+    due: BTreeSet<(Timestamp, Offset)>,
 }
 
 #[derive(Clone, Debug)]
@@ -342,7 +342,7 @@ mod tests {
         }
     }
 
-    fn offsets(batches: &[StateBatch]) -> OrdSet<i64> {
+    fn offsets(batches: &[StateBatch]) -> BTreeSet<i64> {
         batches.iter().flat_map(|batch| batch.first.0..=batch.last.0).collect()
     }
 

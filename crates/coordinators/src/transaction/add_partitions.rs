@@ -5,7 +5,8 @@
 //! does, with version 4 or later of the API. For older clients the broker only verifies that the
 //! partitions were added.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_protocol::api::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use milena_protocol::api::add_partitions_to_txn::{
@@ -39,7 +40,7 @@ fn add(
     case: &TransactionContext<'_>,
     id: &Text,
     producer: ProducerIdentity,
-    partitions: OrdSet<TopicPartition>,
+    partitions: BTreeSet<TopicPartition>,
     client_version: i16,
 ) -> PartitionAddition {
     let known = match checked(case, id, producer) {

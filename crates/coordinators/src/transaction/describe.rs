@@ -1,6 +1,7 @@
 //! DescribeTransactions and ListTransactions (KIP-664, KIP-994, KIP-1152).
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_protocol::api::describe_transactions::{
     DescribeTransactionsTopic, DescribeTransactionsTransaction,
 };
@@ -18,7 +19,7 @@ use super::state::TransactionState;
 
 pub(super) fn describe(
     id: &Text,
-    known: Option<(&TransactionMetadata, &OrdSet<TopicPartition>)>,
+    known: Option<(&TransactionMetadata, &BTreeSet<TopicPartition>)>,
 ) -> TransactionResponse {
     let reject = |error_code| DescribeTransactionsTransaction {
         error_code,
@@ -43,7 +44,7 @@ pub(super) fn describe(
     })
 }
 
-fn topics(partitions: &OrdSet<TopicPartition>) -> Vec<DescribeTransactionsTopic> {
+fn topics(partitions: &BTreeSet<TopicPartition>) -> Vec<DescribeTransactionsTopic> {
     let mut topics: Vec<DescribeTransactionsTopic> = Vec::new();
     for TopicPartition { topic, partition } in partitions {
         match topics.last_mut() {
@@ -70,7 +71,7 @@ pub(super) fn list<'a>(
     now: Timestamp,
     all: impl Iterator<Item = (&'a Text, &'a TransactionMetadata)>,
 ) -> ListTransactionsResponse {
-    let mut wanted = OrdSet::new();
+    let mut wanted = BTreeSet::new();
     let mut unknown = Vec::new();
     for name in &request.state_filters {
         match TransactionState::from_name(name) {

@@ -1,7 +1,6 @@
 //! The filters of ListTransactions whose cost the client chooses. They are applied once to the
 //! transactions of all coordinators, without a coordinator's lock.
 
-use milena_base::sort::StableSort;
 use milena_cluster::pattern::{Alphabet, NamePattern, StepBudget};
 use milena_protocol::api::list_transactions::{
     ListTransactionsRequest, ListTransactionsTransaction,
@@ -35,7 +34,7 @@ impl TransactionIdFilter {
         mut listed: Vec<ListTransactionsTransaction>,
     ) -> Result<Vec<ListTransactionsTransaction>, ErrorCode> {
         if !self.producers.is_empty() {
-            self.producers.stable_sort();
+            self.producers.sort();
             listed.retain(|listed| self.producers.binary_search(&listed.producer_id).is_ok());
         }
         let Some(pattern) = &self.pattern else { return Ok(listed) };

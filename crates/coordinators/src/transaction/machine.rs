@@ -9,12 +9,11 @@
 //! the driver returns the error to those requests and drops the effects. The state is then
 //! unchanged, and tasks that were due are retried soon.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::{
     AtomicAppend, CoordinatorMachine, CoordinatorOutput, CoordinatorRecord, OnFailure,
     ProducerIdentity, ReplayedRecord, RequestTicket,
@@ -59,11 +58,11 @@ pub struct TransactionMachine<R> {
     settings: TransactionSettings,
     /// The coordinator epoch, which is the leader epoch of the partition.
     coordinator_epoch: LeaderEpoch,
-    entries: OrdMap<Text, TransactionEntry>,
+    entries: BTreeMap<Text, TransactionEntry>,
     /// The next deadline of each entry.
-    timers: OrdSet<(MonotonicTime, Text)>,
+    timers: BTreeSet<(MonotonicTime, Text)>,
     /// When each waiting request times out.
-    waits: OrdSet<(MonotonicTime, Text, RequestTicket)>,
+    waits: BTreeSet<(MonotonicTime, Text, RequestTicket)>,
     end: Offset,
     /// The log end offset at the start of this step. It identifies the decision of this step.
     step_end: Offset,
@@ -160,9 +159,9 @@ impl<R: TransactionRules> TransactionMachine<R> {
         Self {
             settings,
             coordinator_epoch,
-            entries: OrdMap::new(),
-            timers: OrdSet::new(),
-            waits: OrdSet::new(),
+            entries: BTreeMap::new(),
+            timers: BTreeSet::new(),
+            waits: BTreeSet::new(),
             end: Offset::ZERO,
             step_end: Offset::ZERO,
             lost_at: Offset::NONE,
@@ -460,7 +459,7 @@ fn markers(
     id: &Text,
     transaction: &TransactionMetadata,
     attempt: MarkerAttempt,
-    partitions: OrdSet<TopicPartition>,
+    partitions: BTreeSet<TopicPartition>,
 ) -> Option<TransactionEffect> {
     Some(TransactionEffect::WriteMarkers(TransactionMarkers {
         transactional_id: id.clone(),

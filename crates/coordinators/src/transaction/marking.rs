@@ -4,9 +4,9 @@
 //! end it. Therefore only the result of the latest attempt counts, and the next attempt starts only
 //! after that result is known. From version 2 on a late marker is harmless.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::partition::TopicPartition;
@@ -33,23 +33,23 @@ pub(super) struct PendingMarkers {
     decision: Offset,
     attempts: u32,
     /// Partitions that are not known to have the marker.
-    pub(super) remaining: OrdSet<TopicPartition>,
+    pub(super) remaining: BTreeSet<TopicPartition>,
     /// The partitions of [`Self::remaining`] with an attempt in flight, and its number.
-    on_the_way: OrdMap<TopicPartition, u32>,
+    on_the_way: BTreeMap<TopicPartition, u32>,
     /// The partitions of [`Self::remaining`] whose last attempt failed.
-    failed: OrdSet<TopicPartition>,
+    failed: BTreeSet<TopicPartition>,
 }
 
 impl PendingMarkers {
     /// The first attempt for a decision.
-    pub(super) fn new(decision: Offset, partitions: OrdSet<TopicPartition>) -> Self {
+    pub(super) fn new(decision: Offset, partitions: BTreeSet<TopicPartition>) -> Self {
         let first = partitions.iter().cloned().map(|partition| (partition, FIRST_ATTEMPT));
         Self {
             decision,
             attempts: FIRST_ATTEMPT,
             on_the_way: first.collect(),
             remaining: partitions,
-            failed: OrdSet::new(),
+            failed: BTreeSet::new(),
         }
     }
 
@@ -87,7 +87,7 @@ impl PendingMarkers {
     pub(super) fn retry_failed(
         &mut self,
         coordinator_epoch: LeaderEpoch,
-    ) -> Option<(MarkerAttempt, OrdSet<TopicPartition>)> {
+    ) -> Option<(MarkerAttempt, BTreeSet<TopicPartition>)> {
         let partitions = std::mem::take(&mut self.failed);
         (!partitions.is_empty()).then(|| self.begin(coordinator_epoch, partitions))
     }
@@ -95,7 +95,7 @@ impl PendingMarkers {
     pub(super) fn retry_all(
         &mut self,
         coordinator_epoch: LeaderEpoch,
-    ) -> (MarkerAttempt, OrdSet<TopicPartition>) {
+    ) -> (MarkerAttempt, BTreeSet<TopicPartition>) {
         self.failed.clear();
         self.begin(coordinator_epoch, self.remaining.clone())
     }
@@ -112,8 +112,8 @@ impl PendingMarkers {
     fn begin(
         &mut self,
         coordinator_epoch: LeaderEpoch,
-        partitions: OrdSet<TopicPartition>,
-    ) -> (MarkerAttempt, OrdSet<TopicPartition>) {
+        partitions: BTreeSet<TopicPartition>,
+    ) -> (MarkerAttempt, BTreeSet<TopicPartition>) {
         self.attempts = self.attempts.saturating_add(1);
         let number = self.attempts;
         self.on_the_way.extend(partitions.iter().cloned().map(|partition| (partition, number)));

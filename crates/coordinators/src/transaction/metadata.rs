@@ -1,6 +1,7 @@
 //! The state of one transactional id, and its changes. Each change returns a new value.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_protocol::ids::{ProducerEpoch, ProducerId, Timestamp};
 use milena_protocol::partition::TopicPartition;
@@ -27,7 +28,7 @@ pub struct TransactionMetadata {
     /// The timeout in milliseconds after which an open transaction is aborted.
     pub timeout_ms: i32,
     pub state: TransactionState,
-    pub partitions: OrdSet<TopicPartition>,
+    pub partitions: BTreeSet<TopicPartition>,
     /// When the transaction started; −1 if there is none.
     pub started_at: Timestamp,
     pub updated_at: Timestamp,
@@ -53,7 +54,7 @@ impl TransactionMetadata {
             next_producer_id: ProducerId::NONE,
             timeout_ms,
             state: TransactionState::Empty,
-            partitions: OrdSet::new(),
+            partitions: BTreeSet::new(),
             started_at: Timestamp::NONE,
             updated_at: now,
             client_version: 0,
@@ -97,7 +98,7 @@ impl TransactionMetadata {
             producer,
             last_epoch,
             timeout_ms,
-            partitions: OrdSet::new(),
+            partitions: BTreeSet::new(),
             started_at: Timestamp::NONE,
             ..self.to(TransactionState::Empty, now)
         }
@@ -117,7 +118,7 @@ impl TransactionMetadata {
     /// Adds partitions to the transaction, and starts it if necessary.
     pub(super) fn with_partitions(
         &self,
-        added: OrdSet<TopicPartition>,
+        added: BTreeSet<TopicPartition>,
         client_version: i16,
         now: Timestamp,
     ) -> Self {
@@ -161,7 +162,7 @@ impl TransactionMetadata {
         let is_commit = self.state.decision()?;
         Some(Self {
             producer: self.holder(),
-            partitions: OrdSet::new(),
+            partitions: BTreeSet::new(),
             ..self.to(TransactionState::complete(is_commit), now)
         })
     }

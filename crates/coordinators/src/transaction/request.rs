@@ -1,8 +1,8 @@
 //! Requests, responses and effects of the transaction coordinator.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_base::collections::OrdSet;
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_protocol::api::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use milena_protocol::api::add_partitions_to_txn::{
@@ -93,7 +93,7 @@ pub struct TransactionMarkers {
     /// The transaction version under which it ended. From 2 on the marker's epoch is higher than
     /// that of the records.
     pub transaction_version: i16,
-    pub partitions: OrdSet<TopicPartition>,
+    pub partitions: BTreeSet<TopicPartition>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

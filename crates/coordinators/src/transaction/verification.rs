@@ -7,7 +7,8 @@
 //! for that epoch: the coordinator may have been queried about the next transaction while the
 //! marker was in flight.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_protocol::ids::{ProducerEpoch, ProducerId};
 
@@ -32,7 +33,7 @@ pub enum InitialSequence {
 
 #[derive(Debug, Default)]
 pub struct VerificationGuards {
-    by_producer: OrdMap<ProducerId, (ProducerEpoch, VerificationGuard)>,
+    by_producer: BTreeMap<ProducerId, (ProducerEpoch, VerificationGuard)>,
     next: u64,
 }
 

@@ -1,8 +1,7 @@
 //! Properties of the assignors for groups of all kinds.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_coordinators::group::assignor::{
     AssignorKind, GroupAssignment, GroupSpec, MemberSubscription, PartitionsByTopic,
 };
@@ -18,9 +17,9 @@ fn topic(number: usize) -> Uuid {
 /// A group whose members and topics can change between assignments.
 #[derive(Clone, Debug, Default)]
 struct AssignedGroup {
-    topics: OrdMap<Uuid, i32>,
-    members: OrdMap<Text, OrdSet<Uuid>>,
-    instances: OrdMap<Text, Text>,
+    topics: BTreeMap<Uuid, i32>,
+    members: BTreeMap<Text, BTreeSet<Uuid>>,
+    instances: BTreeMap<Text, Text>,
     assignment: GroupAssignment,
 }
 
@@ -55,7 +54,7 @@ impl AssignedGroup {
         before.iter().filter(|(it, owner)| after.get(*it) != Some(*owner)).count()
     }
 
-    fn owners(&self) -> OrdMap<(Uuid, PartitionIndex), Text> {
+    fn owners(&self) -> BTreeMap<(Uuid, PartitionIndex), Text> {
         let each = |(id, partitions): (&Text, &PartitionsByTopic)| {
             let id = id.clone();
             let all = partitions.iter().flat_map(|(topic, indexes)| {
@@ -66,8 +65,8 @@ impl AssignedGroup {
         self.assignment.iter().flat_map(each).collect()
     }
 
-    fn loads(&self) -> OrdMap<&Text, usize> {
-        let load = |partitions: &PartitionsByTopic| partitions.values().map(OrdSet::len).sum();
+    fn loads(&self) -> BTreeMap<&Text, usize> {
+        let load = |partitions: &PartitionsByTopic| partitions.values().map(BTreeSet::len).sum();
         self.assignment.iter().map(|(id, partitions)| (id, load(partitions))).collect()
     }
 
@@ -84,7 +83,7 @@ impl AssignedGroup {
                 count += indexes.len();
             }
         }
-        let subscribed: OrdSet<&Uuid> = self.members.values().flatten().collect();
+        let subscribed: BTreeSet<&Uuid> = self.members.values().flatten().collect();
         let wanted: i32 = subscribed.iter().map(|topic| self.topics[*topic]).sum();
         assert_eq!(self.owners().len(), count, "a partition has two owners");
         assert_eq!(count, wanted as usize, "a partition has no owner");
@@ -219,7 +218,7 @@ fn range_orders_static_members_by_instance_id() {
     group.instances.insert("z".into(), "1".into());
     group.instances.insert("a".into(), "2".into());
     group.assign(AssignorKind::Range);
-    let first: OrdSet<PartitionIndex> = [PartitionIndex(0), PartitionIndex(1)].into();
+    let first: BTreeSet<PartitionIndex> = [PartitionIndex(0), PartitionIndex(1)].into();
     assert_eq!(group.assignment["z"][&topic(0)], first);
 }
 
@@ -258,8 +257,8 @@ fn a_thousand_members_share_ten_thousand_partitions() {
 /// A share group whose members and partitions can change between assignments.
 #[derive(Debug, Default)]
 struct SharingGroup {
-    topics: OrdMap<Uuid, i32>,
-    members: OrdMap<Text, OrdSet<Uuid>>,
+    topics: BTreeMap<Uuid, i32>,
+    members: BTreeMap<Text, BTreeSet<Uuid>>,
     assignment: GroupAssignment,
 }
 
@@ -267,7 +266,7 @@ impl SharingGroup {
     /// Computes an assignment, and checks that every member reads what it should.
     fn assign(&mut self) {
         let partitions = self.topics.iter().map(|(topic, count)| {
-            (*topic, (0..*count).map(PartitionIndex).collect::<OrdSet<PartitionIndex>>())
+            (*topic, (0..*count).map(PartitionIndex).collect::<BTreeSet<PartitionIndex>>())
         });
         let members = self
             .members
@@ -276,7 +275,7 @@ impl SharingGroup {
         let spec = ShareGroupSpec { members: members.collect(), partitions: partitions.collect() };
         self.assignment = share::assign(&spec);
         assert!(self.assignment.keys().eq(self.members.keys()), "every member has an assignment");
-        let mut read: OrdMap<Uuid, OrdSet<PartitionIndex>> = OrdMap::new();
+        let mut read: BTreeMap<Uuid, BTreeSet<PartitionIndex>> = BTreeMap::new();
         for (id, partitions) in &self.assignment {
             let wanted = &self.members[id];
             assert!(partitions.keys().all(|topic| wanted.contains(topic)), "{id} reads too much");
@@ -302,11 +301,11 @@ proptest! {
         let mut group = SharingGroup { topics, ..Default::default() };
         let total: i32 = counts.iter().sum();
         for size in sizes {
-            let topics: OrdSet<Uuid> = group.topics.keys().copied().collect();
+            let topics: BTreeSet<Uuid> = group.topics.keys().copied().collect();
             let member = |at| (Text::from(format!("m{at}")), topics.clone());
             group.members = (0..size).map(member).collect();
             group.assign();
-            let shares = group.assignment.values().map(|it| it.values().map(OrdSet::len).sum());
+            let shares = group.assignment.values().map(|it| it.values().map(BTreeSet::len).sum());
             let shares: Vec<usize> = shares.collect();
             let (least, most) = (*shares.iter().min().unwrap(), *shares.iter().max().unwrap());
             prop_assert!(most - least <= 1, "{shares:?}");

@@ -1,6 +1,7 @@
 //! Requests that carry several items for one broker.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::api::Request;
 
 /// A kind of request that carries several items at once.
@@ -25,5 +26,5 @@ pub trait BatchedRequest: Send + Sync + 'static {
     fn split_response(
         request: &Self::Request,
         response: <Self::Request as Request>::Response,
-    ) -> OrdMap<Self::Key, Self::Reply>;
+    ) -> BTreeMap<Self::Key, Self::Reply>;
 }

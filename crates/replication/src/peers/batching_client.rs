@@ -1,6 +1,7 @@
 //! Sends one kind of request to brokers. Items that arrive while no further request may be in
 //! flight are batched into the next one. Items with the same key are sent one at a time, in order.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -8,7 +9,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::connection::Connection;
 use milena_client::error::ClientError;
 use milena_protocol::ids::NodeId;
@@ -32,7 +32,7 @@ const MAX_SPARE_IDLE: Duration = Duration::from_secs(30);
 
 /// The items of one request, and the callers that await their results.
 type PendingBatch<J> =
-    (Vec<<J as BatchedRequest>::Item>, OrdMap<<J as BatchedRequest>::Key, BatchReplySender<J>>);
+    (Vec<<J as BatchedRequest>::Item>, BTreeMap<<J as BatchedRequest>::Key, BatchReplySender<J>>);
 type BatchReplySender<J> = oneshot::Sender<Result<<J as BatchedRequest>::Reply, MissingResponse>>;
 
 /// Why there is no response.
@@ -50,7 +50,7 @@ struct QueuedItem<J: BatchedRequest> {
 }
 
 struct SentBatch<'a, K> {
-    keys: OrdSet<K>,
+    keys: BTreeSet<K>,
     exchange: BoxFuture<'a, Option<Connection>>,
 }
 
@@ -78,7 +78,7 @@ impl IdleConnections {
 /// Sends one kind of request to brokers.
 pub struct BatchingClient<J: BatchedRequest> {
     network: Arc<BrokerConnector>,
-    by_broker: Mutex<OrdMap<NodeId, Sender<QueuedItem<J>>>>,
+    by_broker: Mutex<BTreeMap<NodeId, Sender<QueuedItem<J>>>>,
 }
 
 impl<J: BatchedRequest> BatchingClient<J> {
@@ -168,7 +168,7 @@ async fn exchange<J: BatchedRequest>(
     mut connection: Option<Connection>,
     (items, mut replies): PendingBatch<J>,
 ) -> Option<Connection> {
-    let mut responses = OrdMap::new();
+    let mut responses = BTreeMap::new();
     let requested = send_items::<J>(network, broker, &mut connection, items, &mut responses).await;
     let missing = requested.err().unwrap_or(MissingResponse::NoResponse);
     for (key, response) in responses {
@@ -190,7 +190,7 @@ fn take_batch<J: BatchedRequest>(
     waiting: &mut Vec<QueuedItem<J>>,
     is_in_flight: impl Fn(&J::Key) -> bool,
 ) -> PendingBatch<J> {
-    let (mut items, mut replies): PendingBatch<J> = (Vec::new(), OrdMap::new());
+    let (mut items, mut replies): PendingBatch<J> = (Vec::new(), BTreeMap::new());
     let mut others = Vec::new();
     for queued in waiting.drain(..).filter(|queued| !queued.reply.is_closed()) {
         let key = J::key(&queued.item);
@@ -211,7 +211,7 @@ async fn send_items<J: BatchedRequest>(
     broker: NodeId,
     known: &mut Option<Connection>,
     items: Vec<J::Item>,
-    responses: &mut OrdMap<J::Key, J::Reply>,
+    responses: &mut BTreeMap<J::Key, J::Reply>,
 ) -> Result<(), MissingResponse> {
     let connection = match known.take() {
         Some(connection) => connection,
@@ -267,8 +267,8 @@ mod tests {
             Vec::new()
         }
 
-        fn split_response(_: &ApiVersionsRequest, _: ApiVersionsResponse) -> OrdMap<i64, ()> {
-            OrdMap::new()
+        fn split_response(_: &ApiVersionsRequest, _: ApiVersionsResponse) -> BTreeMap<i64, ()> {
+            BTreeMap::new()
         }
     }
 

@@ -1,9 +1,9 @@
 //! Single requests to other brokers, over one persistent connection each.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use milena_base::collections::OrdMap;
 use milena_client::connection::Connection;
 use milena_client::error::ClientError;
 use milena_protocol::api::Request;
@@ -20,8 +20,8 @@ type HandshakeLock = Arc<tokio::sync::Mutex<()>>;
 #[derive(Clone, Debug)]
 pub struct BrokerConnectionPool {
     network: BrokerConnector,
-    by_broker: Arc<Mutex<OrdMap<NodeId, Arc<Connection>>>>,
-    handshakes: Arc<Mutex<OrdMap<NodeId, HandshakeLock>>>,
+    by_broker: Arc<Mutex<BTreeMap<NodeId, Arc<Connection>>>>,
+    handshakes: Arc<Mutex<BTreeMap<NodeId, HandshakeLock>>>,
 }
 
 impl BrokerConnectionPool {

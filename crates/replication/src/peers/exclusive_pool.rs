@@ -1,7 +1,8 @@
 //! Requests that may wait at another broker. Each has a connection to itself, which later requests
 //! reuse.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_client::connection::Connection;
 use milena_protocol::api::Request;
 use milena_protocol::ids::NodeId;
@@ -17,7 +18,7 @@ const HTTP_PER_IDLE: usize = 4;
 pub struct ExclusivePool {
     network: BrokerConnector,
     max_idle: usize,
-    idle: Mutex<OrdMap<NodeId, Vec<Connection>>>,
+    idle: Mutex<BTreeMap<NodeId, Vec<Connection>>>,
 }
 
 impl ExclusivePool {

@@ -3,10 +3,10 @@
 //! A frozen leader neither responds nor redirects, so the producer would wait for its request
 //! timeout although this node has long known the next leader.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use milena_base::collections::OrdSet;
 use milena_client::client::{Client, Topics};
 use milena_client::producer::Producer;
 use milena_cluster::metadata::image::MetadataImage;
@@ -46,8 +46,8 @@ pub(super) async fn leave_former_leaders(
 }
 
 /// The former leaders that the client still uses, and their topics.
-fn outdated(client: &Client, image: &MetadataImage) -> (OrdSet<NodeId>, OrdSet<Arc<str>>) {
-    let (mut leaders, mut topics) = (OrdSet::new(), OrdSet::new());
+fn outdated(client: &Client, image: &MetadataImage) -> (BTreeSet<NodeId>, BTreeSet<Arc<str>>) {
+    let (mut leaders, mut topics) = (BTreeSet::new(), BTreeSet::new());
     for topic in client.metadata().topics.values() {
         for known in &topic.partitions {
             if let Some(leader) = known.leader

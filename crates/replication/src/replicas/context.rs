@@ -1,9 +1,9 @@
 //! State shared by all partitions of a broker.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
-use milena_base::collections::OrdMap;
 use milena_cluster::controller::directories::DirectoryAssignment;
 use milena_cluster::replica::IsrProposal;
 use milena_cluster::replica::quota::QuotaWindows;
@@ -42,7 +42,7 @@ pub struct ReplicaContext {
     proposals: Mutex<Vec<PartitionProposal>>,
     proposed: Notify,
     /// Replicas whose directory differs from the metadata, with their actual directory.
-    unreported_directories: Mutex<OrdMap<TopicIdPartition, Uuid>>,
+    unreported_directories: Mutex<BTreeMap<TopicIdPartition, Uuid>>,
     placed: Notify,
     leadership: watch::Sender<u64>,
     isr_changes: IsrChanges,

@@ -1,9 +1,9 @@
 //! Logs an event that affects many partitions, such as a broker's death, as one line.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-use milena_base::collections::OrdSet;
 use milena_protocol::ids::NodeId;
 use milena_runtime::telemetry::names::TruncatedList;
 use parking_lot::Mutex;
@@ -34,7 +34,7 @@ pub enum PartitionEvent {
 /// Events that are not logged yet, each with its partitions. Those of a partition are in order.
 #[derive(Debug, Default)]
 pub struct PartitionEventDigest {
-    events: Mutex<Vec<(PartitionEvent, OrdSet<String>)>>,
+    events: Mutex<Vec<(PartitionEvent, BTreeSet<String>)>>,
     noted: Notify,
 }
 

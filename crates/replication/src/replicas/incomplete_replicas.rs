@@ -1,8 +1,8 @@
 //! The replicas of this broker that may lack records.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use milena_base::collections::OrdMap;
 use milena_cluster::replica::incomplete::{IncompleteAction, IncompleteReplica};
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::partition::TopicIdPartition;
@@ -27,7 +27,7 @@ impl TrackedReplica {
 /// The replicas that must not lead.
 #[derive(Default)]
 pub(super) struct IncompleteReplicas {
-    replicas: Mutex<OrdMap<TopicIdPartition, TrackedReplica>>,
+    replicas: Mutex<BTreeMap<TopicIdPartition, TrackedReplica>>,
     /// Whether there is any, so that fetches need no lock while there is none.
     has_any: AtomicBool,
     added: Notify,
@@ -37,7 +37,7 @@ impl IncompleteReplicas {
     /// Runs `work` on the replicas, which it may change.
     pub(super) fn with<T>(
         &self,
-        work: impl FnOnce(&mut OrdMap<TopicIdPartition, TrackedReplica>) -> T,
+        work: impl FnOnce(&mut BTreeMap<TopicIdPartition, TrackedReplica>) -> T,
     ) -> T {
         let mut replicas = self.replicas.lock();
         let result = work(&mut replicas);

@@ -6,13 +6,12 @@
 //! A response or a tick may commit records, which touches the disk. So each data directory gets
 //! both on a blocking thread, and a hung one holds up only its own leaders.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
 use milena_cluster::controller::isr::{IsrChange, LeaderAndIsr};
 use milena_cluster::replica::{CommittedIsr, ProposalId};
 use milena_cluster::time::MonotonicTime;
@@ -146,7 +145,7 @@ fn request(
     proposals: &[PartitionProposal],
 ) -> AlterPartitionRequest {
     let mut changes: Vec<IsrChange> = proposals.iter().map(change).collect();
-    changes.stable_sort_by_key(|change| (change.topic_id, change.partition));
+    changes.sort_by_key(|change| (change.topic_id, change.partition));
     alter_partition_request(shared.node(), epoch, &changes)
 }
 
@@ -165,7 +164,7 @@ fn change(proposed: &PartitionProposal) -> IsrChange {
 
 /// The controller's results, indexed by partition because a returning broker proposes for all
 /// partitions at once.
-type AlterPartitionResults = OrdMap<(Uuid, PartitionIndex), Result<LeaderAndIsr, ErrorCode>>;
+type AlterPartitionResults = BTreeMap<(Uuid, PartitionIndex), Result<LeaderAndIsr, ErrorCode>>;
 
 fn responses(response: &AlterPartitionResponse) -> Result<AlterPartitionResults, ErrorCode> {
     let by_partition = |(topic_id, index, outcome)| ((topic_id, index), outcome);

@@ -1,9 +1,9 @@
 //! The partitions that this broker hosts, by topic and number.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use parking_lot::Mutex;
@@ -43,7 +43,7 @@ impl HostedPartitions {
 /// Every produce and fetch reads it without a lock.
 #[derive(Debug, Default)]
 pub struct PartitionRegistry {
-    topics: ArcSwap<OrdMap<Uuid, Arc<HostedPartitions>>>,
+    topics: ArcSwap<BTreeMap<Uuid, Arc<HostedPartitions>>>,
     changing: Mutex<()>,
 }
 

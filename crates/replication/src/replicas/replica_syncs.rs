@@ -4,10 +4,10 @@
 //! responds once all that its log had is on its disk. It leaves that to its periodic sync for the
 //! request's `max_wait_ms`. Earlier releases and Apache Kafka respond without a sync.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_base::collections::OrdMap;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::error_code::ErrorCode;
@@ -34,7 +34,7 @@ pub async fn sync_in_sync_replicas(
     partitions: &[TopicIdPartition],
     delay: Duration,
 ) -> Result<(), String> {
-    let mut by_broker: OrdMap<NodeId, Vec<FetchTopic>> = OrdMap::new();
+    let mut by_broker: BTreeMap<NodeId, Vec<FetchTopic>> = BTreeMap::new();
     for key in partitions {
         let Some(topic) = image.topic_by_id(key.topic_id) else { continue };
         let Some(partition) = topic.partition(key.partition) else { continue };

@@ -1,8 +1,8 @@
 //! What a partition and the tiering task that serves it tell each other.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 
-use milena_base::collections::OrdSet;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::partition::TopicIdPartition;
 use parking_lot::Mutex;
@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 /// The partitions whose tiering tasks must be started or woken.
 #[derive(Debug, Default)]
 pub struct TierChanges {
-    partitions: Mutex<OrdSet<TopicIdPartition>>,
+    partitions: Mutex<BTreeSet<TopicIdPartition>>,
     changed: Notify,
 }
 
@@ -22,7 +22,7 @@ impl TierChanges {
     }
 
     /// Waits for changes, and takes them.
-    pub async fn take(&self) -> OrdSet<TopicIdPartition> {
+    pub async fn take(&self) -> BTreeSet<TopicIdPartition> {
         self.changed.notified().await;
         std::mem::take(&mut *self.partitions.lock())
     }

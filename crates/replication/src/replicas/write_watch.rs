@@ -16,9 +16,9 @@
 //! | acknowledge | a sync or a follower stalls | this watch |
 //! | check, admit or append | any other | this watch, from the errors that producers get |
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::metadata::image::{MetadataImage, TopicImage};
 use milena_cluster::mirror::ledger::TopicLinkage;
 use milena_protocol::error_code::ErrorCode;
@@ -40,8 +40,8 @@ const REJECTION_MEMORY: Duration = Duration::from_secs(10);
 pub struct WriteWatch {
     /// The log end that each high watermark has yet to reach, in the leadership that began with
     /// this epoch.
-    awaited_ends: OrdMap<TopicIdPartition, (LeaderEpoch, Offset)>,
-    rejections: OrdMap<TopicIdPartition, SeenRejection>,
+    awaited_ends: BTreeMap<TopicIdPartition, (LeaderEpoch, Offset)>,
+    rejections: BTreeMap<TopicIdPartition, SeenRejection>,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -1,6 +1,5 @@
 //! Finds nodes whose clocks are far from those of most others.
 
-use milena_base::sort::StableSort;
 use milena_protocol::ids::NodeId;
 
 use crate::format::duration::format_seconds;
@@ -12,7 +11,7 @@ const TOLERANCE_MS: u64 = 10_000;
 /// reference, in milliseconds.
 pub fn skewed_clocks(clocks: Vec<(NodeId, i64)>) -> Vec<String> {
     let mut sorted: Vec<i64> = clocks.iter().map(|(_, ahead)| *ahead).collect();
-    sorted.stable_sort();
+    sorted.sort();
     let Some(median) = sorted.get(sorted.len().saturating_sub(1) / 2).copied() else {
         return Vec::new();
     };

@@ -1,6 +1,7 @@
 //! The reports of dedicated controllers. A broker relays them, since clients reach only brokers.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_client::admin::QuorumStatus;
 use milena_protocol::ids::NodeId;
 
@@ -26,8 +27,8 @@ impl StatusQuery for ControllerQuery<'_> {
 pub fn unsurveyed_controllers(
     survey: &BrokerSurvey,
     quorum: Option<&QuorumStatus>,
-) -> OrdSet<NodeId> {
-    let Some(quorum) = quorum else { return OrdSet::new() };
+) -> BTreeSet<NodeId> {
+    let Some(quorum) = quorum else { return BTreeSet::new() };
     let is_running = |node| quorum.silent_for(node).is_some_and(|time| time < RESPONSE_TIMEOUT);
     let is_surveyed = |node: NodeId| {
         survey.reports.iter().any(|(id, _)| *id == node)

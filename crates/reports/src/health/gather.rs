@@ -2,10 +2,10 @@
 //!
 //! The async functions are inline, so that only the crate that awaits them compiles them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use milena_base::collections::OrdMap;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, ClusterDescription, QuorumStatus, Reassignment};
 use milena_client::metadata::Topic;
@@ -121,7 +121,7 @@ pub async fn check_cluster(admin: &Admin) -> Result<ClusterHealth, ClientError> 
 }
 
 /// Returns the replicas that the reassignments add, by topic and partition.
-fn adding_replicas(reassignments: &[Reassignment]) -> OrdMap<(&str, PartitionIndex), &[NodeId]> {
+fn adding_replicas(reassignments: &[Reassignment]) -> BTreeMap<(&str, PartitionIndex), &[NodeId]> {
     let by_partition = reassignments.iter();
     by_partition.map(|it| ((it.topic.as_str(), it.partition), it.adding.as_slice())).collect()
 }
@@ -179,9 +179,9 @@ pub async fn observations(
 async fn min_in_sync_replicas(
     admin: &Admin,
     topics: &[Arc<Topic>],
-) -> Result<OrdMap<String, usize>, ClientError> {
+) -> Result<BTreeMap<String, usize>, ClientError> {
     let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
-    let mut by_topic = OrdMap::new();
+    let mut by_topic = BTreeMap::new();
     for names in names.chunks(TOPICS_PER_REQUEST) {
         let values = admin.topics_setting(names, "min.insync.replicas").await?;
         by_topic.extend(values.into_iter().filter_map(|(name, it)| Some((name, it.parse().ok()?))));

@@ -1,6 +1,6 @@
 //! The health rules for mirroring.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
 
 use super::catalog::FindingKind;
 use super::finding::{AffectedItems, Finding};
@@ -18,9 +18,9 @@ type ProblemKey = (MirrorProblemKind, String, Option<String>, Option<String>);
 #[derive(Debug, Default)]
 pub(super) struct MirrorCheck {
     /// The first description of each problem; `None` if the caller may not see its topic.
-    problems: OrdMap<ProblemKey, Option<String>>,
+    problems: BTreeMap<ProblemKey, Option<String>>,
     /// By topic id, with whether the caller may see the topic.
-    switched: OrdMap<String, (SwitchedEnds, bool)>,
+    switched: BTreeMap<String, (SwitchedEnds, bool)>,
 }
 
 pub(super) struct MirrorFindings {

@@ -1,6 +1,7 @@
 //! What one broker finds wrong with the links, from its own report on them.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_cluster::mirror::ledger::{MirrorPhase, Promotion};
 use serde::{Deserialize, Serialize};
 
@@ -47,9 +48,9 @@ pub struct SwitchedEnds {
     pub link: String,
     pub topic: String,
     /// By partition, where the former source's records end here.
-    pub copied: OrdMap<i32, i64>,
+    pub copied: BTreeMap<i32, i64>,
     /// By partition, the former source's high watermark.
-    pub source: OrdMap<i32, i64>,
+    pub source: BTreeMap<i32, i64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,7 +58,7 @@ pub struct SwitchedEnds {
 pub struct MirrorProblems {
     pub problems: Vec<MirrorProblem>,
     /// By topic id. Late writes show only once the parts of all brokers are joined.
-    pub switched: OrdMap<String, SwitchedEnds>,
+    pub switched: BTreeMap<String, SwitchedEnds>,
 }
 
 impl MirrorProblems {

@@ -1,6 +1,7 @@
 //! The health rules for what nodes report about themselves.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_protocol::ids::NodeId;
 
 use super::catalog::{
@@ -49,11 +50,11 @@ pub(super) type NameFilter<'a> = &'a dyn Fn(ObservedName<'_>) -> bool;
 #[derive(Debug, Default)]
 pub(super) struct NodeCheck {
     /// For each node that cannot keep its replicas in sync, the kind of finding that says why.
-    faults: OrdMap<NodeId, &'static str>,
+    faults: BTreeMap<NodeId, &'static str>,
     full_disks: Vec<String>,
     low_disks: Vec<String>,
     /// By node and path, because all brokers report the demoted one.
-    degraded_disks: OrdMap<(i32, String), String>,
+    degraded_disks: BTreeMap<(i32, String), String>,
     exhausted: Vec<String>,
     stray_logs: AffectedItems,
     unreplicated_records: AffectedItems,
@@ -67,8 +68,8 @@ pub(super) struct NodeCheck {
     hung: Vec<String>,
     joining_voters: Vec<String>,
     zookeeper_outages: Vec<String>,
-    registry_failures: OrdSet<String>,
-    registry_warnings: OrdSet<String>,
+    registry_failures: BTreeSet<String>,
+    registry_warnings: BTreeSet<String>,
     stalled: Vec<String>,
     long_transactions: Vec<String>,
     blocked_consumers: AffectedItems,
@@ -81,10 +82,10 @@ pub(super) struct NodeCheck {
     failing_copies: AffectedItems,
     certificates: Vec<String>,
     /// All nodes report the same ones.
-    ca_warnings: OrdSet<String>,
+    ca_warnings: BTreeSet<String>,
     balance: BalanceAdvice,
     /// By follower and leader.
-    slow_followers: OrdMap<(NodeId, NodeId), SlowFollower>,
+    slow_followers: BTreeMap<(NodeId, NodeId), SlowFollower>,
     /// How far each node's clock is ahead of the local one, in milliseconds.
     clocks: Vec<(NodeId, i64)>,
 }
@@ -100,7 +101,7 @@ pub(super) struct NodeFindings {
     pub quarantine_hint: Finding,
     pub mirror_hints: [Finding; 4],
     /// For each node that cannot keep its replicas in sync, the kind of finding that says why.
-    pub faults: OrdMap<NodeId, &'static str>,
+    pub faults: BTreeMap<NodeId, &'static str>,
 }
 
 impl NodeCheck {

@@ -1,6 +1,7 @@
 //! Problems that only a node itself can detect, in the form in which it reports them to others.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::ids::{NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -24,29 +25,29 @@ pub struct NodeObservations {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
     /// Groups that keep rebalancing, with the number of rebalances in the last few minutes.
-    pub restless_groups: OrdMap<String, i32>,
+    pub restless_groups: BTreeMap<String, i32>,
     /// Partitions whose `read_committed` consumers are blocked by an open transaction, with the
     /// duration in seconds.
-    pub held_readers: OrdMap<String, u64>,
+    pub held_readers: BTreeMap<String, u64>,
     /// Certificates that peers reject or soon will, with their validity periods.
-    pub certificates: OrdMap<String, String>,
+    pub certificates: BTreeMap<String, String>,
     /// What an operator has to do about the CA of a secure cluster, in sentences.
     pub ca_warnings: Vec<String>,
     /// Share groups whose dead letters cannot be written, with the count and the reason.
-    pub held_letters: OrdMap<String, HeldLetters>,
+    pub held_letters: BTreeMap<String, HeldLetters>,
     /// Share partitions with a failing key, a full look-ahead or dropped records.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub queues: Vec<QueueReport>,
     /// Partitions whose due records cannot be copied to the target topic, with the reason.
-    #[serde(skip_serializing_if = "OrdMap::is_empty")]
-    pub failing_copies: OrdMap<String, String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub failing_copies: BTreeMap<String, String>,
     /// Unreadable ranges of the node's logs.
     pub damaged_ranges: Vec<DamageReport>,
     /// The current stalls, as sentences with marked [names](crate::format::names).
     pub stalls: Vec<String>,
     pub stalled_seconds: u64,
     /// Followers that have lagged for several seconds on partitions that the node leads.
-    pub slow_followers: OrdMap<i32, SlowFollower>,
+    pub slow_followers: BTreeMap<i32, SlowFollower>,
     /// Its own degraded directories, and those of the broker that the controller has demoted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub degraded_disks: Vec<DegradedDisk>,

@@ -1,6 +1,7 @@
 //! Data directories and logs that are offline.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::ids::NodeId;
 use milena_storage::{FailureScope, StorageFailure};
 use serde::{Deserialize, Serialize};
@@ -13,9 +14,9 @@ use super::finding::{AffectedItems, Finding};
 #[serde(default)]
 pub struct OfflineStorage {
     /// Data directories.
-    pub directories: OrdMap<String, String>,
+    pub directories: BTreeMap<String, String>,
     /// Logs in directories that are online, by the file or directory that failed.
-    pub logs: OrdMap<String, String>,
+    pub logs: BTreeMap<String, String>,
 }
 
 impl FromIterator<StorageFailure> for OfflineStorage {
@@ -35,7 +36,7 @@ impl FromIterator<StorageFailure> for OfflineStorage {
 #[derive(Debug, Default)]
 pub(super) struct OfflineStorageCheck {
     /// Causes by node and path. Apache Kafka and older releases report no cause.
-    directories: OrdMap<(NodeId, String), Option<String>>,
+    directories: BTreeMap<(NodeId, String), Option<String>>,
     logs: AffectedItems,
 }
 

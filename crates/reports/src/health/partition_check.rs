@@ -1,6 +1,7 @@
 //! The health rules for partitions.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_cluster::configs::SAFE_REPLICATION_FACTOR;
 use milena_protocol::ids::NodeId;
 
@@ -30,7 +31,7 @@ pub(super) struct PartitionProblem {
 pub(super) struct PartitionCheck {
     pub problems: Vec<PartitionProblem>,
     /// For each broker, the number of partitions in which it is out of sync.
-    pub out_of_sync: OrdMap<NodeId, usize>,
+    pub out_of_sync: BTreeMap<NodeId, usize>,
     pub reassigning: usize,
     low_replication_factor: AffectedItems,
     not_preferred: AffectedItems,

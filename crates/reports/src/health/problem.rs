@@ -2,9 +2,9 @@
 //!
 //! A new kind needs only a variant of [`ProblemKind`] and its entry in the catalog.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -116,7 +116,7 @@ impl Problem {
 
 /// The descriptions of the problems of all nodes.
 #[derive(Debug, Default)]
-pub(super) struct ProblemCheck(OrdMap<ProblemKind, Vec<String>>);
+pub(super) struct ProblemCheck(BTreeMap<ProblemKind, Vec<String>>);
 
 impl ProblemCheck {
     pub fn add(&mut self, node: NodeId, problems: &[Problem], may_see: &dyn Fn(&str) -> bool) {

@@ -1,9 +1,9 @@
 //! The health of the metadata quorum.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, UdpSocket};
 use std::time::Duration;
 
-use milena_base::collections::OrdSet;
 use milena_client::admin::{Listener, QuorumStatus};
 use milena_protocol::ids::NodeId;
 
@@ -20,7 +20,7 @@ const SILENT_VOTER_AFTER: Duration = Duration::from_secs(1);
 
 /// Returns the voters that have fallen behind or have stopped fetching. The latter is the only sign
 /// that a controller-only node is down.
-pub(super) fn lagging_voters(quorum: &QuorumStatus) -> OrdSet<NodeId> {
+pub(super) fn lagging_voters(quorum: &QuorumStatus) -> BTreeSet<NodeId> {
     quorum.behind(LAGGING_VOTER_AFTER).into_iter().chain(quorum.silent(RESPONSE_TIMEOUT)).collect()
 }
 

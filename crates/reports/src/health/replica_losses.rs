@@ -1,6 +1,7 @@
 //! Records that replicas have lost, and partitions that are unavailable because of it.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -12,9 +13,9 @@ use super::finding::{AffectedItems, Finding};
 #[serde(default)]
 pub struct ReplicaLosses {
     /// Losses that no operator has acknowledged, with their offsets and the report's path.
-    pub lost: OrdMap<String, String>,
+    pub lost: BTreeMap<String, String>,
     /// Partitions that wait for the logs of these brokers before any replica leads.
-    pub waiting: OrdMap<String, Vec<i32>>,
+    pub waiting: BTreeMap<String, Vec<i32>>,
     /// The number of replicas that may lack records and have not caught up.
     pub incomplete: usize,
 }

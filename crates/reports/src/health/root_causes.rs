@@ -3,9 +3,9 @@
 //! Unavailable nodes explain the partitions and the quorum votes that they are missing from. So
 //! does a node's full disk, offline storage or hang. Every other finding is its own cause.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_client::admin::QuorumStatus;
 use milena_protocol::ids::NodeId;
 
@@ -63,9 +63,9 @@ pub(super) struct RootCauses<'a> {
     quorum: Option<&'a QuorumStatus>,
     partitions: &'a PartitionCheck,
     /// For each node that cannot keep its replicas in sync, the kind of finding that says why.
-    faults: &'a OrdMap<NodeId, &'static str>,
+    faults: &'a BTreeMap<NodeId, &'static str>,
     /// The unavailable nodes, each with a sentence about it.
-    unavailable: OrdMap<NodeId, (NodeFailure, String)>,
+    unavailable: BTreeMap<NodeId, (NodeFailure, String)>,
 }
 
 impl<'a> RootCauses<'a> {
@@ -73,11 +73,11 @@ impl<'a> RootCauses<'a> {
         survey: &'a BrokerSurvey,
         quorum: Option<&'a QuorumStatus>,
         partitions: &'a PartitionCheck,
-        faults: &'a OrdMap<NodeId, &'static str>,
+        faults: &'a BTreeMap<NodeId, &'static str>,
     ) -> Self {
         let fenced = survey.unavailable.fenced.iter().map(|it| (it, NodeFailure::Fenced));
         let silent = survey.unavailable.silent.iter().map(|it| (it, NodeFailure::Hung));
-        let mut unavailable = OrdMap::new();
+        let mut unavailable = BTreeMap::new();
         for (broker, if_running) in fenced.chain(silent) {
             let failure = if broker.takes_connections {
                 if_running

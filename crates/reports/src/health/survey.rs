@@ -1,10 +1,10 @@
 //! Queries all brokers at once, to collect their reports and to find those that are unavailable.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_base::collections::OrdSet;
 use milena_client::admin::DescribedBroker;
 use milena_client::tcp::TcpStream;
 use milena_protocol::ids::{NodeId, PartitionIndex};
@@ -97,7 +97,7 @@ pub async fn survey_brokers<F: Future<Output = BrokerResponse>>(
     // A broker that resumes after a pause lists itself as unfenced until it has caught up.
     let current = responses.iter().filter(|(it, _)| it.state == Responsiveness::Responding);
     let reports = current.filter_map(|(response, _)| response.report.as_ref());
-    let fenced: OrdSet<i32> = reports.flat_map(|it| &it.fenced_brokers).copied().collect();
+    let fenced: BTreeSet<i32> = reports.flat_map(|it| &it.fenced_brokers).copied().collect();
     let mut survey = BrokerSurvey::default();
     for (broker, (response, takes_connections)) in brokers.iter().zip(responses) {
         let node_id = broker.node_id;

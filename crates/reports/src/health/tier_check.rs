@@ -1,6 +1,7 @@
 //! The health rules for tiered storage.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_protocol::ids::NodeId;
 
 use super::catalog::{
@@ -19,9 +20,9 @@ pub(super) struct TierCheck {
     uploads: AffectedItems,
     broken: Vec<String>,
     /// All brokers report the controller's failure.
-    backup: OrdSet<String>,
+    backup: BTreeSet<String>,
     /// Whether the caller may see the topic, by its name. All brokers report the same topics.
-    untiered: OrdMap<String, bool>,
+    untiered: BTreeMap<String, bool>,
 }
 
 impl TierCheck {

@@ -1,8 +1,8 @@
 //! One broker's samples, and the queries that return them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::metric::Metric;
@@ -18,7 +18,7 @@ pub struct Samples {
     /// The age of the latest sample.
     pub(super) age_ms: u64,
     /// The values by metric name, oldest first.
-    columns: OrdMap<String, Vec<Option<f64>>>,
+    columns: BTreeMap<String, Vec<Option<f64>>>,
     /// The topics that a group's lag adds up. It is only for callers who may describe them all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub topics: Vec<String>,
@@ -28,7 +28,7 @@ impl Samples {
     /// Creates samples without values. `age` is the time since the latest sample.
     pub fn new(interval: Duration, age: Duration) -> Self {
         let (interval_ms, age_ms) = (interval.as_millis() as u64, age.as_millis() as u64);
-        Self { interval_ms, age_ms, columns: OrdMap::new(), topics: Vec::new() }
+        Self { interval_ms, age_ms, columns: BTreeMap::new(), topics: Vec::new() }
     }
 
     /// Sets the values of a metric, oldest first. NaN stands for an unknown value.

@@ -6,7 +6,6 @@
 //! overrides `KAFKA_…`, which overrides those two.
 
 use milena_auth::properties::key_of_variable;
-use milena_base::sort::StableSort;
 
 /// The variables for the cluster's id.
 const CLUSTER_ID: &[&str] = &["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
@@ -53,7 +52,7 @@ pub fn settings_of(variables: &[(String, String)]) -> Vec<(String, String, Strin
         })
         .collect();
     // The environment has no defined order.
-    found.stable_sort_by(|a, b| (a.0, &a.3).cmp(&(b.0, &b.3)));
+    found.sort_by(|a, b| (a.0, &a.3).cmp(&(b.0, &b.3)));
     found.into_iter().map(|(_, key, value, name)| (key, value, name)).collect()
 }
 

@@ -1,6 +1,7 @@
 //! The security settings of each listener: its key and certificate, its trusted CAs, and the users
 //! that may authenticate.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,7 +16,6 @@ use milena_auth::tls::{
     live_server_config,
 };
 use milena_auth::token::{KeySetSchedule, TokenRules};
-use milena_base::collections::OrdMap;
 use milena_cluster::configs::{ConfigKey, ConfigValue, Secret, broker_keys};
 
 use super::listeners::{SecurityProtocol, listener_prefix};
@@ -310,7 +310,7 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
             }
         }
         let has_plain = mechanisms.iter().any(|served| served.mechanism == SaslMechanism::Plain);
-        let plain_users = if has_plain { self.plain_users() } else { OrdMap::new() };
+        let plain_users = if has_plain { self.plain_users() } else { BTreeMap::new() };
         let token_key = token_key(self.reading.get(broker_keys::DELEGATION_TOKEN_SECRET_KEY));
         let has_tokens =
             mechanisms.iter().any(|served| served.mechanism == SaslMechanism::OAuthBearer);
@@ -390,7 +390,7 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
         format!("{}plain.sasl.jaas.config", self.prefix)
     }
 
-    fn plain_users(&mut self) -> OrdMap<String, Secret<String>> {
+    fn plain_users(&mut self) -> BTreeMap<String, Secret<String>> {
         let name = self.name_of_plain_users();
         let Some(text) = self.reading.text(&name) else {
             self.reading.reject(
@@ -399,7 +399,7 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
                  user_NAME=\"PASSWORD\";"
                     .to_owned(),
             );
-            return OrdMap::new();
+            return BTreeMap::new();
         };
         match JaasConfig::read(&text) {
             Ok(jaas) if jaas.module == LoginModule::Plain => jaas
@@ -408,11 +408,11 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
                 .collect(),
             Ok(_) => {
                 self.reading.reject(&name, "the PlainLoginModule".to_owned());
-                OrdMap::new()
+                BTreeMap::new()
             }
             Err(error) => {
                 self.reading.reject(&name, error.to_string());
-                OrdMap::new()
+                BTreeMap::new()
             }
         }
     }

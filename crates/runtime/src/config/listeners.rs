@@ -2,11 +2,11 @@
 //!
 //! On failure, each parser returns a description of the expected format.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::str::FromStr;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::configs::elements;
 use milena_protocol::ids::NodeId;
 
@@ -227,8 +227,8 @@ pub fn are_loopback(value: &str) -> bool {
 }
 
 /// Parses `NAME:PROTOCOL,…`.
-pub fn protocol_map(value: &str) -> Result<OrdMap<String, SecurityProtocol>, String> {
-    let mut map = OrdMap::new();
+pub fn protocol_map(value: &str) -> Result<BTreeMap<String, SecurityProtocol>, String> {
+    let mut map = BTreeMap::new();
     for element in elements(value) {
         let (name, protocol) = element.split_once(':').ok_or(MAP_FORM)?;
         let protocol = SecurityProtocol::parse(protocol.trim()).ok_or(MAP_FORM)?;

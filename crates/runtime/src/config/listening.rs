@@ -1,6 +1,7 @@
 //! Reads a node's listeners and checks that they are consistent.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_cluster::configs::{self, broker_keys};
 
 use super::listener_security::{HTTP, ListenerSecurity, ZOOKEEPER};
@@ -52,7 +53,7 @@ impl Config {
     /// those listeners.
     fn check_prefixes(
         &self,
-        map: &OrdMap<String, SecurityProtocol>,
+        map: &BTreeMap<String, SecurityProtocol>,
         reading: &mut ConfigReader<'_>,
     ) {
         if reading.is_refused("listeners") {
@@ -150,7 +151,7 @@ impl Config {
 
     fn check_controller_listeners(
         &mut self,
-        map: &OrdMap<String, SecurityProtocol>,
+        map: &BTreeMap<String, SecurityProtocol>,
         reading: &mut ConfigReader<'_>,
     ) {
         if let Some(name) = self.controller_listener_names.first() {
@@ -188,7 +189,7 @@ impl Config {
 
     fn read_inter_broker(
         &mut self,
-        map: &OrdMap<String, SecurityProtocol>,
+        map: &BTreeMap<String, SecurityProtocol>,
         reading: &mut ConfigReader<'_>,
     ) {
         let requested = reading.get(broker_keys::INTER_BROKER_LISTENER_NAME);

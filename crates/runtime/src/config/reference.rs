@@ -1,8 +1,8 @@
 //! Generates the configuration reference from the key declarations.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::configs::{
     ConfigDeclaration, ConfigEffect, ConfigUpdateMode, of_brokers, of_client_metrics, of_groups,
     of_topics,
@@ -119,8 +119,8 @@ fn inheriting(page: &mut String, table: &'static [&'static ConfigDeclaration]) {
 
 /// Returns the keys that have no effect, by reason. Group keys are omitted, because such keys are
 /// rejected.
-fn without_effect() -> OrdMap<&'static str, Vec<String>> {
-    let mut by_reason: OrdMap<&str, Vec<String>> = OrdMap::new();
+fn without_effect() -> BTreeMap<&'static str, Vec<String>> {
+    let mut by_reason: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for declaration in [of_brokers(), of_topics()].into_iter().flatten() {
         if let ConfigEffect::None(reason) = declaration.effect
             && declaration.scope != ConfigUpdateMode::Internal

@@ -80,7 +80,7 @@ pub(super) fn confine_to_clients(
     has_certificate_listener: bool,
     source: &SettingSource,
 ) {
-    let moved = settings.extract(|key, _| is_certificate_key(key));
+    let moved: Vec<_> = settings.extract_if(.., |key, _| is_certificate_key(key)).collect();
     let has_zookeeper = settings.contains_key(ZOOKEEPER_LISTENERS);
     let exists = |name: &&str| match *name {
         CERTIFICATE_LISTENER => has_certificate_listener,

@@ -1,10 +1,10 @@
 //! Values that are set explicitly, each with its source.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::configs::{ConfigKey, ConfigValue, HIDDEN, Secret};
 
 /// The source of a value, in increasing order of precedence.
@@ -101,7 +101,7 @@ pub struct Setting {
 }
 
 /// The explicit settings by key, with values in their canonical form.
-pub type ExplicitSettings = OrdMap<String, Setting>;
+pub type ExplicitSettings = BTreeMap<String, Setting>;
 
 /// The value of a key, or its default.
 pub(super) fn value_in<T: ConfigValue>(settings: &ExplicitSettings, key: ConfigKey<T>) -> T {

@@ -5,11 +5,11 @@
 //! from `milena_cluster::configs::ConfigResolver`, which applies the overrides.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use milena_auth::tls::{LiveIdentity, LiveTruststore};
-use milena_base::collections::OrdMap;
 use milena_client::schema_registry::RegistryClient;
 use milena_client::security::Security;
 use milena_cluster::authorization::StandardAuthorizer;
@@ -82,7 +82,7 @@ pub struct Config {
     /// The listeners, at least one. Their names are unique and in upper case.
     pub listeners: Vec<ListenerConfig>,
     /// How each listener is secured, by its name.
-    pub listener_security: OrdMap<String, ListenerSecurity>,
+    pub listener_security: BTreeMap<String, ListenerSecurity>,
     /// How connections to other nodes are secured.
     pub peer_security: PeerSecurity,
     /// This node's files, if it uses the built-in CA.
@@ -91,7 +91,7 @@ pub struct Config {
     pub nodes: Arc<NodeDirectory>,
     /// `advertised.listeners`, by listener name. Without an entry each client gets the address that
     /// it has connected to. Port 0 stands for the bound port, an empty host for this machine.
-    pub advertised_listeners: OrdMap<String, HostPort>,
+    pub advertised_listeners: BTreeMap<String, HostPort>,
     /// The listener for traffic between brokers.
     pub inter_broker_listener_name: String,
     /// The controller listeners. If empty, controllers share the brokers' listener.

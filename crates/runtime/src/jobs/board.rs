@@ -1,5 +1,6 @@
 //! The loop that runs every job, and the metrics of the jobs.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -7,7 +8,6 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use milena_base::backoff::Backoff;
-use milena_base::collections::OrdMap;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -91,7 +91,7 @@ impl JobBoard {
 impl FeatureMetrics for JobBoard {
     fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         // Of the jobs that share a name, the worst counts.
-        let mut by_name: OrdMap<&str, (i64, bool)> = OrdMap::new();
+        let mut by_name: BTreeMap<&str, (i64, bool)> = BTreeMap::new();
         for job in self.jobs.lock().iter() {
             let worst = by_name.entry(job.spec.name).or_insert((i64::MAX, false));
             worst.0 = worst.0.min(job.succeeded_at.load(Ordering::Relaxed));

@@ -7,9 +7,9 @@
 //! Views of mapped segments are not counted, because the kernel can reclaim their pages. Responses
 //! for other nodes have a separate budget, so that clients cannot evict them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -29,7 +29,7 @@ pub struct ResponseBudget {
 #[derive(Debug, Default)]
 struct HeldResponses {
     /// Size and eviction signal, the oldest first.
-    by_age: OrdMap<u64, (usize, Arc<Notify>)>,
+    by_age: BTreeMap<u64, (usize, Arc<Notify>)>,
     total_bytes: usize,
     next_id: u64,
 }

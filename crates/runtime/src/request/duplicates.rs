@@ -1,13 +1,14 @@
 //! Deduplicates the items of a request. Otherwise each repetition, a few bytes long, would add a
 //! copy of a large group, topic or set of offsets to the response.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
 /// The first occurrence of each name, in order.
 pub fn distinct(mut names: Vec<Text>) -> Vec<Text> {
-    let mut seen = OrdSet::new();
+    let mut seen = BTreeSet::new();
     names.retain(|name| seen.insert(name.clone()));
     names
 }
@@ -15,8 +16,8 @@ pub fn distinct(mut names: Vec<Text>) -> Vec<Text> {
 /// The partitions of groups that a request has named so far.
 #[derive(Debug, Default)]
 pub struct NamedOffsets {
-    whole_groups: OrdSet<Text>,
-    groups: OrdMap<Text, NamedPartitions>,
+    whole_groups: BTreeSet<Text>,
+    groups: BTreeMap<Text, NamedPartitions>,
 }
 
 impl NamedOffsets {
@@ -33,7 +34,7 @@ impl NamedOffsets {
 
 /// The partitions that a request has named so far, by the name or the id of their topic.
 #[derive(Debug, Default)]
-pub struct NamedPartitions(OrdMap<(Text, Uuid), OrdSet<PartitionIndex>>);
+pub struct NamedPartitions(BTreeMap<(Text, Uuid), BTreeSet<PartitionIndex>>);
 
 impl NamedPartitions {
     /// Removes the partitions that were named before, and notes the others.

@@ -5,6 +5,7 @@
 //! The cluster's first active controller writes the users; later starts do not read the file, so it
 //! can be removed.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
@@ -12,7 +13,6 @@ use std::path::Path;
 
 use milena_auth::sasl::scram::{MIN_ITERATIONS, ScramCredential, ScramMechanism};
 use milena_auth::sasl::{SaslError, nonce};
-use milena_base::collections::OrdSet;
 use milena_cluster::configs::Secret;
 use milena_protocol::metadata_record::{MetadataRecord, UserScramCredentialRecord};
 
@@ -58,7 +58,7 @@ pub fn read(path: &Path) -> Result<Vec<InitialUser>, String> {
 
 fn users(text: &str) -> Result<Vec<InitialUser>, String> {
     let mut users = Vec::new();
-    let mut names = OrdSet::new();
+    let mut names = BTreeSet::new();
     for (index, line) in text.lines().enumerate() {
         if line.trim().is_empty() || line.trim_start().starts_with('#') {
             continue;

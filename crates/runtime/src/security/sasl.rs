@@ -1,6 +1,7 @@
 //! A listener's SASL settings and message exchanges. The requests that carry these messages are in
 //! `network::authentication`.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -10,7 +11,6 @@ use milena_auth::sasl::scram::{ClientFirst, ScramCredential, ScramMechanism, Scr
 use milena_auth::sasl::token::TokenKey;
 use milena_auth::sasl::{self, SaslError};
 use milena_auth::token::TokenError;
-use milena_base::collections::OrdMap;
 use milena_cluster::configs::Secret;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::Timestamp;
@@ -27,7 +27,7 @@ pub struct SaslSettings {
     /// The mechanisms that clients may use.
     pub mechanisms: Vec<ServedMechanism>,
     /// The users of PLAIN with their passwords.
-    pub plain_users: OrdMap<String, Secret<String>>,
+    pub plain_users: BTreeMap<String, Secret<String>>,
     /// The key for delegation token secrets; unset if clients cannot authenticate with tokens.
     pub token_key: OnceLock<TokenKey>,
     /// The rules for the tokens of OAUTHBEARER, if it is enabled.

@@ -1,9 +1,9 @@
 //! Which names a requester may see in data that the node has collected with its own identity:
 //! health, metrics, statistics of clients and progress messages.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 
@@ -18,9 +18,9 @@ pub struct Visibility<'a> {
     image: Arc<MetadataImage>,
     sees_all: bool,
     /// The number of each hidden name, so that different names stay different.
-    placeholders: OrdMap<String, usize>,
+    placeholders: BTreeMap<String, usize>,
     /// The dead-letter topics of all groups, once a redaction has needed them. They may not exist.
-    letter_topics: Option<OrdSet<String>>,
+    letter_topics: Option<BTreeSet<String>>,
 }
 
 impl<'a> Visibility<'a> {
@@ -38,7 +38,7 @@ impl<'a> Visibility<'a> {
             requester,
             image,
             sees_all,
-            placeholders: OrdMap::new(),
+            placeholders: BTreeMap::new(),
             letter_topics: None,
         }
     }
@@ -54,7 +54,7 @@ impl<'a> Visibility<'a> {
     }
 
     /// Removes the entries of the topics that the requester may not describe.
-    pub fn retain_topics<T>(&self, by_topic: &mut OrdMap<String, T>) {
+    pub fn retain_topics<T>(&self, by_topic: &mut BTreeMap<String, T>) {
         by_topic.retain(|topic, _| self.sees(AclResource::Topic(topic)));
     }
 
@@ -135,6 +135,6 @@ impl Authorizer {
 }
 
 /// Replaces the keys of a map, such as hidden names with their placeholders.
-pub fn rename_keys<T>(map: &mut OrdMap<String, T>, mut rename: impl FnMut(&str) -> String) {
+pub fn rename_keys<T>(map: &mut BTreeMap<String, T>, mut rename: impl FnMut(&str) -> String) {
     *map = std::mem::take(map).into_iter().map(|(key, value)| (rename(&key), value)).collect();
 }

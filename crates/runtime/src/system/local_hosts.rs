@@ -1,7 +1,5 @@
 //! The names and addresses of this machine.
 
-use milena_base::sort::StableSort;
-
 use super::platform::local_addresses;
 
 /// Returns the host name and all addresses except link-local ones.
@@ -10,7 +8,7 @@ pub fn local_hosts() -> Vec<String> {
     let always = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
     let addresses = local_addresses().into_iter().map(|ip| ip.to_string());
     let mut hosts: Vec<String> = [name].into_iter().chain(always).chain(addresses).collect();
-    hosts.stable_sort();
+    hosts.sort();
     hosts.dedup();
     hosts
 }

@@ -1,6 +1,7 @@
 //! The failures of the tasks that keep the cluster's own state in the bucket.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use parking_lot::Mutex;
 
 /// One of those tasks.
@@ -30,7 +31,7 @@ impl BackupTask {
 
 /// The last error of each task that is failing.
 #[derive(Debug, Default)]
-pub struct BackupBoard(Mutex<OrdMap<BackupTask, String>>);
+pub struct BackupBoard(Mutex<BTreeMap<BackupTask, String>>);
 
 impl BackupBoard {
     /// Records the result of a task's attempt, and logs when it starts or stops failing.

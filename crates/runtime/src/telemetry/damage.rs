@@ -1,9 +1,9 @@
 //! The damage that this node knows of in its logs, and the counters of scrubbing and repair.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::Offset;
 use milena_protocol::partition::TopicIdPartition;
 use milena_reports::health::DamageReport;
@@ -13,9 +13,9 @@ use tokio::sync::Notify;
 /// The damage of a node.
 #[derive(Debug, Default)]
 pub struct DamageBoard {
-    reports: Mutex<OrdMap<TopicIdPartition, Vec<DamageReport>>>,
+    reports: Mutex<BTreeMap<TopicIdPartition, Vec<DamageReport>>>,
     /// Offsets that an operator has chosen to skip, until the next repair attempt takes them.
-    skips: Mutex<OrdMap<TopicIdPartition, Range<Offset>>>,
+    skips: Mutex<BTreeMap<TopicIdPartition, Range<Offset>>>,
     /// Wakes the repair task.
     pub changed: Notify,
     /// Bytes that the scrubber has checked.
@@ -59,7 +59,7 @@ impl DamageBoard {
     }
 
     /// Takes the requests of [`request_skip`](Self::request_skip).
-    pub fn take_skips(&self) -> OrdMap<TopicIdPartition, Range<Offset>> {
+    pub fn take_skips(&self) -> BTreeMap<TopicIdPartition, Range<Offset>> {
         std::mem::take(&mut self.skips.lock())
     }
 }

@@ -1,10 +1,9 @@
 //! The last hour of a node's key metrics and of its groups' lag, for charts and for anomaly
 //! detection. It takes about 4 KB per metric and per group.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::codec::Text;
 use milena_reports::history::{Metric, Samples};
 use parking_lot::Mutex;
@@ -33,7 +32,7 @@ pub struct GroupSample {
     /// The lag in records over all partitions with a commit; `None` if it is unknown.
     pub lag: Option<i64>,
     /// The topics of those partitions.
-    pub topics: OrdSet<String>,
+    pub topics: BTreeSet<String>,
 }
 
 /// The history of a node.
@@ -45,13 +44,13 @@ pub struct History {
 
 #[derive(Debug)]
 struct Sampled<K, V> {
-    entries: OrdMap<K, V>,
+    entries: BTreeMap<K, V>,
     sampled_at: Option<Instant>,
 }
 
 impl<K, V> Default for Sampled<K, V> {
     fn default() -> Self {
-        Self { entries: OrdMap::new(), sampled_at: None }
+        Self { entries: BTreeMap::new(), sampled_at: None }
     }
 }
 
@@ -90,7 +89,7 @@ struct GroupHistory {
     /// The most recent samples of the group's generation.
     generations: VecDeque<i32>,
     /// The topics that count in any sample, each with the number of samples since it last did.
-    topics: OrdMap<String, usize>,
+    topics: BTreeMap<String, usize>,
 }
 
 impl GroupHistory {
@@ -127,7 +126,7 @@ impl History {
 
     /// Adds a sample of all groups, and forgets the groups that are not in it. `None` stands for a
     /// sample that failed, and leaves a gap.
-    pub fn push_groups(&self, samples: Option<OrdMap<Text, GroupSample>>) {
+    pub fn push_groups(&self, samples: Option<BTreeMap<Text, GroupSample>>) {
         let mut groups = self.groups.lock();
         groups.sampled_at = Some(Instant::now());
         let Some(samples) = samples else {
@@ -178,7 +177,7 @@ impl History {
     }
 
     /// Returns the groups that keep rebalancing, with their rebalances in the last two minutes.
-    pub fn rebalancing_groups(&self) -> OrdMap<String, i32> {
+    pub fn rebalancing_groups(&self) -> BTreeMap<String, i32> {
         let groups = self.groups.lock();
         let entries = groups.entries.iter();
         entries.filter_map(|(group, it)| it.rebalances().map(|n| (group.to_string(), n))).collect()
@@ -204,8 +203,8 @@ fn tolerance(metric: Metric) -> Option<f64> {
 mod tests {
     use super::*;
 
-    fn sample(group: &str, generation: i32, lag: i64) -> Option<OrdMap<Text, GroupSample>> {
-        let sample = GroupSample { generation, lag: Some(lag), topics: OrdSet::new() };
+    fn sample(group: &str, generation: i32, lag: i64) -> Option<BTreeMap<Text, GroupSample>> {
+        let sample = GroupSample { generation, lag: Some(lag), topics: BTreeSet::new() };
         Some([(group.into(), sample)].into())
     }
 

@@ -5,7 +5,8 @@
 //!
 //! Logger names are a stable interface, which `log_macros` keeps when a file moves.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use parking_lot::Mutex;
 use tracing::Level as Verbosity;
 use tracing_subscriber::EnvFilter;
@@ -113,7 +114,7 @@ impl LogLevel {
 pub struct LoggerLevels {
     /// The filter at start.
     start: String,
-    changed: Mutex<OrdMap<&'static str, LogLevel>>,
+    changed: Mutex<BTreeMap<&'static str, LogLevel>>,
     apply: Box<dyn Fn(EnvFilter) + Send + Sync>,
 }
 
@@ -152,7 +153,7 @@ impl std::fmt::Debug for LoggerLevels {
 }
 
 /// The filter at start, followed by the changes. Of two levels for one module the later one counts.
-fn filter(start: &str, changed: &OrdMap<&'static str, LogLevel>) -> String {
+fn filter(start: &str, changed: &BTreeMap<&'static str, LogLevel>) -> String {
     let mut filter = start.to_owned();
     for (logger, level) in changed {
         filter.push(',');
@@ -186,10 +187,9 @@ fn level_of(targets: &Targets, logger: &str) -> LogLevel {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
     use std::fs;
     use std::path::{Path, PathBuf};
-
-    use milena_base::collections::OrdSet;
 
     use super::*;
     use crate::log_macros::LoggerName;
@@ -231,7 +231,7 @@ mod tests {
     /// Otherwise the level of the line could not be changed.
     #[test]
     fn every_log_line_belongs_to_a_listed_logger() {
-        let mut unlisted = OrdSet::new();
+        let mut unlisted = BTreeSet::new();
         for folder in ["src", "../replication/src", "../../broker/src"] {
             let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
             for (file, code) in product_code(&source) {

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use milena_base::sort::StableSort;
 use milena_protocol::api::ApiKey;
 use milena_storage::CompactionStats;
 use parking_lot::{Mutex, RwLock};
@@ -421,7 +420,7 @@ impl NodeCounters {
             .map(|(name, topic)| (name.to_string(), TopicCounts::sum(&topic.counts.0)))
             .collect();
         drop(topics);
-        scraped.stable_sort_by(|a, b| a.0.cmp(&b.0));
+        scraped.sort_by(|a, b| a.0.cmp(&b.0));
         scraped
     }
 

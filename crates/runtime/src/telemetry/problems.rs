@@ -3,11 +3,11 @@
 //! Each job has a [`ProblemSource`]. Any other part of a node can hold one too, and needs nothing
 //! else to reach the health check.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::PartitionIndex;
 use milena_reports::health::{Problem, ProblemKind, ProblemResource};
 use parking_lot::Mutex;
@@ -79,7 +79,7 @@ impl ProblemBoard {
 pub struct ProblemSource {
     kind: ProblemKind,
     name: &'static str,
-    episodes: Mutex<OrdMap<Option<ProblemResource>, Episode>>,
+    episodes: Mutex<BTreeMap<Option<ProblemResource>, Episode>>,
     /// When the running attempt counts as hung.
     deadline: Mutex<Option<Instant>>,
 }

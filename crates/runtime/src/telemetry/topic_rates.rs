@@ -3,11 +3,9 @@
 //! The rates come from the counters that each request updates anyway, so they add no per-record
 //! cost. Only topics that change have samples: at most `MAX_HISTORIES`, about 10 MB in all.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
 use milena_protocol::ids::Uuid;
 use milena_reports::history::{Metric, Samples};
 use milena_reports::status::{StatusKind, StatusQuery};
@@ -32,7 +30,7 @@ pub struct TopicRatesQuery;
 
 impl StatusQuery for TopicRatesQuery {
     const KIND: StatusKind = StatusKind::TopicRates;
-    milena_reports::json_report!(OrdMap<String, TopicRate>);
+    milena_reports::json_report!(BTreeMap<String, TopicRate>);
 }
 
 /// Requests the size in bytes of the partitions that a broker leads, by topic.
@@ -41,7 +39,7 @@ pub struct TopicSizesQuery;
 
 impl StatusQuery for TopicSizesQuery {
     const KIND: StatusKind = StatusKind::TopicSizes;
-    milena_reports::json_report!(OrdMap<String, u64>);
+    milena_reports::json_report!(BTreeMap<String, u64>);
 }
 
 /// Requests the last ten minutes of the named topic's rates, which earlier releases have too.
@@ -195,7 +193,7 @@ pub struct TopicRates(Mutex<RateTable>);
 
 #[derive(Debug, Default)]
 struct RateTable {
-    topics: OrdMap<String, TopicSeries>,
+    topics: BTreeMap<String, TopicSeries>,
     sampled_at: Option<Instant>,
 }
 
@@ -204,7 +202,7 @@ impl TopicRates {
     /// `record_bytes` gives the typical size of a topic's records in the log.
     pub fn sample(
         &self,
-        readings: OrdMap<String, TopicReading>,
+        readings: BTreeMap<String, TopicReading>,
         seconds: f64,
         record_bytes: impl Fn(&str) -> Option<f64>,
     ) {
@@ -231,16 +229,16 @@ impl TopicRates {
     }
 
     /// Returns the current rates of the busiest topics that have traffic.
-    pub fn busiest(&self) -> OrdMap<String, TopicRate> {
+    pub fn busiest(&self) -> BTreeMap<String, TopicRate> {
         let table = self.0.lock();
         let rates = table.topics.iter().map(|(topic, series)| (topic, series.latest.rate));
         let mut busy: Vec<_> = rates.filter(|(_, rate)| !rate.is_idle()).collect();
-        busy.stable_sort_by(|(_, a), (_, b)| b.bytes().total_cmp(&a.bytes()));
+        busy.sort_by(|(_, a), (_, b)| b.bytes().total_cmp(&a.bytes()));
         busy.into_iter().take(MAX_LISTED).map(|(topic, rate)| (topic.clone(), rate)).collect()
     }
 
     /// Returns the latest size of each topic that has records in partitions that this node leads.
-    pub fn sizes(&self) -> OrdMap<String, u64> {
+    pub fn sizes(&self) -> BTreeMap<String, u64> {
         let table = self.0.lock();
         let sizes = table.topics.iter().map(|(topic, it)| (topic, it.latest.size_bytes as u64));
         sizes.filter(|(_, size)| *size > 0).map(|(topic, size)| (topic.clone(), size)).collect()

@@ -4,8 +4,6 @@
 //! A value without the name of its branch must fit only one branch of a union. The exception is a
 //! number, which means the same in every numeric type: it gets the first that does not round it.
 
-use milena_base::sort::StableSort;
-
 use super::schema::{AvroSchema, Branch, Field, Naming, Type, TypeIndex};
 use crate::decode_failure::DecodeFailure;
 use crate::json::Document;
@@ -213,7 +211,7 @@ impl AvroWriter<'_> {
         let kinds = branches.iter().map(|it| &self.schema.types[it.kind]).enumerate();
         let kinds = kinds.filter(|it| matches!(it.1, Type::Null) == matches!(value, Json::Null));
         let mut ranked: Vec<_> = kinds.map(|(position, it)| (fit(it, value), position)).collect();
-        ranked.stable_sort_by_key(|(fit, _)| *fit);
+        ranked.sort_by_key(|(fit, _)| *fit);
         let mut selected: Option<usize> = None;
         for &(fit, position) in &ranked {
             match (self.write_branch(branches, position, value), selected) {

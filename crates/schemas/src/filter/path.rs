@@ -1,8 +1,8 @@
 //! The path of a field in a JSON document.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
-use milena_base::collections::OrdMap;
 use serde::de::{Deserializer, IgnoredAny, SeqAccess, Visitor};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -107,7 +107,7 @@ fn child<'a>(parent: &'a RawValue, name: &str) -> Option<&'a RawValue> {
         let element = ElementAt(name.parse().ok()?);
         return serde_json::Deserializer::from_str(text).deserialize_seq(element).ok()?;
     }
-    serde_json::from_str::<OrdMap<String, &RawValue>>(text).ok()?.remove(name)
+    serde_json::from_str::<BTreeMap<String, &RawValue>>(text).ok()?.remove(name)
 }
 
 /// Finds the element at a position of an array, without collecting the others.

@@ -1,10 +1,10 @@
 //! The values of a [`Document`] that is to be encoded with a schema.
 
+use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use milena_base::collections::OrdMap;
 
 use super::document::{Document, Kind, Value};
 use crate::decode_failure::DecodeFailure;
@@ -118,7 +118,7 @@ impl<'a> Json<'a> {
 
     /// Returns the members of an object that stands for a record or a message.
     pub fn fields(&self) -> Result<JsonFields<'_>, DecodeFailure> {
-        let mut fields = OrdMap::new();
+        let mut fields = BTreeMap::new();
         for (name, value) in self.object()?.members() {
             if fields.insert(name, value).is_some() {
                 return Err(format!("the field {name:?} appears twice").into());
@@ -129,7 +129,7 @@ impl<'a> Json<'a> {
 }
 
 /// The fields that have not been encoded yet.
-pub struct JsonFields<'a>(OrdMap<&'a str, Value<'a>>);
+pub struct JsonFields<'a>(BTreeMap<&'a str, Value<'a>>);
 
 impl<'a> JsonFields<'a> {
     pub fn take(&mut self, name: &str) -> Option<Json<'a>> {

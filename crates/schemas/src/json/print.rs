@@ -3,8 +3,6 @@
 
 use std::cmp::Ordering;
 
-use milena_base::sort::StableSort;
-
 use super::document::{Kind, Step, Value};
 use super::number::Number;
 
@@ -57,7 +55,7 @@ pub fn ordered_members(object: Value<'_>, style: Style) -> Vec<(Value<'_>, Value
     let mut members: Vec<_> = object.entries().collect();
     // Any order brings equal names together, and that of bytes is the fastest.
     let compare = if style == Style::AsGiven { str::cmp } else { compare_as_java };
-    members.stable_sort_by(|(one, _), (other, _)| compare(one.text(), other.text()));
+    members.sort_by(|(one, _), (other, _)| compare(one.text(), other.text()));
     members.dedup_by(|later, first| {
         let is_repeated = later.0.text() == first.0.text();
         if is_repeated {
@@ -66,7 +64,7 @@ pub fn ordered_members(object: Value<'_>, style: Style) -> Vec<(Value<'_>, Value
         is_repeated
     });
     if style == Style::AsGiven {
-        members.stable_sort_by_key(|(name, _)| name.index);
+        members.sort_by_key(|(name, _)| name.index);
     }
     members
 }

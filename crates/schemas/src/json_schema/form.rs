@@ -1,10 +1,7 @@
 //! Describes the properties of a schema, and makes up examples. An example may be invalid, such as
 //! for a `pattern`.
 
-use std::collections::HashSet;
-
-use milena_base::collections::OrdSet;
-use milena_base::sort::StableSort;
+use std::collections::{BTreeSet, HashSet};
 
 use super::model::{Annotations, JsonSchema, Node, NodeId, ROOT, Types};
 use crate::decode_failure::DecodeFailure;
@@ -101,12 +98,12 @@ impl<'a> Shape<'a> {
             let own = own.filter(|(_, node)| self.schema.nodes[**node].types != Types::NONE);
             properties
                 .extend(own.map(|(name, node)| (&**name, *node)).filter(|it| seen.insert(it.0)));
-            properties[start..].stable_sort_by_key(|(_, node)| self.schema.nodes[*node].value);
+            properties[start..].sort_by_key(|(_, node)| self.schema.nodes[*node].value);
         }
         properties
     }
 
-    fn required(&self, max_count: usize) -> OrdSet<&'a str> {
+    fn required(&self, max_count: usize) -> BTreeSet<&'a str> {
         let rules = self.nodes.iter().filter_map(|node| node.object.as_ref());
         rules.flat_map(|rules| &rules.required).take(max_count).map(|name| &**name).collect()
     }

@@ -1,8 +1,7 @@
 //! The nodes of a schema while it is compiled, and what URIs and anchors lead to.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 
-use milena_base::collections::OrdMap;
 use percent_encoding::percent_decode_str;
 
 use super::model::{Ignored, Node, NodeId, SchemaFile, Types};
@@ -53,7 +52,7 @@ pub struct Resource<'a> {
     pub draft: Draft,
     pub root: NodeId,
     pub anchors: HashMap<&'a str, NodeId>,
-    pub dynamic_anchors: OrdMap<Box<str>, NodeId>,
+    pub dynamic_anchors: BTreeMap<Box<str>, NodeId>,
 }
 
 /// A reference that has not been resolved yet.

@@ -2,8 +2,7 @@
 //!
 //! Unknown keywords are ignored, and so are those of a later draft. Lists may repeat an item.
 
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
+use std::collections::BTreeMap;
 
 use super::graph::{Draft, Graph, Link};
 use super::model::{
@@ -319,7 +318,7 @@ impl<'a> KeywordReader<'_, 'a> {
         if let Some(earlier) = &self.node().values {
             texts.retain(|text| earlier.binary_search(text).is_ok());
         }
-        texts.stable_sort();
+        texts.sort();
         texts.dedup();
         self.node().values = Some(texts);
     }
@@ -341,8 +340,8 @@ impl<'a> KeywordReader<'_, 'a> {
     fn named_schemas(
         &mut self,
         value: Value<'a>,
-    ) -> Result<OrdMap<Box<str>, NodeId>, DecodeFailure> {
-        let mut schemas = OrdMap::new();
+    ) -> Result<BTreeMap<Box<str>, NodeId>, DecodeFailure> {
+        let mut schemas = BTreeMap::new();
         for (name, schema) in self.expect(value, Kind::Object)?.members() {
             schemas.insert(name.into(), self.subschema(schema)?);
         }
@@ -363,7 +362,7 @@ impl<'a> KeywordReader<'_, 'a> {
             value.items().map(|name| name.string().map(Box::from)).collect();
         let names = names.filter(|_| value.kind() == Kind::Array);
         let mut names = names.ok_or_else(|| self.invalid("an array of property names"))?;
-        names.stable_sort();
+        names.sort();
         names.dedup();
         Ok(names)
     }

@@ -1,10 +1,8 @@
 //! A compiled schema: a graph with a node for each subschema, in one form for all drafts.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt::{self, Display, Formatter};
 use std::ops::{BitAnd, BitOr, Sub};
-
-use milena_base::collections::OrdMap;
 
 use super::pattern::{PatternId, Patterns};
 use crate::decode_failure::DecodeFailure;
@@ -26,7 +24,7 @@ pub struct JsonSchema {
     pub annotation_fault: Option<DecodeFailure>,
     pub(super) ignored: Vec<(NodeId, Ignored)>,
     /// For each resource, the nodes with a `$dynamicAnchor`. A `$recursiveAnchor` has no name.
-    pub(super) dynamic_anchors: Vec<OrdMap<Box<str>, NodeId>>,
+    pub(super) dynamic_anchors: Vec<BTreeMap<Box<str>, NodeId>>,
     pub(super) has_dynamic_anchors: bool,
     /// Whether validation must remember which children it has evaluated.
     pub(super) has_unevaluated: bool,
@@ -167,7 +165,7 @@ pub struct ArrayRules {
 
 #[derive(Debug, Default)]
 pub struct ObjectRules {
-    pub properties: OrdMap<Box<str>, NodeId>,
+    pub properties: BTreeMap<Box<str>, NodeId>,
     pub patterns: Vec<(PatternId, NodeId)>,
     pub additional: Option<NodeId>,
     pub unevaluated: Option<NodeId>,
@@ -175,8 +173,8 @@ pub struct ObjectRules {
     /// Sorted.
     pub required: Vec<Box<str>>,
     /// For a property, the sorted names that it requires.
-    pub dependent_required: OrdMap<Box<str>, Vec<Box<str>>>,
-    pub dependent_schemas: OrdMap<Box<str>, NodeId>,
+    pub dependent_required: BTreeMap<Box<str>, Vec<Box<str>>>,
+    pub dependent_schemas: BTreeMap<Box<str>, NodeId>,
 }
 
 /// The keywords that apply other schemas to the same value.

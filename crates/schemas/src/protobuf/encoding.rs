@@ -7,7 +7,6 @@ use base64::Engine;
 use base64::alphabet::{STANDARD, URL_SAFE};
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use milena_base::protobuf::zigzag;
-use milena_base::sort::StableSort;
 
 use super::scalar::Scalar;
 use super::types::{Field, Kind, MessageType, ProtobufSchema};
@@ -163,7 +162,7 @@ impl MessageWriter<'_> {
         if let Some(name) = missing {
             return Err(format!("the field {name:?} is missing").into());
         }
-        present.stable_sort_by_key(|(field, _)| field.oneof);
+        present.sort_by_key(|(field, _)| field.oneof);
         for pair in present.windows(2) {
             let (one, other) = (pair[0].0, pair[1].0);
             if one.oneof.is_some() && one.oneof == other.oneof {
@@ -171,7 +170,7 @@ impl MessageWriter<'_> {
                 return Err(format!("only one of {one:?} and {other:?} may be set").into());
             }
         }
-        present.stable_sort_by_key(|(field, _)| field.number);
+        present.sort_by_key(|(field, _)| field.number);
         let mut out = Vec::new();
         for (field, value) in present {
             self.field(message, field, &value, &mut out).map_err(|it| it.within(&field.name))?;

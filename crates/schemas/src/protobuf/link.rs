@@ -1,9 +1,7 @@
 //! Builds the types for decoding from the declarations of a schema. A fault in a message affects
 //! only the records that contain it.
 
-use std::collections::HashMap;
-
-use milena_base::collections::OrdMap;
+use std::collections::{BTreeMap, HashMap};
 
 use super::features::{Features, Presence};
 use super::files;
@@ -62,8 +60,8 @@ impl ProtobufSchema {
     }
 }
 
-fn value_names(declared: &PooledEnum<'_>) -> OrdMap<i32, Box<str>> {
-    let mut names = OrdMap::new();
+fn value_names(declared: &PooledEnum<'_>) -> BTreeMap<i32, Box<str>> {
+    let mut names = BTreeMap::new();
     for value in &declared.tree.values {
         // Of several aliases, the first wins.
         names.entry(value.number).or_insert_with(|| value.name.text.as_str().into());

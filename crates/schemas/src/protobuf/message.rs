@@ -4,9 +4,8 @@
 //! message is therefore read twice: first to record where its fields are, in 8 bytes each, then to
 //! write them in schema order.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
-use milena_base::collections::OrdMap;
 use milena_base::protobuf::{Input, unzigzag};
 
 use super::scalar::Scalar;
@@ -320,7 +319,7 @@ fn occurrences(
 ) -> Result<Vec<Occurrence>, DecodeFailure> {
     let mut present = Vec::new();
     // The first occurrence of each oneof that counts.
-    let mut oneofs: OrdMap<usize, Occurrence> = OrdMap::new();
+    let mut oneofs: BTreeMap<usize, Occurrence> = BTreeMap::new();
     let mut input = Input(bytes);
     while !input.is_empty() {
         let at = u32::try_from(bytes.len() - input.0.len()).map_err(|_| "it is too large")?;

@@ -1,8 +1,6 @@
 //! The messages and enums of a Protobuf schema.
 
-use std::collections::HashMap;
-
-use milena_base::collections::OrdMap;
+use std::collections::{BTreeMap, HashMap};
 
 use super::scalar::Scalar;
 use super::well_known::Shape;
@@ -16,7 +14,7 @@ const ITEM_BYTES: usize = 200;
 pub struct ProtobufSchema {
     pub(super) messages: Vec<MessageType>,
     /// The value names of each enum, by number.
-    pub(super) enums: Vec<OrdMap<i32, Box<str>>>,
+    pub(super) enums: Vec<BTreeMap<i32, Box<str>>>,
     /// The numbers of each enum, by name or alias.
     pub(super) enum_numbers: Vec<HashMap<String, i32>>,
     /// The index of each message, by full name.

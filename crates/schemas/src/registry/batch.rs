@@ -7,7 +7,8 @@
 //! Other registries ignore the checkpoint. For them, a soft-deleted version of a reserved subject
 //! takes the next id whenever no version has the highest one.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::error::RegistryError;
@@ -38,7 +39,7 @@ pub struct IdEvidence {
     #[serde(default)]
     pub failovers: u32,
     /// The highest id of each context in a log that was truncated or deleted since.
-    pub highest_ids: OrdMap<String, u32>,
+    pub highest_ids: BTreeMap<String, u32>,
 }
 
 impl IdEvidence {
@@ -216,7 +217,7 @@ impl<'a> Batch<'a> {
         let known = self.registry.highest_ids().map(|(context, _)| context);
         let remembered = self.evidence.highest_ids.keys().map(String::as_str);
         let added = self.added.iter().map(|(context, _)| context.as_str());
-        let (mut records, mut highest_ids) = (Vec::new(), OrdMap::new());
+        let (mut records, mut highest_ids) = (Vec::new(), BTreeMap::new());
         for context in known.chain(remembered).chain(added) {
             if highest_ids.contains_key(context) {
                 continue;

@@ -1,7 +1,5 @@
 //! Deletes versions and subjects. A soft delete hides them, and a hard delete removes the records.
 
-use milena_base::sort::StableSort;
-
 use super::batch::Batch;
 use super::error::{RegistryError, code};
 use super::request::VersionId;
@@ -87,7 +85,7 @@ impl Registry {
     fn all_numbers(&self, subject: &str) -> Result<Vec<i32>, RegistryError> {
         let damaged = self.damaged_versions(subject).map(|(number, _)| number);
         let mut all: Vec<i32> = self.versions(subject).map(|it| it.number).chain(damaged).collect();
-        all.stable_sort();
+        all.sort();
         if all.is_empty() { Err(RegistryError::no_subject(subject)) } else { Ok(all) }
     }
 

@@ -6,8 +6,6 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use milena_base::sort::StableSort;
-
 use super::access::Access;
 use super::error::{Outcome, RegistryError, Stop, code};
 use super::request::{Deleted, MAX_SCHEMA_BYTES, SchemaBody, VersionId};
@@ -234,7 +232,7 @@ fn has_same_references(left: SchemaText<'_>, right: SchemaText<'_>) -> bool {
             (it.name.clone(), context::resolve(&it.subject, schema.subject), it.version)
         };
         let mut all: Vec<_> = schema.references.iter().map(resolve).collect();
-        all.stable_sort();
+        all.sort();
         all
     };
     left.references == right.references

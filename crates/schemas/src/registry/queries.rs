@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use milena_base::sort::StableSort;
 use serde_json::json;
 
 use super::access::{self, Access, sees};
@@ -71,7 +70,7 @@ impl Registry {
                 names.push(version.context().to_owned());
             }
         }
-        names.stable_sort();
+        names.sort();
         names.dedup();
         Response::Names(page.of(names.into_iter()))
     }
@@ -161,7 +160,7 @@ impl Registry {
     ) -> Response {
         let live = self.referrers(version).filter(|it| !it.is_deleted && sees(access, &it.subject));
         let mut ids: Vec<i32> = live.map(|referrer| referrer.id.cast_signed()).collect();
-        ids.stable_sort();
+        ids.sort();
         ids.dedup();
         Response::Numbers(page.of(ids.into_iter()))
     }
@@ -216,7 +215,7 @@ impl Registry {
         let (_, all) = self.readable_schema(SchemaId::Guid(guid), "", access)?;
         let readable = all.filter(|version| self.may_read(access, version));
         let mut ids: Vec<_> = readable.map(|version| (version.context(), version.id)).collect();
-        ids.stable_sort();
+        ids.sort();
         ids.dedup();
         let ids = ids.into_iter().map(|(context, id)| json!({"context": context, "id": id}));
         Ok(Response::Json(page.of(ids).into()))

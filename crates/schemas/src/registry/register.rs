@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use milena_base::sort::StableSort;
-
 use super::batch::Batch;
 use super::config::{Config, Mode};
 use super::error::{Outcome, RegistryError, code};
@@ -119,7 +117,7 @@ impl Registry {
             ..record_of(schema, stored_text(definition, normalizes))
         };
         if normalizes {
-            record.references.iter_mut().for_each(|references| references.stable_sort());
+            record.references.iter_mut().for_each(|references| references.sort());
         }
         Ok(self.with_own_guid(record))
     }

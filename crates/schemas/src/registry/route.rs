@@ -1,6 +1,5 @@
 //! Reads requests from HTTP. Unknown parameters and fields are ignored.
 
-use milena_base::sort::StableSort;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -161,7 +160,7 @@ impl Arguments<'_> {
                     self.parameters.iter().filter(move |it| it.0 == name).map(|it| it.1.clone())
                 };
                 let mut properties: Vec<_> = all("key").zip(all("value")).collect();
-                properties.stable_sort();
+                properties.sort();
                 properties.dedup();
                 Query::WithMetadata { subject, properties, deleted, form: self.form(&[]) }
             }

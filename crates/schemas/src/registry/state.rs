@@ -1,8 +1,8 @@
 //! The state that the records of `_schemas` yield, and its indexes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::config::{Config, Mode};
@@ -78,7 +78,7 @@ pub(super) struct ContextIds {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct IdCheckpoint {
-    pub highest_ids: OrdMap<String, u32>,
+    pub highest_ids: BTreeMap<String, u32>,
     /// The highest id of all other contexts, whose records may be lost.
     pub floor: u32,
     /// The number of restores from a bucket whose lost ids have been skipped.

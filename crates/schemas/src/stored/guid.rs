@@ -1,8 +1,9 @@
 //! The GUID of a schema: the MD5 of its text and associated data, as Confluent's registry computes
 //! it.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use md5::Context;
-use milena_base::collections::{OrdMap, OrdSet};
 use serde::Deserialize;
 
 use super::document::Document;
@@ -11,9 +12,9 @@ use crate::sources::SchemaReference;
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Metadata {
-    tags: OrdMap<String, OrdSet<String>>,
-    properties: OrdMap<String, String>,
-    sensitive: OrdSet<String>,
+    tags: BTreeMap<String, BTreeSet<String>>,
+    properties: BTreeMap<String, String>,
+    sensitive: BTreeSet<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -34,8 +35,8 @@ struct Rule {
     mode: Option<String>,
     #[serde(rename = "type")]
     rule_type: Option<String>,
-    tags: OrdSet<String>,
-    params: OrdMap<String, String>,
+    tags: BTreeSet<String>,
+    params: BTreeMap<String, String>,
     expr: Option<String>,
     on_success: Option<String>,
     on_failure: Option<String>,

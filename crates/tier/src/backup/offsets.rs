@@ -1,8 +1,8 @@
 //! Saves and loads the offsets of groups: one object for each group coordinator, in a folder for
 //! each kind of group and each owner of the bucket.
 
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_cluster::tier::{BucketOwner, Checkpoints, SavedOffset};
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex};
 
@@ -70,7 +70,7 @@ pub async fn stored_coordinators(
     store: &dyn Store,
     owner: BucketOwner,
     kind: GroupKind,
-) -> Result<OrdSet<PartitionIndex>, TierError> {
+) -> Result<BTreeSet<PartitionIndex>, TierError> {
     let objects = store.list(&offsets_folder(owner, kind)).await?.objects;
     Ok(objects.iter().filter_map(|(name, _)| name.parse().ok()).map(PartitionIndex).collect())
 }
@@ -122,8 +122,8 @@ pub(super) async fn load_offsets(
 ) -> Result<Vec<SavedOffset>, TierError> {
     let folder = offsets_folder(owner, kind);
     let mut objects = store.list(&folder).await?.objects;
-    objects.stable_sort_by_key(|(name, _)| name != INHERITED);
-    let mut latest = OrdMap::new();
+    objects.sort_by_key(|(name, _)| name != INHERITED);
+    let mut latest = BTreeMap::new();
     for (name, _) in objects {
         let key = format!("{folder}/{name}");
         match backup::decode_offsets(&key, &store.get(&key).await?.0) {

@@ -1,6 +1,5 @@
 //! Deletes the objects of a deleted topic.
 
-use milena_base::sort::StableSort;
 use milena_protocol::ids::Uuid;
 
 use crate::error::TierError;
@@ -16,7 +15,7 @@ pub async fn purge_topic(store: &dyn Store, topic_id: Uuid) -> Result<usize, Tie
         let folder = format!("{topic}/{partition}");
         let mut objects = store.list(&folder).await?.objects;
         // The manifest goes first: without it, a leader that has missed the deletion stops.
-        objects.stable_sort_by_key(|(name, _)| layout::parse_object_name(name).is_some());
+        objects.sort_by_key(|(name, _)| layout::parse_object_name(name).is_some());
         let keys: Vec<String> =
             objects.iter().map(|(name, _)| format!("{folder}/{name}")).collect();
         result = result.and(store.delete(&keys).await);

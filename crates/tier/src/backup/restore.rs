@@ -4,12 +4,12 @@
 //! no more topics. Then every manifest is claimed, after which its end no longer moves, and group
 //! offsets can be lowered to it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::{LETTER_NOTES_LEVEL, LETTER_NOTES_TOPIC, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::{
@@ -142,7 +142,7 @@ pub async fn prepare_restore(
         let id = u128::from_be_bytes(id.0) as u64;
         writer = Some(Writer { fence: Fence { incarnation, leader_epoch: LeaderEpoch::NONE }, id });
     }
-    let stored: OrdSet<Uuid> = verify::stored_topics(&**store).await?.into_iter().collect();
+    let stored: BTreeSet<Uuid> = verify::stored_topics(&**store).await?.into_iter().collect();
     count_added_partitions(&**store, &stored, &mut cluster.metadata.topics).await?;
     let checks = check_partitions(store, &cluster, &checkpoints, writer).await?;
     let times = checks.values().map(|check| check.complete_at(&checkpoints));
@@ -158,7 +158,7 @@ pub async fn prepare_restore(
         TreeCheck::Intact(tree) => report.znodes = Some((tree.node_count, tree.saved_at)),
         TreeCheck::Lost(fault) => report.missing.push(fault),
     }
-    let topic_ids: OrdSet<Uuid> = cluster.metadata.topics.iter().map(|topic| topic.id).collect();
+    let topic_ids: BTreeSet<Uuid> = cluster.metadata.topics.iter().map(|topic| topic.id).collect();
     offsets.retain(|saved| topic_ids.contains(&saved.topic_id));
     let deleted_notes = notes_of_deleted(&**store, &cluster, &share_offsets).await?;
     share_offsets.retain(|saved| topic_ids.contains(&saved.topic_id));
@@ -186,7 +186,7 @@ async fn notes_of_deleted(
     cluster: &SavedCluster,
     saved: &[SavedOffset],
 ) -> Result<Vec<SavedOffset>, TierError> {
-    let deleted: OrdSet<Uuid> = cluster.metadata.deleted_topic_ids().collect();
+    let deleted: BTreeSet<Uuid> = cluster.metadata.deleted_topic_ids().collect();
     let mut notes = Vec::new();
     for note in saved.iter().filter(|it| it.is_letter_note() && deleted.contains(&it.topic_id)) {
         let partition = TierPartition { topic_id: note.topic_id, index: note.partition };
@@ -203,7 +203,7 @@ async fn notes_of_deleted(
 /// Counts the partitions that were added after the metadata was saved.
 async fn count_added_partitions(
     store: &dyn Store,
-    stored: &OrdSet<Uuid>,
+    stored: &BTreeSet<Uuid>,
     topics: &mut [SavedTopic],
 ) -> Result<(), TierError> {
     let counts =
@@ -223,7 +223,7 @@ async fn check_partitions(
     cluster: &SavedCluster,
     checkpoints: &Checkpoints,
     writer: Option<Writer>,
-) -> Result<OrdMap<TierPartition, PartitionCheck>, TierError> {
+) -> Result<BTreeMap<TierPartition, PartitionCheck>, TierError> {
     let tiered = cluster.metadata.topics.iter().filter(|topic| topic.is_tiered());
     let partitions = tiered.flat_map(|topic| partitions_of(topic).map(move |it| (topic, it)));
     // Only one object is in memory at a time.
@@ -295,7 +295,7 @@ impl RestoreReport {
     fn add_topic(
         &mut self,
         topic: &mut SavedTopic,
-        checks: &OrdMap<TierPartition, PartitionCheck>,
+        checks: &BTreeMap<TierPartition, PartitionCheck>,
         has_notes: bool,
     ) {
         let mut restored = RestoredTopic {
@@ -333,7 +333,7 @@ impl RestoreReport {
         self.topics.push(restored);
     }
 
-    fn add_unsaved(&mut self, cluster: &SavedCluster, mut stored: OrdSet<Uuid>) {
+    fn add_unsaved(&mut self, cluster: &SavedCluster, mut stored: BTreeSet<Uuid>) {
         let live = cluster.metadata.topics.iter().map(|topic| topic.id);
         for id in live.chain(cluster.metadata.deleted_topic_ids()) {
             stored.remove(&id);

@@ -1,11 +1,10 @@
 //! Checks that the bucket holds what its manifests list. It changes nothing, and may run while the
 //! cluster does.
 
+use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
 use milena_cluster::tier::{Checkpoints, Manifest, ObjectId, TierObject, TierPartition};
 use milena_protocol::ids::{PartitionIndex, Timestamp, Uuid};
 
@@ -67,7 +66,7 @@ impl PartitionCheck {
 pub async fn stored_topics(store: &dyn Store) -> Result<Vec<Uuid>, TierError> {
     let folders = store.list(layout::TOPICS).await?.folders;
     let mut ids: Vec<Uuid> = folders.iter().filter_map(|name| Uuid::parse(name)).collect();
-    ids.stable_sort();
+    ids.sort();
     Ok(ids)
 }
 
@@ -80,7 +79,7 @@ pub async fn stored_partitions(
     let indexes = folders.iter().filter_map(|name| name.parse().ok()).filter(|index| *index >= 0);
     let mut partitions: Vec<TierPartition> =
         indexes.map(|index| TierPartition { topic_id, index: PartitionIndex(index) }).collect();
-    partitions.stable_sort();
+    partitions.sort();
     Ok(partitions)
 }
 
@@ -102,7 +101,7 @@ pub async fn verify_partition(
         result => result?,
     };
     let listing = store.list(&layout::partition_folder(partition)).await?.objects;
-    let mut sizes: OrdMap<ObjectId, u64> = listing
+    let mut sizes: BTreeMap<ObjectId, u64> = listing
         .iter()
         .filter_map(|(name, bytes)| Some((layout::parse_object_name(name)?, *bytes)))
         .collect();

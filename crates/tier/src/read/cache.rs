@@ -4,11 +4,11 @@
 //! to it has been sent. Loads run as tasks of their own: a fetch that gives up waiting finds the
 //! block when it returns.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::OrdMap;
 use milena_cluster::tier::{ObjectId, TierPartition};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -79,7 +79,7 @@ pub(super) struct Load {
 
 #[derive(Debug)]
 pub(super) struct Cache {
-    entries: Mutex<OrdMap<PartKey, Entry>>,
+    entries: Mutex<BTreeMap<PartKey, Entry>>,
     memory: Arc<Semaphore>,
     capacity: u32,
     /// Lets one load at a time wait for memory, in the order of arrival.

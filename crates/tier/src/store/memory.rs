@@ -1,11 +1,11 @@
 //! A store in memory that fails on demand, for tests and simulations.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::OrdMap;
 use parking_lot::Mutex;
 
 use super::contract::{Condition, Listing, Store, StoreFuture, Version};
@@ -47,7 +47,7 @@ struct Write {
 /// A store in memory. It lists in descending order, so that nothing relies on the usual one.
 #[derive(Default)]
 pub struct MemoryStore {
-    objects: Mutex<OrdMap<String, Bytes>>,
+    objects: Mutex<BTreeMap<String, Bytes>>,
     late: Mutex<Vec<Write>>,
     plan: Mutex<Option<FaultPlan>>,
 }
@@ -77,7 +77,7 @@ impl MemoryStore {
         true
     }
 
-    pub fn objects(&self) -> OrdMap<String, Bytes> {
+    pub fn objects(&self) -> BTreeMap<String, Bytes> {
         self.objects.lock().clone()
     }
 

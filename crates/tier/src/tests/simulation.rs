@@ -1,10 +1,10 @@
 //! Runs real writers, old and current, against a store that fails, loses responses and applies
 //! writes late. The same seed gives the same run.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdSet;
 use milena_cluster::tier::{Change, Manifest, TierObject};
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_seeds::{Rng, quick_or_long};
@@ -172,7 +172,7 @@ impl Simulation {
             .await
             .map_err(|it| it.to_string())?;
         self.check().await?;
-        let stored: OrdSet<String> = self.store.objects().into_keys().collect();
+        let stored: BTreeSet<String> = self.store.objects().into_keys().collect();
         match stored.difference(&needed_keys(&self.checked)).next() {
             Some(orphan) => Err(format!("{orphan} is an orphan")),
             None => Ok(()),
@@ -180,7 +180,7 @@ impl Simulation {
     }
 }
 
-fn needed_keys(manifest: &Manifest) -> OrdSet<String> {
+fn needed_keys(manifest: &Manifest) -> BTreeSet<String> {
     let objects = manifest.listed_ids().map(|id| object_key(PARTITION, id));
     objects.chain([manifest_key(PARTITION)]).collect()
 }

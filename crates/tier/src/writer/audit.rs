@@ -1,8 +1,9 @@
 //! Checks that the bucket still has what a writer has committed, and puts back what the writer has
 //! in memory.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
-use milena_base::collections::OrdSet;
 use milena_cluster::tier::{ChangeError, ObjectId, TierObject};
 
 use super::{TierWriter, object_ids};
@@ -17,7 +18,7 @@ pub struct FolderCheck {
     /// The objects that are missing or truncated.
     pub lost: Vec<(TierObject, TierError)>,
     /// The objects that are [marked](TierWriter::mark_damaged) as damaged.
-    pub marked: OrdSet<ObjectId>,
+    pub marked: BTreeSet<ObjectId>,
 }
 
 impl TierWriter {

@@ -5,10 +5,10 @@
 
 pub(crate) mod audit;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::collections::OrdSet;
 use milena_cluster::tier::{
     Change, Manifest, ManifestPage, ObjectId, TierObject, TierPartition, Writer,
 };
@@ -41,7 +41,7 @@ pub struct TierWriter {
     written_at: Option<Instant>,
     upload_count: u64,
     /// Objects whose upload has started, and that no manifest has listed yet.
-    uncommitted: OrdSet<ObjectId>,
+    uncommitted: BTreeSet<ObjectId>,
     /// Objects that have left the manifest.
     removed: Vec<ObjectId>,
     /// Whether an earlier writer may have left objects behind.
@@ -53,7 +53,7 @@ pub struct TierWriter {
 /// The objects of the manifests from before a cut. They are not deleted yet.
 #[derive(Debug, Default)]
 struct KeptObjects {
-    ids: OrdSet<ObjectId>,
+    ids: BTreeSet<ObjectId>,
     /// When the first of those manifests, or a copy of an unlisted object, expires.
     until: Option<Timestamp>,
 }
@@ -90,7 +90,7 @@ impl TierWriter {
             is_in_doubt: false,
             written_at: None,
             upload_count: 0,
-            uncommitted: OrdSet::new(),
+            uncommitted: BTreeSet::new(),
             removed: Vec::new(),
             has_predecessor: false,
             kept: None,
@@ -176,7 +176,7 @@ impl TierWriter {
         let pages = self.manifest.pages.iter().filter(|page| page.end_offset > end_offset);
         let dropped: Vec<ObjectId> = objects.chain(pages.map(|page| page.id)).collect();
         let listing = self.list().await?;
-        let copied: OrdSet<ObjectId> = kept_copies(&listing).collect();
+        let copied: BTreeSet<ObjectId> = kept_copies(&listing).collect();
         for id in dropped.into_iter().filter(|id| !copied.contains(id)) {
             let key = self.key(id);
             match self.store.get(&key).await {
@@ -310,7 +310,7 @@ impl TierWriter {
     fn adopt(&mut self, next: Manifest, condition: Condition) {
         assert_eq!(next.partition, self.manifest.partition, "the manifest is another partition's");
         assert!(matches!(condition, Condition::Unchanged(_)), "a stored manifest has no version");
-        let listed: OrdSet<ObjectId> = next.listed_ids().collect();
+        let listed: BTreeSet<ObjectId> = next.listed_ids().collect();
         // What a successor has removed is the successor's to delete, or to keep.
         if next.is_claimed_by(self.writer) {
             self.removed.extend(self.manifest.listed_ids().filter(|id| !listed.contains(id)));

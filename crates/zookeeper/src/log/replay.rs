@@ -3,7 +3,7 @@
 //!
 //! A follower keeps a replay up to date, so ending one must not take time for each node.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
 
 use super::backup::TreeBackup;
 use super::entry::{Entry, FORMAT_VERSION};
@@ -33,14 +33,14 @@ pub enum ReplayError {
 #[derive(PartialEq, Eq)]
 pub struct Recovered {
     pub(crate) tree: Tree,
-    pub(crate) sessions: OrdMap<i64, SessionTerms>,
+    pub(crate) sessions: BTreeMap<i64, SessionTerms>,
     pub(crate) zxids: Zxids,
     pub(crate) log_bytes: usize,
 }
 
 impl Default for Recovered {
     fn default() -> Self {
-        Self { tree: Tree::new(), sessions: OrdMap::new(), zxids: Zxids::default(), log_bytes: 0 }
+        Self { tree: Tree::new(), sessions: BTreeMap::new(), zxids: Zxids::default(), log_bytes: 0 }
     }
 }
 

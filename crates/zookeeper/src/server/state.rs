@@ -1,11 +1,10 @@
 //! The state of a leader, and the types that its driver passes in.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::collections::OrdMap;
 
 use crate::acl::Identities;
 use crate::log::{Entry, FOLLOWER_LEASE_MS, Journal, LEASE_MS, Recovered};
@@ -135,7 +134,7 @@ pub struct Server {
     pub(super) journal: Journal,
     pub(super) snapshot: SnapshotProgress,
     pub(super) container_check_at_ms: u64,
-    pub(super) connections: OrdMap<u64, Connection>,
+    pub(super) connections: BTreeMap<u64, Connection>,
     /// The connections whose latest request was costly. Each commit lets one of them continue.
     pub(super) yielded: VecDeque<u64>,
     pub(super) watches: Watches,
@@ -171,7 +170,7 @@ impl Server {
             journal,
             snapshot: SnapshotProgress::Idle,
             container_check_at_ms: now.monotonic_ms + settings.container_check_interval_ms,
-            connections: OrdMap::new(),
+            connections: BTreeMap::new(),
             yielded: VecDeque::new(),
             watches: Watches::new(settings.max_watch_bytes),
             outboxes: Outboxes::default(),

@@ -3,10 +3,9 @@
 //! The children of a node are a range of the next map, so a node needs no list of them. The maps do
 //! not require a parent to exist, which lets a replay start in the middle of the log.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
-
-use milena_base::collections::{OrdMap, OrdSet};
 
 use super::node::{Lifetime, Node};
 use crate::acl::StoredAcl;
@@ -26,15 +25,15 @@ const EPHEMERAL_BYTES: usize = 32;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct SessionNodes {
-    paths: OrdSet<Arc<str>>,
+    paths: BTreeSet<Arc<str>>,
     bytes: usize,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Tree {
-    levels: Vec<OrdMap<Arc<str>, Box<Node>>>,
-    ephemerals: OrdMap<i64, SessionNodes>,
-    expiring: OrdSet<Arc<str>>,
+    levels: Vec<BTreeMap<Arc<str>, Box<Node>>>,
+    ephemerals: BTreeMap<i64, SessionNodes>,
+    expiring: BTreeSet<Arc<str>>,
     node_count: usize,
     ephemeral_count: usize,
     /// The size of all paths, data and ACLs.
@@ -74,7 +73,7 @@ impl Tree {
     pub fn insert(&mut self, path: Arc<str>, node: Box<Node>) -> Option<Box<Node>> {
         let (depth, lifetime) = (path::depth(&path), node.lifetime);
         if self.levels.len() <= depth {
-            self.levels.resize_with(depth + 1, OrdMap::new);
+            self.levels.resize_with(depth + 1, BTreeMap::new);
         }
         self.node_count += 1;
         self.payload_bytes += path.len() + node.payload_bytes();
@@ -119,7 +118,7 @@ impl Tree {
     pub fn remove(&mut self, path: &str) -> Option<(Arc<str>, Box<Node>)> {
         let (path, node) = self.levels.get_mut(path::depth(path))?.remove_entry(path)?;
         self.unindex(&path, &node);
-        while self.levels.last().is_some_and(OrdMap::is_empty) {
+        while self.levels.last().is_some_and(BTreeMap::is_empty) {
             self.levels.pop();
         }
         Some((path, node))

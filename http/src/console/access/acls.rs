@@ -1,7 +1,6 @@
 //! The list of ACLs.
 
 use maud::{Markup, html};
-use milena_base::sort::StableSort;
 use milena_client::admin::{Acl, AclFilter, AclPatternType, AclPermission};
 use milena_protocol::acl::WILDCARD;
 use milena_protocol::error_code::ErrorCode;
@@ -47,7 +46,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
 }
 
 fn table(context: &HttpRequestContext, query: &TableQuery, mut acls: Vec<Acl>) -> Markup {
-    acls.stable_sort();
+    acls.sort();
     let hint = "Allow a producer or a consumer to create the ACLs that it needs.";
     let input = FormInput::default();
     Table::new("ACLs", query, acls)

@@ -1,11 +1,11 @@
 //! Draining a node before it is decommissioned or repaired: a preview of the plan, and its start.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use maud::{Markup, html};
 use milena_admin::balance::{BalanceCommand, Drain};
 use milena_admin::reassignment::{ClusterSnapshot, PlacementGoal, PlannedMove, ReplicaMigration};
-use milena_base::collections::OrdMap;
 use milena_broker::access::{AclResource, RequestedApi};
 use milena_cluster::balance::ledger;
 use milena_protocol::api::ApiKey;
@@ -91,7 +91,7 @@ pub async fn preview(context: HttpRequestContext, node: NodeId, query: TableQuer
 }
 
 fn summary(steps: &[&PlannedMove]) -> String {
-    let mut gains: OrdMap<NodeId, usize> = OrdMap::new();
+    let mut gains: BTreeMap<NodeId, usize> = BTreeMap::new();
     for step in steps {
         for node in step.after.iter().filter(|node| !step.before.contains(node)) {
             *gains.entry(*node).or_default() += 1;

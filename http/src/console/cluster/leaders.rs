@@ -1,7 +1,8 @@
 //! The distribution of leaders and replicas, and the election of preferred leaders.
 
+use std::collections::BTreeMap;
+
 use maud::{Markup, html};
-use milena_base::collections::OrdMap;
 use milena_client::admin::Election;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::error_code::ErrorCode;
@@ -24,8 +25,8 @@ pub struct NodeLoad {
     pub led_by_others: usize,
 }
 
-pub fn loads(image: &MetadataImage) -> OrdMap<NodeId, NodeLoad> {
-    let mut loads: OrdMap<NodeId, NodeLoad> = OrdMap::new();
+pub fn loads(image: &MetadataImage) -> BTreeMap<NodeId, NodeLoad> {
+    let mut loads: BTreeMap<NodeId, NodeLoad> = BTreeMap::new();
     for (_, partition) in image.topics().flat_map(|topic| topic.partitions()) {
         loads.entry(partition.leader).or_default().leaders += 1;
         for node in &partition.replicas {

@@ -2,7 +2,6 @@
 
 use maud::{Markup, html};
 use milena_admin::join::join_all;
-use milena_base::sort::StableSort;
 use milena_broker::access::RequestedApi;
 use milena_protocol::ids::NodeId;
 use milena_reports::history::{Metric, TimeSeries};
@@ -87,9 +86,9 @@ fn compare(chart: Chart, metric: Metric, brokers: &[NodeId], histories: &[TimeSe
     let peak = |points: &[(i64, f64)]| points.iter().map(|(_, value)| *value).fold(0.0, f64::max);
     let mut lines: Vec<_> =
         brokers.iter().zip(histories.iter().map(|it| it.points(metric))).collect();
-    lines.stable_sort_by(|(_, left), (_, right)| peak(right).total_cmp(&peak(left)));
+    lines.sort_by(|(_, left), (_, right)| peak(right).total_cmp(&peak(left)));
     lines.truncate(MAX_LINES);
-    lines.stable_sort_by(|(left, _), (right, _)| left.cmp(right));
+    lines.sort_by(|(left, _), (right, _)| left.cmp(right));
     // Brokers sample at different moments. Sharing the time axis shows all values in one tooltip.
     let longest = histories.iter().map(|series| &series.timestamps_ms).max_by_key(|it| it.len());
     let times = longest.map_or(&[][..], Vec::as_slice);

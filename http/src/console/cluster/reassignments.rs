@@ -1,10 +1,9 @@
 //! The partition reassignments in progress.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use maud::{Markup, html};
-use milena_base::collections::OrdSet;
-use milena_base::sort::StableSort;
 use milena_broker::access::{AclResource, RequestedApi};
 use milena_cluster::balance::ledger::{copy_rate, is_own_move};
 use milena_reports::format::duration::format_duration;
@@ -38,7 +37,7 @@ pub async fn show(
     if is_balancing && !moving.is_empty() {
         rates.push(copy_rate(&context.broker.resolver(&image)));
     }
-    rates.stable_sort();
+    rates.sort();
     rates.dedup();
     let input = FormInput::default();
     let mut page = cluster_page(REASSIGNMENTS).live();
@@ -82,7 +81,7 @@ fn summary(moving: &[MovingPartition], rates: &[i64]) -> Markup {
         total.done < total.all && total.speed.is_some_and(|speed| speed < 1.0)
     });
     let waits = moving.iter().filter_map(|partition| partition.wait.as_ref());
-    let faults: OrdSet<&str> =
+    let faults: BTreeSet<&str> =
         waits.filter(|wait| wait.is_blocked).map(|wait| wait.reason.as_str()).collect();
     let throttle: Vec<String> = rates.iter().map(|rate| byte_rate(*rate as f64)).collect();
     let throttle = if rates.is_empty() { "Unthrottled".to_owned() } else { throttle.join(", ") };

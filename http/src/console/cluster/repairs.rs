@@ -1,7 +1,8 @@
 //! Damaged replicas that are being repaired, and replicas that are catching up.
 
+use std::collections::BTreeMap;
+
 use maud::{Markup, html};
-use milena_base::collections::OrdMap;
 use milena_broker::access::{AclResource, RequestedApi};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
@@ -52,7 +53,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
 
 /// Returns the brokers that have replicas out of sync, other than those that a reassignment adds.
 fn catch_up(image: &MetadataImage) -> Vec<(NodeId, CatchUp)> {
-    let mut brokers: OrdMap<NodeId, CatchUp> = OrdMap::new();
+    let mut brokers: BTreeMap<NodeId, CatchUp> = BTreeMap::new();
     for (_, partition) in image.topics().flat_map(|topic| topic.partitions()) {
         for node in partition.replicas.iter().filter(|it| !partition.adding_replicas.contains(it)) {
             let counts = brokers.entry(*node).or_default();

@@ -4,6 +4,7 @@
 //! only remembers which moves were submitted together and where they began, so that one button can
 //! stop or revert them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,6 @@ use maud::{Markup, html};
 use milena_admin::reassignment::{
     ClusterSnapshot, MigrationError, PlacementGoal, PlannedMove, ReplicaMigration, start_moves,
 };
-use milena_base::collections::OrdSet;
 use milena_broker::access::{AclResource, RequestedApi};
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::api::ApiKey;
@@ -165,7 +165,7 @@ impl Submission {
 
     /// Returns what the moves in progress are waiting for.
     fn obstacles(&self, image: &MetadataImage) -> Vec<String> {
-        let (mut fenced, mut leaderless) = (OrdSet::<NodeId>::new(), 0_usize);
+        let (mut fenced, mut leaderless) = (BTreeSet::<NodeId>::new(), 0_usize);
         for planned in self.in_progress(image) {
             fenced.extend(planned.after.iter().copied().filter(|id| !image.is_live(*id)));
             if on_course(image, planned).is_some_and(|it| it.leader == NodeId::NONE) {

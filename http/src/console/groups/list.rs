@@ -1,12 +1,12 @@
 //! The list of groups of all types, with their consumer lag.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use maud::{Markup, html};
 use milena_admin::groups::GroupListing;
 use milena_admin::groups::lag::LagTotal;
 use milena_admin::join::join_all;
-use milena_base::collections::OrdMap;
 use milena_broker::access::AclResource;
 use milena_broker::monitoring::OffsetRanges;
 use milena_client::admin::ListedGroup;
@@ -42,7 +42,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
     let GroupListing { groups, missing } = context.list_all_groups(TIMEOUT).await?;
     let summary = count(groups.len(), "group");
     let needs_all = matches!(query.text("sort"), "members" | "lag" | "time");
-    let (mut totals, mut skipped) = (OrdMap::new(), 0);
+    let (mut totals, mut skipped) = (BTreeMap::new(), 0);
     if needs_all {
         (totals, skipped) = measure(&context, groups.clone()).await;
     }
@@ -75,11 +75,11 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
 async fn measure(
     context: &HttpRequestContext,
     mut groups: Vec<ListedGroup>,
-) -> (OrdMap<String, GroupTotals>, usize) {
+) -> (BTreeMap<String, GroupTotals>, usize) {
     // Each refresh would otherwise be audited as a denial.
     groups.retain(|listed| context.may_see(AclResource::Group(&listed.group)));
     let (admin, deadline) = (context.admin(), Instant::now() + TIME_LIMIT);
-    let (mut totals, mut skipped) = (OrdMap::new(), 0);
+    let (mut totals, mut skipped) = (BTreeMap::new(), 0);
     for batch in groups.chunks(CONCURRENT_GROUPS) {
         if Instant::now() >= deadline {
             skipped += batch.len();

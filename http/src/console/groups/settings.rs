@@ -1,7 +1,6 @@
 //! A group's settings, each with a dialog to change it.
 
 use maud::{Markup, html};
-use milena_base::sort::StableSort;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{ConfigEntry, ConfigSource};
 use milena_cluster::configs;
@@ -29,7 +28,7 @@ fn is_override(setting: &ConfigEntry) -> bool {
 pub async fn show(context: HttpRequestContext, id: PathName, query: TableQuery) -> PageResult {
     let described = context.describe(&ConfigTarget::Group(id.clone()), None).await?;
     let mut settings: Vec<ConfigEntry> = described.into_iter().map(|it| it.entry).collect();
-    settings.stable_sort_by(|a, b| (!is_override(a), &a.name).cmp(&(!is_override(b), &b.name)));
+    settings.sort_by(|a, b| (!is_override(a), &a.name).cmp(&(!is_override(b), &b.name)));
     let table = Table::new("Settings", &query, settings)
         .search("Filter settings", |setting| vec![setting.name.as_str()])
         .wide("Setting")

@@ -1,11 +1,11 @@
 //! A position in a topic: an offset for each partition, written as `0-17.1-250`.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
 
 use crate::context::error::Failure;
 
 /// Offsets by partition.
-pub type Cursor = OrdMap<i32, i64>;
+pub type Cursor = BTreeMap<i32, i64>;
 
 pub fn parse(text: &str) -> Result<Cursor, Failure> {
     let entry = |part: &str| {

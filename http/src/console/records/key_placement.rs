@@ -1,11 +1,11 @@
 //! Finds the partitions that hold a key. Clients hash keys differently, and a record in another
 //! partition neither follows nor replaces the earlier ones of its key.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use milena_admin::key_hash::{KeyHash, likely_partitions};
-use milena_base::collections::OrdSet;
 use milena_broker::access::{AclOperation, AclResource};
 
 use crate::console::ui::FormError;
@@ -44,8 +44,8 @@ impl KeyPlacement<'_> {
     ///
     /// # Errors
     /// If the key may be in a partition that could not be searched.
-    pub async fn tombstone_partitions(&self) -> Result<OrdSet<i32>, FormError> {
-        let mut holders = OrdSet::new();
+    pub async fn tombstone_partitions(&self) -> Result<BTreeSet<i32>, FormError> {
+        let mut holders = BTreeSet::new();
         if self.partition_count == 1 {
             return Ok(holders);
         }
@@ -68,7 +68,7 @@ impl KeyPlacement<'_> {
         &self,
         indexes: &[i32],
         deadline: Instant,
-        holders: &mut OrdSet<i32>,
+        holders: &mut BTreeSet<i32>,
     ) -> Result<bool, Failure> {
         let LogRanges { mut logs, unavailable } =
             LogRanges::look_up(self.context, self.topic, indexes).await;
@@ -87,7 +87,7 @@ impl KeyPlacement<'_> {
         }
     }
 
-    fn undecided(&self, why: &str, holders: &OrdSet<i32>) -> FormError {
+    fn undecided(&self, why: &str, holders: &BTreeSet<i32>) -> FormError {
         let count = self.partition_count as usize;
         let hashed = KeyHash::ALL.map(|hash| {
             format!("{} clients use {}", hash.client(), hash.partition(self.key, count))

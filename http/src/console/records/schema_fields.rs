@@ -7,8 +7,9 @@
 //! | `value_prefix` | The bytes before the encoded data, if it is edited as JSON |
 //! | `value_notice` | Why the JSON is missing or incomplete |
 
+use std::collections::BTreeMap;
+
 use maud::html;
-use milena_base::collections::OrdMap;
 use milena_schemas::decoder::{Decoded, Encoded};
 use milena_schemas::json_tokens::indent;
 use milena_schemas::payload::{KEY_HEADER, VALUE_HEADER, schema_id};
@@ -32,7 +33,7 @@ pub async fn decode(
     bytes_query: Option<String>,
 ) -> FormInput {
     let Ok(draft) = Draft::read(&input, i32::MAX) else { return input };
-    let mut fields: OrdMap<String, String> =
+    let mut fields: BTreeMap<String, String> =
         input.pairs().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let mut decoder = context.decoder();
     for part in PARTS {

@@ -1,7 +1,6 @@
 //! The list of topics.
 
 use maud::{Markup, html};
-use milena_base::sort::StableSort;
 use milena_broker::access::AclResource;
 use milena_broker::monitoring::TopicRate;
 use milena_cluster::metadata::image::TopicImage;
@@ -43,7 +42,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
             rate: rates.of(topic.name()),
         })
         .collect();
-    rows.stable_sort_by_key(|row| row.topic.is_listed_as_internal());
+    rows.sort_by_key(|row| row.topic.is_listed_as_internal());
     let partitions: i64 = rows.iter().map(|row| i64::from(row.topic.partition_count())).sum();
     let summary = format!("{}, {}", count(rows.len(), "topic"), count(partitions, "partition"));
     let content = html! {

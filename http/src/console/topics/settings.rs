@@ -2,7 +2,6 @@
 
 use maud::{Markup, html};
 use milena_admin::record_loss::can_delete_records;
-use milena_base::sort::StableSort;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{ConfigEntry, ConfigSource};
 use milena_cluster::configs;
@@ -33,7 +32,7 @@ pub async fn show(context: HttpRequestContext, name: PathName, query: TableQuery
     let topic = find_topic(&context, &name)?;
     let warnings = warnings::of_topic(&context, &name).await;
     let mut settings = context.settings(&ConfigTarget::Topic(name.clone())).await?;
-    settings.stable_sort_by(|a, b| (!is_override(a), &a.name).cmp(&(!is_override(b), &b.name)));
+    settings.sort_by(|a, b| (!is_override(a), &a.name).cmp(&(!is_override(b), &b.name)));
     let table = Table::new("Settings", &query, settings)
         .search("Filter settings", |setting| vec![&setting.name])
         .filter("show", &[("", "All"), ("overrides", "Overrides")], |setting, chosen| {

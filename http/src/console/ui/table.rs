@@ -4,7 +4,6 @@
 use std::cmp::Ordering;
 
 use maud::{Markup, html};
-use milena_base::sort::StableSort;
 
 use super::format::{count, number};
 use super::layout::empty_state;
@@ -251,7 +250,7 @@ impl TableView {
     }
 
     fn sort(&mut self, keys: &[SortKey<'_>], is_descending: bool) {
-        self.order.stable_sort_by(|&left, &right| {
+        self.order.sort_by(|&left, &right| {
             let order = keys[left].compare(&keys[right]);
             if is_descending { order.reverse() } else { order }
         });

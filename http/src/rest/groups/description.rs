@@ -1,9 +1,9 @@
 //! Looks up, lists and deletes groups of any kind for a caller.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_admin::groups::{self, GroupListing, SHARE, reads_topics};
-use milena_base::collections::OrdMap;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{DescribedGroup, GroupDetails, GroupMember, TopicPartition};
 use milena_protocol::api::ApiKey;
@@ -15,7 +15,7 @@ use crate::context::request_context::HttpRequestContext;
 /// page must not report the node that serves it as unresponsive.
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub fn readers(group: &DescribedGroup) -> OrdMap<&TopicPartition, &GroupMember> {
+pub fn readers(group: &DescribedGroup) -> BTreeMap<&TopicPartition, &GroupMember> {
     let members = group.members.iter();
     members.flat_map(|member| member.assigned.iter().map(move |it| (it, member))).collect()
 }

@@ -8,7 +8,6 @@ use axum::extract::Query;
 use milena_admin::groups::SHARE;
 use milena_admin::groups::blockers;
 use milena_admin::groups::lag::{self, LagTotal};
-use milena_base::sort::StableSort;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::api::Broker;
 use milena_broker::monitoring::{OffsetRanges, clear_marker_lags, local_range, read_age};
@@ -244,7 +243,7 @@ impl HttpRequestContext {
         let mut readable: Vec<&mut PartitionLag> =
             remote.iter_mut().filter(|lag| self.may_read(&lag.partition.0)).collect();
         readable.retain(|lag| lag.age.is_none());
-        readable.stable_sort_by_key(|lag| lag.offsets());
+        readable.sort_by_key(|lag| lag.offsets());
         let (now, began_at) = (self.broker.clock.now(), Instant::now());
         while !readable.is_empty() && began_at.elapsed() < age_budget {
             let largest = readable.split_off(readable.len().saturating_sub(lag::MAX_FETCHES));
@@ -252,7 +251,7 @@ impl HttpRequestContext {
             let _ = timeout(left, lag::add_ages(&admin, largest, isolation, now)).await;
         }
         lags.append(&mut remote);
-        lags.stable_sort_by(|a, b| {
+        lags.sort_by(|a, b| {
             b.offsets().cmp(&a.offsets()).then_with(|| a.partition.cmp(&b.partition))
         });
         Ok(lags)

@@ -1,12 +1,12 @@
 //! Share groups: list, describe, delete, and their lag per partition.
 
+use std::collections::BTreeSet;
+
 use axum::Json;
 use axum::extract::Query;
 use axum::http::StatusCode;
 use milena_admin::brokers::RESPONSE_TIMEOUT;
 use milena_admin::groups::SHARE;
-use milena_base::collections::OrdSet;
-use milena_base::sort::StableSort;
 use milena_client::admin::{DescribedGroup, TopicPartition, WaitingRecords};
 use milena_client::consumer::Isolation;
 use milena_reports::queue::QueueStatus;
@@ -97,7 +97,7 @@ impl ShareGroup {
     fn of(call: &HttpRequestContext, group: &DescribedGroup, lag: Option<TotalLag>) -> Self {
         let id = encode_path_segment(&group.group);
         let path = format!("/share-groups/{id}");
-        let read: OrdSet<&TopicPartition> =
+        let read: BTreeSet<&TopicPartition> =
             group.members.iter().flat_map(|member| &member.assigned).collect();
         Self {
             kind: "KafkaShareGroup",
@@ -172,7 +172,7 @@ pub async fn lags(at: ClusterRequest<ShareGroupPath>) -> Result<Json<List<ShareL
     let path = format!("/share-groups/{group}/lags");
     let mut progress = at.lags(&described, Isolation::ReadUncommitted, None).await?;
     at.add_blocked_keys(&mut progress).await;
-    progress.stable_sort_by(|one, other| one.partition.cmp(&other.partition));
+    progress.sort_by(|one, other| one.partition.cmp(&other.partition));
     check_repeated_ids(progress.iter().map(|_| id.len()))?;
     let data = progress.into_iter().map(|one| {
         let (topic, index) = &one.partition;

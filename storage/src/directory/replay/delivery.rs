@@ -18,7 +18,6 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use milena_base::sort::StableSort;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::CRC_POSITION;
 
@@ -127,7 +126,7 @@ pub(crate) fn segment_offsets(disk: &dyn Disk, log: &Path) -> io::Result<Vec<Off
     let files = disk.list(log)?.into_iter().filter_map(|it| SegmentFileKind::parse(&it.name));
     let mut offsets: Vec<_> =
         files.filter(|(_, kind)| *kind == SegmentFileKind::Log).map(|(at, _)| at).collect();
-    offsets.stable_sort();
+    offsets.sort();
     Ok(offsets)
 }
 

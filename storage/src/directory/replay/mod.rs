@@ -7,14 +7,12 @@
 //! A journal with slow logs is not replayed if the page cache has survived. It is kept instead,
 //! until the sync thread has synced its segments.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
 use milena_protocol::ids::Uuid;
 
 use self::damaged_chunks::deliver_damaged;
@@ -55,13 +53,13 @@ pub(super) struct Replayed {
     /// Whether the journal is still there, because the segments have its bytes in the page cache.
     pub(super) has_kept_journal: bool,
     /// Descriptions of the damage that entries have replaced, by the names of the logs.
-    pub(super) repairs: OrdMap<String, Vec<String>>,
+    pub(super) repairs: BTreeMap<String, Vec<String>>,
     /// The unlinked buffer, which is slow to close.
     pub(super) old_buffer: Option<File>,
 }
 
 /// Entries by the name and topic id of their log.
-type EntriesByLog = OrdMap<(String, Uuid), LogEntries>;
+type EntriesByLog = BTreeMap<(String, Uuid), LogEntries>;
 
 /// Copies and removes both, and marks the logs that may have lost records. If the buffer has,
 /// `distrust_page_cache` is called before its files are removed.
@@ -136,7 +134,7 @@ pub(super) fn replay(
         }
     }
     for ((name, topic_id), mut of_log) in logs {
-        of_log.entries.stable_sort_by_key(|entry| (entry.base_offset, entry.position));
+        of_log.entries.sort_by_key(|entry| (entry.base_offset, entry.position));
         let log = root.join(&name);
         // A log whose id is damaged may still be the right one: other content rejects the entries.
         let is_here = log.is_dir()
@@ -194,7 +192,7 @@ fn entries_of<'a>(logs: &'a mut EntriesByLog, address: &SegmentAddress<'_>) -> &
 /// Joins the entries that touch or overlap, because there may be a million small ones.
 fn collect_journal(content: &JournalContent, logs: &mut EntriesByLog) {
     let mut entries: Vec<_> = journal::decode_entries(&content.entries).collect();
-    entries.stable_sort_by_key(|(address, _)| *address);
+    entries.sort_by_key(|(address, _)| *address);
     let trust = if content.is_current { Trust::Current } else { Trust::MayBeStale };
     let start_of = |address| SegmentAddress { position: 0, ..address };
     for of_segment in entries.chunk_by(|a, b| start_of(a.0) == start_of(b.0)) {
@@ -239,7 +237,7 @@ fn topic_logs(
     disk: &dyn Disk,
     root: &Path,
     checkpoints: &CheckpointStore,
-) -> io::Result<OrdSet<String>> {
+) -> io::Result<BTreeSet<String>> {
     let present = disk.list(root)?.into_iter().filter(|it| it.is_directory || it.is_link);
     let recorded = checkpoints.logs(|_| true).into_iter().map(|log| log.to_string());
     let is_topic = |(topic, _): (&str, _)| topic != METADATA_TOPIC;

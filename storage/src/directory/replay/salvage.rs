@@ -3,7 +3,6 @@
 
 use std::ops::Range;
 
-use milena_base::sort::StableSort;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::run::Batches;
 
@@ -59,7 +58,7 @@ impl Log {
 
 /// Sorts entries, and joins those that touch or overlap.
 fn join(mut entries: Vec<Entry>) -> impl Iterator<Item = Entry> {
-    entries.stable_sort_by_key(|entry| (entry.base_offset, entry.position));
+    entries.sort_by_key(|entry| (entry.base_offset, entry.position));
     entries.dedup_by(|next, last| last.extend(next.base_offset, next.position, &next.bytes));
     entries.into_iter()
 }

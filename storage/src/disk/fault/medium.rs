@@ -3,13 +3,10 @@
 //!
 //! A dirty page is one that differs from the medium, so writes through memory maps need no hook.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
 
 /// The unit in which the kernel writes back, and marks as clean.
 const PAGE_BYTES: usize = 4096;
@@ -34,7 +31,7 @@ struct StoredFile {
     /// The shortest length to which the file was truncated since its last sync.
     truncated_to: Option<usize>,
     /// The pages that are clean although their write failed, by index, as the cache has them.
-    unwritten: OrdMap<usize, Vec<u8>>,
+    unwritten: BTreeMap<usize, Vec<u8>>,
 }
 
 /// What a sync has replaced.
@@ -148,7 +145,7 @@ impl Medium {
                 names.push(Name { name, number, is_directory: metadata.is_dir() });
             }
         }
-        names.stable_sort_by(|one, other| one.name.cmp(&other.name));
+        names.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(names)
     }
 

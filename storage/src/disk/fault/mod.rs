@@ -30,7 +30,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use medium::{Medium, Survivors};
-use milena_base::sort::StableSort;
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use stalls::{CallTarget, StallLength, Stalls};
@@ -379,7 +378,7 @@ impl Disk for FaultDisk {
 
     fn sync_all(&self, path: &Path) -> io::Result<()> {
         let mut entries = self.list(path)?;
-        entries.stable_sort_by(|one, other| one.name.cmp(&other.name));
+        entries.sort_by(|one, other| one.name.cmp(&other.name));
         for entry in entries {
             let child = path.join(&entry.name);
             if entry.is_directory {

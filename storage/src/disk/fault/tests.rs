@@ -1,6 +1,6 @@
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use milena_base::collections::OrdSet;
 use milena_seeds::Rng;
 use tempfile::TempDir;
 
@@ -87,7 +87,7 @@ fn a_torn_power_cut_keeps_any_subset_of_the_unsynced_sectors() {
         assert_eq!((&sectors[..8], &sectors[11..]), (&[1; 8][..], &[0; 13][..]));
         sectors
     };
-    assert_eq!((0..200).map(tear).collect::<OrdSet<_>>().len(), 8);
+    assert_eq!((0..200).map(tear).collect::<BTreeSet<_>>().len(), 8);
     assert!((0..10).all(|seed| tear(seed) == tear(seed)));
 }
 

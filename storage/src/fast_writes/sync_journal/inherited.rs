@@ -4,12 +4,11 @@
 //! journal stays until they are synced, because a power cut could still take their bytes. If a
 //! segment lacks some after all, the journal may have the only copy, and must not be removed.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-
-use milena_base::collections::OrdMap;
 
 use super::file::{self, JournalContent};
 use crate::disk::verified_writes::{VerifiedWriter, pieces};
@@ -25,7 +24,7 @@ pub(super) struct SegmentEntries<'a> {
 }
 
 pub(super) fn by_segment<'a>(root: &Path, content: &'a JournalContent) -> Vec<SegmentEntries<'a>> {
-    let mut segments = OrdMap::<_, Vec<_>>::new();
+    let mut segments = BTreeMap::<_, Vec<_>>::new();
     for (address, bytes) in file::decode_entries(&content.entries) {
         let entries = segments.entry((address.directory, address.base_offset)).or_default();
         entries.push((address.position, bytes));

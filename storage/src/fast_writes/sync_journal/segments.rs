@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use milena_base::sort::StableSort;
 use milena_protocol::ids::Offset;
 use milena_protocol::partition::TopicPartition;
 
@@ -70,7 +69,7 @@ impl JournaledSegments {
             .filter(|(segment, end)| segment.synced_bytes.load(Ordering::Acquire) < *end);
         let mut paths: Vec<_> = unsynced.map(|(segment, _)| segment.path.clone()).collect();
         // Keep the order deterministic for tests that count steps.
-        paths.stable_sort();
+        paths.sort();
         paths
     }
 }

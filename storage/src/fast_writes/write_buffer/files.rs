@@ -6,7 +6,6 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_base::sort::StableSort;
 use milena_protocol::ids::{Offset, Uuid};
 
 use crate::disk::aligned::{BLOCK_BYTES, Block};
@@ -124,7 +123,7 @@ pub(crate) fn read_damaged(root: &Path, chunk_bytes: usize) -> io::Result<Vec<Da
     let mut used: Vec<_> = used_entries(&entries)
         .filter_map(|(index, it)| Some((index, it, Entry::decode(it)?)))
         .collect();
-    used.stable_sort_by_key(|(.., entry)| entry.address);
+    used.sort_by_key(|(.., entry)| entry.address);
     let mut damaged = Vec::new();
     for (index, raw, entry) in used {
         let start = (index * chunk_bytes) as u64;

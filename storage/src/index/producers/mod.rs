@@ -19,10 +19,8 @@
 mod spent_sequences;
 pub(crate) mod window;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
 use milena_protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use milena_protocol::record::batch::{Batch, crc32c};
 
@@ -216,7 +214,7 @@ impl ProducerStateEntry {
 pub(crate) struct ProducerStateManager {
     by_id: IdMap<ProducerId, ProducerStateEntry>,
     /// Open transactions by first offset: the first of them bounds the last stable offset.
-    open: OrdMap<Offset, ProducerId>,
+    open: BTreeMap<Offset, ProducerId>,
     doubt: Option<ProducerDoubt>,
     spent: SpentSequences,
 }
@@ -523,7 +521,7 @@ impl ProducerStateManager {
     pub(crate) fn active(&self) -> Vec<ActiveProducer> {
         let mut active: Vec<ActiveProducer> =
             self.by_id.iter().map(|(id, producer)| producer.describe(*id)).collect();
-        active.stable_sort_by_key(|producer| producer.producer_id);
+        active.sort_by_key(|producer| producer.producer_id);
         active
     }
 

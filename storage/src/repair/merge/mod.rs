@@ -14,10 +14,10 @@
 mod cursor;
 mod versions;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use cursor::{ReplicaCursor, ReplicaView};
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::ids::{Offset, ProducerId};
 use milena_protocol::record::batch::Batch;
 use versions::{MergedBatch, Replicas};
@@ -50,10 +50,10 @@ struct MergeEvidence {
     /// The replicas that are known to lack values whenever they lack a tombstone.
     reliable: Replicas,
     /// The different sets of replicas from which records were kept.
-    kept_from: OrdSet<Replicas>,
+    kept_from: BTreeSet<Replicas>,
     /// For transactions of which only some replicas have a tombstone: those that are sure to
     /// supply the marker too.
-    awaited_markers: OrdMap<ProducerId, Replicas>,
+    awaited_markers: BTreeMap<ProducerId, Replicas>,
 }
 
 impl LogMerge {

@@ -1,8 +1,8 @@
 //! Merges the versions of one batch that compaction has left on different replicas.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::record::batch::{Batch, HEADER_BYTES};
 use milena_protocol::record::compression::{Compression, decompress};
 use milena_protocol::record::rebuild::{self, Kept};
@@ -59,7 +59,7 @@ pub(super) fn merge<'b, R: RepairRules>(
         });
     }
     let plains: Vec<_> = versions.iter().map(|(_, it)| plain(it)).collect::<Result<_, _>>()?;
-    let mut records = OrdMap::new();
+    let mut records = BTreeMap::new();
     for (&(replica, batch), plain) in versions.iter().zip(&plains) {
         for record in Records::new(plain, batch.record_count()) {
             let record = record.map_err(|_| UNREADABLE)?;
@@ -99,7 +99,7 @@ pub(super) fn merge<'b, R: RepairRules>(
 /// Writes the records under the header of `template`, without a delete horizon.
 fn build(
     template: &Batch<'_>,
-    records: &OrdMap<i32, HeldRecord<'_>>,
+    records: &BTreeMap<i32, HeldRecord<'_>>,
     out: &mut Vec<u8>,
 ) -> Result<(), RepairError> {
     let mut plain = Vec::new();

@@ -1,7 +1,8 @@
 //! The positions between batches that are recorded outside a segment, where no record's value can
 //! imitate them.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::ids::Offset;
 
 use crate::index::OffsetIndex;
@@ -9,7 +10,7 @@ use crate::index::OffsetIndex;
 /// Positions at which a batch begins or the log ended, each with an offset that no batch before it
 /// reaches. The offset exposes a record that is outdated or damaged.
 #[derive(Debug, Default)]
-pub(crate) struct Boundaries(OrdMap<u64, Offset>);
+pub(crate) struct Boundaries(BTreeMap<u64, Offset>);
 
 impl Boundaries {
     pub(crate) fn add(&mut self, position: u64, offset: Offset) {

@@ -9,7 +9,8 @@
 //! - **Background syncs.** After a power cut, any part of a log's tail may be missing.
 //! - **acks=1 and the log start offset.** The properties do not concern them.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use stateright::{Model, Property};
 
 use super::comparison::{best_log, survives_any_damage};
@@ -42,7 +43,7 @@ pub struct ReplicationModel {
 pub struct ReplicationState {
     controller: Controller,
     replicas: Vec<Replica>,
-    messages: OrdSet<ReplicationMessage>,
+    messages: BTreeSet<ReplicationMessage>,
     /// All records that were ever below a leader's high watermark, and the last leader epoch in
     /// which some were.
     acknowledged: Log,
@@ -308,7 +309,7 @@ impl Model for ReplicationModel {
         let calm = ReplicationState {
             controller,
             replicas,
-            messages: OrdSet::new(),
+            messages: BTreeSet::new(),
             acknowledged: Log::default(),
             acknowledged_in: 0,
             acknowledged_by: 0,
@@ -462,7 +463,7 @@ impl Model for ReplicationModel {
         if self.scope.epochs > 1 && self.scope.records > 1 && !self.scope.compares_logs {
             properties.push(Property::<Self>::sometimes(SOME_EPOCHS, |_, state| {
                 let epochs = state.acknowledged.records().iter().map(|record| record.epoch);
-                epochs.collect::<OrdSet<_>>().len() > 1
+                epochs.collect::<BTreeSet<_>>().len() > 1
             }));
         }
         if self.scope.compares_logs {

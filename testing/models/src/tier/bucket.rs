@@ -1,6 +1,6 @@
 //! The manifest and the objects. Each object holds one offset.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Object {
@@ -38,7 +38,7 @@ impl Manifest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Bucket {
     pub(super) manifest: Manifest,
-    pub(super) objects: OrdSet<Object>,
+    pub(super) objects: BTreeSet<Object>,
     /// Commits that are under way. Their writers learn the result only by reading the manifest.
-    pub(super) commits: OrdSet<Manifest>,
+    pub(super) commits: BTreeSet<Manifest>,
 }

@@ -12,7 +12,8 @@
 //!
 //! It does not cover epoch overflow, group offsets, or producers that use older versions.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use stateright::{Model, Property};
 
 use super::coordinator::{TransactionCoordinator, TransactionStatus};
@@ -64,7 +65,7 @@ pub struct TransactionState {
     coordinator: TransactionCoordinator,
     partitions: [PartitionState; 2],
     producers: Vec<ModelProducer>,
-    messages: OrdSet<TransactionMessage>,
+    messages: BTreeSet<TransactionMessage>,
     crashes: u8,
 }
 
@@ -259,7 +260,7 @@ impl Model for TransactionModel {
     fn properties(&self) -> Vec<Property<Self>> {
         let mut properties = vec![
             Property::<Self>::always(ATOMIC, |_, state| {
-                let ends: OrdSet<_> = Self::ends(state).collect();
+                let ends: BTreeSet<_> = Self::ends(state).collect();
                 ends.iter().all(|(transaction, end)| !ends.contains(&(*transaction, !end)))
             }),
             Property::<Self>::always(COMMIT_REQUESTED, |_, state| {

@@ -1,6 +1,7 @@
 //! Brokers in one process, on real directories, connected by direct calls, with a controller that
 //! decides immediately.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,7 +9,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::{ConfigResolver, StaticValues};
 use milena_cluster::controller::{self, Controller};
 use milena_cluster::metadata::delta::MetadataChanges;
@@ -67,17 +67,17 @@ const FETCH_VERSION: i16 = 18;
 
 /// The state shared by the nodes: which are running, which are partitioned, and the metadata.
 pub struct SimulatedNetwork {
-    brokers: Mutex<OrdMap<NodeId, Arc<Broker>>>,
-    cut_off: Mutex<OrdSet<NodeId>>,
+    brokers: Mutex<BTreeMap<NodeId, Arc<Broker>>>,
+    cut_off: Mutex<BTreeSet<NodeId>>,
     controller: Mutex<Controller>,
     /// The number of upcoming responses to corrupt.
     pub damaged: Mutex<usize>,
     /// The number of fetches that each node has sent.
-    fetches: Mutex<OrdMap<NodeId, usize>>,
+    fetches: Mutex<BTreeMap<NodeId, usize>>,
     /// How often each node has connected to a leader.
-    connections: Mutex<OrdMap<NodeId, usize>>,
+    connections: Mutex<BTreeMap<NodeId, usize>>,
     /// The number of fetch sessions that each node has started.
-    sessions: Mutex<OrdMap<NodeId, usize>>,
+    sessions: Mutex<BTreeMap<NodeId, usize>>,
     /// Whether fetches cannot be interrupted, as with Apache Kafka.
     pub has_foreign_leaders: AtomicBool,
 }
@@ -85,7 +85,7 @@ pub struct SimulatedNetwork {
 pub struct ReplicationCluster {
     root: tempfile::TempDir,
     pub world: Arc<SimulatedNetwork>,
-    tasks: OrdMap<NodeId, JoinSet<()>>,
+    tasks: BTreeMap<NodeId, JoinSet<()>>,
     epochs: i64,
     is_wired: bool,
 }
@@ -356,7 +356,7 @@ impl ReplicationCluster {
         let mut cluster = Self {
             root: tempfile::tempdir().unwrap(),
             world: Arc::new(world),
-            tasks: OrdMap::new(),
+            tasks: BTreeMap::new(),
             epochs: 100,
             is_wired,
         };

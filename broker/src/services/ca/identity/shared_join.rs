@@ -6,12 +6,12 @@
 //! | request | the 32 bytes of a [`JoinSecret`] |
 //! | response | 0, a line `cluster.id=…`, and the CA in PEM; or 1 and the reason for the rejection |
 
+use std::collections::BTreeMap;
 use std::io;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use milena_auth::join_token::{InvalidSecret, JoinSecret};
 use milena_auth::text;
-use milena_base::collections::OrdMap;
 use milena_cluster::trust::JoinRejection;
 use milena_runtime::config::SecureFiles;
 use milena_runtime::system::blocking_calls::check_may_block;
@@ -78,7 +78,7 @@ fn mark_used(
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         read => read.map_err(AuthorityFileError::at(&path))?,
     };
-    let mut used: OrdMap<u64, u64> = lines.lines().filter_map(parse_line).collect();
+    let mut used: BTreeMap<u64, u64> = lines.lines().filter_map(parse_line).collect();
     let now = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     used.retain(|_, expires_at| *expires_at > now);
     if used.insert(u64::from_be_bytes(secret.id), secret.expires_at).is_some() {

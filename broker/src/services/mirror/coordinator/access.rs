@@ -2,7 +2,8 @@
 //! removes no others. Of two links in opposite directions, only the older copies the entries that
 //! name no single topic.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_client::admin::{Acl, AclFilter, AclResourceType, Admin, QuotaEntity, Quotas};
 use milena_client::{ClientError, Refused};
 use milena_cluster::configs::broker_keys;
@@ -39,7 +40,8 @@ pub(super) async fn copy(
     let image = mirrors.metadata.image_owned();
     let mut comparison =
         Comparison::begin(mirrors, &image, (&view.name, &view.link), [source, local]).await?;
-    let acls = async { apply_acls(round, comparison.plan_acls(OrdMap::new()).await?).await }.await;
+    let acls =
+        async { apply_acls(round, comparison.plan_acls(BTreeMap::new()).await?).await }.await;
     let quotas = async { apply_quotas(round, comparison.plan_quotas().await?).await }.await;
     *differences = limited(comparison.differences);
     acls.and(quotas)
@@ -100,7 +102,7 @@ struct Comparison<'a> {
     source: &'a Admin,
     local: &'a Admin,
     /// The source's links from this cluster.
-    opposite: OrdMap<String, NodeLink>,
+    opposite: BTreeMap<String, NodeLink>,
     owned: Ownership,
     differences: Vec<String>,
 }
@@ -161,7 +163,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// `names` are the topics that are about to become mirrors, by their names at the source.
-    async fn plan_acls(&mut self, names: OrdMap<String, String>) -> Result<AclPlan, String> {
+    async fn plan_acls(&mut self, names: BTreeMap<String, String>) -> Result<AclPlan, String> {
         if !self.link.settings.copies_acls {
             return Ok(AclPlan::default());
         }
@@ -197,8 +199,8 @@ impl<'a> Comparison<'a> {
     }
 
     /// Returns the fences that this cluster has placed at the source.
-    fn add_topics(&self, scope: &mut AclScope) -> OrdSet<Acl> {
-        let (image, mut fences) = (self.image, OrdSet::new());
+    fn add_topics(&self, scope: &mut AclScope) -> BTreeSet<Acl> {
+        let (image, mut fences) = (self.image, BTreeSet::new());
         let source = &self.link.source_cluster_id;
         for (id, entry) in ledger::topics(image).filter(|(_, it)| it.source.cluster_id == *source) {
             let fence = entry.held_fence.filter(|it| it.fence == FenceMethod::Acl);
@@ -335,8 +337,8 @@ async fn apply_quotas(round: Round<'_>, plan: QuotaPlan) -> Result<(), String> {
     round.note(plan.forgotten, false).await
 }
 
-fn by_key(quotas: Vec<(QuotaEntity, Quotas)>) -> OrdMap<String, (QuotaEntity, String, f64)> {
-    let mut all = OrdMap::new();
+fn by_key(quotas: Vec<(QuotaEntity, Quotas)>) -> BTreeMap<String, (QuotaEntity, String, f64)> {
+    let mut all = BTreeMap::new();
     for (entity, values) in quotas {
         let parts: Vec<_> = entity.0.iter().map(|(subject, name)| (subject.name(), name)).collect();
         for (name, value) in values {

@@ -1,8 +1,8 @@
 //! Decides which ACLs a link creates and removes. A copy never grants more than its source, and a
 //! promoted topic owns its entries, as do the groups that have moved with it.
 
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_client::admin::{Acl, AclOperation, AclPatternType, AclPermission, AclResourceType};
 use milena_replication::replicas::planted::MirrorBug;
 
@@ -18,11 +18,11 @@ type Resource = (AclResourceType, String);
 #[derive(Debug, Default)]
 pub(super) struct Ownership {
     /// What this link has copied or adopted.
-    pub(super) noted: OrdSet<String>,
+    pub(super) noted: BTreeSet<String>,
     /// What other links have copied from the same source.
-    pub(super) shared: OrdSet<String>,
+    pub(super) shared: BTreeSet<String>,
     /// What the source has copied from this cluster. If it lacks one, that was revoked there.
-    pub(super) exported: OrdSet<String>,
+    pub(super) exported: BTreeSet<String>,
     pub(super) is_reversal: bool,
 }
 
@@ -40,15 +40,15 @@ impl Ownership {
 pub(super) struct AclScope {
     pub(super) prefix: String,
     /// The mirrors and the promoted topics, by their names at the source.
-    pub(super) names: OrdMap<String, String>,
+    pub(super) names: BTreeMap<String, String>,
     /// The mirrors, and the groups that read them.
-    pub(super) mirrored: OrdSet<Resource>,
+    pub(super) mirrored: BTreeSet<Resource>,
     /// The promoted topics, and the groups that read those and no mirror.
-    pub(super) promoted: OrdSet<Resource>,
+    pub(super) promoted: BTreeSet<Resource>,
     /// The selected names that no topic has yet.
-    pub(super) expected: OrdSet<String>,
+    pub(super) expected: BTreeSet<String>,
     /// The topics that the source mirrors from this cluster.
-    pub(super) exported: OrdSet<String>,
+    pub(super) exported: BTreeSet<String>,
     /// Whether a link in the other direction copies the ACLs that name no single topic.
     pub(super) yields: bool,
 }
@@ -74,20 +74,25 @@ pub(super) struct AclPlan {
 }
 
 impl AclScope {
-    pub(super) fn plan(&self, theirs: Vec<Acl>, ours: &OrdSet<Acl>, owned: &Ownership) -> AclPlan {
-        let (mut plan, mut notes) = (AclPlan::default(), OrdSet::new());
+    pub(super) fn plan(
+        &self,
+        theirs: Vec<Acl>,
+        ours: &BTreeSet<Acl>,
+        owned: &Ownership,
+    ) -> AclPlan {
+        let (mut plan, mut notes) = (AclPlan::default(), BTreeSet::new());
         let theirs = self.translate(theirs);
-        let present: OrdSet<String> = theirs.iter().map(acl_key).collect();
+        let present: BTreeSet<String> = theirs.iter().map(acl_key).collect();
         let moved = theirs.iter().filter(|acl| {
             !(is_denial(acl) || names_one_topic(acl))
                 && self.is_promoted(acl)
                 && owned.noted.contains(&acl_key(acl))
         });
         notes.extend(moved.map(moved_key));
-        let revoked: OrdSet<String> =
+        let revoked: BTreeSet<String> =
             theirs.iter().filter(|acl| !ours.contains(*acl)).map(acl_key).collect();
         let mut wanted = self.select(theirs, ours);
-        let sources: OrdMap<&String, &String> = self.names.iter().map(|(a, b)| (b, a)).collect();
+        let sources: BTreeMap<&String, &String> = self.names.iter().map(|(a, b)| (b, a)).collect();
         for acl in ours {
             let (key, owner, is_wanted) = (acl_key(acl), self.owner(acl), wanted.contains(acl));
             if self.yields && !present.contains(&key) && owned.exported.contains(&moved_key(acl)) {
@@ -121,8 +126,8 @@ impl AclScope {
             notes.extend(late.map(|name| late_key(acl, name)));
             plan.added.push(acl.clone());
         }
-        plan.added.stable_sort_by_key(|acl| !is_denial(acl));
-        plan.removed.stable_sort_by_key(is_denial);
+        plan.added.sort_by_key(|acl| !is_denial(acl));
+        plan.removed.sort_by_key(is_denial);
         plan.noted = notes.difference(&owned.noted).cloned().collect();
         // The note of an ACL that only the source still has is evidence for a reversal.
         let is_stale =
@@ -195,13 +200,13 @@ impl AclScope {
     }
 
     /// Takes the ACLs that the source owns, and of the other denials what restricts those.
-    fn select(&self, mut theirs: Vec<Acl>, ours: &OrdSet<Acl>) -> OrdSet<Acl> {
+    fn select(&self, mut theirs: Vec<Acl>, ours: &BTreeSet<Acl>) -> BTreeSet<Acl> {
         if MirrorBug::DenialNotCopied.is_planted() {
             theirs.retain(|it| !names_one_topic(it) || covered(&self.mirrored, it).count() > 0);
         }
         let (copied, others): (Vec<Acl>, Vec<Acl>) =
             theirs.into_iter().partition(|acl| self.owner(acl) == Owner::Source);
-        let mut wanted = OrdSet::new();
+        let mut wanted = BTreeSet::new();
         for denial in others.iter().filter(|acl| is_denial(acl) && !self.yields) {
             let is_unrelated = self.owner(denial) == Owner::Unrelated;
             let grants = copied.iter().filter(|it| !is_denial(it));
@@ -243,7 +248,7 @@ pub(super) fn covers(acl: &Acl, name: &str) -> bool {
     start(acl).map_or(acl.resource_name == name, |start| name.starts_with(start))
 }
 
-fn covered<'a>(resources: &'a OrdSet<Resource>, acl: &'a Acl) -> impl Iterator<Item = &'a str> {
+fn covered<'a>(resources: &'a BTreeSet<Resource>, acl: &'a Acl) -> impl Iterator<Item = &'a str> {
     let first = (acl.resource_type, start(acl).unwrap_or(&acl.resource_name).to_owned());
     resources.range(first..).map_while(|(kind, name)| {
         (*kind == acl.resource_type && covers(acl, name)).then_some(name.as_str())
@@ -312,7 +317,7 @@ mod tests {
     #[derive(Default)]
     struct Site {
         scope: AclScope,
-        ours: OrdSet<Acl>,
+        ours: BTreeSet<Acl>,
         owned: Ownership,
     }
 

@@ -1,8 +1,8 @@
 //! Cuts the tails of a reversal, and completes cuts and reversals.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::Admin;
 use milena_client::client::{Client, Topics};
 use milena_cluster::configs::{TopicTiering, topic_keys};
@@ -19,13 +19,13 @@ use super::groups::{self, CommitOutcome, CommittedOffset, ListedGroup};
 use super::offsets::{OffsetCopier, read_local_groups};
 use super::round::{LinkProgress, Round};
 
-type LogStarts = OrdMap<TopicPartition, (Offset, LeaderEpoch)>;
-type Groups = OrdMap<String, ListedGroup>;
+type LogStarts = BTreeMap<TopicPartition, (Offset, LeaderEpoch)>;
+type Groups = BTreeMap<String, ListedGroup>;
 
 #[derive(Debug, Default)]
 pub(super) struct CutKeeper {
     /// By reversing topic, the first round since which the source has confirmed all its partitions.
-    confirmed_in: OrdMap<Uuid, u64>,
+    confirmed_in: BTreeMap<Uuid, u64>,
 }
 
 /// Whether a cut or a reversal is in progress.
@@ -43,7 +43,7 @@ struct CutWork {
     due: Vec<StoppedPartition>,
     applied: Vec<StoppedPartition>,
     /// For the applied cuts, the offsets that groups have to read again.
-    changed: OrdMap<TopicPartition, Range<Offset>>,
+    changed: BTreeMap<TopicPartition, Range<Offset>>,
     /// Why an applied cut has to wait.
     wait: Option<String>,
 }
@@ -216,7 +216,7 @@ fn gets_values_back(
 
 /// Keeps the offsets in `topics`, and returns the groups that have one and have
 /// members. A member's position may be beyond its last commit, and only its restart moves it back.
-fn select_readers(groups: &mut Groups, topics: &OrdSet<&str>) -> Result<Vec<String>, String> {
+fn select_readers(groups: &mut Groups, topics: &BTreeSet<&str>) -> Result<Vec<String>, String> {
     // An offset that cannot be read may have to go back too.
     let mut unread = groups.values().flat_map(|group| &group.unstable);
     if let Some(topic) = unread.find(|topic| topics.contains(topic.as_str())) {
@@ -235,10 +235,10 @@ fn select_readers(groups: &mut Groups, topics: &OrdSet<&str>) -> Result<Vec<Stri
 async fn rewind_groups(
     round: Round<'_>,
     groups: Groups,
-    changed: &OrdMap<TopicPartition, Range<Offset>>,
+    changed: &BTreeMap<TopicPartition, Range<Offset>>,
 ) -> Result<(), String> {
     let open = changed.iter().filter(|(_, range)| !range.is_empty());
-    let topics: OrdSet<&str> = open.map(|(at, _)| at.topic.as_str()).collect();
+    let topics: BTreeSet<&str> = open.map(|(at, _)| at.topic.as_str()).collect();
     let starts = read_starts(round.local.client(), &Vec::from_iter(topics)).await?;
     // Below the log start, a group could be reset to the end.
     let target = |at: &TopicPartition| {
@@ -270,7 +270,7 @@ async fn discard_local_progress(
 ) -> Result<Vec<String>, String> {
     let view = round.view;
     let mirrors = view.topics.values().filter(|it| it.entry.is_mirror());
-    let mirrors: OrdMap<&str, Uuid> =
+    let mirrors: BTreeMap<&str, Uuid> =
         mirrors.map(|it| (it.image.name().as_str(), it.image.id())).collect();
     let copied = |group: &str, at: &TopicPartition| {
         let topic_id = *mirrors.get(at.topic.as_str())?;
@@ -281,7 +281,7 @@ async fn discard_local_progress(
     if !running.is_empty() {
         return Ok(running);
     }
-    let mut unknown = OrdSet::new();
+    let mut unknown = BTreeSet::new();
     for (id, group) in &groups {
         let uncopied = group.offsets.keys().filter(|at| copied(id, at).is_none());
         unknown.extend(uncopied.map(|at| at.topic.clone()));
@@ -326,7 +326,7 @@ async fn read_source_starts(
 /// Reads the log start offsets of some topics of this cluster.
 async fn read_starts(client: &Client, names: &[&str]) -> Result<LogStarts, String> {
     if names.is_empty() {
-        return Ok(OrdMap::new());
+        return Ok(BTreeMap::new());
     }
     let metadata = client.refresh(Topics::Named(names), false).await.map_err(sentence)?;
     source::read_offsets(client, &metadata, names, EARLIEST).await

@@ -1,6 +1,7 @@
 //! Stops the writes at the source for a promotion, and allows them again if it is cancelled.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_client::ClientError;
 use milena_client::admin::{Acl, AclFilter, AclOperation, AclPermission, AclResourceType, Admin};
 use milena_cluster::metadata::image::{MILENA_VERSION, MIRROR_LEVEL};
@@ -139,11 +140,11 @@ pub(super) async fn lift(
 /// Removes the ACLs with which the source fenced topics here, before they were reversed.
 pub(super) async fn lift_reversed(round: Round<'_>, source: &Admin) -> Result<(), ClientError> {
     let any_fence = AclFilter { resource_name: None, ..AclFilter::only(&fence_acl("")) };
-    let fences: OrdSet<Acl> = match round.local.describe_acls(&any_fence).await {
+    let fences: BTreeSet<Acl> = match round.local.describe_acls(&any_fence).await {
         Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => return Ok(()),
         fences => fences?.into_iter().collect(),
     };
-    let copied = OrdSet::from_iter(ledger::copied_entries(&round.view.image, &round.view.name));
+    let copied = BTreeSet::from_iter(ledger::copied_entries(&round.view.image, &round.view.name));
     let mut topics: Vec<&LinkedTopic> = round.view.topics.values().collect();
     topics.retain(|topic| {
         let fence = fence_acl(topic.image.name());

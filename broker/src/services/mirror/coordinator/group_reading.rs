@@ -3,7 +3,8 @@
 //! The ledger notes the mirrors in which the source has had offsets of a group without members
 //! here. Only in those does the link delete offsets that the source lacks.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_client::admin::Admin;
 use milena_client::metadata::Metadata;
 use milena_cluster::configs::queues::{SCHEDULE_GROUP, schedule_target};
@@ -23,18 +24,18 @@ use crate::services::share::persister::ALL_RANGES;
 /// Starts the ledger's key for a group's offsets in one topic.
 const NOTE: &str = "offsets ";
 
-pub(super) type TopicsByName<'a> = OrdMap<&'a str, &'a LinkedTopic>;
+pub(super) type TopicsByName<'a> = BTreeMap<&'a str, &'a LinkedTopic>;
 /// The large finished ranges of the last reading, by their digest.
-pub(super) type KnownRanges = OrdMap<i64, FinishedRanges>;
+pub(super) type KnownRanges = BTreeMap<i64, FinishedRanges>;
 
 /// The selected groups of both clusters.
 pub(super) struct GroupReading {
     pub(super) read_at: Timestamp,
     pub(super) source: GroupListing,
-    pub(super) local: OrdMap<String, ListedGroup>,
+    pub(super) local: BTreeMap<String, ListedGroup>,
     /// Whether the groups of this cluster could be read.
     pub(super) has_local: bool,
-    notes: OrdSet<String>,
+    notes: BTreeSet<String>,
 }
 
 impl GroupReading {
@@ -49,7 +50,7 @@ impl GroupReading {
         let mut reading = Self {
             read_at: WallClock.now(),
             source: GroupListing::default(),
-            local: OrdMap::new(),
+            local: BTreeMap::new(),
             has_local: false,
             notes: notes.filter(|key| key.starts_with(NOTE)).collect(),
         };
@@ -211,7 +212,7 @@ pub(super) fn mirrors(view: &LinkView) -> TopicsByName<'_> {
     mirrors.map(|topic| (topic.image.name().as_str(), topic)).collect()
 }
 
-fn topic_ids(group: &ListedGroup, topics: &TopicsByName<'_>) -> OrdSet<Uuid> {
+fn topic_ids(group: &ListedGroup, topics: &TopicsByName<'_>) -> BTreeSet<Uuid> {
     let names = group.offsets.keys().map(|at| &at.topic).chain(&group.unstable);
     names.filter_map(|name| Some(topics.get(name.as_str())?.image.id())).collect()
 }
@@ -221,7 +222,7 @@ pub(super) async fn read_selected(
     local: &Admin,
     image: &MetadataImage,
     filter: &GroupFilter<'_>,
-) -> Result<OrdMap<String, ListedGroup>, String> {
+) -> Result<BTreeMap<String, ListedGroup>, String> {
     let is_offline = |id: Uuid| {
         image
             .topic_by_id(id)

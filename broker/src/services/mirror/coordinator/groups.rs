@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use milena_base::collections::OrdMap;
 use milena_client::admin::Admin;
 use milena_client::connection::Connection;
 use milena_client::{ClientError, Refused};
@@ -59,7 +58,7 @@ impl CommittedOffset {
     }
 }
 
-pub(super) type Offsets = OrdMap<TopicPartition, CommittedOffset>;
+pub(super) type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
 
 #[derive(Debug, Default)]
 pub struct ListedGroup {
@@ -70,7 +69,7 @@ pub struct ListedGroup {
     pub(super) unstable: Vec<Text>,
     /// The topics of a share group, including those in which it has no offset yet. Each has the
     /// last partition that the group lists.
-    pub(super) share_topics: OrdMap<Text, PartitionIndex>,
+    pub(super) share_topics: BTreeMap<Text, PartitionIndex>,
     pub(super) has_key_order: bool,
     /// Whether its cluster reports no finished ranges.
     pub(super) lacks_ranges: bool,
@@ -78,9 +77,9 @@ pub struct ListedGroup {
 
 #[derive(Debug, Default)]
 pub struct GroupListing {
-    pub groups: OrdMap<String, ListedGroup>,
+    pub groups: BTreeMap<String, ListedGroup>,
     /// The groups that cannot be read, with the reason.
-    pub skipped: OrdMap<String, String>,
+    pub skipped: BTreeMap<String, String>,
     /// Why groups may be missing until a later attempt.
     pub failure: Option<String>,
 }
@@ -178,7 +177,7 @@ impl GroupListing {
         let connection = admin.client().broker(id).await.map_err(sentence)?;
         let listed = connection.ask(&ListGroupsRequest::default()).await.map_err(sentence)?;
         Refused::check(listed.error_code, None).map_err(sentence)?;
-        let mut groups = OrdMap::new();
+        let mut groups = BTreeMap::new();
         for group in &listed.groups {
             let is_share = group.group_type.eq_ignore_ascii_case("share");
             let is_idle = |state: &&str| group.group_state.eq_ignore_ascii_case(state);

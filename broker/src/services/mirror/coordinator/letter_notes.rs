@@ -3,9 +3,9 @@
 //! They pass the barrier with the group offsets, so a letter counts as sent here only once its
 //! record has arrived. While a dead-letter topic is a mirror, the source's notes win.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_client::ClientError;
 use milena_client::client::Client;
 use milena_client::consumer::{Consumer, Start};
@@ -31,7 +31,7 @@ const DENIED: &str = "its dead letters can be sent back a second time here; allo
                       READ on the topic __milena_dead_letters";
 
 /// The offsets that were sent back, by the partition of a dead-letter topic.
-pub(super) type LetterNotes = OrdMap<TopicIdPartition, SentRanges>;
+pub(super) type LetterNotes = BTreeMap<TopicIdPartition, SentRanges>;
 
 #[derive(Default)]
 pub(super) struct NoteCopier {

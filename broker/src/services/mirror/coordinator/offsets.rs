@@ -2,10 +2,10 @@
 //!
 //! While a topic is a mirror, the source's offset wins for every group that has no members here.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::metadata::Metadata;
 use milena_cluster::mirror::barrier::{self, OffsetBarrier};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp, Uuid};
@@ -26,7 +26,7 @@ use super::share_states;
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(600);
 const COMMITTED_TOGETHER: usize = 64;
 
-type KeyedOffsets = OrdMap<TopicIdPartition, CommittedOffset>;
+type KeyedOffsets = BTreeMap<TopicIdPartition, CommittedOffset>;
 
 #[derive(Debug, Default)]
 struct DueGroup {
@@ -43,7 +43,7 @@ pub(super) struct OffsetReading {
     read_at: Timestamp,
     /// Why it may lack offsets.
     failure: Option<String>,
-    groups: OrdMap<String, DueGroup>,
+    groups: BTreeMap<String, DueGroup>,
     letter_notes: LetterNotes,
 }
 
@@ -65,13 +65,13 @@ impl OffsetReading {
 pub(super) struct OffsetCopier {
     barrier: OffsetBarrier<OffsetReading>,
     /// By group, the source's offsets that were last committed here, and when.
-    copied: OrdMap<String, OrdMap<TopicIdPartition, (Position, Instant)>>,
+    copied: BTreeMap<String, BTreeMap<TopicIdPartition, (Position, Instant)>>,
     /// By group, the source's offsets that a promoted topic ignores: it follows only their moves.
-    seen: OrdMap<String, OrdMap<TopicIdPartition, Offset>>,
+    seen: BTreeMap<String, BTreeMap<TopicIdPartition, Offset>>,
     has_read: bool,
     /// By topic of a reversed link, a group whose members here hold an outdated offset.
-    outdated: OrdMap<Uuid, String>,
-    rejected: OrdMap<String, String>,
+    outdated: BTreeMap<Uuid, String>,
+    rejected: BTreeMap<String, String>,
     /// The latest round all of whose offsets are committed.
     pub(super) complete_round: Option<u64>,
 }
@@ -121,8 +121,8 @@ impl OffsetCopier {
         }
         (report.group_count, report.active_groups, report.local_groups) = Default::default();
         report.skipped_groups = std::mem::take(&mut groups.source.skipped);
-        let (mirrors, mut due, mut differing) = (mirrors(view), OrdMap::new(), OrdMap::new());
-        let ids: OrdSet<String> =
+        let (mirrors, mut due, mut differing) = (mirrors(view), BTreeMap::new(), BTreeMap::new());
+        let ids: BTreeSet<String> =
             groups.source.groups.keys().chain(groups.local.keys()).cloned().collect();
         self.outdated.clear();
         for id in ids {
@@ -140,12 +140,13 @@ impl OffsetCopier {
             let is_complete = failure.is_none() && !report.skipped_groups.contains_key(&id);
             let is_listed =
                 |topic: &LinkedTopic| followed.contains_key(topic.entry.source.name.as_str());
-            let deleted = ours.extract(|key, _| {
+            let deleted = ours.extract_if(.., |key, _| {
                 is_complete
                     && !theirs.contains_key(key)
                     && view.topics.get(&key.topic_id).is_some_and(is_listed)
                     && groups.is_noted(key.topic_id, &id)
             });
+            let deleted: Vec<_> = deleted.collect();
             if view.link.is_reversal && local.has_members {
                 let topics = outdated_topics(view, &theirs, &ours);
                 self.outdated.extend(topics.into_iter().map(|topic| (topic, id.clone())));
@@ -229,7 +230,7 @@ impl OffsetCopier {
             .any(|(key, end)| promoted_end(view, *key).is_some_and(|it| end.offset > it.0));
         if has_late_writes || !ends.failures.is_empty() {
             for (id, group) in &mut reading.groups {
-                let late = group.offsets.extract(|key, _| !is_mirror(key)).into_iter();
+                let late = group.offsets.extract_if(.., |key, _| !is_mirror(key));
                 let late = late.filter(|_| has_late_writes).map(|(key, it)| (key, it.offset));
                 self.seen.entry(id.clone()).or_default().extend(late);
             }
@@ -497,7 +498,7 @@ fn copied_end(
 pub(super) async fn read_local_groups(
     round: Round<'_>,
     is_wanted: &(dyn Fn(&str) -> bool + Sync),
-) -> Result<OrdMap<String, ListedGroup>, String> {
+) -> Result<BTreeMap<String, ListedGroup>, String> {
     let filter = |ids: &mut Vec<String>| {
         ids.retain(|id| is_wanted(id));
         Ok(())

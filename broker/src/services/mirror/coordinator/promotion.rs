@@ -1,6 +1,7 @@
 //! Carries out planned switches, by the rules of `milena_cluster::mirror::promotion`.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_client::admin::Admin;
 use milena_cluster::mirror::barrier::SourceEnds;
 use milena_cluster::mirror::commands::LinkChange;
@@ -19,7 +20,7 @@ use super::round::{LinkProgress, Round};
 const MAX_FINAL_GAP: i64 = 1 << 42;
 
 /// Topics by the id of an attempt.
-type Attempts<'a> = OrdMap<i64, (PromotionAttempt, Vec<&'a LinkedTopic>)>;
+type Attempts<'a> = BTreeMap<i64, (PromotionAttempt, Vec<&'a LinkedTopic>)>;
 
 fn group_by_attempt(
     view: &LinkView,
@@ -55,9 +56,9 @@ pub(super) struct SwitchEvidence<'a> {
 
 #[derive(Debug, Default)]
 pub(super) struct Promoter {
-    fenced: OrdMap<i64, FencedPromotion>,
+    fenced: BTreeMap<i64, FencedPromotion>,
     /// The topics that this coordinator has seen without a fence, and has not fenced since.
-    unfenced: OrdSet<Uuid>,
+    unfenced: BTreeSet<Uuid>,
 }
 
 impl Promoter {
@@ -165,9 +166,9 @@ impl FencedPromotion {
         attempt: i64,
         topics: &[&LinkedTopic],
         evidence: &SwitchEvidence<'_>,
-    ) -> Result<OrdMap<String, Vec<i64>>, String> {
+    ) -> Result<BTreeMap<String, Vec<i64>>, String> {
         let view = round.view;
-        let (mut ends, mut by_topic, mut awaited) = (SourceEnds::new(), OrdMap::new(), None);
+        let (mut ends, mut by_topic, mut awaited) = (SourceEnds::new(), BTreeMap::new(), None);
         for topic in topics {
             // Opening the topic would end its reversal before the groups are set back.
             if topic.entry.reversed_epoch.is_some() && !topic.entry.cuts.is_empty() {

@@ -1,9 +1,9 @@
 //! What the duties of one round share.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_cluster::mirror::commands::{LinkChange, LinkStep};
@@ -31,7 +31,7 @@ const MAX_NOTE_BYTES: usize = i16::MAX as usize;
 pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// What the leaders of a link's partitions report.
-pub(super) type LinkProgress = OrdMap<TopicIdPartition, PartitionProgress>;
+pub(super) type LinkProgress = BTreeMap<TopicIdPartition, PartitionProgress>;
 
 #[derive(Clone, Copy)]
 pub(super) struct Round<'a> {
@@ -84,7 +84,7 @@ impl Round<'_> {
     pub(super) async fn progress(&self) -> LinkProgress {
         let (view, mut requests) = (self.view, Vec::new());
         let partitions = view.topics.values().flat_map(|topic| topic.image.partitions());
-        let leaders: OrdSet<NodeId> = partitions.map(|(_, it)| it.leader).collect();
+        let leaders: BTreeSet<NodeId> = partitions.map(|(_, it)| it.leader).collect();
         for leader in leaders.into_iter().filter(|id| view.image.is_live(*id)) {
             requests.push(async move {
                 if leader == self.mirrors.node_id {

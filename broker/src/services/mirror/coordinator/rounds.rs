@@ -1,11 +1,11 @@
 //! The coordinator's loop, and the order of a round: fence, group offsets, metadata, end offsets,
 //! and then what the mirrors have reached. The barrier and the promotion depend on that order.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::backoff::Backoff;
-use milena_base::collections::OrdSet;
 use milena_client::admin::Admin;
 use milena_client::client::Topics;
 use milena_client::metadata::Metadata;
@@ -327,7 +327,7 @@ impl Coordinator {
             (self.report.access_error, self.report.access_differences) = Default::default();
             return self.copied_access.make_due();
         }
-        let taken: OrdSet<&str> = topics.values().map(|it| &*it.entry.source.name).collect();
+        let taken: BTreeSet<&str> = topics.values().map(|it| &*it.entry.source.name).collect();
         let mut new = select_topics(metadata, &link.settings).unwrap_or_default();
         new.retain(|it| {
             !taken.contains(&*it.name) && !self.report.skipped_topics.contains_key(&*it.name)

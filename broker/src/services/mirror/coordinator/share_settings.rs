@@ -1,8 +1,8 @@
 //! Copies the settings of share groups, and reports what their copies lack.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::{Admin, ConfigChange};
 use milena_client::connection::Connection;
 use milena_cluster::configs::group_keys::{
@@ -33,7 +33,7 @@ const NOT_OWNED: &str = "it also reads topics that are not mirrors of this link;
                          config`";
 
 /// Overrides by key, with `None` for a key that has none.
-type Overrides = OrdMap<String, Option<String>>;
+type Overrides = BTreeMap<String, Option<String>>;
 
 #[derive(Debug, Default)]
 pub(super) struct ShareSettingsCopier {
@@ -51,7 +51,8 @@ impl ShareSettingsCopier {
         reading: &GroupReading,
         report: &mut CoordinatorReport,
     ) -> Result<(), String> {
-        let copying: OrdSet<&str> = round.view.copying().map(|it| &*it.entry.source.name).collect();
+        let copying: BTreeSet<&str> =
+            round.view.copying().map(|it| &*it.entry.source.name).collect();
         let mut groups = Vec::from_iter(&reading.source.groups);
         groups.retain(|(id, group)| {
             *id != SCHEDULE_GROUP

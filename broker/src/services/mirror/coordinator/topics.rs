@@ -1,8 +1,8 @@
 //! Creates mirrors, and keeps their partitions, leader epochs and settings in line with the source.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::client::{Client, Topics};
 use milena_client::metadata::Metadata;
 use milena_cluster::configs::{queues, topic_keys};
@@ -63,7 +63,7 @@ impl TopicKeeper {
     ) -> Result<bool, String> {
         let (view, settings) = (round.view, &round.view.link.settings);
         let mut topics = select_topics(metadata, settings)?;
-        let own: OrdSet<&str> = view.topics.values().map(|it| &*it.entry.source.name).collect();
+        let own: BTreeSet<&str> = view.topics.values().map(|it| &*it.entry.source.name).collect();
         topics.retain(|topic| !own.contains(&*topic.name));
         let mut known = std::mem::take(&mut report.skipped_topics);
         for topic in topics.extract_if(.., |topic| view.retired.contains(&*topic.name)) {
@@ -130,7 +130,7 @@ async fn skip_late_topics(
     round: Round<'_>,
     client: &Client,
     names: &[&str],
-    skipped: &mut OrdMap<String, String>,
+    skipped: &mut BTreeMap<String, String>,
 ) -> Result<(), String> {
     let connection = client.any().await.map_err(sentence)?;
     let linkage = source::describe_linkage(&connection, names).await.map_err(sentence)?;
@@ -166,7 +166,7 @@ fn batches(mirrors: Vec<NewMirror>) -> Vec<Vec<NewMirror>> {
 async fn create(
     round: Round<'_>,
     mirrors: Vec<NewMirror>,
-    skipped: &mut OrdMap<String, String>,
+    skipped: &mut BTreeMap<String, String>,
 ) -> Result<bool, String> {
     if mirrors.len() > 1 && round.submit(LinkChange::Add(mirrors.clone())).await.is_ok() {
         return Ok(true);
@@ -217,8 +217,8 @@ async fn configure(
     round: Round<'_>,
     client: &Client,
     metadata: &Metadata,
-) -> Result<OrdMap<String, String>, String> {
-    let (view, mut warnings) = (round.view, OrdMap::new());
+) -> Result<BTreeMap<String, String>, String> {
+    let (view, mut warnings) = (round.view, BTreeMap::new());
     let topics: Vec<&LinkedTopic> =
         view.copying().filter(|it| source::find(metadata, &it.entry.source).is_some()).collect();
     let names: Vec<&str> = topics.iter().map(|topic| topic.entry.source.name.as_str()).collect();
@@ -299,9 +299,9 @@ fn changes(
     topic: &LinkedTopic,
     is_known: &dyn Fn(&str) -> bool,
     copied: &CopiedSettings,
-) -> OrdMap<String, Option<String>> {
+) -> BTreeMap<String, Option<String>> {
     let current = view.image.config(&ConfigResource::topic(topic.image.name().clone()));
-    let mut changes = OrdMap::new();
+    let mut changes = BTreeMap::new();
     for key in current.iter().flat_map(|overrides| overrides.keys()) {
         let is_gone = !copied.overrides.contains_key(key.as_str()) && is_known(key);
         if is_gone && selection::is_copied(&view.link.settings, key) {

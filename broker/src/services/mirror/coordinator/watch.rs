@@ -1,7 +1,8 @@
 //! What a coordinator looks at every few seconds: the source's ends, topics that mirror each other,
 //! and the lag of compacted topics.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_client::client::Client;
 use milena_client::metadata::Metadata;
 use milena_cluster::configs::topic_keys;
@@ -20,7 +21,7 @@ pub(super) async fn source_ends(
     round: Round<'_>,
     client: &Client,
     metadata: &Metadata,
-) -> Result<OrdMap<String, Vec<Option<i64>>>, String> {
+) -> Result<BTreeMap<String, Vec<Option<i64>>>, String> {
     let mut topics: Vec<&LinkedTopic> = round.view.topics.values().collect();
     let promoted = topics.iter().filter(|topic| !topic.entry.is_mirror());
     let names: Vec<&str> = promoted.map(|topic| topic.entry.source.name.as_str()).collect();
@@ -28,7 +29,7 @@ pub(super) async fn source_ends(
     let connection = client.any().await.map_err(sentence)?;
     let linkage = source::describe_linkage(&connection, &names).await.map_err(sentence)?;
     topics.retain(|topic| !topic.is_reversed(&linkage));
-    let mut ends = OrdMap::new();
+    let mut ends = BTreeMap::new();
     for topic in topics {
         let offsets = topic.keys().map(|key| reading.ends.get(&key).map(|end| end.offset));
         ends.insert(topic.image.name().to_string(), offsets.collect());
@@ -79,7 +80,7 @@ pub(super) async fn note_current(round: Round<'_>, now_ms: i64) -> Result<(), St
     if topics.is_empty() {
         return Ok(());
     }
-    let (progress, mut times) = (round.progress().await, OrdMap::new());
+    let (progress, mut times) = (round.progress().await, BTreeMap::new());
     let mut partitions = Vec::new();
     for (topic, due_at) in topics {
         let oldest = topic.keys().map(|key| progress.get(&key)?.current_at).min().flatten();

@@ -1,10 +1,10 @@
 //! What the router and the lanes of one link share.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_client::client::Client;
 use milena_cluster::configs::{ConfigResolver, topic_keys};
 use milena_cluster::mirror::ledger::Link;
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::super::view::{LinkView, LinkedTopic};
 use super::copy::{CopyPlan, PartitionCopy, TopicPlan};
 
-type Copies = OrdMap<TopicIdPartition, Arc<PartitionCopy>>;
+type Copies = BTreeMap<TopicIdPartition, Arc<PartitionCopy>>;
 
 /// How much of an unused rate can be spent at once.
 const BURST: Duration = Duration::from_millis(100);
@@ -36,7 +36,7 @@ pub struct LinkFetcher {
     /// Whether a lane has failed to connect, perhaps with outdated credentials.
     pub(super) needs_client: AtomicBool,
     /// Why the source's metadata (`None`) or one of its brokers cannot be read.
-    errors: Mutex<OrdMap<Option<NodeId>, String>>,
+    errors: Mutex<BTreeMap<Option<NodeId>, String>>,
     allowance: Mutex<Allowance>,
     /// Whether a reversal is in progress. Only copied records count towards the rate then, or its
     /// search for the divergence would wait after each probe.
@@ -139,8 +139,8 @@ impl LinkFetcher {
     }
 
     /// The partitions that this broker leads, by topic id.
-    pub fn progress(&self) -> OrdMap<String, Vec<PartitionProgress>> {
-        let (copies, mut by_topic) = (self.copies(), OrdMap::new());
+    pub fn progress(&self) -> BTreeMap<String, Vec<PartitionProgress>> {
+        let (copies, mut by_topic) = (self.copies(), BTreeMap::new());
         let copies: Vec<_> = copies.iter().collect();
         for topic in copies.chunk_by(|left, right| left.0.topic_id == right.0.topic_id) {
             let partitions = topic.iter().filter_map(|(_, copy)| copy.progress()).collect();

@@ -1,12 +1,12 @@
 //! Hands a link's partitions to lanes, by their leaders at the source, and follows the source's log
 //! start offsets.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_base::backoff::Backoff;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::client::{Client, Topics};
 use milena_client::metadata::Metadata;
 use milena_cluster::mirror::ledger::Link;
@@ -48,7 +48,7 @@ pub async fn run(link: Arc<LinkFetcher>, sources: SourceConnector) {
 struct Router {
     link: Arc<LinkFetcher>,
     sources: SourceConnector,
-    lanes: OrdMap<(NodeId, usize), Arc<LaneInbox>>,
+    lanes: BTreeMap<(NodeId, usize), Arc<LaneInbox>>,
     tasks: JoinSet<()>,
     /// The settings of the link's client, and when it connected.
     connected: Option<(Arc<Link>, Instant)>,
@@ -98,7 +98,7 @@ impl Router {
         let is_milena = source::is_milena(&*client.any().await.map_err(sentence)?);
         let grace = if is_milena { Duration::ZERO } else { STARTUP_GRACE };
         let copies = read_tips(copies).await;
-        let (mut next_at, mut leaders) = (read_at + REFRESH_INTERVAL, OrdSet::new());
+        let (mut next_at, mut leaders) = (read_at + REFRESH_INTERVAL, BTreeSet::new());
         for (number, copy) in copies.iter().enumerate() {
             let (mut state, partition) = (copy.state.lock(), &copy.partition);
             let found = find_route(&metadata, &state.topic, partition.index());

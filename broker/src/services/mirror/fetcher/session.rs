@@ -1,9 +1,9 @@
 //! The partitions of a lane, and its incremental fetch session (KIP-227): a request names only
 //! those that have changed, so idle ones cost nothing.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::mirror::partition::SourceRequest;
 use milena_protocol::api::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, FetchTopicResponse,
@@ -79,11 +79,11 @@ pub(super) struct LanePlan {
 #[derive(Default)]
 pub(super) struct LaneSession {
     handler: FetchSessionHandler,
-    assignments: OrdMap<TopicPartition, Assignment>,
-    sent: OrdMap<TopicPartition, SentFetch>,
+    assignments: BTreeMap<TopicPartition, Assignment>,
+    sent: BTreeMap<TopicPartition, SentFetch>,
     /// The partitions whose next request may differ from the one in the session.
-    changed: OrdSet<TopicPartition>,
-    names: OrdMap<Uuid, Text>,
+    changed: BTreeSet<TopicPartition>,
+    names: BTreeMap<Uuid, Text>,
 }
 
 impl LaneSession {

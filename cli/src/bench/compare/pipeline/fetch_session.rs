@@ -2,10 +2,10 @@
 //! consumer does. Without a session, requests that name thousands of idle partitions would
 //! dominate the measurement.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use milena_base::collections::OrdMap;
 use milena_client::ClientError;
 use milena_client::client::Client;
 use milena_client::consumer::Key;
@@ -24,14 +24,14 @@ const PARTITION_MAX_BYTES: i32 = 1 << 20;
 
 /// The next offset of each partition. All members share it, so that a rebalance repeats no record.
 #[derive(Default)]
-pub struct Positions(Mutex<OrdMap<Key, Offset>>);
+pub struct Positions(Mutex<BTreeMap<Key, Offset>>);
 
 impl Positions {
     pub fn of(&self, key: &Key) -> Offset {
         self.lock().get(key).copied().unwrap_or(Offset(0))
     }
 
-    fn lock(&self) -> MutexGuard<'_, OrdMap<Key, Offset>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Offset>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

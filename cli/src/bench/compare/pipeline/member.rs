@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use milena_base::collect::CollectBTree as _;
 use milena_client::ClientError;
 use milena_client::client::{Client, Topics};
 use milena_client::consumer::{ConsumerOptions, Key};
@@ -60,7 +59,7 @@ impl GroupMember {
             }
             if Instant::now() >= commit_at && !assignment.is_empty() {
                 let offset = |key: &Key| (key.clone(), CommittedOffset::at(self.positions.of(key)));
-                let offsets = assignment.iter().map(offset).collect_btree();
+                let offsets = assignment.iter().map(offset).collect();
                 match consumer.commit_offsets(offsets).await {
                     Err(error) if !error.is_of_the_past() => self.retry_or_fail(error).await,
                     _ => {}

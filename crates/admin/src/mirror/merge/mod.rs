@@ -5,10 +5,8 @@
 
 mod tails;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::collect::CollectBTree;
-use milena_base::collections::OrdSet;
 use milena_cluster::mirror::ledger::{MirrorPhase, MirroredTopic, Promotion, ReadOnlyFence};
 use milena_cluster::mirror::progress::{PartitionProgress, StopReason};
 use milena_protocol::ids::NodeId;
@@ -170,7 +168,7 @@ impl<'a> LinkReports<'a> {
             copied_records: self.parts.iter().map(|part| part.value.copied_records).sum(),
             group_offsets: self.coordinator.as_ref().map(group_offsets).unwrap_or_default(),
             has_listed_topics: coordinator.has_listed_topics,
-            skipped_topics: coordinator.skipped_topics.clone().into_iter().collect_btree(),
+            skipped_topics: coordinator.skipped_topics.clone().into_iter().collect(),
             omissions: self.omissions(names),
             promotion_wait: coordinator.promotion_wait.clone(),
             access_error: coordinator.access_error.clone(),
@@ -185,7 +183,7 @@ impl<'a> LinkReports<'a> {
             !(names.is_empty() || names.contains(topic))
                 && self.ledger.value.topics.contains_key(topic)
         };
-        let all: OrdSet<_> = self.parts.iter().flat_map(|part| part.value.omissions()).collect();
+        let all: BTreeSet<_> = self.parts.iter().flat_map(|part| part.value.omissions()).collect();
         // One default can differ in every topic, which must not push the rest out of view.
         let warning = |topic: &String| self.coordinator.as_ref()?.value.topic_warnings.get(topic);
         let all = all.iter().filter(|it| !it.topic.iter().any(is_other));
@@ -381,8 +379,8 @@ fn group_offsets(coordinator: &Reported<'_, CoordinatorReport>) -> GroupOffsetsS
         current_at: report.offsets_current_at,
         age_seconds: report.offsets_current_at.map(|at| age(at, coordinator.now)),
         wait: report.offsets_wait.clone(),
-        skipped_groups: report.skipped_groups.clone().into_iter().collect_btree(),
-        differing_groups: report.differing_groups.clone().into_iter().collect_btree(),
+        skipped_groups: report.skipped_groups.clone().into_iter().collect(),
+        differing_groups: report.differing_groups.clone().into_iter().collect(),
         local_groups: report.local_groups.clone(),
         active_groups: report.active_groups.clone(),
     }
@@ -411,7 +409,7 @@ fn age(at: i64, now: i64) -> f64 {
 }
 
 fn by_node_id(failures: &[(NodeId, String)]) -> BTreeMap<i32, String> {
-    failures.iter().map(|(broker, reason)| (broker.0, reason.clone())).collect_btree()
+    failures.iter().map(|(broker, reason)| (broker.0, reason.clone())).collect()
 }
 
 #[cfg(test)]

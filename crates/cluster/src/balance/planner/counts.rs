@@ -3,8 +3,6 @@
 //! It picks partitions whose sizes even out the disks at the same time, so that few swaps have to
 //! follow, and prefers topics of which the source has more than the target.
 
-use milena_base::sort::StableSort;
-
 use super::layout::{Layout, Metric, Tolerance};
 use crate::balance::model::MoveReason;
 
@@ -25,13 +23,13 @@ pub(super) fn even_out(layout: &mut Layout<'_>, tolerance: Tolerance) -> bool {
         let mut is_stuck = vec![false; layout.brokers.len()];
         let mut has_failed = vec![is_stuck.clone(); layout.brokers.len()];
         loop {
-            brokers.stable_sort_by_key(|broker| layout.replica_count(*broker));
+            brokers.sort_by_key(|broker| layout.replica_count(*broker));
             let Some(from) = brokers.iter().copied().rfind(|it| !is_stuck[*it]) else { break };
             let fewer = layout.replica_count(from).saturating_sub(gap);
             let targets = brokers.partition_point(|it| layout.replica_count(*it) < fewer);
             let mut targets = brokers[..targets].to_vec();
             // Few partitions may change racks, so that choice is poor and unbalances the racks.
-            targets.stable_sort_by_key(|to| {
+            targets.sort_by_key(|to| {
                 let has_room = (layout.replica_count(*to) + 1) as f64 <= means.count;
                 !(has_room && layout.is_same_rack(from, *to))
             });
@@ -52,7 +50,7 @@ pub(super) fn even_out(layout: &mut Layout<'_>, tolerance: Tolerance) -> bool {
 pub(super) fn explain(layout: &mut Layout<'_>) {
     let gap = Tolerance::Loose.count_gap(Means::of(layout).count);
     let mut brokers = layout.open.clone();
-    brokers.stable_sort_by_key(|broker| layout.replica_count(*broker));
+    brokers.sort_by_key(|broker| layout.replica_count(*broker));
     if let [fewest, .., most] = brokers[..]
         && layout.replica_count(most) - layout.replica_count(fewest) > gap
     {

@@ -3,9 +3,7 @@
 //! Brokers and partitions are indexes into the model.
 
 use std::cmp::Reverse;
-
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::balance::model::{
     BalanceMove, BalancePlan, BalanceRule, BrokerRole, BrokerTotals, ClusterModel, Mobility,
@@ -70,7 +68,7 @@ pub(super) struct Layout<'a> {
     pub(super) topic_of: Vec<usize>,
     /// The replicas of each topic on each broker; empty for a topic with one partition.
     topic_counts: Vec<Vec<i32>>,
-    obstacles: OrdSet<Obstacle>,
+    obstacles: BTreeSet<Obstacle>,
 }
 
 impl<'a> Layout<'a> {
@@ -95,7 +93,7 @@ impl<'a> Layout<'a> {
             replicas,
             topic_of,
             topic_counts,
-            obstacles: OrdSet::new(),
+            obstacles: BTreeSet::new(),
         };
         for partition in 0..model.partitions.len() {
             for slot in 0..layout.replicas[partition].len() {
@@ -269,7 +267,7 @@ impl<'a> Layout<'a> {
     }
 
     pub(super) fn prefer(&mut self, partition: usize, leader: usize) {
-        self.replicas[partition].stable_sort_by_key(|replica| *replica != leader);
+        self.replicas[partition].sort_by_key(|replica| *replica != leader);
         self.reasons[partition].get_or_insert(MoveReason::Leaders);
     }
 
@@ -292,7 +290,7 @@ impl<'a> Layout<'a> {
 
     /// Records the rule that forbids most moves between two brokers.
     pub(super) fn block_pair(&mut self, goal: MoveReason, (from, to): (usize, usize)) {
-        let mut rules: OrdMap<BalanceRule, usize> = OrdMap::new();
+        let mut rules: BTreeMap<BalanceRule, usize> = BTreeMap::new();
         for partition in &self.brokers[from].hosted {
             let rule = self.may_move(*partition, (from, to), goal).err();
             *rules.entry(rule.unwrap_or(BalanceRule::PartitionSizes)).or_default() += 1;
@@ -336,7 +334,7 @@ impl<'a> Layout<'a> {
             }
         }
         // Large moves first, so that later plans can fine-tune with the small ones.
-        moves.stable_sort_by_key(|step| (step.reason, Reverse(step.bytes)));
+        moves.sort_by_key(|step| (step.reason, Reverse(step.bytes)));
         BalancePlan { moves, obstacles: self.obstacles.into_iter().collect(), after }
     }
 }
@@ -344,7 +342,7 @@ impl<'a> Layout<'a> {
 fn empty_tallies(model: &ClusterModel, open: &[usize]) -> Vec<BrokerTally> {
     let capacities = open.iter().map(|broker| Some(model.brokers[*broker].disk?.total as f64));
     let mean = capacities.sum::<Option<f64>>().map(|total| total / open.len() as f64);
-    let mut racks = OrdMap::new();
+    let mut racks = BTreeMap::new();
     let tallies = model.brokers.iter().enumerate().map(|(index, broker)| BrokerTally {
         rack: broker.rack.as_deref().map_or(index, |rack| *racks.entry(rack).or_insert(index)),
         weight: broker.disk.zip(mean).map_or(1.0, |(disk, mean)| disk.total as f64 / mean),

@@ -3,7 +3,7 @@
 //! A broker may share no partition with one that leads too few. Leadership then passes along a
 //! chain of brokers, each of which gains one partition and loses another.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
 
 use super::layout::{Layout, Tolerance};
 use crate::balance::model::{BalanceRule, MoveReason};
@@ -44,9 +44,9 @@ struct LeaderGraph {
     /// The partitions of which each broker is the preferred leader.
     counts: Vec<usize>,
     /// The same by topic and broker.
-    topic_counts: OrdMap<(usize, usize), i32>,
+    topic_counts: BTreeMap<(usize, usize), i32>,
     /// For each broker, the partitions that it could hand over to each other one. Never empty.
-    edges: Vec<OrdMap<usize, Vec<usize>>>,
+    edges: Vec<BTreeMap<usize, Vec<usize>>>,
 }
 
 impl LeaderGraph {
@@ -54,8 +54,8 @@ impl LeaderGraph {
         let brokers = layout.brokers.len();
         let mut graph = Self {
             counts: vec![0; brokers],
-            topic_counts: OrdMap::new(),
-            edges: vec![OrdMap::new(); brokers],
+            topic_counts: BTreeMap::new(),
+            edges: vec![BTreeMap::new(); brokers],
         };
         for (broker, tally) in layout.brokers.iter().enumerate() {
             for partition in tally.hosted.iter().filter(|it| layout.replicas[**it][0] == broker) {

@@ -4,8 +4,6 @@
 //! must matter, and the exchange must even out a good part of what it copies. The thresholds that
 //! start a run are stricter than those that end it.
 
-use milena_base::sort::StableSort;
-
 use super::layout::{Layout, Metric, Tolerance};
 use crate::balance::model::MoveReason;
 
@@ -20,7 +18,7 @@ pub(super) fn even_out(layout: &mut Layout<'_>, metric: Metric, tolerance: Toler
     let mut brokers = layout.open.clone();
     let mut has_failed = vec![vec![false; layout.brokers.len()]; layout.brokers.len()];
     for _ in 0..MAX_ATTEMPTS {
-        brokers.stable_sort_by(|a, b| rules.level(layout, *a).total_cmp(&rules.level(layout, *b)));
+        brokers.sort_by(|a, b| rules.level(layout, *a).total_cmp(&rules.level(layout, *b)));
         let pair = brokers.iter().rev().find_map(|from| {
             let pairs = brokers.iter().map(|to| (*from, *to));
             pairs.take_while(|it| rules.is_uneven(layout, *it)).find(|it| !has_failed[it.0][it.1])

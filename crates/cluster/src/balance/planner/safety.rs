@@ -3,8 +3,6 @@
 
 use std::cmp::Reverse;
 
-use milena_base::sort::StableSort;
-
 use super::layout::{Layout, Metric};
 use crate::balance::model::{BalanceRule, BrokerRole, MoveReason};
 use crate::eligibility::{Duty, ReplicaCondition};
@@ -21,7 +19,7 @@ pub(super) fn evacuate(layout: &mut Layout<'_>) {
     let leaves = |broker: &usize| brokers[*broker].role.is_leaving();
     let mut partitions: Vec<usize> = (0..layout.replicas.len()).collect();
     partitions.retain(|partition| layout.replicas[*partition].iter().any(leaves));
-    partitions.stable_sort_by_key(|partition| Reverse(layout.model.partitions[*partition].bytes));
+    partitions.sort_by_key(|partition| Reverse(layout.model.partitions[*partition].bytes));
     for partition in partitions {
         let replicas = layout.replicas[partition].iter().copied();
         let first = replicas.filter(leaves).min_by_key(|it| brokers[*it].role == BrokerRole::Dead);
@@ -142,7 +140,7 @@ pub(super) fn relieve_short_directories(layout: &mut Layout<'_>) {
 
 /// The largest of the partitions that do not overshoot first, then the smallest of the others.
 fn sort_for_relief(layout: &Layout<'_>, partitions: &mut [usize], excess: f64) {
-    partitions.stable_sort_by_key(|partition| {
+    partitions.sort_by_key(|partition| {
         let bytes = layout.value(*partition, Metric::Bytes);
         (bytes > excess, (bytes - excess).abs() as u64)
     });

@@ -1,6 +1,5 @@
 //! Collects a replica's conditions from the metadata and the reports, for [`judge`].
 
-use milena_base::sort::StableSort;
 use milena_protocol::ids::{NodeId, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 
@@ -46,7 +45,7 @@ impl Controller {
         if let Some(hold) = hold
             && duty != Duty::LeadUncleanly
         {
-            order.stable_sort_by_key(|id| hold.peers.contains(id));
+            order.sort_by_key(|id| hold.peers.contains(id));
         }
         order
     }

@@ -10,7 +10,8 @@
 //! A fenced broker leads no partition and is in no ISR, with one exception: without eligible leader
 //! replicas the last member stays in the ISR, and the partition waits for it.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
@@ -281,7 +282,7 @@ impl Controller {
         imbalance_percent: usize,
         limit: usize,
     ) -> ControllerDecision<usize> {
-        let mut led_by_others: OrdMap<NodeId, (usize, usize)> = OrdMap::new();
+        let mut led_by_others: BTreeMap<NodeId, (usize, usize)> = BTreeMap::new();
         for partition in self.image.topics().flat_map(|topic| topic.partitions()) {
             let preferred = partition.1.replicas.first().copied().unwrap_or(NodeId::NONE);
             let (all, others) = led_by_others.entry(preferred).or_default();

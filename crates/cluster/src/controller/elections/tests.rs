@@ -1,9 +1,8 @@
 //! Explores every order in which up to five replicas fail, return and catch up, and checks the
 //! elected leaders.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, Uuid};
 use milena_protocol::metadata_record::{FeatureLevelRecord, TopicRecord};
 use milena_seeds::quick_or_long;
@@ -27,12 +26,12 @@ enum ReplicaFault {
 /// all acknowledged records.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct ElectionState {
-    live: OrdSet<NodeId>,
+    live: BTreeSet<NodeId>,
     leader: NodeId,
-    isr: OrdSet<NodeId>,
-    elr: OrdSet<NodeId>,
+    isr: BTreeSet<NodeId>,
+    elr: BTreeSet<NodeId>,
     last_known: Vec<NodeId>,
-    complete: OrdSet<NodeId>,
+    complete: BTreeSet<NodeId>,
 }
 
 #[derive(Clone)]
@@ -40,7 +39,7 @@ struct ElectionModel {
     controller: Controller,
     min_in_sync: usize,
     /// The replicas that have all acknowledged records.
-    complete: OrdSet<NodeId>,
+    complete: BTreeSet<NodeId>,
 }
 
 impl ElectionModel {
@@ -152,17 +151,17 @@ fn epoch_of(id: NodeId) -> BrokerEpoch {
 
 /// The expected leader after an event: the current one if it is live and in sync; else the first
 /// live replica of the ISR in assignment order; else of the ELR; else none.
-fn expected(before: &ElectionState, live: &OrdSet<NodeId>) -> NodeId {
+fn expected(before: &ElectionState, live: &BTreeSet<NodeId>) -> NodeId {
     if live.contains(&before.leader) && before.isr.contains(&before.leader) {
         return before.leader;
     }
     // The assignment is in the order of the ids.
-    let of = |set: &OrdSet<NodeId>| set.intersection(live).next().copied();
+    let of = |set: &BTreeSet<NodeId>| set.intersection(live).next().copied();
     of(&before.isr).or_else(|| of(&before.elr)).unwrap_or(NodeId::NONE)
 }
 
 /// Maps each reachable state and event to the next state.
-type StateGraph = OrdMap<ElectionState, OrdMap<ReplicaFault, ElectionState>>;
+type StateGraph = BTreeMap<ElectionState, BTreeMap<ReplicaFault, ElectionState>>;
 
 /// Visits every state, applies every possible event to it, and checks the result.
 fn explore(begin: ElectionModel) -> StateGraph {
@@ -174,7 +173,7 @@ fn explore(begin: ElectionModel) -> StateGraph {
             continue;
         }
         check_demotions(&world);
-        let mut steps = OrdMap::new();
+        let mut steps = BTreeMap::new();
         for step in world.moves() {
             let mut next = world.clone();
             next.apply(step);
@@ -245,7 +244,7 @@ fn the_first_complete_replica_leads_in_every_order_of_failures() {
                 let key = begin.key();
                 let graph = explore(begin);
                 states += graph.len();
-                steps += graph.values().map(OrdMap::len).sum::<usize>();
+                steps += graph.values().map(BTreeMap::len).sum::<usize>();
                 ways += patterns(&graph, &key, false);
             }
         }

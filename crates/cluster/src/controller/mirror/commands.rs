@@ -1,6 +1,7 @@
 //! Operators' commands about links.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, NodeId, ProducerId, Timestamp, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, ProducerIdsRecord};
@@ -235,7 +236,7 @@ impl LedgerEdit<'_> {
     /// long as its link, which would otherwise mirror it again.
     pub(super) fn forget_deleted_topics(&mut self) {
         let image = self.image;
-        let restorable: OrdSet<Uuid> = DeletedTopic::ids(image).collect();
+        let restorable: BTreeSet<Uuid> = DeletedTopic::ids(image).collect();
         let is_gone = |id: Uuid| image.topic_by_id(id).is_none() && !restorable.contains(&id);
         for (id, entry) in ledger::topics(image).filter(|(id, _)| is_gone(*id)) {
             if ledger::link(image, &entry.link).is_none_or(|link| !entry.has_left(&link)) {

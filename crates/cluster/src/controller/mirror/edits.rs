@@ -1,6 +1,7 @@
 //! The records of one decision about links, and the changes that commands and steps share.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
@@ -134,7 +135,7 @@ impl<'a> LedgerEdit<'a> {
         self.raise_all(topic, epoch);
         let phase =
             MirrorPhase::Promoted(Promotion { epoch: epoch.0, at: self.now.0, ..promotion });
-        let accepted_gaps = OrdMap::new();
+        let accepted_gaps = BTreeMap::new();
         self.set_topic(
             topic,
             &MirroredTopic { phase, reversed_epoch: None, accepted_gaps, ..entry },
@@ -148,7 +149,7 @@ impl<'a> LedgerEdit<'a> {
         partitions: &[StoppedPartition],
         edit: impl Fn(&mut Self, &mut Entry<'a>, &StoppedPartition),
     ) -> bool {
-        let mut by_topic: OrdMap<&str, OrdMap<i32, &StoppedPartition>> = OrdMap::new();
+        let mut by_topic: BTreeMap<&str, BTreeMap<i32, &StoppedPartition>> = BTreeMap::new();
         for stopped in partitions {
             by_topic.entry(&stopped.topic_id).or_default().insert(stopped.partition, stopped);
         }

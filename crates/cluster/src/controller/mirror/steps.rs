@@ -1,7 +1,8 @@
 //! The steps of a link's coordinator. Two brokers may both take themselves for the coordinator, so
 //! each step is checked against the ledger.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
@@ -93,9 +94,9 @@ impl LedgerEdit<'_> {
         mirrors: &[NewMirror],
     ) -> Result<(), ControllerError> {
         self.forget_deleted_topics();
-        let taken: OrdSet<String> =
+        let taken: BTreeSet<String> =
             self.entries(name, &[])?.into_iter().map(|(_, it)| it.source.name).collect();
-        let (mut topics, mut shapes) = (Vec::new(), OrdMap::new());
+        let (mut topics, mut shapes) = (Vec::new(), BTreeMap::new());
         for mirror in mirrors.iter().filter(|mirror| !taken.contains(&mirror.source.name)) {
             let id = Uuid::parse(&mirror.shape.topic_id);
             let is_new = |id: &Uuid| !id.is_reserved() && self.image.topic_by_id(*id).is_none();
@@ -166,7 +167,7 @@ impl LedgerEdit<'_> {
         &mut self,
         link: &str,
         topic_id: &str,
-        changes: &OrdMap<String, Option<String>>,
+        changes: &BTreeMap<String, Option<String>>,
     ) -> Result<(), ControllerError> {
         let entry = self.entry(link, topic_id).filter(|(_, entry)| entry.phase.is_copying());
         let Some((topic, _)) = entry else { return Ok(()) };
@@ -185,7 +186,7 @@ impl LedgerEdit<'_> {
     }
 
     /// Opens the topics of a promotion, unless it was cancelled or replaced.
-    fn complete(&mut self, link: &str, attempt: i64, ends: &OrdMap<String, Vec<i64>>) {
+    fn complete(&mut self, link: &str, attempt: i64, ends: &BTreeMap<String, Vec<i64>>) {
         for (topic_id, ends) in ends {
             let entry = self.entry(link, topic_id).filter(|(topic, entry)| {
                 matches!(entry.phase, MirrorPhase::Promoting(it) if it.id == attempt)

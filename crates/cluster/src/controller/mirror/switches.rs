@@ -1,6 +1,7 @@
 //! The commands that change which cluster takes a topic's writes.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Uuid};
 
@@ -58,7 +59,7 @@ impl<'a> LedgerEdit<'a> {
         &mut self,
         name: &str,
         topics: &[String],
-        lags: &OrdMap<String, KnownLag>,
+        lags: &BTreeMap<String, KnownLag>,
     ) -> Result<bool, ControllerError> {
         let entries = self.entries(name, topics)?;
         // A mirror that was restored from the bucket may have outlived its link.
@@ -150,7 +151,7 @@ impl<'a> LedgerEdit<'a> {
     /// Takes the promoted topics that are not reversed out of a link that mirrors again. Otherwise
     /// it would neither copy the source's topics of those names nor report them as skipped.
     fn detach_promoted(&mut self, link: &str, reversed: &[ReversedTopic]) {
-        let reversed: OrdSet<Uuid> =
+        let reversed: BTreeSet<Uuid> =
             reversed.iter().filter_map(|it| Uuid::parse(&it.topic_id)).collect();
         for (id, entry) in ledger::topics(self.image) {
             let is_cut = entry.cuts.values().any(|cut| cut.is_pending);

@@ -2,8 +2,8 @@
 
 mod restore;
 
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
@@ -94,8 +94,8 @@ fn named_twice() -> ControllerError {
     )
 }
 
-fn counts<'a>(names: impl Iterator<Item = &'a str>) -> OrdMap<&'a str, usize> {
-    let mut counts = OrdMap::new();
+fn counts<'a>(names: impl Iterator<Item = &'a str>) -> BTreeMap<&'a str, usize> {
+    let mut counts = BTreeMap::new();
     for name in names {
         *counts.entry(name).or_default() += 1;
     }
@@ -141,7 +141,7 @@ impl Controller {
             controller: self,
             quota: if validate_only { &mut unlimited } else { quota },
             records: Vec::new(),
-            taken: OrdMap::new(),
+            taken: BTreeMap::new(),
             targets: ScheduleTargets::default(),
             next_broker: self
                 .balanced_start()
@@ -221,7 +221,7 @@ impl Controller {
     ) -> ControllerDecision<Vec<Result<(Text, Uuid), ControllerError>>> {
         let found: Vec<Result<&TopicImage, ControllerError>> =
             topics.iter().map(|wanted| self.find(wanted)).collect();
-        let mut counts: OrdMap<Uuid, usize> = OrdMap::new();
+        let mut counts: BTreeMap<Uuid, usize> = BTreeMap::new();
         for topic in found.iter().flatten() {
             *counts.entry(topic.id()).or_default() += 1;
         }
@@ -420,7 +420,7 @@ impl Controller {
             let message = "The manual partition assignment includes an empty replica list.";
             return invalid(message.into());
         }
-        let mut distinct = OrdSet::new();
+        let mut distinct = BTreeSet::new();
         if let Some(twice) = replicas.iter().find(|id| !distinct.insert(**id)) {
             return invalid(format!(
                 "The manual partition assignment includes the broker {twice} more than once."
@@ -473,7 +473,7 @@ struct TopicCreation<'a> {
     quota: &'a mut MutationQuota,
     records: Vec<MetadataRecord>,
     /// The topics of this request, keyed by their names in metrics.
-    taken: OrdMap<String, Text>,
+    taken: BTreeMap<String, Text>,
     targets: ScheduleTargets,
     next_broker: usize,
 }
@@ -560,7 +560,7 @@ impl TopicCreation<'_> {
     }
 
     fn collision(&self, metric_name: &str) -> Option<&Text> {
-        let existing = self.controller.metric_names.get(metric_name).and_then(OrdSet::first);
+        let existing = self.controller.metric_names.get(metric_name).and_then(BTreeSet::first);
         existing.or_else(|| self.taken.get(metric_name))
     }
 
@@ -606,7 +606,7 @@ impl TopicCreation<'_> {
             }
         }
         let mut sorted = topic.assignments.clone();
-        sorted.stable_sort_by_key(|(index, _)| *index);
+        sorted.sort_by_key(|(index, _)| *index);
         let factor = sorted.first().map(|(_, replicas)| replicas.len());
         for (at, (index, replicas)) in sorted.iter().enumerate() {
             if index.0 != at as i32 {

@@ -3,7 +3,6 @@
 //! Such a topic keeps its id, which names its objects. Its logs start empty, in a leader epoch
 //! above all that it has had, and each leader continues at the end of its manifest.
 
-use milena_base::sort::StableSort;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, TopicRecord};
@@ -34,7 +33,7 @@ impl Controller {
             .filter(|it| id.is_empty() || Uuid::parse(id) == Some(it.topic.id))
             .collect();
         if found.len() > 1 {
-            found.stable_sort_by_key(|it| it.deleted_at.map_or(i64::MAX, |at| at.0));
+            found.sort_by_key(|it| it.deleted_at.map_or(i64::MAX, |at| at.0));
             let ids: Vec<String> = found.iter().map(|it| it.topic.id.to_string()).collect();
             let message = format!(
                 "Several deleted topics are named '{name}'. Specify one of these ids, which are in \

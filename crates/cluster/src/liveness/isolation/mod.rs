@@ -5,9 +5,9 @@
 //! are enough to have continued without it. A wrong verdict loses no records: the broker keeps its
 //! roles, and only closes the connections of that topic's clients.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::api::metadata::MetadataResponse;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{NodeId, Offset, Uuid};
@@ -32,7 +32,7 @@ pub enum PeerContact {
 #[derive(Clone, Debug, Default)]
 pub struct PeerSurvey {
     /// The other unfenced brokers.
-    pub brokers: OrdMap<NodeId, PeerContact>,
+    pub brokers: BTreeMap<NodeId, PeerContact>,
     /// The size of the metadata quorum.
     pub voter_count: usize,
     /// The number of other voters that are not known to have exited.
@@ -123,7 +123,7 @@ impl PeerSurvey {
 }
 
 /// The topics with a replicated partition that `node` leads in `image`, but not in a later epoch.
-fn moved_topics(node: NodeId, image: &MetadataImage, newer: &MetadataResponse) -> OrdSet<Uuid> {
+fn moved_topics(node: NodeId, image: &MetadataImage, newer: &MetadataResponse) -> BTreeSet<Uuid> {
     let moved = newer.topics.iter().filter(|topic| {
         topic.partitions.iter().filter(|theirs| theirs.leader_id != node).any(|theirs| {
             image.partition(topic.topic_id, theirs.partition_index).is_some_and(|own| {
@@ -140,8 +140,8 @@ fn moved_topics(node: NodeId, image: &MetadataImage, newer: &MetadataResponse) -
 /// including those of topics that it does not know.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServedTopics {
-    names: OrdSet<Text>,
-    ids: OrdSet<Uuid>,
+    names: BTreeSet<Text>,
+    ids: BTreeSet<Uuid>,
     has_coordinators: bool,
 }
 

@@ -4,9 +4,9 @@
 //! demotion would cost redundancy and leave the fault.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_base::collections::OrdSet;
 use milena_protocol::ids::NodeId;
 
 use super::network_hold::{NetworkHold, PathCondition};
@@ -164,7 +164,7 @@ impl NetworkArbiter {
     ) -> Option<NetworkHold> {
         let before = self.holds.iter().find(|hold| hold.broker == broker);
         let suspects = &self.suspects.brokers;
-        let (mut peers, mut condition) = (OrdSet::new(), None);
+        let (mut peers, mut condition) = (BTreeSet::new(), None);
         for fault in faults {
             let Some(peer) = fault.other_end(broker) else { continue };
             let is_peers_fault = suspects.contains(&peer) && !suspects.contains(&broker);

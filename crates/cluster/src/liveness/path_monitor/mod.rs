@@ -4,9 +4,9 @@
 //! of probes decide. They go to the leader and to two other brokers, and name the overdue fetches,
 //! so that those brokers probe both ends at the same time. Nothing is sent without a suspicion.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::NodeId;
 
 use super::network_hold::PathCondition;
@@ -76,9 +76,9 @@ pub struct PathSample {
     /// The other unfenced brokers.
     pub peers: Vec<NodeId>,
     /// By how much the oldest fetch from each leader exceeds `replica.fetch.wait.max.ms`.
-    pub overdue: OrdMap<NodeId, Duration>,
+    pub overdue: BTreeMap<NodeId, Duration>,
     /// The same for both ends of the fetches that the probes of other brokers have named.
-    pub hints: OrdMap<NodeId, Duration>,
+    pub hints: BTreeMap<NodeId, Duration>,
     /// On a dedicated controller, the brokers whose fetch of the metadata is late.
     pub late: Vec<NodeId>,
     pub rounds: Vec<(NodeId, ProbeRound)>,
@@ -95,7 +95,7 @@ pub enum PathOutput {
 /// Judges the network paths from one broker to the others.
 #[derive(Clone, Debug, Default)]
 pub struct PathMonitor {
-    paths: OrdMap<NodeId, PathState>,
+    paths: BTreeMap<NodeId, PathState>,
     blocked_until: MonotonicTime,
     resigned_at: Option<MonotonicTime>,
     deadline: Option<MonotonicTime>,

@@ -5,8 +5,8 @@
 //! planned with the same target, so that restarting it changes nothing. A reassignment completes
 //! only when all its new replicas are in sync, so fenced brokers are never a target.
 
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_protocol::partition::TopicPartition;
 
@@ -22,7 +22,7 @@ pub struct ReassignmentPlan {
     pub shrinking: Vec<PlannedMove>,
     /// Fenced brokers that would lose replicas through these reassignments. They could keep them if
     /// they were started.
-    pub missed: OrdSet<NodeId>,
+    pub missed: BTreeSet<NodeId>,
     /// Partitions that no live broker can take.
     pub unplaceable: Vec<TopicPartition>,
 }
@@ -93,10 +93,10 @@ impl ClusterSnapshot {
         if let Some(id) = nodes.iter().find(|id| !self.is_live(**id)) {
             return Err(MoveError::NotLive(*id));
         }
-        let distinct: OrdSet<NodeId> = nodes.iter().copied().collect();
+        let distinct: BTreeSet<NodeId> = nodes.iter().copied().collect();
         let goal = PlacementGoal::Among(nodes.to_vec());
         let mut counts = ReplicaCounts::of(&self.partitions);
-        let mut wanted = OrdMap::new();
+        let mut wanted = BTreeMap::new();
         let is_selected = |id: &TopicPartition| {
             id.topic == topic && index.is_none_or(|index| id.partition == index)
         };
@@ -123,9 +123,9 @@ impl ClusterSnapshot {
     pub fn replacement_replicas<'a>(
         &self,
         lost: impl Iterator<Item = &'a TopicPartition>,
-    ) -> OrdMap<TopicPartition, Vec<NodeId>> {
+    ) -> BTreeMap<TopicPartition, Vec<NodeId>> {
         let mut counts = ReplicaCounts::of(&self.partitions);
-        let factors: OrdMap<&TopicPartition, usize> = self
+        let factors: BTreeMap<&TopicPartition, usize> = self
             .partitions
             .iter()
             .map(|partition| (&partition.id, partition.target().len()))
@@ -147,7 +147,7 @@ impl ClusterSnapshot {
         };
         // Surplus replicas that are out of sync go first, then the last ones; never the leader.
         let mut kept = target.to_vec();
-        kept.stable_sort_by_key(|id| {
+        kept.sort_by_key(|id| {
             (partition.leader != Some(*id), !self.is_live(*id), !partition.isr.contains(id))
         });
         kept.truncate(count);

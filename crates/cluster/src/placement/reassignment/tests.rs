@@ -61,7 +61,7 @@ fn replicas_go_to_the_emptiest_live_broker_of_another_rack() {
 fn partitions_without_another_broker_are_reported() {
     let goal = PlacementGoal::DrainBroker(NodeId(1));
     let full = plan(&goal, &snapshot(&["a", "b"], &[&[1, 2], &[2]]));
-    assert_eq!((targets(&full.shrinking), full.missed), (vec![vec![2]], OrdSet::new()));
+    assert_eq!((targets(&full.shrinking), full.missed), (vec![vec![2]], BTreeSet::new()));
     assert_eq!(plan(&goal, &snapshot(&["a"], &[&[1]])).unplaceable, [key(0)]);
 }
 
@@ -71,10 +71,10 @@ fn partitions_without_another_broker_are_reported() {
 fn dead_replicas_are_replaced_too_or_are_missed() {
     let goal = PlacementGoal::DrainBroker(NodeId(1));
     let spare = plan(&goal, &snapshot(&["a", "B", "c", "d"], &[&[1, 2]]));
-    assert_eq!((targets(&spare.moves), spare.missed), (vec![vec![3, 4]], OrdSet::new()));
+    assert_eq!((targets(&spare.moves), spare.missed), (vec![vec![3, 4]], BTreeSet::new()));
     let full = plan(&goal, &snapshot(&["a", "B", "c"], &[&[1, 2]]));
     assert_eq!(targets(&full.shrinking), [[3]]);
-    assert_eq!(full.missed, OrdSet::from([NodeId(2)]));
+    assert_eq!(full.missed, BTreeSet::from([NodeId(2)]));
 }
 
 /// An interrupted command can be repeated without copying everything twice.

@@ -12,10 +12,10 @@
 
 mod followers;
 
+use std::collections::BTreeSet;
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use milena_base::collections::OrdSet;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, ProducerId};
 
@@ -126,7 +126,7 @@ struct Membership {
     proposals: ProposalTracker,
     held: Option<HeldReplica>,
     /// The producers whose first sequence gap has been returned as retriable.
-    retried_gaps: OrdSet<ProducerId>,
+    retried_gaps: BTreeSet<ProducerId>,
 }
 
 impl<R: ReplicaRules> PartitionLeader<R> {
@@ -156,7 +156,7 @@ impl<R: ReplicaRules> PartitionLeader<R> {
                 log_start_offset: Offset::ZERO,
                 proposals: ProposalTracker::default(),
                 held: None,
-                retried_gaps: OrdSet::new(),
+                retried_gaps: BTreeSet::new(),
             }),
             rules: PhantomData,
         };

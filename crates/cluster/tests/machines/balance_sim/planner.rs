@@ -1,6 +1,7 @@
 //! The planner alone: on random and on very large clusters, and where goals cannot be reached.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_cluster::balance::{
     BalancePlan, BalanceRule, BrokerModel, BrokerRole, BrokerTotals, ClusterModel, DiskSpace,
     Mobility, MoveReason, PartitionModel, PlanScope, plan,
@@ -65,12 +66,12 @@ fn racks_come_first_and_a_carried_out_plan_leaves_nothing_to_do() {
         });
         let mut model = cluster(&racks, partitions.collect());
         for step in plan(&model, PlanScope::Thorough).moves {
-            assert_eq!(step.after.iter().collect::<OrdSet<_>>().len(), step.before.len());
+            assert_eq!(step.after.iter().collect::<BTreeSet<_>>().len(), step.before.len());
             model.partitions[step.id.partition.0 as usize].replicas = step.after;
         }
-        let available = racks.iter().collect::<OrdSet<_>>().len();
+        let available = racks.iter().collect::<BTreeSet<_>>().len();
         for partition in &model.partitions {
-            let used: OrdSet<_> =
+            let used: BTreeSet<_> =
                 partition.replicas.iter().map(|id| racks[id.0 as usize]).collect();
             assert_eq!(used.len(), available.min(partition.replicas.len()), "seed {seed}");
         }

@@ -1,9 +1,9 @@
 //! A cluster in virtual time: a real controller and balancer, with simulated brokers that copy
 //! replicas, and the rules that every step must obey.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::balance::{
     BalanceInput, BalanceMove, BalanceRound, BalanceWatch, BrokerLoad, MoveReason, ReplicaLoad,
 };
@@ -58,9 +58,9 @@ pub struct World {
     watch: BalanceWatch,
     pub has_racks: bool,
     /// The size of each broker's disk.
-    disks: OrdMap<NodeId, u64>,
+    disks: BTreeMap<NodeId, u64>,
     /// The mean size and write rate of each partition.
-    partitions: OrdMap<PartitionKey, (u64, u64)>,
+    partitions: BTreeMap<PartitionKey, (u64, u64)>,
     /// How far reported sizes and rates deviate from their means, in percent.
     pub noise: u64,
     /// A running broker whose load reports do not arrive.
@@ -88,8 +88,8 @@ impl World {
             settings,
             watch: BalanceWatch::default(),
             has_racks: seed % 2 == 1,
-            disks: OrdMap::new(),
-            partitions: OrdMap::new(),
+            disks: BTreeMap::new(),
+            partitions: BTreeMap::new(),
             noise: 0,
             mute_broker: None,
             moves: Vec::new(),
@@ -188,8 +188,8 @@ impl World {
         self.commit(&records);
     }
 
-    fn loads(&mut self) -> OrdMap<NodeId, BrokerLoad> {
-        let (mut rng, mut loads) = (self.rng.fork(), OrdMap::new());
+    fn loads(&mut self) -> BTreeMap<NodeId, BrokerLoad> {
+        let (mut rng, mut loads) = (self.rng.fork(), BTreeMap::new());
         for (id, disk) in self.disks.iter().filter(|(id, _)| self.image().is_live(**id)) {
             let load = BrokerLoad { total_bytes: *disk, free_bytes: *disk, ..Default::default() };
             loads.insert(*id, load);
@@ -252,10 +252,10 @@ impl World {
     }
 
     fn check(&self, step: &BalanceMove) {
-        let distinct: OrdSet<_> = step.after.iter().collect();
+        let distinct: BTreeSet<_> = step.after.iter().collect();
         assert_eq!(distinct.len(), step.before.len(), "the replication factor changes: {step:?}");
         let racks =
-            |ids: &[NodeId]| ids.iter().map(|id| self.rack(*id)).collect::<OrdSet<_>>().len();
+            |ids: &[NodeId]| ids.iter().map(|id| self.rack(*id)).collect::<BTreeSet<_>>().len();
         assert!(
             step.reason <= MoveReason::DeadBroker || racks(&step.after) >= racks(&step.before),
             "the partition is in fewer racks: {step:?}"

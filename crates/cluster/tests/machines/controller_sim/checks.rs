@@ -1,6 +1,7 @@
 //! The controller's invariants.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId};
 
@@ -22,7 +23,7 @@ pub struct MetadataTransition<'a> {
     pub may_lose: bool,
     pub min_in_sync: usize,
     pub has_eligible: bool,
-    pub hosts: &'a OrdMap<NodeId, BrokerHost>,
+    pub hosts: &'a BTreeMap<NodeId, BrokerHost>,
 }
 
 /// Checks that a partition without any eligible replica is led by its last known leader as soon as
@@ -47,15 +48,15 @@ fn last_leader_returns(
 
 #[derive(Debug, Default)]
 pub struct ControllerInvariants {
-    leaders: OrdMap<(PartitionKey, LeaderEpoch), NodeId>,
-    epochs: OrdMap<NodeId, BrokerEpoch>,
+    leaders: BTreeMap<(PartitionKey, LeaderEpoch), NodeId>,
+    epochs: BTreeMap<NodeId, BrokerEpoch>,
     blocks: Vec<(i64, i64)>,
     /// The acknowledged records of the partitions that never lost any.
-    acknowledged: OrdMap<PartitionKey, Vec<u64>>,
+    acknowledged: BTreeMap<PartitionKey, Vec<u64>>,
     /// Partitions with one replica, or whose leader was elected when there was only one.
-    alone: OrdMap<PartitionKey, NodeId>,
+    alone: BTreeMap<PartitionKey, NodeId>,
     /// Partitions that were allowed to lose records.
-    pub unclean: OrdSet<PartitionKey>,
+    pub unclean: BTreeSet<PartitionKey>,
 }
 
 impl ControllerInvariants {

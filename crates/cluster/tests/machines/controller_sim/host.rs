@@ -1,6 +1,7 @@
 //! A broker's machine: its disks, which outlive processes, and the running process.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_cluster::controller::isr::IsrChange;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::ids::{BrokerEpoch, NodeId, PartitionIndex, Uuid};
@@ -21,7 +22,7 @@ pub struct BrokerHost {
     pub directories: Vec<Uuid>,
     /// The directories that failed since the process started.
     pub failed: Vec<Uuid>,
-    pub logs: OrdMap<PartitionKey, ReplicaLog>,
+    pub logs: BTreeMap<PartitionKey, ReplicaLog>,
     pub process: Option<BrokerProcess>,
     /// The broker epoch stored on disk, if all acknowledged records are on disk too.
     pub witness: Option<BrokerEpoch>,
@@ -40,7 +41,7 @@ pub struct BrokerProcess {
     pub view: MetadataImage,
     pub wants_stop: bool,
     /// ISR proposals whose outcome it does not know yet.
-    pub pending: OrdMap<PartitionKey, PendingProposal>,
+    pub pending: BTreeMap<PartitionKey, PendingProposal>,
 }
 
 /// A leader's proposals for one partition epoch.
@@ -49,7 +50,7 @@ pub struct PendingProposal {
     pub change: IsrChange,
     /// All replicas proposed in that epoch, since a duplicate of any proposal may still be
     /// accepted.
-    pub counted: OrdSet<NodeId>,
+    pub counted: BTreeSet<NodeId>,
     /// Whether it names an ineligible replica, so that a new proposal is needed.
     pub is_refused: bool,
 }
@@ -61,7 +62,7 @@ impl BrokerHost {
             id: NodeId(id),
             directories: Vec::new(),
             failed: Vec::new(),
-            logs: OrdMap::new(),
+            logs: BTreeMap::new(),
             process: None,
             witness: None,
             starts: 0,
@@ -97,7 +98,7 @@ impl BrokerHost {
             epoch: None,
             view: MetadataImage::default(),
             wants_stop: false,
-            pending: OrdMap::new(),
+            pending: BTreeMap::new(),
         });
     }
 

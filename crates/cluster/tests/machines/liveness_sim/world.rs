@@ -1,7 +1,8 @@
 //! Nodes with real detectors, under one fault after the other. The quorum has its own simulation;
 //! here a follower that reports the frozen controller replaces it after a fixed time.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_cluster::liveness::{DetectorInput, DetectorOutput, DetectorRules, FailureDetector};
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::NodeId;
@@ -51,7 +52,7 @@ enum Message {
 
 struct Node<R> {
     detector: FailureDetector<R>,
-    watched: OrdSet<NodeId>,
+    watched: BTreeSet<NodeId>,
     /// Messages with their time of arrival and their sender.
     inbox: Vec<(u64, usize, Message)>,
     /// When it next exchanges a fetch with the active controller.
@@ -85,7 +86,7 @@ impl<R: DetectorRules> LivenessSimulation<R> {
         let count = rng.within(3, 5);
         let node = |_| Node {
             detector: FailureDetector::default(),
-            watched: OrdSet::new(),
+            watched: BTreeSet::new(),
             inbox: Vec::new(),
             fetch_at: rng.below(FETCH_INTERVAL),
         };
@@ -166,7 +167,7 @@ impl<R: DetectorRules> LivenessSimulation<R> {
     fn step_detector(&mut self, node: usize) -> Result<(), String> {
         let is_watched =
             |peer: &usize| *peer != node && (node == self.controller || *peer == self.controller);
-        let peers: OrdSet<NodeId> = (0..self.nodes.len()).filter(is_watched).map(id_of).collect();
+        let peers: BTreeSet<NodeId> = (0..self.nodes.len()).filter(is_watched).map(id_of).collect();
         let (now, state) = (MonotonicTime(self.now), &mut self.nodes[node]);
         let input = if peers != state.watched {
             state.watched.clone_from(&peers);

@@ -1,6 +1,7 @@
 //! Invariants of the quorum, with one checker for each.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_cluster::quorum::{QuorumState, ReplicaKey, ReplicatedBatch, SnapshotId};
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 
@@ -10,8 +11,8 @@ pub type Violation = String;
 
 #[derive(Default)]
 pub struct Checks {
-    leaders: OrdMap<LeaderEpoch, NodeId>,
-    votes: OrdMap<(LeaderEpoch, NodeId), ReplicaKey>,
+    leaders: BTreeMap<LeaderEpoch, NodeId>,
+    votes: BTreeMap<(LeaderEpoch, NodeId), ReplicaKey>,
     /// All batches that any member saw committed, with the epoch of the first member that did,
     /// which is that of the leader that committed it.
     committed: Vec<(ReplicatedBatch, LeaderEpoch)>,

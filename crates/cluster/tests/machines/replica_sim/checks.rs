@@ -1,6 +1,7 @@
 //! Invariants of replication, with one checker for each.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::ids::{LeaderEpoch, NodeId};
 
 use crate::replica_sim::log::{SimulatedLog, SimulatedRecord};
@@ -13,7 +14,7 @@ pub fn ensure(holds: bool, violation: impl FnOnce() -> Violation) -> Result<(), 
 
 #[derive(Debug)]
 pub struct ReplicaInvariants {
-    leaders: OrdMap<LeaderEpoch, (NodeId, u64)>,
+    leaders: BTreeMap<LeaderEpoch, (NodeId, u64)>,
     /// All records that were ever below a leader's high watermark, and so were visible to
     /// consumers. They include all that acks=all has acknowledged.
     pub shown: Vec<SimulatedRecord>,
@@ -31,7 +32,7 @@ pub struct ReplicaInvariants {
 impl ReplicaInvariants {
     pub fn new(promises: bool) -> Self {
         Self {
-            leaders: OrdMap::new(),
+            leaders: BTreeMap::new(),
             shown: Vec::new(),
             acknowledged_by: Vec::new(),
             displayed_in: LeaderEpoch::NONE,

@@ -1,8 +1,8 @@
 //! Scripted scenarios that random runs reach too rarely.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::replica::{
     CommittedIsr, FollowerFetch, LeaderInput, LeaderOutput, LeaderSettings, LeadershipStart,
     PartitionEpochState, PartitionLeader, ProposalId, ReplicaBroker, ReplicaRules,
@@ -26,7 +26,7 @@ fn standing(partition_epoch: i32, isr: &[NodeId], follower_epoch: i64) -> Partit
         replicas: vec![LEADER, FOLLOWER],
         isr: isr.to_vec(),
         is_recovering: false,
-        peers: OrdMap::from([(LEADER, peer(1)), (FOLLOWER, peer(follower_epoch))]),
+        peers: BTreeMap::from([(LEADER, peer(1)), (FOLLOWER, peer(follower_epoch))]),
     }
 }
 

@@ -1,9 +1,9 @@
 //! The controller as a single register that commits each decision at once. The quorum that
 //! replicates its log has its own simulation.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::configs::StaticValues;
 use milena_cluster::controller::brokers::{BrokerRegistration, UncheckedRegistration};
 use milena_cluster::controller::features::{SUPPORTED, bootstrap};
@@ -34,7 +34,7 @@ pub struct SimulatedController {
     /// Used for controlled shutdowns. The simulation itself decides which brokers are silent.
     sessions: BrokerSessions,
     /// The last heartbeat of each broker.
-    pub last_contact_at: OrdMap<NodeId, u64>,
+    pub last_contact_at: BTreeMap<NodeId, u64>,
     /// The previous leader, for the bug that reuses its epoch.
     last_leader: NodeId,
 }
@@ -43,7 +43,7 @@ impl SimulatedController {
     pub fn new(plan: &ReplicaFaultPlan, bug: Bug) -> Self {
         let machine = Controller::new(NodeId(100), StaticValues::new(), MetadataImage::default());
         let sessions = BrokerSessions::begin(NOW, machine.session_timeout(), machine.image());
-        let (last_contact_at, last_leader) = (OrdMap::new(), NodeId::NONE);
+        let (last_contact_at, last_leader) = (BTreeMap::new(), NodeId::NONE);
         let mut register = Self { machine, bug, sessions, last_contact_at, last_leader };
         let records = if plan.has_eligible {
             bootstrap(&StaticValues::new())

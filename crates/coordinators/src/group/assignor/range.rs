@@ -5,8 +5,8 @@
 //! member can join their records. If the partitions cannot be split evenly, the first members get
 //! one more. The previous assignment has no influence.
 
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
+use std::collections::BTreeMap;
+
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
@@ -14,11 +14,11 @@ use super::spec::{GroupAssignment, GroupSpec, PartitionsByTopic};
 
 pub(super) fn assign(spec: &GroupSpec<'_>) -> GroupAssignment {
     let mut order: Vec<&Text> = spec.members.keys().copied().collect();
-    order.stable_sort_by_key(|id| {
+    order.sort_by_key(|id| {
         let instance_id = spec.members.get(id).and_then(|member| member.instance_id);
         (instance_id.is_none(), instance_id, *id)
     });
-    let mut subscribers: OrdMap<Uuid, Vec<&Text>> = OrdMap::new();
+    let mut subscribers: BTreeMap<Uuid, Vec<&Text>> = BTreeMap::new();
     for id in &order {
         let topics = spec.members.get(id).map(|member| member.topics);
         for topic in topics.into_iter().flatten() {

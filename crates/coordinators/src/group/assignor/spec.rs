@@ -1,27 +1,28 @@
 //! Input and output of assignors.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
 /// Partitions by topic id; topics without partitions are omitted.
-pub type PartitionsByTopic = OrdMap<Uuid, OrdSet<PartitionIndex>>;
+pub type PartitionsByTopic = BTreeMap<Uuid, BTreeSet<PartitionIndex>>;
 
 /// The partitions of each member; all members are included.
-pub type GroupAssignment = OrdMap<Text, PartitionsByTopic>;
+pub type GroupAssignment = BTreeMap<Text, PartitionsByTopic>;
 
 #[derive(Clone, Copy, Debug)]
 pub struct MemberSubscription<'a> {
     pub instance_id: Option<&'a Text>,
-    pub topics: &'a OrdSet<Uuid>,
+    pub topics: &'a BTreeSet<Uuid>,
     /// Its partitions in the previous target assignment.
     pub owned: Option<&'a PartitionsByTopic>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct GroupSpec<'a> {
-    pub members: OrdMap<&'a Text, MemberSubscription<'a>>,
-    pub partition_counts: OrdMap<Uuid, i32>,
+    pub members: BTreeMap<&'a Text, MemberSubscription<'a>>,
+    pub partition_counts: BTreeMap<Uuid, i32>,
 }
 
 impl GroupSpec<'_> {

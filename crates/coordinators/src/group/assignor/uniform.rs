@@ -6,8 +6,8 @@
 //! partitions, unowned ones go to the least loaded subscribers, and then partitions move from more
 //! to less loaded members as long as a single move reduces the imbalance.
 
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
@@ -32,7 +32,7 @@ pub(super) fn assign(spec: &GroupSpec<'_>) -> GroupAssignment {
 #[derive(Debug)]
 struct MemberLoad<'a> {
     id: &'a Text,
-    topics: &'a OrdSet<Uuid>,
+    topics: &'a BTreeSet<Uuid>,
     partitions: PartitionsByTopic,
     load: usize,
 }
@@ -66,9 +66,9 @@ impl<'a> AssignmentDraft<'a> {
     /// Starts with the previous assignment, without partitions that a member no longer subscribes
     /// to.
     fn of(spec: &GroupSpec<'a>) -> Self {
-        let topics: OrdSet<Uuid> =
+        let topics: BTreeSet<Uuid> =
             spec.members.values().flat_map(|member| member.topics.iter().copied()).collect();
-        let mut free: OrdMap<Uuid, OrdSet<PartitionIndex>> = topics
+        let mut free: BTreeMap<Uuid, BTreeSet<PartitionIndex>> = topics
             .iter()
             .map(|topic| (*topic, (0..spec.partition_count(topic)).map(PartitionIndex).collect()))
             .collect();
@@ -79,7 +79,7 @@ impl<'a> AssignmentDraft<'a> {
             for (topic, owned) in subscriber.owned.into_iter().flatten() {
                 let free = free.get_mut(topic).filter(|_| subscriber.topics.contains(topic));
                 let Some(free) = free else { continue };
-                let kept: OrdSet<_> =
+                let kept: BTreeSet<_> =
                     owned.iter().copied().filter(|index| free.remove(index)).collect();
                 load += kept.len();
                 if !kept.is_empty() {
@@ -113,7 +113,7 @@ impl<'a> AssignmentDraft<'a> {
         // Surplus partitions go to members that already have more than the quota, then to the first
         // ones.
         let mut order: Vec<usize> = (0..count).collect();
-        order.stable_sort_by_key(|at| {
+        order.sort_by_key(|at| {
             let load = self.members.get(*at).map_or(0, |member| member.load);
             (std::cmp::Reverse(load.min(quota + 1)), *at)
         });
@@ -129,8 +129,8 @@ impl<'a> AssignmentDraft<'a> {
                 open.push((at, quota - member.load));
             }
         }
-        self.free.stable_sort();
-        open.stable_sort();
+        self.free.sort();
+        open.sort();
         let mut free = std::mem::take(&mut self.free).into_iter();
         for (at, room) in open {
             let Some(member) = self.members.get_mut(at) else { continue };
@@ -140,14 +140,14 @@ impl<'a> AssignmentDraft<'a> {
 
     /// Returns the subscribers of each topic, starting with the topics that have the fewest.
     fn subscribers(&self) -> Vec<(Uuid, Vec<usize>)> {
-        let mut subscribers: OrdMap<Uuid, Vec<usize>> = OrdMap::new();
+        let mut subscribers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
         for (at, member) in self.members.iter().enumerate() {
             for topic in member.topics {
                 subscribers.entry(*topic).or_default().push(at);
             }
         }
         let mut topics: Vec<_> = subscribers.into_iter().collect();
-        topics.stable_sort_by_key(|(topic, members)| (members.len(), *topic));
+        topics.sort_by_key(|(topic, members)| (members.len(), *topic));
         topics
     }
 
@@ -158,13 +158,13 @@ impl<'a> AssignmentDraft<'a> {
     /// Gives each free partition to the subscriber with the fewest partitions. Topics with few
     /// subscribers come first, so that later topics can even out the differences.
     fn spread(&mut self) {
-        let mut free: OrdMap<Uuid, Vec<PartitionIndex>> = OrdMap::new();
+        let mut free: BTreeMap<Uuid, Vec<PartitionIndex>> = BTreeMap::new();
         for (topic, partition) in std::mem::take(&mut self.free) {
             free.entry(topic).or_default().push(partition);
         }
         for (topic, members) in self.subscribers() {
             let Some(partitions) = free.remove(&topic) else { continue };
-            let mut by_load: OrdSet<(usize, usize)> =
+            let mut by_load: BTreeSet<(usize, usize)> =
                 members.iter().map(|at| (self.load(*at), *at)).collect();
             for partition in partitions {
                 let Some((load, at)) = by_load.pop_first() else { break };
@@ -195,9 +195,9 @@ impl<'a> AssignmentDraft<'a> {
         let owns = |draft: &Self, at: usize| {
             draft.members.get(at).is_some_and(|member| member.partitions.contains_key(&topic))
         };
-        let mut by_load: OrdSet<(usize, usize)> =
+        let mut by_load: BTreeSet<(usize, usize)> =
             members.iter().map(|at| (self.load(*at), *at)).collect();
-        let mut owners: OrdSet<(usize, usize)> =
+        let mut owners: BTreeSet<(usize, usize)> =
             by_load.iter().copied().filter(|(_, at)| owns(self, *at)).collect();
         let mut moved = false;
         while let (Some((most, from)), Some((least, to))) =

@@ -1,9 +1,9 @@
 //! The state of a classic group and its members.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::{AtomicAppend, CoordinatorOutput, OnFailure, RequestTicket};
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::api::join_group::{JoinGroupRequestProtocol, JoinGroupResponse};
@@ -69,13 +69,13 @@ pub struct ClassicGroup {
     pub(super) protocol: Option<Text>,
     pub(super) generation: i32,
     pub(super) leader: Option<Text>,
-    pub(super) members: OrdMap<Text, ClassicGroupMember>,
+    pub(super) members: BTreeMap<Text, ClassicGroupMember>,
     /// The protocols that the members support, and the size of their metadata.
     pub(super) protocol_support: ProtocolSupport,
     /// The member ids of static members, by instance id.
-    pub(super) instances: OrdMap<Text, Text>,
+    pub(super) instances: BTreeMap<Text, Text>,
     /// Member ids that were assigned but have not joined yet, with their expiry.
-    pub(super) pending: OrdMap<Text, MonotonicTime>,
+    pub(super) pending: BTreeMap<Text, MonotonicTime>,
     /// When the join phase ends.
     pub(super) join_ends_at: Option<MonotonicTime>,
     pub(super) initial: Option<InitialRebalance>,
@@ -83,7 +83,7 @@ pub struct ClassicGroup {
     pub(super) sync_ends_at: Option<MonotonicTime>,
     /// The topics that its members subscribe to; none if the coordinator cannot parse the
     /// subscriptions.
-    pub(super) subscribed: Option<OrdSet<Text>>,
+    pub(super) subscribed: Option<BTreeSet<Text>>,
     /// Whether the log has a record of the group.
     pub(super) is_recorded: bool,
     pub(super) next_due_at: Option<MonotonicTime>,
@@ -311,7 +311,7 @@ impl ClassicGroup {
 
     /// Elects the protocol: each member votes for its first one that all members support.
     pub(super) fn elect_protocol(&self) -> Option<Text> {
-        let mut votes: OrdMap<&Text, usize> = OrdMap::new();
+        let mut votes: BTreeMap<&Text, usize> = BTreeMap::new();
         for member in self.members.values() {
             let liked = member.protocols.iter().find(|protocol| self.is_common(&protocol.name));
             *votes.entry(&liked?.name).or_default() += 1;
@@ -320,12 +320,12 @@ impl ClassicGroup {
     }
 
     /// The topics that the members subscribe to; none if a subscription cannot be parsed.
-    pub(super) fn read_subscriptions(&self) -> Option<OrdSet<Text>> {
+    pub(super) fn read_subscriptions(&self) -> Option<BTreeSet<Text>> {
         if !self.is_of_consumers() {
             return None;
         }
         let protocol = self.protocol.clone().unwrap_or_default();
-        let mut topics = OrdSet::new();
+        let mut topics = BTreeSet::new();
         for member in self.members.values() {
             topics
                 .extend(subscription(&member.metadata(&protocol))?.topics.iter().map(Text::detach));

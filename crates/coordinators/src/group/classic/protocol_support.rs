@@ -1,7 +1,8 @@
 //! Counts the protocols that the members support, and the size of their metadata. The counts are
 //! updated as members come and go, so that a joining member does not cost a scan of all others.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::codec::Text;
 
 use super::member::ClassicGroupMember;
@@ -9,7 +10,7 @@ use super::member::ClassicGroupMember;
 /// The number of members that support each protocol, and the size of all members' metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ProtocolSupport {
-    supporters: OrdMap<Text, usize>,
+    supporters: BTreeMap<Text, usize>,
     bytes: usize,
 }
 

@@ -1,7 +1,8 @@
 //! SyncGroup: the leader sends the assignment, and all members get their part.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use milena_base::collections::OrdMap;
 use milena_cluster::coordinator::RequestTicket;
 use milena_cluster::time::ClockReading;
 use milena_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
@@ -84,7 +85,7 @@ impl ClassicGroup {
             self.prepare_rebalance(now, settings, outputs);
             return;
         }
-        let mut parts: OrdMap<Text, Bytes> = request
+        let mut parts: BTreeMap<Text, Bytes> = request
             .assignments
             .into_iter()
             .map(|part| (part.member_id, Bytes::copy_from_slice(&part.assignment)))

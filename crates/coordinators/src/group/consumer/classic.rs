@@ -5,9 +5,9 @@
 //! partitions in the subscription, and SyncGroup returns its new assignment. There is no leader,
 //! and members do not wait for each other.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_base::collections::OrdSet;
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::ClockReading;
@@ -263,7 +263,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         topics: &MetadataImage,
         settings: &ConsumerGroupSettings,
     ) -> (Vec<CoordinatorRecord>, Vec<LeaveGroupMemberResponse>) {
-        let mut gone: OrdSet<Text> = OrdSet::new();
+        let mut gone: BTreeSet<Text> = BTreeSet::new();
         let mut responses = Vec::with_capacity(leaving.len());
         for leaver in leaving {
             let found = self.leaver(leaver);

@@ -1,8 +1,8 @@
 //! The state of a consumer group: its members, their target assignment and their current one.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::pattern::PatternError;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
@@ -39,7 +39,7 @@ impl ConsumerGroupState {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ResolvedExpression {
-    pub topics: OrdSet<Text>,
+    pub topics: BTreeSet<Text>,
     /// The metadata offset at which they were resolved.
     pub version: i64,
     pub timestamp: Timestamp,
@@ -56,10 +56,10 @@ pub(super) struct VolatileGroupState {
     pub hashed: Option<MetadataHash>,
     /// The topics that each expression may match: those that a member which subscribed with it may
     /// describe.
-    pub visible_topics: OrdMap<Text, TopicFilter>,
+    pub visible_topics: BTreeMap<Text, TopicFilter>,
     /// The expressions that have become too complex for the topics. Their members get an error,
     /// because they would miss new topics.
-    pub rejected: OrdMap<Text, PatternError>,
+    pub rejected: BTreeMap<Text, PatternError>,
 }
 
 #[derive(Clone, Debug)]
@@ -73,13 +73,13 @@ pub struct ConsumerGroup<R: ConsumerGroupRules = Kip848Rules> {
     pub(super) assignment_epoch: i32,
     /// When it was computed. The last member's departure counts as an assignment.
     pub(super) assigned_at: Timestamp,
-    pub(super) members: OrdMap<Text, ConsumerGroupMember>,
+    pub(super) members: BTreeMap<Text, ConsumerGroupMember>,
     pub(super) static_members: StaticMembers,
     pub(super) subscription_counts: SubscriptionCounts,
-    pub(super) targets: OrdMap<Text, PartitionsByTopic>,
-    pub(super) expressions: OrdMap<Text, ResolvedExpression>,
+    pub(super) targets: BTreeMap<Text, PartitionsByTopic>,
+    pub(super) expressions: BTreeMap<Text, ResolvedExpression>,
     /// The owner of each partition, including members that still have to revoke it.
-    pub(super) owners: OrdMap<Uuid, OrdMap<PartitionIndex, Text>>,
+    pub(super) owners: BTreeMap<Uuid, BTreeMap<PartitionIndex, Text>>,
     /// Whether the log has a record of the subscribed topics, which earlier releases wrote.
     pub(super) has_topics_record: bool,
     pub(super) volatile_state: VolatileGroupState,
@@ -94,12 +94,12 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             metadata_hash: 0,
             assignment_epoch: 0,
             assigned_at: Timestamp::NONE,
-            members: OrdMap::new(),
+            members: BTreeMap::new(),
             static_members: StaticMembers::default(),
             subscription_counts: SubscriptionCounts::default(),
-            targets: OrdMap::new(),
-            expressions: OrdMap::new(),
-            owners: OrdMap::new(),
+            targets: BTreeMap::new(),
+            expressions: BTreeMap::new(),
+            owners: BTreeMap::new(),
             has_topics_record: false,
             volatile_state: VolatileGroupState::default(),
             rules: PhantomData,
@@ -197,11 +197,11 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             };
             assert!(has_nothing_empty(&member.assigned) && has_nothing_empty(&member.pending));
         }
-        let noted: usize = self.owners.values().map(OrdMap::len).sum();
+        let noted: usize = self.owners.values().map(BTreeMap::len).sum();
         assert_eq!(noted, owned, "the owners differ from the assignments");
         assert!(self.assignment_epoch <= self.epoch, "the assignment is ahead of the group");
         self.volatile_state.timers.check_invariants();
-        let mut targeted = OrdSet::new();
+        let mut targeted = BTreeSet::new();
         for (id, partitions) in &self.targets {
             assert!(
                 self.members.contains_key(id),

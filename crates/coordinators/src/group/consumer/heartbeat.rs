@@ -354,7 +354,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     pub(super) fn remove_members(
         &mut self,
         context: &GroupContext<'_>,
-        gone: milena_base::collections::OrdSet<&Text>,
+        gone: std::collections::BTreeSet<&Text>,
     ) -> Vec<CoordinatorRecord> {
         let mut records = record_builder(&self.id);
         gone.iter().for_each(|id| records.delete_member(id));

@@ -1,6 +1,7 @@
 //! What the heartbeats of librdkafka mean, where they differ from those of Kafka's consumer.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use milena_protocol::codec::Text;
 
@@ -25,7 +26,7 @@ pub(super) fn is_premature_report(request: &ConsumerGroupHeartbeatRequest) -> bo
 /// it until then. Repeating it always would cost the client quadratic time in its partitions.
 #[derive(Clone, Debug, Default)]
 pub(super) struct UnconfirmedAssignments {
-    members: OrdSet<Text>,
+    members: BTreeSet<Text>,
 }
 
 impl UnconfirmedAssignments {

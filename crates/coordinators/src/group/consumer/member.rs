@@ -1,9 +1,9 @@
 //! A member of a consumer group: its metadata and its partitions.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatTopicPartitions;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
@@ -12,7 +12,7 @@ use crate::group::membership::{LENGTH_BYTES, MemberState};
 
 /// Partitions by topic id, each with the epoch in which it was assigned; topics without partitions
 /// are omitted.
-pub type OwnedPartitions = OrdMap<Uuid, OrdMap<PartitionIndex, i32>>;
+pub type OwnedPartitions = BTreeMap<Uuid, BTreeMap<PartitionIndex, i32>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClassicMember {
@@ -38,7 +38,7 @@ pub struct ConsumerGroupMember {
     pub client_id: Text,
     pub client_host: Text,
     /// The topics that it subscribes to by name.
-    pub topics: OrdSet<Text>,
+    pub topics: BTreeSet<Text>,
     /// The regular expression of its subscription; never empty.
     pub expression: Option<Text>,
     /// The time in milliseconds that it may take to revoke partitions; −1 unknown.
@@ -84,7 +84,7 @@ impl ConsumerGroupMember {
 
     /// All partitions that it owns, including those to revoke.
     pub fn owned(&self) -> impl Iterator<Item = (Uuid, PartitionIndex)> {
-        let each = |(topic, partitions): (&Uuid, &OrdMap<PartitionIndex, i32>)| {
+        let each = |(topic, partitions): (&Uuid, &BTreeMap<PartitionIndex, i32>)| {
             let topic = *topic;
             partitions.keys().map(move |partition| (topic, *partition)).collect::<Vec<_>>()
         };

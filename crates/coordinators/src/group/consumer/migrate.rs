@@ -5,10 +5,10 @@
 //! consumer group becomes a classic group when its last member with the consumer protocol leaves
 //! and others remain.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_cluster::coordinator::record;
 use milena_cluster::metadata::image::MetadataImage;
@@ -93,7 +93,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         }
         // Epoch 0 means none; a group without a generation starts with 1.
         let epoch = classic.generation.max(1);
-        let mut taken = OrdSet::new();
+        let mut taken = BTreeSet::new();
         let mut members = Vec::with_capacity(classic.members.len());
         for member in &classic.members {
             if has_custom_assignor(member) {
@@ -111,13 +111,13 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         {
             return Err(reject("the metadata of its members is too large"));
         }
-        let names: OrdSet<&Text> = members.iter().flat_map(|member| &member.topics).collect();
+        let names: BTreeSet<&Text> = members.iter().flat_map(|member| &member.topics).collect();
         let metadata_hash = MetadataHash::of(None, &names, topics).hash;
         let mut records = record_builder(id);
         members.iter().for_each(|member| records.member(&member.id, &member_value(member)));
         records.group(&ConsumerGroupMetadataValue { epoch, metadata_hash });
         for member in &members {
-            let each = |(topic, owned): (&Uuid, &OrdMap<PartitionIndex, i32>)| {
+            let each = |(topic, owned): (&Uuid, &BTreeMap<PartitionIndex, i32>)| {
                 (*topic, owned.keys().copied().collect())
             };
             let target: PartitionsByTopic = member.assigned.iter().map(each).collect();
@@ -155,7 +155,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             _ => None,
         };
         let tombstones = records.iter().filter(|record| record.value.is_none());
-        let gone: OrdSet<Text> = tombstones.filter_map(gone).collect();
+        let gone: BTreeSet<Text> = tombstones.filter_map(gone).collect();
         let stays = |member: &&ConsumerGroupMember| !gone.contains(&member.id);
         // Usually other members with the consumer protocol remain, and nothing has to be copied.
         if gone.is_empty() || self.members().filter(stays).any(|member| member.classic.is_none()) {
@@ -191,7 +191,7 @@ fn upgraded(
     protocol: Option<&Text>,
     epoch: i32,
     topics: &MetadataImage,
-    taken: &mut OrdSet<(Uuid, PartitionIndex)>,
+    taken: &mut BTreeSet<(Uuid, PartitionIndex)>,
 ) -> Option<ConsumerGroupMember> {
     let said = protocol.and_then(|name| member.protocols.iter().find(|it| it.name == *name));
     let said = said.or_else(|| member.protocols.first())?;
@@ -250,7 +250,7 @@ pub(super) fn subscription(bytes: &Bytes) -> Option<ConsumerProtocolSubscription
 
 /// Encodes a member's partitions as an assignment of the classic protocol, in the member's version.
 pub(super) fn written_assignment(member: &ConsumerGroupMember, topics: &MetadataImage) -> Bytes {
-    let each = |(topic, owned): (&Uuid, &OrdMap<PartitionIndex, i32>)| {
+    let each = |(topic, owned): (&Uuid, &BTreeMap<PartitionIndex, i32>)| {
         let topic = topics.topic_by_id(*topic)?.name().clone();
         let partitions = owned.keys().copied().collect();
         Some(ConsumerProtocolAssignmentTopicPartition { topic, partitions })

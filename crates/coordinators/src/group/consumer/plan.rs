@@ -1,6 +1,7 @@
 //! The consequences of a change for the group: its next epoch and target assignment.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::pattern::PatternError;
 use milena_cluster::time::{ClockReading, MonotonicTime};
@@ -33,7 +34,7 @@ pub(super) struct GroupContext<'a> {
 pub(super) struct MembershipChange<'a> {
     pub updated: Option<&'a ConsumerGroupMember>,
     pub replaced: Option<&'a Text>,
-    pub gone: OrdSet<&'a Text>,
+    pub gone: BTreeSet<&'a Text>,
     /// Whether the group epoch must increase.
     pub must_grow: bool,
 }
@@ -44,9 +45,9 @@ pub(super) struct RebalancePlan {
     pub assignment_epoch: i32,
     /// The new target assignment, if one was computed.
     pub assignment: Option<GroupAssignment>,
-    pub expressions: OrdMap<Text, ResolvedExpression>,
+    pub expressions: BTreeMap<Text, ResolvedExpression>,
     /// The expressions that could not be matched again, and keep their topics.
-    pub rejected: OrdMap<Text, PatternError>,
+    pub rejected: BTreeMap<Text, PatternError>,
     /// The hash over the subscribed topics, if it was computed.
     pub hashed: Option<MetadataHash>,
     /// Whether the group epoch increases or an expression matches different topics. Changes only
@@ -57,7 +58,7 @@ pub(super) struct RebalancePlan {
     pub member_count: usize,
 }
 
-type MembersById<'a> = OrdMap<&'a Text, &'a ConsumerGroupMember>;
+type MembersById<'a> = BTreeMap<&'a Text, &'a ConsumerGroupMember>;
 
 impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     pub(super) fn unchanged(&self) -> RebalancePlan {
@@ -66,7 +67,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             assignment_epoch: self.assignment_epoch,
             assignment: None,
             expressions: self.expressions.clone(),
-            rejected: OrdMap::new(),
+            rejected: BTreeMap::new(),
             hashed: None,
             has_news: false,
             item_count: 0,
@@ -155,15 +156,15 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     fn look_up(
         &self,
         context: &GroupContext<'_>,
-        wanted: OrdSet<&Text>,
+        wanted: BTreeSet<&Text>,
         records: &mut RecordBuilder,
-    ) -> (OrdMap<Text, ResolvedExpression>, OrdMap<Text, PatternError>) {
+    ) -> (BTreeMap<Text, ResolvedExpression>, BTreeMap<Text, PatternError>) {
         for expression in self.expressions.keys().filter(|it| !wanted.contains(it)) {
             records.delete(EXPRESSION, Some(expression));
         }
         let version = context.topics.offset();
         let is_old = self.volatile_state.compared_with != Some(version);
-        let (mut found, mut rejected) = (OrdMap::new(), OrdMap::new());
+        let (mut found, mut rejected) = (BTreeMap::new(), BTreeMap::new());
         for text in wanted {
             let known = self.expressions.get(text);
             let is_rejected = self.volatile_state.rejected.contains_key(text);
@@ -176,7 +177,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             }
             let topics = match visible.map(|it| topics::matching(text, context.topics, it)) {
                 Some(Ok(topics)) => topics,
-                None => OrdSet::new(),
+                None => BTreeSet::new(),
                 Some(Err(error)) => {
                     rejected.insert(text.clone(), error);
                     known.map(|known| known.topics.clone()).unwrap_or_default()
@@ -206,14 +207,14 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         records: &mut RecordBuilder,
     ) {
         // Many members have the same subscription, and resolving it is most of the work.
-        type SubscriptionKey<'a> = (&'a OrdSet<Text>, Option<&'a Text>);
-        let mut subscribed: OrdMap<SubscriptionKey<'_>, OrdSet<Uuid>> = OrdMap::new();
+        type SubscriptionKey<'a> = (&'a BTreeSet<Text>, Option<&'a Text>);
+        let mut subscribed: BTreeMap<SubscriptionKey<'_>, BTreeSet<Uuid>> = BTreeMap::new();
         for member in members.values() {
             subscribed
                 .entry((&member.topics, member.expression.as_ref()))
                 .or_insert_with(|| topics::subscribed(member, &plan.expressions, context.topics));
         }
-        let nothing = OrdSet::new();
+        let nothing = BTreeSet::new();
         let mut spec = GroupSpec::default();
         for (id, member) in members {
             let key = (&member.topics, member.expression.as_ref());
@@ -273,7 +274,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
 /// The assignor that most members prefer. With a tie or without preferences, the first in the
 /// configuration.
 fn preferred(members: &MembersById<'_>, settings: &ConsumerGroupSettings) -> AssignorKind {
-    let mut votes: OrdMap<AssignorKind, usize> = OrdMap::new();
+    let mut votes: BTreeMap<AssignorKind, usize> = BTreeMap::new();
     let wanted =
         members.values().filter_map(|member| AssignorKind::of_name(member.assignor.as_ref()?));
     for kind in wanted.filter(|kind| settings.assignors.contains(kind)) {

@@ -7,7 +7,8 @@
 //!                                                          until the rest is free
 //! ```
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
 use super::group::ConsumerGroup;
@@ -20,7 +21,7 @@ use crate::group::membership::MemberState;
 pub(super) struct ReconciliationTarget<'a> {
     pub epoch: i32,
     pub target: &'a PartitionsByTopic,
-    pub subscribed: &'a OrdSet<Uuid>,
+    pub subscribed: &'a BTreeSet<Uuid>,
     /// Whether its partitions must be checked against a new subscription although the epoch stays.
     pub has_new_subscription: bool,
     /// The partitions that it reports as owned.
@@ -118,7 +119,7 @@ impl<R: ConsumerGroupRules> ReconciliationStep<'_, R> {
                 && self.aim.target.get(topic).is_some_and(|target| target.contains(partition))
         };
         for (topic, partitions) in &self.member.assigned {
-            let (kept, given): (OrdMap<_, _>, OrdMap<_, _>) =
+            let (kept, given): (BTreeMap<_, _>, BTreeMap<_, _>) =
                 partitions.iter().partition(|(partition, _)| shall_have(topic, partition));
             if !kept.is_empty() {
                 assigned.insert(*topic, kept);

@@ -1,9 +1,9 @@
 //! The records of consumer groups (types 3 to 8 and 16 in `__consumer_offsets`).
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::record::{read_key, read_optional, split};
 use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::consumer_group::{
@@ -85,7 +85,7 @@ pub(super) fn record_builder(group_id: &Text) -> RecordBuilder {
 pub(super) fn target_value(
     partitions: &PartitionsByTopic,
 ) -> ConsumerGroupTargetAssignmentMemberValue {
-    let each = |(topic, partitions): (&_, &OrdSet<_>)| {
+    let each = |(topic, partitions): (&_, &BTreeSet<_>)| {
         let partitions = partitions.iter().copied().collect();
         ConsumerGroupTargetAssignmentMemberTopicPartition { topic_id: *topic, partitions }
     };
@@ -131,7 +131,7 @@ pub(super) fn member_value(member: &ConsumerGroupMember) -> ConsumerGroupMemberM
 fn owned_value(
     owned: &OwnedPartitions,
 ) -> Vec<ConsumerGroupCurrentMemberAssignmentTopicPartitions> {
-    let each = |(topic, partitions): (&_, &OrdMap<_, i32>)| {
+    let each = |(topic, partitions): (&_, &BTreeMap<_, i32>)| {
         ConsumerGroupCurrentMemberAssignmentTopicPartitions {
             topic_id: *topic,
             partitions: partitions.keys().copied().collect(),
@@ -169,7 +169,7 @@ pub(super) fn describe_member(
             .supported_protocols
             .iter()
             .filter({
-                let mut named = OrdSet::new();
+                let mut named = BTreeSet::new();
                 move |protocol| named.insert(&protocol.name)
             })
             .map(protocol)

@@ -3,7 +3,8 @@
 //! The counts are updated as members come and go, so that a member that joins a group of a thousand
 //! does not cost a scan of all of them.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_protocol::codec::Text;
 
 use super::member::ConsumerGroupMember;
@@ -11,9 +12,9 @@ use super::member::ConsumerGroupMember;
 /// The number of members for each name, expression and classic protocol.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct SubscriptionCounts {
-    names: OrdMap<Text, usize>,
-    expressions: OrdMap<Text, usize>,
-    protocols: OrdMap<Text, usize>,
+    names: BTreeMap<Text, usize>,
+    expressions: BTreeMap<Text, usize>,
+    protocols: BTreeMap<Text, usize>,
     classic: usize,
     /// The size of all members' metadata in their records.
     bytes: usize,
@@ -69,7 +70,7 @@ impl SubscriptionCounts {
         &'a self,
         gone: &[&ConsumerGroupMember],
         come: Option<&'a ConsumerGroupMember>,
-    ) -> (OrdSet<&'a Text>, OrdSet<&'a Text>) {
+    ) -> (BTreeSet<&'a Text>, BTreeSet<&'a Text>) {
         let names = gone.iter().flat_map(|member| &member.topics);
         let expressions = gone.iter().filter_map(|member| member.expression.as_ref());
         let mut names = left(&self.names, names);
@@ -80,7 +81,7 @@ impl SubscriptionCounts {
     }
 }
 
-fn forget(counts: &mut OrdMap<Text, usize>, text: &Text) {
+fn forget(counts: &mut BTreeMap<Text, usize>, text: &Text) {
     let count = counts.get_mut(text).expect("the member was added before");
     *count -= 1;
     if *count == 0 {
@@ -90,10 +91,10 @@ fn forget(counts: &mut OrdMap<Text, usize>, text: &Text) {
 
 /// Returns the strings that are still in use after the members in `gone` have left.
 fn left<'a, 'b>(
-    counts: &'a OrdMap<Text, usize>,
+    counts: &'a BTreeMap<Text, usize>,
     gone: impl Iterator<Item = &'b Text>,
-) -> OrdSet<&'a Text> {
-    let mut gone_counts: OrdMap<&Text, usize> = OrdMap::new();
+) -> BTreeSet<&'a Text> {
+    let mut gone_counts: BTreeMap<&Text, usize> = BTreeMap::new();
     for text in gone {
         *gone_counts.entry(text).or_default() += 1;
     }

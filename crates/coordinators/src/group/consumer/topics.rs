@@ -1,6 +1,7 @@
 //! Resolves subscriptions to topics, and detects changes of these topics.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::pattern::{PatternError, StepBudget};
 use milena_protocol::codec::Text;
@@ -19,11 +20,11 @@ pub(super) fn matching(
     expression: &str,
     topics: &MetadataImage,
     visible: &TopicFilter,
-) -> Result<OrdSet<Text>, PatternError> {
+) -> Result<BTreeSet<Text>, PatternError> {
     let mut budget = StepBudget::for_all_names();
     let pattern = expression::compile(expression, &mut budget)?;
     let mut matcher = pattern.matcher(budget);
-    let mut matching = OrdSet::new();
+    let mut matching = BTreeSet::new();
     for name in topics.topics().map(|topic| topic.name()) {
         if matcher.is_match(name)? && visible.allows(name) {
             matching.insert(name.clone());
@@ -35,7 +36,7 @@ pub(super) fn matching(
 /// The topic names that a member subscribes to, including those that match its expression.
 pub(super) fn names<'a>(
     member: &'a ConsumerGroupMember,
-    expressions: &'a OrdMap<Text, ResolvedExpression>,
+    expressions: &'a BTreeMap<Text, ResolvedExpression>,
 ) -> impl Iterator<Item = &'a Text> {
     let expression = member.expression.as_ref().and_then(|it| expressions.get(it));
     member.topics.iter().chain(expression.into_iter().flat_map(|it| &it.topics))
@@ -43,9 +44,9 @@ pub(super) fn names<'a>(
 
 pub(super) fn subscribed(
     member: &ConsumerGroupMember,
-    expressions: &OrdMap<Text, ResolvedExpression>,
+    expressions: &BTreeMap<Text, ResolvedExpression>,
     topics: &MetadataImage,
-) -> OrdSet<Uuid> {
+) -> BTreeSet<Uuid> {
     let id = |name: &Text| topics.topic(name).map(|topic| topic.id());
     names(member, expressions).filter_map(id).collect()
 }

@@ -1,13 +1,14 @@
 //! Static membership (KIP-345): an instance id outlives the member ids of its restarts.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
 use crate::group::decision::GroupError;
 
 #[derive(Clone, Debug, Default)]
-pub struct StaticMembers(OrdMap<Text, Text>);
+pub struct StaticMembers(BTreeMap<Text, Text>);
 
 impl StaticMembers {
     pub fn member_id(&self, instance_id: &str) -> Option<&Text> {

@@ -1,8 +1,8 @@
 //! The session and rebalance timeouts of members. They are not in the log, and restart on loading.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::codec::Text;
 
@@ -11,7 +11,7 @@ const REMOVAL_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, Default)]
 pub struct MemberTimers {
-    members: OrdMap<Text, Deadlines>,
+    members: BTreeMap<Text, Deadlines>,
     /// No timer expires earlier. Heartbeats only lower it, so that they need not scan the group.
     earliest_at: Option<MonotonicTime>,
 }
@@ -76,7 +76,7 @@ impl MemberTimers {
         &self,
         now: MonotonicTime,
         has_not_revoked: impl Fn(&Text, i32) -> bool,
-    ) -> OrdSet<Text> {
+    ) -> BTreeSet<Text> {
         let expired = self.members.iter().filter(|(id, deadlines)| {
             [deadlines.session_at, deadlines.classic_at].into_iter().flatten().any(|at| at <= now)
                 || deadlines
@@ -87,7 +87,7 @@ impl MemberTimers {
     }
 
     /// Makes these members expire again soon, in case their removal cannot be written.
-    pub fn retry_removal(&mut self, now: MonotonicTime, ids: OrdSet<Text>) {
+    pub fn retry_removal(&mut self, now: MonotonicTime, ids: BTreeSet<Text>) {
         let session_at = Some(now.plus(REMOVAL_RETRY_INTERVAL));
         let deadlines = Deadlines { session_at, ..Deadlines::default() };
         self.members.extend(ids.into_iter().map(|id| (id, deadlines)));

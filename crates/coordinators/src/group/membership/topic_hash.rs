@@ -1,6 +1,7 @@
 //! Detects changes of the topics that a group subscribes to.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::Offset;
@@ -8,7 +9,7 @@ use milena_protocol::ids::Offset;
 #[derive(Clone, Debug)]
 pub struct MetadataHash {
     version: Offset,
-    names: OrdSet<Text>,
+    names: BTreeSet<Text>,
     /// The hash; 0 if none of the topics exists.
     pub hash: i64,
 }
@@ -16,7 +17,7 @@ pub struct MetadataHash {
 impl MetadataHash {
     /// The hash over the topics of these names. `known` is returned if it is up to date, because
     /// the cost grows with the number of partitions.
-    pub fn of(known: Option<&Self>, names: &OrdSet<&Text>, topics: &MetadataImage) -> Self {
+    pub fn of(known: Option<&Self>, names: &BTreeSet<&Text>, topics: &MetadataImage) -> Self {
         let version = topics.offset();
         let is_current = |known: &&Self| {
             known.version == version && known.names.iter().eq(names.iter().copied())
@@ -40,7 +41,7 @@ fn hash<'a>(names: impl Iterator<Item = &'a Text>, topics: &MetadataImage) -> i6
         for (index, partition) in topic.partitions() {
             fold.bytes(&index.0.to_be_bytes());
             let rack = |node| topics.broker(node).and_then(|broker| broker.rack.as_ref());
-            let racks: OrdSet<&Text> =
+            let racks: BTreeSet<&Text> =
                 partition.replicas.iter().filter_map(|node| rack(*node)).collect();
             racks.into_iter().for_each(|rack| fold.bytes(rack.as_bytes()));
         }

@@ -5,9 +5,8 @@
 //! partition counts differ by at most one, and partitions do not move as long as this holds.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::Uuid;
 use milena_protocol::partition::TopicIdPartition;
@@ -20,20 +19,20 @@ pub const PROXY_MEMBER_PREFIX: &str = "milena-http-";
 
 #[derive(Clone, Copy, Debug)]
 pub struct ShareSubscription<'a> {
-    pub topics: &'a OrdSet<Uuid>,
+    pub topics: &'a BTreeSet<Uuid>,
     pub owned: Option<&'a PartitionsByTopic>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct ShareGroupSpec<'a> {
-    pub members: OrdMap<&'a Text, ShareSubscription<'a>>,
+    pub members: BTreeMap<&'a Text, ShareSubscription<'a>>,
     pub partitions: PartitionsByTopic,
 }
 
 /// Computes the assignment. Each partition of a topic with subscribers goes to at least one of
 /// them, and each member gets a partition of each set of topics that it shares with others.
 pub fn assign(spec: &ShareGroupSpec<'_>) -> GroupAssignment {
-    let mut subscribers: OrdMap<Uuid, Vec<usize>> = OrdMap::new();
+    let mut subscribers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
     let mut assigned = vec![PartitionsByTopic::new(); spec.members.len()];
     for (at, ((id, member), assigned)) in spec.members.iter().zip(&mut assigned).enumerate() {
         for (topic, all) in member.topics.iter().filter_map(|it| spec.partitions.get_key_value(it))
@@ -45,7 +44,7 @@ pub fn assign(spec: &ShareGroupSpec<'_>) -> GroupAssignment {
             }
         }
     }
-    let mut alike: OrdMap<Vec<usize>, Vec<Uuid>> = OrdMap::new();
+    let mut alike: BTreeMap<Vec<usize>, Vec<Uuid>> = BTreeMap::new();
     for (topic, members) in subscribers {
         alike.entry(members).or_default().push(topic);
     }
@@ -67,7 +66,7 @@ pub fn assign(spec: &ShareGroupSpec<'_>) -> GroupAssignment {
 #[derive(Debug, Default)]
 struct Reader {
     /// Its partitions, as indexes into the list.
-    partitions: OrdSet<usize>,
+    partitions: BTreeSet<usize>,
     quota: usize,
 }
 
@@ -98,7 +97,7 @@ impl TopicShare {
             indexes.map(move |index| TopicIdPartition::new(topic, *index))
         };
         let partitions: Vec<TopicIdPartition> = topics.iter().flat_map(of_topic).collect();
-        let places: OrdMap<TopicIdPartition, usize> =
+        let places: BTreeMap<TopicIdPartition, usize> =
             partitions.iter().enumerate().map(|(place, partition)| (*partition, place)).collect();
         let all: Vec<&ShareSubscription<'_>> = spec.members.values().collect();
         let owned = |at: &usize| -> Vec<usize> {
@@ -115,7 +114,7 @@ impl TopicShare {
         // The extra partitions go first to members with few partitions of other topics, then to
         // those that already have one.
         let mut order: Vec<usize> = (0..members.len()).collect();
-        order.stable_sort_by_key(|reader| {
+        order.sort_by_key(|reader| {
             let load = members.get(*reader).and_then(|at| loads.get(*at)).copied();
             let has = owned.get(*reader).map_or(0, Vec::len);
             (load, Reverse(has.min(quota + 1)), *reader)
@@ -142,7 +141,7 @@ impl TopicShare {
     /// Gives each partition its target number of readers.
     fn distribute(mut self) -> Vec<Vec<TopicIdPartition>> {
         let with_room = self.readers.iter().enumerate().filter(|(_, reader)| reader.room() > 0);
-        let mut open: OrdSet<(Reverse<usize>, usize)> =
+        let mut open: BTreeSet<(Reverse<usize>, usize)> =
             with_room.map(|(at, reader)| (Reverse(reader.room()), at)).collect();
         // Partitions without any reader come first: later ones may need an exchange.
         for sharing in 1..=self.sharing {

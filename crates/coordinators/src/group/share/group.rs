@@ -1,6 +1,7 @@
 //! The state of a share group: its members, their assignments, and the partitions with a state.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, Timestamp};
 
@@ -52,8 +53,8 @@ pub struct ShareGroup {
     pub(super) assignment_epoch: i32,
     /// When the target assignment was computed, or the last member left.
     pub(super) assigned_at: Timestamp,
-    pub(super) members: OrdMap<Text, ShareGroupMember>,
-    pub(super) targets: OrdMap<Text, PartitionsByTopic>,
+    pub(super) members: BTreeMap<Text, ShareGroupMember>,
+    pub(super) targets: BTreeMap<Text, PartitionsByTopic>,
     /// The partitions with a state; none if nothing is recorded.
     pub(super) states: Option<PartitionStates>,
     pub(super) volatile_state: VolatileShareState,
@@ -67,8 +68,8 @@ impl ShareGroup {
             metadata_hash: 0,
             assignment_epoch: 0,
             assigned_at: Timestamp::NONE,
-            members: OrdMap::new(),
-            targets: OrdMap::new(),
+            members: BTreeMap::new(),
+            targets: BTreeMap::new(),
             states: None,
             volatile_state: VolatileShareState::default(),
         }

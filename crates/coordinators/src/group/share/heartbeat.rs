@@ -1,6 +1,7 @@
 //! ShareGroupHeartbeat, with which members join, stay and leave.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_protocol::api::share_group_heartbeat::{
     ShareGroupHeartbeatAssignment, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
@@ -180,7 +181,7 @@ impl ShareGroup {
         let planned = plan.assignment.as_ref().and_then(|it| it.get(&updated.id));
         let target = planned.or_else(|| self.targets.get(&updated.id));
         // The assignment may be older than the subscription.
-        let subscribed: OrdSet<_> = subscribed_ids(updated, context.topics).collect();
+        let subscribed: BTreeSet<_> = subscribed_ids(updated, context.topics).collect();
         let target = target.into_iter().flatten().filter(|(topic, _)| subscribed.contains(*topic));
         let assigned = target.map(|(topic, partitions)| (*topic, partitions.clone())).collect();
         let mut member = ShareGroupMember { assigned, ..updated.clone() };
@@ -244,7 +245,7 @@ impl ShareGroup {
     pub(super) fn remove_members(
         &mut self,
         context: &GroupContext<'_>,
-        gone: OrdSet<&Text>,
+        gone: BTreeSet<&Text>,
     ) -> Vec<CoordinatorRecord> {
         let mut records = record_builder(&self.id);
         gone.iter().for_each(|id| records.delete_member(id));

@@ -1,6 +1,7 @@
 //! A member of a share group.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_protocol::codec::Text;
 
 use crate::group::assignor::PartitionsByTopic;
@@ -16,7 +17,7 @@ pub struct ShareGroupMember {
     pub rack_id: Option<Text>,
     pub client_id: Text,
     pub client_host: Text,
-    pub topics: OrdSet<Text>,
+    pub topics: BTreeSet<Text>,
     pub epoch: i32,
     /// The previous member epoch, which the member still uses if it missed the last response.
     pub previous_epoch: i32,

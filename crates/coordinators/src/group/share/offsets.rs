@@ -5,9 +5,9 @@
 //! therefore first records the intended change, then requests the state change, and responds
 //! afterwards.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_cluster::coordinator::RequestTicket;
 use milena_cluster::metadata::image::MetadataImage;
@@ -61,7 +61,7 @@ impl ShareGroup {
             };
             return ShareGroupStep::respond(ticket, Reply::AlterShareOffsets(response));
         }
-        let mut starts = OrdMap::new();
+        let mut starts = BTreeMap::new();
         let mut altered = StatesByTopic::new();
         let mut responses = Vec::with_capacity(requested.len());
         for topic in requested {
@@ -135,7 +135,7 @@ impl ShareGroup {
     fn add_other_partitions(
         &self,
         altered: &mut StatesByTopic,
-        starts: &mut OrdMap<TopicIdPartition, Option<Offset>>,
+        starts: &mut BTreeMap<TopicIdPartition, Option<Offset>>,
         topics: &MetadataImage,
     ) {
         let nothing = PartitionStates::default();
@@ -199,7 +199,7 @@ impl ShareGroup {
         }
         let mut states = self.states.clone().unwrap_or_default();
         let mut deleted = Vec::new();
-        let mut named = OrdSet::new();
+        let mut named = BTreeSet::new();
         let mut responses = Vec::with_capacity(requested.len());
         for topic in requested {
             if !named.insert(topic.topic_name.clone()) {

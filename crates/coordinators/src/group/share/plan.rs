@@ -1,6 +1,7 @@
 //! The consequences of a change for the group: its next epoch and target assignment.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::codec::Text;
@@ -26,7 +27,7 @@ pub(super) struct GroupContext<'a> {
 #[derive(Clone, Debug, Default)]
 pub(super) struct MembershipChange<'a> {
     pub updated: Option<&'a ShareGroupMember>,
-    pub gone: OrdSet<&'a Text>,
+    pub gone: BTreeSet<&'a Text>,
     /// Whether the group epoch must increase.
     pub must_grow: bool,
 }
@@ -43,7 +44,7 @@ pub(super) struct RebalancePlan {
     hashed: Option<MetadataHash>,
 }
 
-type MembersById<'a> = OrdMap<&'a Text, &'a ShareGroupMember>;
+type MembersById<'a> = BTreeMap<&'a Text, &'a ShareGroupMember>;
 
 impl ShareGroup {
     pub(super) fn unchanged(&self) -> RebalancePlan {
@@ -80,7 +81,7 @@ impl ShareGroup {
         let mut members: MembersById<'_> =
             self.members.iter().filter(|(id, _)| !change.gone.contains(id)).collect();
         members.extend(change.updated.map(|member| (&member.id, member)));
-        let names: OrdSet<&Text> = members.values().flat_map(|member| &member.topics).collect();
+        let names: BTreeSet<&Text> = members.values().flat_map(|member| &member.topics).collect();
         let known = self.volatile_state.hashed.as_ref();
         let hashed = MetadataHash::of(known, &names, context.topics);
         let metadata_hash = hashed.hash;
@@ -115,7 +116,7 @@ impl ShareGroup {
     }
 
     /// The partitions of these topics that have a state.
-    fn assignable(&self, names: &OrdSet<&Text>, topics: &MetadataImage) -> PartitionsByTopic {
+    fn assignable(&self, names: &BTreeSet<&Text>, topics: &MetadataImage) -> PartitionsByTopic {
         let ids = names.iter().filter_map(|name| topics.topic(name)).map(|topic| topic.id());
         let states = self.states.as_ref();
         let with_state = |id: Uuid| Some((id, states?.initialized.get(&id)?.partitions.clone()));
@@ -145,14 +146,14 @@ impl ShareGroup {
         records: &mut RecordBuilder,
     ) {
         // Many members have the same subscription, and resolving it is most of the work.
-        let mut subscribed: OrdMap<&OrdSet<Text>, OrdSet<Uuid>> = OrdMap::new();
+        let mut subscribed: BTreeMap<&BTreeSet<Text>, BTreeSet<Uuid>> = BTreeMap::new();
         for member in members.values() {
             subscribed
                 .entry(&member.topics)
                 .or_insert_with(|| subscribed_ids(member, context.topics).collect());
         }
-        let nothing = OrdSet::new();
-        let mut spec = ShareGroupSpec { members: OrdMap::new(), partitions };
+        let nothing = BTreeSet::new();
+        let mut spec = ShareGroupSpec { members: BTreeMap::new(), partitions };
         for (id, member) in members {
             let topics = subscribed.get(&member.topics).unwrap_or(&nothing);
             let owned = self.targets.get(*id);
@@ -166,7 +167,8 @@ impl ShareGroup {
             }
         }
         records.assignment(plan.epoch, context.now.wall);
-        plan.item_count = members.len() + spec.partitions.values().map(OrdSet::len).sum::<usize>();
+        plan.item_count =
+            members.len() + spec.partitions.values().map(BTreeSet::len).sum::<usize>();
         plan.assignment_epoch = plan.epoch;
         plan.assignment = Some(assignment);
     }

@@ -1,6 +1,7 @@
 //! The records of share groups (types 10 to 15 in `__consumer_offsets`).
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_cluster::coordinator::record::{read_key, read_optional, split};
 use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::share_group::{
@@ -82,7 +83,7 @@ pub(super) fn member_value(member: &ShareGroupMember) -> ShareGroupMemberMetadat
 pub(super) fn target_value(
     partitions: &PartitionsByTopic,
 ) -> ShareGroupTargetAssignmentMemberValue {
-    let each = |(topic, partitions): (&_, &OrdSet<_>)| {
+    let each = |(topic, partitions): (&_, &BTreeSet<_>)| {
         let partitions = partitions.iter().copied().collect();
         ShareGroupTargetAssignmentMemberTopicPartition { topic_id: *topic, partitions }
     };
@@ -92,7 +93,7 @@ pub(super) fn target_value(
 }
 
 pub(super) fn current_value(member: &ShareGroupMember) -> ShareGroupCurrentMemberAssignmentValue {
-    let each = |(topic, partitions): (&_, &OrdSet<_>)| {
+    let each = |(topic, partitions): (&_, &BTreeSet<_>)| {
         let partitions = partitions.iter().copied().collect();
         ShareGroupCurrentMemberAssignmentTopicPartitions { topic_id: *topic, partitions }
     };

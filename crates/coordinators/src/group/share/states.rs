@@ -4,7 +4,8 @@
 //! its state exists, then *initialized*, and only then is it assigned to members. While the states
 //! of a topic are being deleted, the topic is *deleting*.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::share_group::{
@@ -16,11 +17,11 @@ use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicStates {
     pub name: Text,
-    pub partitions: OrdSet<PartitionIndex>,
+    pub partitions: BTreeSet<PartitionIndex>,
 }
 
 /// Partitions by topic id; topics without partitions are omitted.
-pub type StatesByTopic = OrdMap<Uuid, TopicStates>;
+pub type StatesByTopic = BTreeMap<Uuid, TopicStates>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionStates {
@@ -28,7 +29,7 @@ pub struct PartitionStates {
     /// Partitions that have a state.
     pub initialized: StatesByTopic,
     /// Topics whose states are being deleted, with their names.
-    pub deleting: OrdMap<Uuid, Text>,
+    pub deleting: BTreeMap<Uuid, Text>,
 }
 
 impl PartitionStates {
@@ -48,7 +49,7 @@ impl PartitionStates {
             let has = |index: &PartitionIndex| {
                 known.is_some_and(|known| known.partitions.contains(index))
             };
-            let partitions: OrdSet<PartitionIndex> =
+            let partitions: BTreeSet<PartitionIndex> =
                 topic.partitions().map(|(index, _)| index).filter(|index| !has(index)).collect();
             if !partitions.is_empty() {
                 let name = topic.name().clone();
@@ -90,9 +91,9 @@ impl PartitionStates {
         &mut self,
         topic: Uuid,
         topics: &MetadataImage,
-    ) -> OrdSet<PartitionIndex> {
+    ) -> BTreeSet<PartitionIndex> {
         let known = [self.initializing.remove(&topic), self.initialized.remove(&topic)];
-        let mut partitions = OrdSet::new();
+        let mut partitions = BTreeSet::new();
         for states in known.into_iter().flatten() {
             partitions.extend(states.partitions);
             self.deleting.insert(topic, states.name);
@@ -108,7 +109,7 @@ impl PartitionStates {
     }
 
     /// All topics with a state, or with one that is being created or deleted.
-    pub(super) fn topics(&self) -> OrdSet<Uuid> {
+    pub(super) fn topics(&self) -> BTreeSet<Uuid> {
         let known = self.initializing.keys().chain(self.initialized.keys());
         known.chain(self.deleting.keys()).copied().collect()
     }

@@ -1,6 +1,7 @@
 //! How a share group handles heartbeats and completed changes of partition states.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_cluster::coordinator::{CoordinatorRecord, RequestTicket};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::{ClockReading, MonotonicTime};
@@ -46,7 +47,7 @@ impl ShareGroup {
         let names = request.subscribed_topic_names.as_deref().filter(|_| !leaves);
         let missing = self.missing_states(names, topics);
         let may_create = !missing.is_empty() && !self.is_pausing(now.instant);
-        let named: OrdSet<&Text> = names.into_iter().flatten().collect();
+        let named: BTreeSet<&Text> = names.into_iter().flatten().collect();
         let waits = may_create && missing.values().any(|states| named.contains(&states.name));
         let mut step = ShareGroupStep::default();
         if leaves || names.is_some() {
@@ -208,7 +209,7 @@ impl ShareGroup {
             return;
         }
         let mut states = self.states.clone().unwrap_or_default();
-        let mut starts: OrdMap<TopicIdPartition, Option<Offset>> = OrdMap::new();
+        let mut starts: BTreeMap<TopicIdPartition, Option<Offset>> = BTreeMap::new();
         for (topic, new) in &missing {
             let start = states.default_start(*topic);
             let each = new.partitions.iter();

@@ -1,8 +1,8 @@
 //! Decisions about a group that build on each other: its next epoch, target tasks and members.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::{ClockReading, MonotonicTime};
@@ -199,7 +199,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
         let item_count = self.group.members.len() + tasks.len();
         let members = self.group.members.iter();
         let members = members.filter(|(_, member)| self.group.counts_on(member));
-        let members: OrdMap<_, _> = members
+        let members: BTreeMap<_, _> = members
             .map(|(id, member)| (id, (member.process(), self.group.targets.get(id))))
             .collect();
         let spec = TaskSpec { members, tasks, standbys: context.settings.standby_replicas };

@@ -1,9 +1,9 @@
 //! The state of a streams group: its topology, its members, and their tasks.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::api::streams_group_describe::StreamsGroupDescribeTopologyDescription;
 use milena_protocol::codec::Text;
@@ -87,9 +87,9 @@ pub struct StreamsGroup<R: StreamsGroupRules = Kip1071Rules> {
     /// When it was computed. The last member's departure counts as an assignment.
     pub(super) assigned_at: Timestamp,
     pub(super) topology: Option<StreamsGroupTopologyValue>,
-    pub(super) members: OrdMap<Text, StreamsGroupMember>,
+    pub(super) members: BTreeMap<Text, StreamsGroupMember>,
     pub(super) static_members: StaticMembers,
-    pub(super) targets: OrdMap<Text, TargetTasks>,
+    pub(super) targets: BTreeMap<Text, TargetTasks>,
     pub(super) volatile_state: VolatileStreamsState,
     pub(super) rules: PhantomData<R>,
 }
@@ -105,9 +105,9 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
             assignment_epoch: 0,
             assigned_at: Timestamp::NONE,
             topology: None,
-            members: OrdMap::new(),
+            members: BTreeMap::new(),
             static_members: StaticMembers::default(),
-            targets: OrdMap::new(),
+            targets: BTreeMap::new(),
             volatile_state: VolatileStreamsState::default(),
             rules: PhantomData,
         }
@@ -185,8 +185,8 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
     }
 
     pub fn check_invariants(&self) {
-        let mut active = OrdSet::new();
-        let mut in_process = OrdSet::new();
+        let mut active = BTreeSet::new();
+        let mut in_process = BTreeSet::new();
         for (id, member) in &self.members {
             assert_eq!(*id, member.id, "a member is stored under another id");
             assert!(member.epoch <= self.epoch, "{id} is ahead of the group");
@@ -203,7 +203,7 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         }
         assert!(self.assignment_epoch <= self.epoch, "the assignment is ahead of the group");
         self.volatile_state.timers.check_invariants();
-        let mut targeted = OrdSet::new();
+        let mut targeted = BTreeSet::new();
         for (id, tasks) in &self.targets {
             assert!(self.members.contains_key(id), "{id} is not a member and has target tasks");
             let active = tasks.iter().filter(|(role, _)| *role == TaskRole::Active);

@@ -1,8 +1,8 @@
 //! A member of a streams group: a thread of a Streams application.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::codec::Text;
 
 use super::task::{HeldTasks, TaskId, TaskRole};
@@ -33,7 +33,7 @@ pub struct StreamsGroupMember {
     pub process_id: Text,
     pub user_endpoint: Option<UserEndpoint>,
     /// Tags for rack-aware assignment.
-    pub client_tags: OrdMap<Text, Text>,
+    pub client_tags: BTreeMap<Text, Text>,
     pub epoch: i32,
     pub previous_epoch: i32,
     pub state: MemberState,

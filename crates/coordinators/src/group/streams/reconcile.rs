@@ -7,7 +7,7 @@
 //!                                                      until the rest is free
 //! ```
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
 
 use super::group::StreamsGroup;
 use super::member::StreamsGroupMember;
@@ -73,8 +73,8 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
 
     /// The tasks that are active in other members, and all tasks of other members in the same
     /// process.
-    fn taken_from(&self, member: &StreamsGroupMember) -> (OrdSet<&TaskId>, OrdSet<&TaskId>) {
-        let (mut active, mut in_process) = (OrdSet::new(), OrdSet::new());
+    fn taken_from(&self, member: &StreamsGroupMember) -> (BTreeSet<&TaskId>, BTreeSet<&TaskId>) {
+        let (mut active, mut in_process) = (BTreeSet::new(), BTreeSet::new());
         for other in self.members.values().filter(|other| other.id != member.id) {
             let is_active = |(role, _): &&(TaskRole, TaskId)| *role == TaskRole::Active;
             active.extend(other.held().filter(is_active).map(|(_, task)| task));

@@ -1,6 +1,7 @@
 //! The records of streams groups (types 17 and 19 to 23 in `__consumer_offsets`).
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_cluster::coordinator::record::{read_key, read_optional, split};
 use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::streams_group::{
@@ -133,7 +134,7 @@ pub(super) fn current_value(
 
 /// The tasks of one role. Only active tasks have the epochs in which they were assigned.
 fn held_ids(tasks: &HeldTasks, role: TaskRole) -> Vec<StreamsGroupCurrentMemberAssignmentTaskIds> {
-    let mut grouped: OrdMap<&Text, (Vec<PartitionIndex>, Vec<i32>)> = OrdMap::new();
+    let mut grouped: BTreeMap<&Text, (Vec<PartitionIndex>, Vec<i32>)> = BTreeMap::new();
     for ((_, task), epoch) in tasks.iter().filter(|((of, _), _)| *of == role) {
         let (partitions, epochs) = grouped.entry(&task.subtopology).or_default();
         partitions.push(task.partition);

@@ -1,6 +1,7 @@
 //! Tasks: the work of a subtopology for one partition of its topics.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_protocol::codec::Text;
 use milena_protocol::ids::PartitionIndex;
 
@@ -18,17 +19,17 @@ pub enum TaskRole {
     Standby,
 }
 
-pub type TargetTasks = OrdSet<(TaskRole, TaskId)>;
+pub type TargetTasks = BTreeSet<(TaskRole, TaskId)>;
 
 /// The tasks that a member has, each with the member epoch in which it was assigned.
-pub type HeldTasks = OrdMap<(TaskRole, TaskId), i32>;
+pub type HeldTasks = BTreeMap<(TaskRole, TaskId), i32>;
 
 /// The partitions by subtopology, as messages and records have them.
 pub(super) fn by_subtopology<'a>(
     tasks: impl Iterator<Item = &'a (TaskRole, TaskId)>,
     role: TaskRole,
-) -> OrdMap<&'a Text, Vec<PartitionIndex>> {
-    let mut grouped: OrdMap<&Text, Vec<PartitionIndex>> = OrdMap::new();
+) -> BTreeMap<&'a Text, Vec<PartitionIndex>> {
+    let mut grouped: BTreeMap<&Text, Vec<PartitionIndex>> = BTreeMap::new();
     for (_, task) in tasks.filter(|(of, _)| *of == role) {
         grouped.entry(&task.subtopology).or_default().push(task.partition);
     }

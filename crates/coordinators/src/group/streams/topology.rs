@@ -1,6 +1,7 @@
 //! The topology that the members of a streams group run, in the form of its record.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_cluster::metadata::topic_names;
 use milena_protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatCopartitionGroup, StreamsGroupHeartbeatKeyValue,
@@ -81,7 +82,7 @@ pub(super) fn check_size(topology: &StreamsGroupTopologyValue) -> Result<(), Gro
     Ok(())
 }
 
-pub(super) fn topics(topology: &StreamsGroupTopologyValue) -> OrdSet<&Text> {
+pub(super) fn topics(topology: &StreamsGroupTopologyValue) -> BTreeSet<&Text> {
     let each = topology.subtopologies.iter().flat_map(|it| {
         let internal = it.repartition_source_topics.iter().chain(&it.state_changelog_topics);
         let names = it.source_topics.iter().chain(&it.repartition_sink_topics);

@@ -139,7 +139,7 @@ impl Log {
     }
 
     fn transactions(&self) -> Vec<(String, TransactionMetadata)> {
-        let mut latest = milena_base::collections::OrdMap::new();
+        let mut latest = std::collections::BTreeMap::new();
         for entry in self.entries() {
             if let LogEntry::Record { record, .. } = entry {
                 let (id, state) = transaction::record::read(&record).unwrap();

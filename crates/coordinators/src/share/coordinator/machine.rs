@@ -8,10 +8,10 @@
 //! large for one record gets none, and the log grows until the state shrinks.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::coordinator::{
     AtomicAppend, CoordinatorMachine, CoordinatorOutput, CoordinatorOutputs, CoordinatorRecord,
     OnFailure, ProducerIdentity, ReplayedRecord, RequestTicket,
@@ -55,7 +55,7 @@ pub struct ShareCoordinator {
     /// Its partition, and the epoch in which it leads it.
     partition: (PartitionIndex, LeaderEpoch),
     metadata: Arc<MetadataImage>,
-    states: OrdMap<SharePartitionKey, StoredState>,
+    states: BTreeMap<SharePartitionKey, StoredState>,
     /// The offset after the last record that was replayed.
     log_end: Offset,
     next_upkeep_at: Option<MonotonicTime>,
@@ -74,7 +74,7 @@ impl ShareCoordinator {
             settings,
             partition: (partition, epoch),
             metadata: Arc::default(),
-            states: OrdMap::new(),
+            states: BTreeMap::new(),
             log_end: Offset::ZERO,
             next_upkeep_at: None,
         }

@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 
-use milena_base::sort::StableSort;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, Timestamp};
 
@@ -81,7 +80,7 @@ impl<R: ShareRules> SharePartition<R> {
             return Vec::new();
         }
         let mut found = self.keys.blockers(MAX_SEARCHED_RECORDS);
-        found.stable_sort_by_key(|(offset, blocked)| (Reverse(*blocked), *offset));
+        found.sort_by_key(|(offset, blocked)| (Reverse(*blocked), *offset));
         let retries = self.waiting.retries.iter().take(MAX_SEARCHED_RETRIES);
         let retries: Vec<_> = retries.map(|batch| batch.span()).collect();
         let has_failed = |offset: Offset| {

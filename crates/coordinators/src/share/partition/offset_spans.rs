@@ -1,12 +1,12 @@
 //! A set of offsets, kept as ranges that do not touch each other.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::Offset;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct OffsetSpans(OrdMap<Offset, Offset>);
+pub(super) struct OffsetSpans(BTreeMap<Offset, Offset>);
 
 impl OffsetSpans {
     pub(super) fn add(&mut self, span: Range<Offset>) {

@@ -6,9 +6,9 @@
 //! finished; neighbours that can be joined are joined; the indexes name exactly the ranges that
 //! they are for.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::Offset;
@@ -122,11 +122,11 @@ pub(super) struct DeliveryRanges {
     start: Offset,
     end: Offset,
     /// By their first offset, with the offset after their last one.
-    ranges: OrdMap<Offset, (Offset, Delivery)>,
+    ranges: BTreeMap<Offset, (Offset, Delivery)>,
     /// The first offsets of available ranges.
-    available: OrdSet<Offset>,
+    available: BTreeSet<Offset>,
     /// The first offsets of acquired ranges, by lock expiry.
-    locks: OrdSet<(MonotonicTime, Offset)>,
+    locks: BTreeSet<(MonotonicTime, Offset)>,
     /// The first waiting record, which the start must not pass.
     kept_from: Option<Offset>,
     totals: RecordTotals,
@@ -174,9 +174,9 @@ impl DeliveryRanges {
         Self {
             start,
             end: start,
-            ranges: OrdMap::new(),
-            available: OrdSet::new(),
-            locks: OrdSet::new(),
+            ranges: BTreeMap::new(),
+            available: BTreeSet::new(),
+            locks: BTreeSet::new(),
             kept_from: None,
             totals: RecordTotals::default(),
         }
@@ -237,7 +237,7 @@ impl DeliveryRanges {
         }
         let first = std::mem::replace(&mut self.end, end);
         // A state with waiting records has millions of these in a row, and no index names them.
-        if let Some(last) = self.ranges.last_value_mut()
+        if let Some(last) = self.ranges.values_mut().next_back()
             && matches!(delivery.phase, DeliveryPhase::Finished(_))
             && let Some(joined) = last.1.joined(&delivery)
         {
@@ -365,7 +365,7 @@ impl DeliveryRanges {
     pub(super) fn check_invariants(&self) {
         let mut at = self.start;
         let mut totals = RecordTotals::default();
-        let (mut available, mut locks) = (OrdSet::new(), OrdSet::new());
+        let (mut available, mut locks) = (BTreeSet::new(), BTreeSet::new());
         let mut before: Option<&Delivery> = None;
         for (first, (end, delivery)) in &self.ranges {
             assert!(*first == at && *end > at, "ranges leave out or repeat offsets");

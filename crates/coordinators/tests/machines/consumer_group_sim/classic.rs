@@ -1,7 +1,8 @@
 //! Consumers of the classic protocol in the same group.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::record;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::group::GroupRequestContext;
@@ -205,7 +206,7 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
 }
 
 fn subscription(consumer: &SimulatedConsumer, topics: &MetadataImage) -> Bytes {
-    let mut owned: OrdMap<Text, Vec<PartitionIndex>> = OrdMap::new();
+    let mut owned: BTreeMap<Text, Vec<PartitionIndex>> = BTreeMap::new();
     for (topic, index) in &consumer.owned {
         if let Some(topic) = topics.topic_by_id(*topic) {
             owned.entry(topic.name().clone()).or_default().push(PartitionIndex(*index));
@@ -223,7 +224,7 @@ fn subscription(consumer: &SimulatedConsumer, topics: &MetadataImage) -> Bytes {
     record::value(1, &said).unwrap()
 }
 
-fn assignment(bytes: &Bytes, topics: &MetadataImage) -> OrdSet<ConsumedPartition> {
+fn assignment(bytes: &Bytes, topics: &MetadataImage) -> BTreeSet<ConsumedPartition> {
     let said: ConsumerProtocolAssignment = record::read_value(bytes).unwrap();
     let assigned = said.assigned_partitions.into_iter().filter_map(|topic| {
         let id = topics.topic(&topic.topic)?.id();

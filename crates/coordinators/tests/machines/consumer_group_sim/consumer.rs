@@ -1,6 +1,7 @@
 //! A consumer with its view of the group.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
     ConsumerGroupHeartbeatTopicPartitions,
@@ -26,9 +27,9 @@ pub struct SimulatedConsumer {
     pub expression: Option<&'static str>,
     pub epoch: i32,
     /// The partitions that it reads now.
-    pub owned: OrdSet<ConsumedPartition>,
+    pub owned: BTreeSet<ConsumedPartition>,
     /// Its last assignment.
-    pub reported: OrdSet<ConsumedPartition>,
+    pub reported: BTreeSet<ConsumedPartition>,
     /// When it finishes revoking partitions.
     pub revokes_until: Option<u64>,
     /// Whether its owned partitions have changed since its last report.
@@ -58,8 +59,8 @@ impl SimulatedConsumer {
             topics: vec!["t"],
             expression: None,
             epoch: 0,
-            owned: OrdSet::new(),
-            reported: OrdSet::new(),
+            owned: BTreeSet::new(),
+            reported: BTreeSet::new(),
             revokes_until: None,
             has_news: false,
             says_all: true,

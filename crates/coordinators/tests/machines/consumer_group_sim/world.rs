@@ -1,6 +1,7 @@
 //! A group and its consumers under faults, and the checks that they recover.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_coordinators::group::GroupRequestContext;
@@ -135,7 +136,7 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
     pub fn check_owners(&self) -> Result<(), String> {
         for consumer in &self.consumers {
             let Some(member) = self.group.member(&consumer.id) else { continue };
-            let known: OrdSet<ConsumedPartition> =
+            let known: BTreeSet<ConsumedPartition> =
                 member.owned().map(|(topic, index)| (topic, index.0)).collect();
             if !consumer.owned.is_subset(&known) {
                 return Err(format!("{} reads {:?} unknown", consumer.id, consumer.owned));
@@ -411,8 +412,8 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
     /// Checks that all members have their target assignment, and every subscribed partition has a
     /// reader.
     fn check_healed(&mut self) -> Result<(), String> {
-        let ids: OrdSet<&str> = self.consumers.iter().map(|it| it.id.as_str()).collect();
-        let members: OrdSet<&str> = self.group.members().map(|it| it.id.as_str()).collect();
+        let ids: BTreeSet<&str> = self.consumers.iter().map(|it| it.id.as_str()).collect();
+        let members: BTreeSet<&str> = self.group.members().map(|it| it.id.as_str()).collect();
         if ids != members {
             return Err(format!("{ids:?} run, and {members:?} are in the group"));
         }
@@ -421,17 +422,17 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
         if self.group.state() != expected {
             return Err(format!("the group is {:?}", self.group.state()));
         }
-        let mut read = OrdSet::new();
+        let mut read = BTreeSet::new();
         for consumer in &self.consumers {
             let member = self.group.member(&consumer.id).ok_or("a member is gone")?;
-            let has: OrdSet<ConsumedPartition> =
+            let has: BTreeSet<ConsumedPartition> =
                 member.owned().map(|(topic, index)| (topic, index.0)).collect();
             if consumer.owned != has || !member.pending.is_empty() {
                 return Err(format!("{} reads {:?}, not {has:?}", consumer.id, consumer.owned));
             }
             read.extend(has);
         }
-        let wanted: OrdSet<ConsumedPartition> = self
+        let wanted: BTreeSet<ConsumedPartition> = self
             .topics
             .image
             .topics()

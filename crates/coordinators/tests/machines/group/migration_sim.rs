@@ -5,7 +5,8 @@
 //! `MIGRATION_SEEDS=1000000 cargo test -r -p milena-coordinators group::migration_sim` runs that
 //! many schedules.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_cluster::coordinator::RequestTicket;
 use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatTopicPartitions,
@@ -44,7 +45,7 @@ struct MigratingClient {
     joiner: JoiningMember,
     phase: MigrationPhase,
     /// The partitions that it reads.
-    owned: OrdSet<i32>,
+    owned: BTreeSet<i32>,
     /// The last time it learned that it is in the group.
     last_contact_at: u64,
     /// Members of the consumer protocol generate their own ids.
@@ -57,7 +58,7 @@ impl MigratingClient {
             is_classic,
             joiner: JoiningMember { metadata: owning(&[]), version: 5, ..JoiningMember::new() },
             phase: MigrationPhase::Out,
-            owned: OrdSet::new(),
+            owned: BTreeSet::new(),
             last_contact_at: 0,
             incarnation: 0,
         }
@@ -224,7 +225,7 @@ impl MigrationSimulation {
     }
 
     fn check(&mut self) {
-        let mut owned = OrdSet::new();
+        let mut owned = BTreeSet::new();
         for client in &self.clients {
             for partition in &client.owned {
                 assert!(owned.insert(*partition), "{partition} has two readers");

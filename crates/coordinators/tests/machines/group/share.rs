@@ -1,9 +1,9 @@
 //! Share groups: members, and administrators who change offsets.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::coordinator::RequestTicket;
 use milena_coordinators::group::{
     GroupRequest, GroupRequestContext, GroupSettings, Reply, ShareStatesChange, ShareStatesEffect,
@@ -56,7 +56,7 @@ fn group(topics: &[(&str, i32)]) -> CoordinatorFixture {
     CoordinatorFixture::with_topics(GroupSettings::default(), topics)
 }
 
-fn starts(effect: &ShareStatesEffect) -> OrdMap<TopicIdPartition, Option<Offset>> {
+fn starts(effect: &ShareStatesEffect) -> BTreeMap<TopicIdPartition, Option<Offset>> {
     match &effect.change {
         ShareStatesChange::Create { starts, .. } => starts.clone(),
         ShareStatesChange::Delete(_) => panic!("states are deleted"),
@@ -286,7 +286,7 @@ fn new_partitions_are_read_from_their_first_record() {
     let topic = incarnation("t", 0);
     let new =
         [1, 2].map(|index| (TopicIdPartition::new(topic, PartitionIndex(index)), Some(Offset(0))));
-    assert_eq!(starts(&world.effect()), OrdMap::from(new));
+    assert_eq!(starts(&world.effect()), BTreeMap::from(new));
     world.report(&[]);
     world.pass(100);
     let response = world.share(share_heartbeat("a", 2));
@@ -297,7 +297,7 @@ fn new_partitions_are_read_from_their_first_record() {
     world.topics = Arc::new(topics.image.clone());
     world.share(share_heartbeat("a", response.member_epoch));
     let again = TopicIdPartition::new(incarnation("t", 1), PartitionIndex(0));
-    assert_eq!(starts(&world.effect()), OrdMap::from([(again, None)]));
+    assert_eq!(starts(&world.effect()), BTreeMap::from([(again, None)]));
     world.report(&[]);
     world.pass(100);
     let response = world.share(share_heartbeat("a", response.member_epoch));
@@ -322,7 +322,7 @@ fn a_member_joins_without_partitions_if_they_get_no_state() {
     assert!(world.effects.is_empty(), "it is tried again without a pause");
     world.pass(1_000);
     world.share(share_heartbeat("a", response.member_epoch));
-    assert_eq!(starts(&world.effect()), OrdMap::from([(place, None)]));
+    assert_eq!(starts(&world.effect()), BTreeMap::from([(place, None)]));
     world.report(&[]);
     world.pass(100);
     let next = world.share(share_heartbeat("a", response.member_epoch));
@@ -352,7 +352,7 @@ fn states_are_retried_for_a_member_that_waited_while_the_others_had_theirs() {
     let epoch = world.share_response(ticket).unwrap().member_epoch;
     world.pass(1_000);
     world.share(share_heartbeat("b", epoch));
-    assert_eq!(starts(&world.effect()), OrdMap::from([(place, None)]));
+    assert_eq!(starts(&world.effect()), BTreeMap::from([(place, None)]));
 }
 
 #[test]
@@ -367,7 +367,7 @@ fn states_are_retried_for_a_member_that_joins_during_the_backoff() {
     let epoch = world.share(share_join("c", &["u"])).member_epoch;
     world.pass(1_000);
     world.share(share_heartbeat("c", epoch));
-    assert_eq!(starts(&world.effect()), OrdMap::from([(place, None)]));
+    assert_eq!(starts(&world.effect()), BTreeMap::from([(place, None)]));
 }
 
 /// Returns an empty group that has read `t`, and the partition that `t` has got since.
@@ -393,7 +393,7 @@ fn an_added_partition_gets_its_state_without_members() {
     let (mut world, added) = group_with_added_partition();
     assert_eq!(world.unchecked().share_groups, [Text::from(GROUP)]);
     world.ask(GroupRequest::StartAddedPartitions(GROUP.into()));
-    assert_eq!(starts(&world.effect()), OrdMap::from([(added, Some(Offset(0)))]));
+    assert_eq!(starts(&world.effect()), BTreeMap::from([(added, Some(Offset(0)))]));
     world.report(&[]);
     assert!(world.unchecked().share_groups.is_empty());
 }
@@ -407,7 +407,7 @@ fn states_are_retried_if_their_completion_is_not_written() {
     world.topics = Arc::new(topics.image.clone());
     world.send_share(share_join("b", &["t"]));
     let requested = starts(&world.effect());
-    let report = ShareStatesReport { group: GROUP.into(), failed: OrdMap::new() };
+    let report = ShareStatesReport { group: GROUP.into(), failed: BTreeMap::new() };
     world.send_with_failing_appends(GroupRequest::ShareStatesChanged(report));
     world.share(share_heartbeat("a", 2));
     assert_eq!(starts(&world.effect()), requested);
@@ -423,7 +423,7 @@ fn a_deleted_topic_is_revoked_although_the_admission_that_noticed_it_is_not_writ
     let mut topics = Topics::new(&all);
     topics.remove("u");
     world.topics = Arc::new(topics.image.clone());
-    let report = ShareStatesReport { group: GROUP.into(), failed: OrdMap::new() };
+    let report = ShareStatesReport { group: GROUP.into(), failed: BTreeMap::new() };
     world.send_with_failing_appends(GroupRequest::ShareStatesChanged(report));
     world.pass(2_000);
     assert_eq!(reported(&world.share(share_heartbeat("a", 2))), of("t", &[0]));
@@ -590,7 +590,7 @@ fn offsets_are_set_while_nobody_reads() {
     let place = TopicIdPartition::new(incarnation("t", 0), PartitionIndex(0));
     // The other partition starts as the group's settings say.
     let other = TopicIdPartition::new(incarnation("t", 0), PartitionIndex(1));
-    let expected = OrdMap::from([(place, Some(Offset(7))), (other, None)]);
+    let expected = BTreeMap::from([(place, Some(Offset(7))), (other, None)]);
     assert_eq!((state_epoch, starts), (2, expected));
     world.report(&[]);
     let codes = |response: AlterShareGroupOffsetsResponse| -> Vec<ErrorCode> {

@@ -6,9 +6,9 @@
 //! A seed determines the whole run: `SHARE_GROUP_SEEDS=N` runs that many, `SHARE_GROUP_SEED=S`
 //! shows one.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::RequestTicket;
 use milena_coordinators::group::{
     GroupRequest, GroupSettings, Reply, ShareStatesChange, ShareStatesEffect, ShareStatesReport,
@@ -36,7 +36,7 @@ struct ShareConsumer {
     id: String,
     topics: &'static [&'static str],
     epoch: i32,
-    read: OrdSet<(Uuid, i32)>,
+    read: BTreeSet<(Uuid, i32)>,
     next_at: u64,
     /// Whether its next request names its topics, although it does not join.
     says_all: bool,
@@ -50,9 +50,9 @@ struct ShareGroupSimulation {
     topics: Topics,
     consumers: Vec<ShareConsumer>,
     born: usize,
-    states: OrdSet<(Uuid, i32)>,
+    states: BTreeSet<(Uuid, i32)>,
     /// The topics of which a member has been assigned a partition.
-    begun: OrdSet<Uuid>,
+    begun: BTreeSet<Uuid>,
     /// State changes in progress, with their completion times.
     under_way: Vec<(u64, ShareStatesEffect)>,
     /// A planted bug: the share coordinators report states that they did not create.
@@ -74,8 +74,8 @@ impl ShareGroupSimulation {
             topics,
             consumers: Vec::new(),
             born: 0,
-            states: OrdSet::new(),
-            begun: OrdSet::new(),
+            states: BTreeSet::new(),
+            begun: BTreeSet::new(),
             under_way: Vec::new(),
             are_lying,
             is_bad: true,
@@ -128,7 +128,7 @@ impl ShareGroupSimulation {
                     id: format!("m{}", self.born),
                     topics,
                     epoch: 0,
-                    read: OrdSet::new(),
+                    read: BTreeSet::new(),
                     next_at: self.now(),
                     says_all: false,
                     requested: None,
@@ -154,7 +154,7 @@ impl ShareGroupSimulation {
                 // The requested changes may still be applied, without any report.
                 for (_, effect) in std::mem::take(&mut self.under_way) {
                     if self.rng.chance(500) {
-                        self.perform(&effect, &OrdMap::new());
+                        self.perform(&effect, &BTreeMap::new());
                     }
                 }
             }
@@ -208,7 +208,7 @@ impl ShareGroupSimulation {
     fn perform(
         &mut self,
         effect: &ShareStatesEffect,
-        failed: &OrdMap<TopicIdPartition, ErrorCode>,
+        failed: &BTreeMap<TopicIdPartition, ErrorCode>,
     ) {
         let ShareStatesChange::Create { starts, .. } = &effect.change else { return };
         if !self.are_lying {
@@ -247,7 +247,7 @@ impl ShareGroupSimulation {
     fn finish_change(&mut self, done_at: u64) -> Result<(), String> {
         let place = self.under_way.iter().position(|(at, _)| *at == done_at);
         let (_, effect) = self.under_way.remove(place.ok_or("no change is under way")?);
-        let mut failed = OrdMap::new();
+        let mut failed = BTreeMap::new();
         if self.goes_wrong(150)
             && let ShareStatesChange::Create { starts, .. } = &effect.change
         {
@@ -349,11 +349,11 @@ impl ShareGroupSimulation {
     /// Checks that every partition of a subscribed topic has a reader, and that members with the
     /// same subscription have equal shares.
     fn check_healed(&mut self) -> Result<(), String> {
-        let mut expected = OrdSet::new();
-        let mut read = OrdSet::new();
+        let mut expected = BTreeSet::new();
+        let mut read = BTreeSet::new();
         for consumer in &self.consumers {
             let topics = consumer.topics.iter().filter_map(|name| self.topics.image.topic(name));
-            let own: OrdSet<(Uuid, i32)> = topics
+            let own: BTreeSet<(Uuid, i32)> = topics
                 .flat_map(|topic| topic.partitions().map(|(index, _)| (topic.id(), index.0)))
                 .collect();
             if consumer.read.is_empty() && !own.is_empty() {

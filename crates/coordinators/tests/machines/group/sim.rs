@@ -5,9 +5,9 @@
 //! `CLASSIC_GROUP_SEEDS=1000000 cargo test -r -p milena-coordinators group::sim` runs that
 //! many schedules.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::coordinator::RequestTicket;
 use milena_coordinators::group::GroupSettings;
 use milena_protocol::error_code::ErrorCode;
@@ -43,9 +43,9 @@ struct ClassicGroupSimulation {
     world: CoordinatorFixture,
     clients: Vec<ClassicClient>,
     /// The assignment of each member in each generation.
-    parts: OrdMap<(i32, String), String>,
+    parts: BTreeMap<(i32, String), String>,
     /// The member that has each assignment, by generation.
-    owners: OrdMap<(i32, String), String>,
+    owners: BTreeMap<(i32, String), String>,
     newest: i32,
     is_traced: bool,
     report: Report,
@@ -69,7 +69,7 @@ impl ClassicGroupSimulation {
             }
         });
         let clients = clients.collect();
-        let (parts, owners) = (OrdMap::new(), OrdMap::new());
+        let (parts, owners) = (BTreeMap::new(), BTreeMap::new());
         Self { world, clients, parts, owners, newest: 0, is_traced, report: Report::default() }
     }
 

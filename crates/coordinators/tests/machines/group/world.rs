@@ -1,10 +1,10 @@
 //! A group coordinator with its log, a clock, and helpers for requests.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::{
     CoordinatorMachine, CoordinatorOutput, CoordinatorRecord, OnFailure, ProducerIdentity,
     ReplayedRecord, RequestTicket,
@@ -52,7 +52,7 @@ pub struct CoordinatorFixture {
     log: Vec<LoggedEntry>,
     now_ms: u64,
     next: u64,
-    responses: OrdMap<RequestTicket, Reply>,
+    responses: BTreeMap<RequestTicket, Reply>,
     /// Share state changes that have not been applied yet.
     pub effects: Vec<ShareStatesEffect>,
     appends_fail: bool,
@@ -81,7 +81,7 @@ impl CoordinatorFixture {
             log: Vec::new(),
             now_ms: BEGIN_MS,
             next: 0,
-            responses: OrdMap::new(),
+            responses: BTreeMap::new(),
             effects: Vec::new(),
             appends_fail: false,
             bug: CoordinatorBug::None,
@@ -200,7 +200,7 @@ impl CoordinatorFixture {
 
     /// Keeps only the last record of each key in the log.
     pub fn compact(&mut self) {
-        let mut newer = OrdSet::new();
+        let mut newer = BTreeSet::new();
         self.log.reverse();
         self.log.retain(|entry| match entry {
             LoggedEntry::Record(record, _) => newer.insert(record.key.clone()),

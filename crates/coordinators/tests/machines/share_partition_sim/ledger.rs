@@ -1,6 +1,7 @@
 //! Accounts for the end of each job, from what members and operators can see.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_coordinators::share::partition::{AcknowledgeType, DropReason, DroppedRecords};
 use milena_coordinators::share::state::DeliveryState;
 
@@ -10,11 +11,11 @@ use crate::share_partition_sim::store::StateStore;
 
 #[derive(Default)]
 pub struct JobLedger {
-    accepted: OrdSet<i64>,
+    accepted: BTreeSet<i64>,
     /// Those whose acceptance was confirmed, unless an earlier rejection may have been stored.
-    confirmed: OrdSet<i64>,
-    rejected: OrdSet<i64>,
-    dropped: OrdSet<i64>,
+    confirmed: BTreeSet<i64>,
+    rejected: BTreeSet<i64>,
+    dropped: BTreeSet<i64>,
 }
 
 impl JobLedger {

@@ -1,6 +1,7 @@
 //! Tracks the dead letters that were written and those that are expected.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_coordinators::share::partition::DeadLetters;
 use milena_coordinators::share::state::DeliveryState;
 
@@ -12,8 +13,8 @@ use crate::share_partition_sim::store::StateStore;
 pub struct DeadLetterTracker {
     /// The dead letters that the machine has requested to be written.
     pub begun: Option<Vec<DeadLetters>>,
-    written: OrdSet<i64>,
-    needed: OrdSet<i64>,
+    written: BTreeSet<i64>,
+    needed: BTreeSet<i64>,
 }
 
 impl DeadLetterTracker {

@@ -1,6 +1,7 @@
 //! The reference model, with one entry for each offset.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_coordinators::share::partition::{AcknowledgeType, ShareSettings};
 use milena_coordinators::share::state::DeliveryState;
 
@@ -58,12 +59,12 @@ pub struct Model {
     pub entries: Vec<Entry>,
     pub settings: ShareSettings,
     /// When each offset last failed with each delivery count, under any leader.
-    failures: OrdMap<(i64, i16), u64>,
+    failures: BTreeMap<(i64, i16), u64>,
 }
 
 impl Model {
     pub fn new(settings: ShareSettings) -> Self {
-        Self { entries: Vec::new(), settings, failures: OrdMap::new() }
+        Self { entries: Vec::new(), settings, failures: BTreeMap::new() }
     }
 
     pub fn grow(&mut self, end: i64) {

@@ -1,6 +1,7 @@
 //! The share coordinator, with one entry for each offset.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_coordinators::share::state::{DeliveryState, ShareState, ShareStateChange, StateBatch};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 
@@ -9,9 +10,9 @@ pub struct StateStore {
     pub start: i64,
     pub leader_epoch: i32,
     /// Delivery count and state.
-    entries: OrdMap<i64, (i16, DeliveryState)>,
+    entries: BTreeMap<i64, (i16, DeliveryState)>,
     /// When the failure of each offset with each delivery count was first written.
-    written_at: OrdMap<(i64, i16), u64>,
+    written_at: BTreeMap<(i64, i16), u64>,
     /// When the coordinator was loaded from a snapshot, which has no earlier times.
     pub loaded_at: u64,
 }

@@ -1,6 +1,7 @@
 //! The state of a share partition with one entry for each offset.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_coordinators::share::state::{DeliveryState, StateBatch};
 use milena_protocol::ids::Offset;
 use milena_seeds::Rng;
@@ -9,7 +10,7 @@ use milena_seeds::Rng;
 const END: u64 = 40;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Model(OrdMap<i64, (i16, DeliveryState)>);
+pub struct Model(BTreeMap<i64, (i16, DeliveryState)>);
 
 impl Model {
     pub fn of(batches: &[StateBatch]) -> Self {

@@ -1,10 +1,9 @@
 //! A share coordinator with its log in memory.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::coordinator::{
     CoordinatorMachine, CoordinatorOutput, CoordinatorRecord, RequestTicket,
 };
@@ -64,7 +63,7 @@ pub struct ShareStateSimulation {
     is_read_only: bool,
     pub now: ClockReading,
     image: Arc<MetadataImage>,
-    expected: OrdMap<SharePartitionKey, Expected>,
+    expected: BTreeMap<SharePartitionKey, Expected>,
     pub bug: DriverBug,
 }
 
@@ -115,7 +114,7 @@ impl ShareStateSimulation {
             is_read_only: false,
             now: ClockReading { instant: MonotonicTime(0), wall: Timestamp(1_000) },
             image: Arc::default(),
-            expected: OrdMap::new(),
+            expected: BTreeMap::new(),
             bug: DriverBug::None,
         };
         let topics = (0..PARTITIONS).map(|index| (format!("t{index}"), key(index).topic_id));
@@ -233,7 +232,7 @@ impl ShareStateSimulation {
 
     fn check(&self) -> Result<(), String> {
         self.machine.check_invariants();
-        let states: OrdMap<_, _> = self.machine.states().collect();
+        let states: BTreeMap<_, _> = self.machine.states().collect();
         if !states.keys().copied().eq(self.expected.keys()) {
             return Err(format!("{:?} instead of {:?}", states.keys(), self.expected.keys()));
         }

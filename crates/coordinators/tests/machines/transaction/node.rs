@@ -1,8 +1,8 @@
 //! A transaction coordinator with a log in memory, and short forms of requests.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::{
     CoordinatorMachine, CoordinatorOutput, CoordinatorOutputs, CoordinatorRecord, ProducerIdentity,
     RequestTicket,
@@ -41,7 +41,7 @@ pub struct TransactionFixture {
     pub now: u64,
     pub epoch: i32,
     pub is_read_only: bool,
-    pub responses: OrdMap<RequestTicket, TransactionResponse>,
+    pub responses: BTreeMap<RequestTicket, TransactionResponse>,
     /// Markers that were requested and are not reported yet.
     pub markers: Vec<TransactionMarkers>,
     pub appends: usize,
@@ -76,7 +76,7 @@ impl TransactionFixture {
             now: 0,
             epoch: 0,
             is_read_only: false,
-            responses: OrdMap::new(),
+            responses: BTreeMap::new(),
             markers: Vec::new(),
             appends: 0,
             tickets: 0,
@@ -199,7 +199,7 @@ impl TransactionFixture {
             TransactionResponse::AddPartitions(response) => {
                 let results = response.topic_results.iter();
                 let all = results.flat_map(|topic| &topic.results_by_partition);
-                let codes: OrdSet<ErrorCode> =
+                let codes: BTreeSet<ErrorCode> =
                     all.map(|partition| partition.partition_error_code).collect();
                 assert_eq!(codes.len(), 1, "{response:?}");
                 Err(*codes.first().unwrap())

@@ -1,7 +1,8 @@
 //! Invariants: one checker for the coordinator's log, and one for the records that transactions
 //! write.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_cluster::coordinator::{CoordinatorRecord, ProducerIdentity};
 use milena_coordinators::transaction::{
     TransactionMarkers, TransactionMetadata, TransactionState, record,
@@ -21,11 +22,11 @@ pub fn ensure(holds: bool, text: impl FnOnce() -> String) -> Result<(), Violatio
 /// Checks that the committed log of the coordinator does not contradict itself.
 #[derive(Clone, Debug, Default)]
 pub struct LogCheck {
-    ids: OrdMap<Text, TransactionMetadata>,
+    ids: BTreeMap<Text, TransactionMetadata>,
     /// The transactional id of each producer id, which never changes.
-    owners: OrdMap<ProducerId, Text>,
+    owners: BTreeMap<ProducerId, Text>,
     /// The last decision of each producer, and all earlier ones.
-    decisions: OrdMap<ProducerIdentity, (bool, OrdSet<bool>)>,
+    decisions: BTreeMap<ProducerIdentity, (bool, BTreeSet<bool>)>,
     pub ended: u64,
 }
 
@@ -33,7 +34,7 @@ impl LogCheck {
     pub fn committed(
         &mut self,
         record: &CoordinatorRecord,
-        partitions: &OrdMap<i32, TransactionalPartition>,
+        partitions: &BTreeMap<i32, TransactionalPartition>,
     ) -> Result<(), Violation> {
         let replayed = record_at(Offset(0), record);
         let (id, content) = record::read(&replayed).ok_or("an unreadable record")?;
@@ -87,7 +88,7 @@ impl LogCheck {
 fn check_marked(
     id: &Text,
     transaction: &TransactionMetadata,
-    partitions: &OrdMap<i32, TransactionalPartition>,
+    partitions: &BTreeMap<i32, TransactionalPartition>,
 ) -> Result<(), Violation> {
     for partition in &transaction.partitions {
         let known = partitions
@@ -111,9 +112,9 @@ struct TransactionFate {
 
 #[derive(Clone, Debug, Default)]
 pub struct FateCheck {
-    fates: OrdMap<TransactionUid, TransactionFate>,
+    fates: BTreeMap<TransactionUid, TransactionFate>,
     /// The producer that got each epoch.
-    holders: OrdMap<ProducerIdentity, usize>,
+    holders: BTreeMap<ProducerIdentity, usize>,
 }
 
 impl FateCheck {

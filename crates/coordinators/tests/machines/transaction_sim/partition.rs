@@ -1,6 +1,7 @@
 //! A partition that transactions write to, reduced to its producers and markers.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_coordinators::transaction::{MarkerOutcome, TransactionMarkers};
 use milena_protocol::error_code::ErrorCode;
@@ -15,16 +16,16 @@ pub struct ObservedProducer {
     pub epoch: ProducerEpoch,
     pub coordinator_epoch: LeaderEpoch,
     /// Transactions that have written since the last marker.
-    pub open: OrdSet<TransactionUid>,
+    pub open: BTreeSet<TransactionUid>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct TransactionalPartition {
-    pub producers: OrdMap<ProducerId, ObservedProducer>,
+    pub producers: BTreeMap<ProducerId, ObservedProducer>,
     pub is_down: bool,
     pub bug: PartitionBug,
     /// The producer and transactions of the last marker while only the leader has it.
-    unreplicated: Option<(ProducerId, OrdSet<TransactionUid>)>,
+    unreplicated: Option<(ProducerId, BTreeSet<TransactionUid>)>,
     /// The last marker that ended a transaction, if its version allows duplicates.
     last_marker: Option<TransactionMarkers>,
 }
@@ -48,7 +49,7 @@ impl TransactionalPartition {
         self.producers.entry(producer.id).or_insert_with(|| ObservedProducer {
             epoch: producer.epoch,
             coordinator_epoch: LeaderEpoch(-1),
-            open: OrdSet::new(),
+            open: BTreeSet::new(),
         })
     }
 
@@ -71,18 +72,18 @@ impl TransactionalPartition {
 
     /// Repeats the last marker while its producer continues. Returns whether it commits, and the
     /// transactions that it ended.
-    pub fn repeat_marker(&mut self, producer: ProducerId) -> (bool, OrdSet<TransactionUid>) {
+    pub fn repeat_marker(&mut self, producer: ProducerId) -> (bool, BTreeSet<TransactionUid>) {
         match self.last_marker.take_if(|markers| markers.producer.id == producer) {
             Some(markers) => (markers.is_commit, self.mark(&markers).1),
-            None => (false, OrdSet::new()),
+            None => (false, BTreeSet::new()),
         }
     }
 
     pub fn mark(
         &mut self,
         markers: &TransactionMarkers,
-    ) -> (MarkerOutcome, OrdSet<TransactionUid>) {
-        let rejected = |code| (MarkerOutcome::Failed(code), OrdSet::new());
+    ) -> (MarkerOutcome, BTreeSet<TransactionUid>) {
+        let rejected = |code| (MarkerOutcome::Failed(code), BTreeSet::new());
         if self.is_down {
             return rejected(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }

@@ -1,8 +1,8 @@
 //! Data directories and logs that are offline. Each failure is logged once, when it happens.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::partition::TopicIdPartition;
 use milena_storage::{FailureScope, LogDirectory, StorageFailure};
 use parking_lot::Mutex;
@@ -14,7 +14,7 @@ pub(crate) struct DiskFailures {
     /// Directories of `log.dirs` that could not be opened at start.
     pub(crate) unusable_directories: Vec<StorageFailure>,
     /// Logs that could not be opened in a directory that works.
-    pub(crate) unopened_logs: Mutex<OrdMap<TopicIdPartition, StorageFailure>>,
+    pub(crate) unopened_logs: Mutex<BTreeMap<TopicIdPartition, StorageFailure>>,
     /// Notified when an open log goes offline on its own.
     pub(crate) log_failed: Arc<Notify>,
 }

@@ -1,9 +1,9 @@
 //! Partitions of a data directory whose logs are not open: those that wait for their turn after the
 //! start or the creation of a large topic, and those that are retried after a failure.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use milena_base::collections::OrdSet;
 use milena_protocol::partition::TopicIdPartition;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 pub(crate) struct OpeningQueue {
     unopened: Mutex<UnopenedLogs>,
     /// Queued partitions that clients have requested. They are opened next.
-    wanted: Mutex<OrdSet<TopicIdPartition>>,
+    wanted: Mutex<BTreeSet<TopicIdPartition>>,
     waiting_count: AtomicUsize,
     grew: Notify,
 }
@@ -53,10 +53,10 @@ impl OpeningQueue {
 /// The logs that are not open.
 #[derive(Debug, Default)]
 pub(crate) struct UnopenedLogs {
-    waiting: OrdSet<TopicIdPartition>,
-    deferred: OrdSet<TopicIdPartition>,
+    waiting: BTreeSet<TopicIdPartition>,
+    deferred: BTreeSet<TopicIdPartition>,
     /// The waiting logs of replicas that were assigned during this process.
-    new: OrdSet<TopicIdPartition>,
+    new: BTreeSet<TopicIdPartition>,
 }
 
 impl UnopenedLogs {
@@ -99,7 +99,7 @@ impl UnopenedLogs {
     /// Takes the next queued logs, the requested ones first.
     fn take_next(
         &mut self,
-        wanted: &mut OrdSet<TopicIdPartition>,
+        wanted: &mut BTreeSet<TopicIdPartition>,
         count: usize,
     ) -> Vec<TopicIdPartition> {
         let mut next = Vec::new();

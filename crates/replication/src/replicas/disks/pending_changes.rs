@@ -6,7 +6,8 @@
 //! While a replica has a pending change or an unopened log, one directory owns the log's name and
 //! gets all changes of that name. That keeps them in order across moves and recreated topics.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
@@ -38,7 +39,7 @@ impl ReplicaChange {
 /// The pending changes of one directory.
 #[derive(Default)]
 pub(crate) struct DirectoryChanges {
-    pub(crate) replicas: OrdMap<TopicIdPartition, ReplicaChange>,
+    pub(crate) replicas: BTreeMap<TopicIdPartition, ReplicaChange>,
     pub(crate) removed_topics: Vec<Uuid>,
     /// Whether they are those of the first image, whose replicas are older than this process.
     pub(crate) is_first: bool,
@@ -53,13 +54,13 @@ pub(crate) struct DirectoryChanges {
 pub(crate) struct PendingChanges {
     pub(crate) directories: Vec<DirectoryChanges>,
     /// Empty if there is only one directory.
-    owners: OrdMap<(Text, PartitionIndex, Uuid), usize>,
+    owners: BTreeMap<(Text, PartitionIndex, Uuid), usize>,
 }
 
 impl PendingChanges {
     pub(crate) fn new(directory_count: usize) -> Self {
         let directories = (0..directory_count).map(|_| DirectoryChanges::default()).collect();
-        Self { directories, owners: OrdMap::new() }
+        Self { directories, owners: BTreeMap::new() }
     }
 
     /// The directory that owns the name of a log, under any topic id.

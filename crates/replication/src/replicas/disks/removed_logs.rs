@@ -7,9 +7,9 @@
 //! The file `removed-logs` in each data directory lists its waiting logs as lines of
 //! `topicId partition`. Without it, a start needs the metadata log to tell them from stray logs.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
@@ -49,9 +49,9 @@ impl RemovedLog {
 
 #[derive(Default)]
 struct WaitingLogs {
-    by_name: OrdMap<LogName, RemovedLog>,
+    by_name: BTreeMap<LogName, RemovedLog>,
     /// Those that are skipped until the next retry, for lack of space, descriptors or memory.
-    failed: OrdMap<LogName, StorageError>,
+    failed: BTreeMap<LogName, StorageError>,
     /// Whether the file lacks some of them, or remains although none is left.
     is_file_outdated: bool,
 }
@@ -209,7 +209,7 @@ impl RemovedLogs {
     ) {
         let listed = REMOVED_LOGS.read(&**self.directory.disk(), self.directory.path(), parse);
         // A damaged file is no evidence for a deletion.
-        let Some(listed) = listed.unwrap_or(Some(OrdSet::new())) else { return };
+        let Some(listed) = listed.unwrap_or(Some(BTreeSet::new())) else { return };
         // Earlier releases list the logs of all directories in the first.
         for directory in directories.all() {
             for log in directory.partitions() {
@@ -225,8 +225,8 @@ impl RemovedLogs {
 }
 
 /// Reads the text of the file; `None` if a line is malformed.
-pub fn parse(text: &str) -> Option<OrdSet<TopicIdPartition>> {
-    let mut listed = OrdSet::new();
+pub fn parse(text: &str) -> Option<BTreeSet<TopicIdPartition>> {
+    let mut listed = BTreeSet::new();
     for line in text.lines() {
         let (topic_id, index) = line.split_once(' ')?;
         let index = PartitionIndex(index.parse().ok()?);

@@ -8,9 +8,9 @@
 //! A fetch takes its session out of the cache and returns it with the response, so it needs no lock
 //! in between. The next epoch is valid only from then on.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use milena_base::collections::OrdMap;
 use milena_protocol::api::fetch::FetchForgottenTopic;
 use milena_protocol::api::node_fetch::FetchTopic;
 use milena_protocol::error_code::ErrorCode;
@@ -105,7 +105,7 @@ pub struct FetchSessionCache {
 
 #[derive(Debug, Default)]
 #[repr(align(64))]
-struct Shard(Mutex<OrdMap<i32, CachedFetchSession>>);
+struct Shard(Mutex<BTreeMap<i32, CachedFetchSession>>);
 
 #[derive(Debug, Default)]
 struct CacheUsage {
@@ -175,7 +175,7 @@ impl FetchSessionCache {
         drop(removed);
     }
 
-    fn shard(&self, id: i32) -> &Mutex<OrdMap<i32, CachedFetchSession>> {
+    fn shard(&self, id: i32) -> &Mutex<BTreeMap<i32, CachedFetchSession>> {
         &self.shards[id.unsigned_abs() as usize % SHARDS].0
     }
 

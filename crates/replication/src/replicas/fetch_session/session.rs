@@ -11,11 +11,11 @@
 //! others once the partition has had no records for a short time, or when a fetch times out. It
 //! needs no signal, because the high watermark can move only while it is below the log end.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use milena_base::collections::OrdMap;
 use milena_protocol::api::fetch::FetchForgottenTopic;
 use milena_protocol::api::node_fetch::FetchTopic;
 use milena_protocol::error_code::ErrorCode;
@@ -73,7 +73,7 @@ pub struct FetchSession {
     slots: Vec<Option<FetchSlot>>,
     free_slots: Vec<SlotId>,
     /// Ordered, so that no choice of keys makes a lookup slow.
-    topics: OrdMap<Arc<FetchTopicKey>, TopicSlots>,
+    topics: BTreeMap<Arc<FetchTopicKey>, TopicSlots>,
     next_turn: u64,
     /// Each slot that is not idle, once. Until [`Self::remove_idle`], also those that just became
     /// idle.
@@ -90,7 +90,7 @@ pub struct FetchSession {
 #[derive(Debug)]
 struct TopicSlots {
     key: Arc<FetchTopicKey>,
-    by_index: OrdMap<PartitionIndex, SlotId>,
+    by_index: BTreeMap<PartitionIndex, SlotId>,
 }
 
 #[inline]
@@ -242,7 +242,7 @@ impl FetchSession {
             access,
             slots: Vec::with_capacity(capacity),
             free_slots: Vec::new(),
-            topics: OrdMap::new(),
+            topics: BTreeMap::new(),
             next_turn: 0,
             active: Vec::with_capacity(capacity),
             signals: SlotSignals::default(),
@@ -297,7 +297,7 @@ impl FetchSession {
             None => {
                 let key = key.detach();
                 let entry = self.topics.entry(Arc::clone(&key));
-                entry.or_insert(TopicSlots { key, by_index: OrdMap::new() })
+                entry.or_insert(TopicSlots { key, by_index: BTreeMap::new() })
             }
         };
         for wanted in &topic.partitions {

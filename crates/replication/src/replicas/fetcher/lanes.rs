@@ -8,6 +8,7 @@
 //!
 //! A change is only queued for the lane's task, so it waits for neither a task nor a partition.
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -15,7 +16,6 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
-use milena_base::collections::OrdMap;
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
@@ -61,7 +61,7 @@ pub struct FetcherLane {
 #[derive(Debug, Default)]
 pub(super) struct LaneChanges {
     /// The partitions to fetch anew, or `None` for those that have left.
-    pub(super) partitions: OrdMap<TopicIdPartition, Option<Arc<Partition>>>,
+    pub(super) partitions: BTreeMap<TopicIdPartition, Option<Arc<Partition>>>,
     /// Whether the leader came, went or changed its address.
     pub(super) must_reconnect: bool,
 }
@@ -77,8 +77,8 @@ pub struct FetcherManager {
 
 #[derive(Debug, Default)]
 struct LaneAssignments {
-    lanes: OrdMap<LaneKey, Arc<FetcherLane>>,
-    of: OrdMap<TopicIdPartition, LaneKey>,
+    lanes: BTreeMap<LaneKey, Arc<FetcherLane>>,
+    of: BTreeMap<TopicIdPartition, LaneKey>,
 }
 
 impl FetcherLane {
@@ -208,8 +208,8 @@ impl FetcherManager {
         &self,
         now: MonotonicTime,
         max_wait: Duration,
-    ) -> OrdMap<NodeId, Duration> {
-        let mut overdue: OrdMap<NodeId, Duration> = OrdMap::new();
+    ) -> BTreeMap<NodeId, Duration> {
+        let mut overdue: BTreeMap<NodeId, Duration> = BTreeMap::new();
         for lane in self.places.lock().lanes.values() {
             let excess = lane.wait.sample(now).saturating_sub(max_wait);
             if !excess.is_zero() {

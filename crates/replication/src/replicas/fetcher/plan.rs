@@ -8,12 +8,12 @@
 //! A partition that must sync leaves the session too, because the leader would repeat its records
 //! for the old offset, and take the new one as an acknowledgement. It returns without queueing.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicIdPartition;
@@ -57,19 +57,19 @@ pub(super) struct FetchPlan {
     now: MonotonicTime,
     /// A partition keeps its index while it is in the lane.
     partitions: Vec<Option<PlannedPartition>>,
-    free_indexes: OrdSet<usize>,
+    free_indexes: BTreeSet<usize>,
     indexes: IdMap<TopicIdPartition, usize>,
     /// The number of partitions that are not omitted.
     fetch_count: usize,
     /// The partitions whose `next` has changed since the last request.
     unsent: Vec<usize>,
     /// The removed partitions that the leader's session still has.
-    forgotten: OrdSet<TopicIdPartition>,
+    forgotten: BTreeSet<TopicIdPartition>,
     /// The partitions to plan again before the next fetch: those that the last response left
     /// waiting, and those that are stopped or throttled.
     stale: Vec<usize>,
     /// The queued partitions, by the time from which they may be planned.
-    queue: OrdSet<(MonotonicTime, usize)>,
+    queue: BTreeSet<(MonotonicTime, usize)>,
     sweep: Sweep,
     /// When the throttle next allows an omitted partition.
     withheld_until: Option<MonotonicTime>,
@@ -84,13 +84,13 @@ impl FetchPlan {
             clock,
             now,
             partitions: Vec::new(),
-            free_indexes: OrdSet::new(),
+            free_indexes: BTreeSet::new(),
             indexes: IdMap::default(),
             fetch_count: 0,
             unsent: Vec::new(),
-            forgotten: OrdSet::new(),
+            forgotten: BTreeSet::new(),
             stale: Vec::new(),
-            queue: OrdSet::new(),
+            queue: BTreeSet::new(),
             sweep: Sweep::new(clock.at(now).into_std()),
             withheld_until: None,
             settlements: Settlements::new(),
@@ -98,7 +98,7 @@ impl FetchPlan {
     }
 
     /// Adds, replaces or removes partitions. A response in flight no longer applies to any of them.
-    pub(super) fn change(&mut self, changes: OrdMap<TopicIdPartition, Option<Arc<Partition>>>) {
+    pub(super) fn change(&mut self, changes: BTreeMap<TopicIdPartition, Option<Arc<Partition>>>) {
         let removed = changes.keys().filter_map(|key| self.remove(*key)).collect();
         changes.into_values().flatten().for_each(|partition| self.add(partition));
         while matches!(self.partitions.last(), Some(None)) {

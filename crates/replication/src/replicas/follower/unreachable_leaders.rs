@@ -7,9 +7,9 @@
 //! connection to the leader has broken waits for the next leader before it responds, and reports
 //! the leader as not available if that takes too long.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::ids::NodeId;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
@@ -21,10 +21,10 @@ const MOMENT: Duration = Duration::from_secs(2);
 /// The leaders that this broker cannot reach.
 #[derive(Debug, Default)]
 pub struct UnreachableLeaders {
-    lost: RwLock<OrdMap<NodeId, LeaderOutage>>,
+    lost: RwLock<BTreeMap<NodeId, LeaderOutage>>,
     found: Notify,
     /// Leaders whose loss has been logged.
-    reported: Mutex<OrdSet<NodeId>>,
+    reported: Mutex<BTreeSet<NodeId>>,
 }
 
 /// When a leader was first and last unreachable.

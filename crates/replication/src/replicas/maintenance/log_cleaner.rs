@@ -11,11 +11,11 @@
 //! Before each pass the other replicas are queried, so that it keeps the tombstones and transaction
 //! markers that they lack (`milena_cluster::replica::tombstones`).
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::broker_keys;
 use milena_cluster::replica::tombstones::{self, ReplicatedEnd, SafeTombstoneRules};
 use milena_protocol::ids::{Offset, Timestamp};
@@ -62,19 +62,19 @@ struct AssessedLog {
 #[derive(Default)]
 struct CleanerState {
     /// Logs that are being compacted.
-    taken: OrdSet<TopicIdPartition>,
+    taken: BTreeSet<TopicIdPartition>,
     /// The logs whose last attempt has failed. They wait for the others.
-    postponed: OrdSet<TopicIdPartition>,
+    postponed: BTreeSet<TopicIdPartition>,
     /// Whether a pass has succeeded since they last became eligible.
     has_compacted: bool,
     /// Logs that cannot be compacted. They are not retried until a repair or a restart.
-    uncleanable: OrdSet<TopicIdPartition>,
+    uncleanable: BTreeSet<TopicIdPartition>,
     /// Why the last attempt has failed, for each log that still needs a pass.
-    failures: OrdMap<TopicIdPartition, Failure>,
+    failures: BTreeMap<TopicIdPartition, Failure>,
     /// The expired tombstones and markers that the latest pass of a log kept, if any.
-    retained: OrdMap<TopicIdPartition, u64>,
+    retained: BTreeMap<TopicIdPartition, u64>,
     /// Logs whose retained tombstones were logged.
-    warned: OrdSet<TopicIdPartition>,
+    warned: BTreeSet<TopicIdPartition>,
     /// The number of repairs when the logs were last examined.
     repairs: u64,
 }

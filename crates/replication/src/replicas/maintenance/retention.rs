@@ -1,9 +1,9 @@
 //! Deletes segments that exceed the retention time or size.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
 use milena_runtime::jobs::{Failure, Job, JobBoard, JobError, JobSpec, Step, Wake};
 use milena_runtime::system::blocking;
@@ -66,7 +66,7 @@ impl Job for Retention {
 
 fn apply_retention(context: &MaintenanceContext, directory: &LogDirectory) -> Vec<Failure> {
     let (now, mut pacer) = (context.metadata.clock().expiry_time(), directory.pacer());
-    let (mut segments, mut partitions, mut failures) = (0, OrdSet::new(), Vec::new());
+    let (mut segments, mut partitions, mut failures) = (0, BTreeSet::new(), Vec::new());
     for partition in context.replicas.all() {
         if partition.directory_id() != directory.id() {
             continue;

@@ -1,13 +1,13 @@
 //! Reads all logs of a node at a limited rate, so that damage is found while other replicas still
 //! have a copy. `log_repair` repairs what it finds in partitions.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_base::backoff::Backoff;
-use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use milena_runtime::jobs::{Failure, Job, JobBoard, JobError, JobSpec, Step, Wake};
@@ -72,7 +72,7 @@ struct Scrubber {
     target: ScrubTarget,
     index: usize,
     /// The indexes of the scrubbers that have ended their part of the node's current pass.
-    passed: Arc<Mutex<OrdSet<usize>>>,
+    passed: Arc<Mutex<BTreeSet<usize>>>,
     /// When the last pass began.
     began_at: Option<Instant>,
     /// The time from then to the end of the last step.
@@ -170,7 +170,7 @@ impl Job for ReassignmentScans {
 /// Gives the compacted logs of Apache Kafka or an earlier release their gap witnesses without
 /// waiting for a pass, and compares their offsets. Later passes compare what is left.
 async fn adopt_logs(context: &MaintenanceContext, directory: Uuid, root: &Path) {
-    let mut scanned = OrdSet::new();
+    let mut scanned = BTreeSet::new();
     let mut pauses = Backoff::new(Duration::from_secs(1), Duration::MAX);
     for _ in 0..ADOPTION_ROUNDS {
         sleep(pauses.next_delay()).await;

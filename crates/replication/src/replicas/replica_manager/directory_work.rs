@@ -3,7 +3,8 @@
 //!
 //! A `directory` is an index into [`ReplicaManager::directories`].
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::replica::PartitionEpochState;
 use milena_protocol::codec::Text;
@@ -29,7 +30,7 @@ const DELETED_TOGETHER: usize = 64;
 /// It never exists. Removing it changes nothing, but waits for a frozen file system.
 const PROBE_FILE: &str = "milena-absent";
 
-type PartitionsByTopic = OrdMap<Uuid, OrdSet<PartitionIndex>>;
+type PartitionsByTopic = BTreeMap<Uuid, BTreeSet<PartitionIndex>>;
 
 impl ReplicaManager {
     /// Applies a directory's pending changes. Blocks.

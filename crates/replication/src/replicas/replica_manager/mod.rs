@@ -1,12 +1,12 @@
 //! All partitions of this broker. Metadata changes reach them only here: logs are opened, led or
 //! followed, configured and deleted.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::balance::ledger;
 use milena_cluster::configs::{ConfigResolver, StaticValues, broker_keys};
 use milena_cluster::metadata::image::MetadataImage;
@@ -55,7 +55,7 @@ pub struct ReplicaManager {
     moves: ActiveMoves,
     requests: RequestedDirectories,
     /// The directories requested for partitions that did not exist yet.
-    early_requests: Mutex<OrdMap<TopicPartition, Uuid>>,
+    early_requests: Mutex<BTreeMap<TopicPartition, Uuid>>,
     /// The targets of the moves, persisted for the next start.
     move_targets: RequestedDirectories,
     registry: PartitionRegistry,
@@ -72,10 +72,10 @@ pub struct ReplicaManager {
     /// In the order of the directories.
     pub(crate) queues: Vec<DirectoryQueues>,
     /// Partitions whose logs could not be opened, led or followed, for any reason.
-    failed: RwLock<OrdSet<TopicIdPartition>>,
+    failed: RwLock<BTreeSet<TopicIdPartition>>,
     incomplete: IncompleteReplicas,
     /// The partitions that are being reassigned, so that a heartbeat need not visit all others.
-    reassigning: Mutex<OrdMap<TopicIdPartition, ScanState>>,
+    reassigning: Mutex<BTreeMap<TopicIdPartition, ScanState>>,
     /// Notified with each heartbeat while a reassignment waits for a scan.
     pub(crate) scan_due: Notify,
     /// Whether the cluster had a bucket when the topics were last configured.
@@ -146,7 +146,7 @@ impl ReplicaManager {
             moves: ActiveMoves::default(),
             has_bucket: AtomicBool::new(false),
             requests: RequestedDirectories::of_new_replicas(&directories),
-            early_requests: Mutex::new(OrdMap::new()),
+            early_requests: Mutex::new(BTreeMap::new()),
             move_targets: RequestedDirectories::of_moves(&directories),
             directories: DataDirectories::new(directories),
             registry: PartitionRegistry::default(),
@@ -294,8 +294,8 @@ impl ReplicaManager {
     }
 
     /// The followers that do not keep up with the partitions that this broker leads, by their ids.
-    pub fn slow_followers(&self) -> OrdMap<i32, SlowFollower> {
-        let mut found = OrdMap::<i32, SlowFollower>::new();
+    pub fn slow_followers(&self) -> BTreeMap<i32, SlowFollower> {
+        let mut found = BTreeMap::<i32, SlowFollower>::new();
         // A follower that lacks records either holds back the high watermark or is out of sync.
         let is_committed = |partition: &Partition| {
             let offsets = partition.reader().offsets();
@@ -308,7 +308,7 @@ impl ReplicaManager {
                 .filter(|(_, it)| it.leader == self.node && it.isr.len() < it.replicas.len());
             suspects.extend(short.filter_map(|(index, _)| self.registry.find(&topic.id(), index)));
         }
-        let mut seen = OrdSet::new();
+        let mut seen = BTreeSet::new();
         for partition in suspects.iter().filter(|it| seen.insert(it.key())) {
             for (node, records, time) in partition.slow_followers(SLOW_AFTER) {
                 let slow = SlowFollower { partitions: 1, records, seconds: time.as_secs() };

@@ -1,6 +1,7 @@
 //! Tracks which of this broker's logs a reassignment has to wait for, and why.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_cluster::eligibility::ReplicaCondition;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_cluster::replica::sync_duty::replaces_replica;
@@ -34,10 +35,10 @@ impl ReplicaManager {
     /// The logs that a reassignment or its cancellation has to wait for, each with its worst
     /// condition. It covers the images that were published before the call, and requests the scans
     /// that those need.
-    pub fn awaited_logs(&self) -> OrdMap<TopicIdPartition, ReplicaCondition> {
+    pub fn awaited_logs(&self) -> BTreeMap<TopicIdPartition, ReplicaCondition> {
         let mut reassigning = self.reassigning.lock();
         let image = self.image();
-        let mut awaited = OrdMap::new();
+        let mut awaited = BTreeMap::new();
         reassigning.retain(|key, scan| {
             let partition = image.partition(key.topic_id, key.partition);
             let Some(partition) = partition.filter(|it| it.is_reassigning()) else { return false };

@@ -1,11 +1,10 @@
 //! Applies the metadata to this broker's partitions: leads, follows or deletes them.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
 use milena_cluster::balance::ledger;
 use milena_cluster::controller::directories::DirectoryAssignment;
 use milena_cluster::metadata::delta::MetadataChanges;
@@ -84,14 +83,14 @@ impl ReplicaManager {
         &self,
         (directory, unopened): (usize, &mut UnopenedLogs),
         image: &MetadataImage,
-        partitions: &OrdMap<Uuid, OrdSet<PartitionIndex>>,
+        partitions: &BTreeMap<Uuid, BTreeSet<PartitionIndex>>,
         logs: usize,
         are_expected: bool,
     ) {
         if partitions.is_empty() {
             return;
         }
-        let mut configs: OrdMap<Uuid, TopicConfig> = OrdMap::new();
+        let mut configs: BTreeMap<Uuid, TopicConfig> = BTreeMap::new();
         for topic_id in partitions.keys() {
             if let Some(topic) = image.topic_by_id(*topic_id) {
                 configs.insert(*topic_id, self.configs.topic(image, topic.name()));
@@ -159,7 +158,7 @@ impl ReplicaManager {
             let is_urgent = |assignment: &ReplicaAssignment<'_>| {
                 assignment.topic.is_internal() || assignment.is_expected && !are_expected
             };
-            to_open.stable_sort_by_key(|assignment| !is_urgent(assignment));
+            to_open.sort_by_key(|assignment| !is_urgent(assignment));
             let later = to_open.split_off(logs.max(to_open.partition_point(is_urgent)));
             unopened.wait(later.iter().map(ReplicaAssignment::key));
             unopened.mark_new(later.iter().filter(|it| !it.is_expected).map(|it| it.key()));
@@ -167,7 +166,7 @@ impl ReplicaManager {
         let deferred = self.open(&to_open);
         // Otherwise the next attempt would take the missing log for a lost one.
         let new = to_open.iter().filter(|it| !it.is_expected).map(ReplicaAssignment::key);
-        let new: OrdSet<TopicIdPartition> = new.collect();
+        let new: BTreeSet<TopicIdPartition> = new.collect();
         unopened.mark_new(deferred.iter().copied().filter(|key| new.contains(key)));
         unopened.defer(deferred);
     }

@@ -4,9 +4,9 @@
 //! until the metadata log has been searched for its removal. So no crash can take that evidence.
 //! Any other such log is quarantined at once.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::metadata::removals::FormerReplica;
 use milena_protocol::codec::Text;
@@ -55,17 +55,17 @@ impl ReplicaManager {
         find_removed: impl FnOnce(
             &MetadataImage,
             Vec<FormerReplica>,
-        ) -> Result<OrdSet<FormerReplica>, E>,
+        ) -> Result<BTreeSet<FormerReplica>, E>,
     ) -> Result<(), E> {
         let image = self.image();
         let found: Vec<_> = (0..self.queues.len()).map(|it| self.list_former(&image, it)).collect();
-        if found.iter().all(OrdMap::is_empty) {
+        if found.iter().all(BTreeMap::is_empty) {
             return Ok(());
         }
         let all = || found.iter().flat_map(|former| former.keys().copied());
         let removed = find_removed(&image, all().collect())?;
         // A deletion takes the logs of that name from all directories, so each needs its proof.
-        let kept: OrdSet<TopicIdPartition> =
+        let kept: BTreeSet<TopicIdPartition> =
             all().filter(|it| !removed.contains(it)).map(|it| it.key).collect();
         for (directory, searched) in found.iter().enumerate().filter(|(_, it)| !it.is_empty()) {
             let (storage, queues) = (&self.directories()[directory], &self.queues[directory]);
@@ -87,8 +87,12 @@ impl ReplicaManager {
     }
 
     /// The former replicas in a directory that do not wait for deletion yet, with their topics.
-    fn list_former(&self, image: &MetadataImage, directory: usize) -> OrdMap<FormerReplica, Text> {
-        let (storage, mut found) = (&self.directories()[directory], OrdMap::new());
+    fn list_former(
+        &self,
+        image: &MetadataImage,
+        directory: usize,
+    ) -> BTreeMap<FormerReplica, Text> {
+        let (storage, mut found) = (&self.directories()[directory], BTreeMap::new());
         if storage.is_offline() {
             return found;
         }
@@ -176,7 +180,7 @@ mod tests {
     #[tokio::test]
     async fn a_former_replica_keeps_its_name_until_a_search_succeeds() {
         let (root, manager) = with_log(NodeId(2));
-        for (found, stays) in [(Err("unreadable"), true), (Ok(OrdSet::new()), false)] {
+        for (found, stays) in [(Err("unreadable"), true), (Ok(BTreeSet::new()), false)] {
             assert_eq!(manager.discard_former_replicas(|_, _| found).is_err(), stays);
             assert_eq!(root.path().join("t-0").exists(), stays);
         }

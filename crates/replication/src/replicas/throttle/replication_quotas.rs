@@ -1,9 +1,9 @@
 //! This broker's replication quotas (KIP-73): one for what followers fetch from it, one for what it
 //! fetches itself. Unthrottled partitions never use them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_cluster::replica;
 use milena_cluster::replica::quota::{QuotaAllowance, QuotaWindows, ReplicaQuota};
 use milena_cluster::time::MonotonicTime;
@@ -96,7 +96,9 @@ struct ThrottledReplicaList {
 /// list can be as long as the topic has partitions, and is needed whenever one of them changes, so
 /// each list is parsed only once.
 #[derive(Debug, Default)]
-pub struct ThrottledReplicaCache(Mutex<OrdMap<String, OrdMap<&'static str, ThrottledReplicaList>>>);
+pub struct ThrottledReplicaCache(
+    Mutex<BTreeMap<String, BTreeMap<&'static str, ThrottledReplicaList>>>,
+);
 
 impl ThrottledReplicaCache {
     /// Returns the partitions that a topic's list under this key names for `node`, which must be

@@ -1,9 +1,9 @@
 //! Tests of the health rules, and of how findings are grouped by cause.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use milena_client::admin::{Listener, QuorumReplica};
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
 
@@ -314,10 +314,10 @@ fn observations_are_warnings_without_hidden_names() {
     let held = HeldLetters { records: 3, why: "topic dlq.b does not exist".to_owned() };
     let stall = |topic| format!("{}-0 hangs", Name(NameKind::Topic, topic));
     let report = observing(NodeObservations {
-        restless_groups: OrdMap::from([("billing".to_owned(), 46), ("secret".to_owned(), 9)]),
-        held_readers: OrdMap::from([("my-orders-3".to_owned(), 300)]),
-        certificates: OrdMap::from([("/a.pem".to_owned(), "to 2027-01-14".to_owned())]),
-        held_letters: OrdMap::from([("billing".to_owned(), held)]),
+        restless_groups: BTreeMap::from([("billing".to_owned(), 46), ("secret".to_owned(), 9)]),
+        held_readers: BTreeMap::from([("my-orders-3".to_owned(), 300)]),
+        certificates: BTreeMap::from([("/a.pem".to_owned(), "to 2027-01-14".to_owned())]),
+        held_letters: BTreeMap::from([("billing".to_owned(), held)]),
         stalls: vec![stall("my-orders"), stall("secret")],
         slow_followers: [(3, SlowFollower { partitions: 6, records: 455, seconds: 47 })].into(),
         ..NodeObservations::default()

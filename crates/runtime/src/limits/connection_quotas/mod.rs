@@ -11,7 +11,7 @@
 //! pose as a node. So the reserve of each address is bounded, and if nodes hold all descriptors,
 //! the address with the most has to yield.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::future::poll_fn;
 use std::net::IpAddr;
 use std::pin::{Pin, pin};
@@ -20,7 +20,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -56,11 +55,11 @@ struct ConnectionQuotaState {
     by_listener: HashMap<Arc<str>, ConnectionGroup>,
     by_address: HashMap<IpAddr, usize>,
     /// Connections that may be closed for new ones, in that order.
-    idle: OrdMap<EvictionRank, EvictableConnection>,
+    idle: BTreeMap<EvictionRank, EvictableConnection>,
     /// The connections that are not known to be from nodes, oldest first.
-    clients: OrdMap<u64, EvictableConnection>,
+    clients: BTreeMap<u64, EvictableConnection>,
     /// The other connections, by address and oldest first.
-    nodes: OrdMap<(IpAddr, u64), EvictableConnection>,
+    nodes: BTreeMap<(IpAddr, u64), EvictableConnection>,
     /// The limit that has last affected a client, and when.
     reached: Option<(&'static str, Instant)>,
     /// While clients wait for a slot: the limit for which the first began to wait, and when.
@@ -182,9 +181,9 @@ impl ConnectionQuotas {
             all: ConnectionGroup::default(),
             by_listener: HashMap::new(),
             by_address: HashMap::new(),
-            idle: OrdMap::new(),
-            clients: OrdMap::new(),
-            nodes: OrdMap::new(),
+            idle: BTreeMap::new(),
+            clients: BTreeMap::new(),
+            nodes: BTreeMap::new(),
             reached: None,
             first_wait: None,
             last_number: 0,

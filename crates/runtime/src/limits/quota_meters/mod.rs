@@ -12,7 +12,6 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use milena_base::sort::StableSort;
 use milena_cluster::configs::{ConfigResolver, broker_keys};
 use milena_cluster::controller::MutationQuota;
 use milena_cluster::metadata::image::MetadataImage;
@@ -198,9 +197,9 @@ impl QuotaMeters {
             self.table.read().meters.values().filter_map(|meter| meter.throttled(now)).collect();
         let names = |it: &ThrottledClient| (it.kind, it.user.clone(), it.client_id.clone());
         // Long names are truncated, so different clients can have the same labels.
-        throttled.stable_sort_by(|a, b| names(a).cmp(&names(b)).then(b.wait.cmp(&a.wait)));
+        throttled.sort_by(|a, b| names(a).cmp(&names(b)).then(b.wait.cmp(&a.wait)));
         throttled.dedup_by_key(|client| names(client));
-        throttled.stable_sort_by(|a, b| b.wait.cmp(&a.wait).then_with(|| names(a).cmp(&names(b))));
+        throttled.sort_by(|a, b| b.wait.cmp(&a.wait).then_with(|| names(a).cmp(&names(b))));
         throttled.truncate(MAX_NAMED);
         throttled
     }

@@ -1,8 +1,9 @@
 //! Derives a client's metadata changes from the resulting records. They are more exact than the
 //! request, which also includes unchanged values and rejected changes.
 
+use std::collections::BTreeMap;
+
 use milena_auth::sasl::scram::ScramMechanism;
-use milena_base::collections::OrdMap;
 use milena_cluster::authorization::Acl;
 use milena_cluster::configs::{self, HIDDEN};
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
@@ -44,8 +45,8 @@ struct ChangedPartitions {
     changed: Vec<PartitionIndex>,
 }
 
-fn partitions_by_topic(records: &[MetadataRecord]) -> OrdMap<Uuid, ChangedPartitions> {
-    let mut topics = OrdMap::<Uuid, ChangedPartitions>::new();
+fn partitions_by_topic(records: &[MetadataRecord]) -> BTreeMap<Uuid, ChangedPartitions> {
+    let mut topics = BTreeMap::<Uuid, ChangedPartitions>::new();
     for record in records {
         match record {
             MetadataRecord::Partition(added) => {
@@ -67,7 +68,7 @@ fn partitions_by_topic(records: &[MetadataRecord]) -> OrdMap<Uuid, ChangedPartit
 /// its partitions.
 fn change_in(
     image: &MetadataImage,
-    partitions: &mut OrdMap<Uuid, ChangedPartitions>,
+    partitions: &mut BTreeMap<Uuid, ChangedPartitions>,
     record: &MetadataRecord,
 ) -> Option<AuditedChange> {
     let (resource, change) = match record {

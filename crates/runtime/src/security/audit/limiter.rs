@@ -1,10 +1,10 @@
 //! Limits the events that a client can cause at will. Each source has its own allowance, so that
 //! it cannot silence another, and every event that is not logged is counted.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
 use tokio::time::Instant;
 
 /// How long an event is not logged again.
@@ -47,7 +47,7 @@ pub struct Summary {
 /// The recent events of each source.
 #[derive(Debug, Default)]
 pub struct EventLimiter {
-    sources: OrdMap<EventSource, SourceEvents>,
+    sources: BTreeMap<EventSource, SourceEvents>,
     untracked: u64,
 }
 
@@ -55,7 +55,7 @@ pub struct EventLimiter {
 struct SourceEvents {
     address: IpAddr,
     /// By the hash of the event.
-    logged: OrdMap<u64, LoggedEvent>,
+    logged: BTreeMap<u64, LoggedEvent>,
     unreported: u64,
 }
 
@@ -78,7 +78,7 @@ impl EventLimiter {
             self.untracked += 1;
             return Verdict::OverLimit;
         }
-        let new = || SourceEvents { address, logged: OrdMap::new(), unreported: 0 };
+        let new = || SourceEvents { address, logged: BTreeMap::new(), unreported: 0 };
         let events = self.sources.entry(source).or_insert_with(new);
         events.address = address;
         if let Some(logged) = events.logged.get_mut(&event) {

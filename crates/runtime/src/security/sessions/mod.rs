@@ -15,12 +15,12 @@
 //! Whoever authenticates a client passes a [`Credential`] to [`Sessions::open`]. Whoever replaces a
 //! key set or a truststore calls [`Sessions::recheck`] afterwards.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::SecretBytes;
@@ -54,8 +54,8 @@ pub struct Sessions {
 struct Registry {
     /// Never older than the image that handlers read.
     image: Arc<MetadataImage>,
-    entries: OrdMap<EntryKey, Entry>,
-    expiries: OrdSet<(Timestamp, EntryKey)>,
+    entries: BTreeMap<EntryKey, Entry>,
+    expiries: BTreeSet<(Timestamp, EntryKey)>,
     /// The expiry that the timer sleeps for.
     timer_at: Option<Timestamp>,
 }

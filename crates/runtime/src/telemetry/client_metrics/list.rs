@@ -1,7 +1,6 @@
 //! Merges reports on the same clients from several sources.
 
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::summary::{ClientDetails, ClientSummary};
 
@@ -11,8 +10,8 @@ const MAX_LISTED: usize = 2_000;
 /// Merges client lists, the longest waits first. A client that has sent metrics to several brokers
 /// appears once, with its latest ones.
 pub fn merge_clients(lists: impl IntoIterator<Item = Vec<ClientSummary>>) -> Vec<ClientSummary> {
-    let mut measured: OrdMap<String, ClientSummary> = OrdMap::new();
-    let mut others: OrdMap<(String, String), ClientSummary> = OrdMap::new();
+    let mut measured: BTreeMap<String, ClientSummary> = BTreeMap::new();
+    let mut others: BTreeMap<(String, String), ClientSummary> = BTreeMap::new();
     for client in lists.into_iter().flatten() {
         let known = match &client.client_instance_id {
             Some(id) => measured.get_mut(id),
@@ -30,7 +29,7 @@ pub fn merge_clients(lists: impl IntoIterator<Item = Vec<ClientSummary>>) -> Vec
             (None, None) => _ = others.insert(program(&client), client),
         }
     }
-    let mut programs = OrdSet::new();
+    let mut programs = BTreeSet::new();
     for client in measured.values_mut() {
         let program = program(client);
         client.connections += others.get(&program).map_or(0, |other| other.connections);
@@ -39,7 +38,7 @@ pub fn merge_clients(lists: impl IntoIterator<Item = Vec<ClientSummary>>) -> Vec
     others.retain(|program, _| !programs.contains(program));
     let mut clients: Vec<ClientSummary> =
         measured.into_values().chain(others.into_values()).collect();
-    clients.stable_sort_by(|one, other| {
+    clients.sort_by(|one, other| {
         let waits = other.figures.wait_ms().total_cmp(&one.figures.wait_ms());
         waits.then_with(|| program(one).cmp(&program(other)))
     });
@@ -59,7 +58,7 @@ pub fn connected_clients(
 
 /// Merges the client details from several brokers, keeping the latest for each client.
 pub fn merge_details(lists: impl IntoIterator<Item = Vec<ClientDetails>>) -> Vec<ClientDetails> {
-    let mut clients: OrdMap<Option<String>, ClientDetails> = OrdMap::new();
+    let mut clients: BTreeMap<Option<String>, ClientDetails> = BTreeMap::new();
     for client in lists.into_iter().flatten() {
         let id = client.summary.client_instance_id.clone();
         let is_newer = |known: &ClientDetails| client.summary.age_ms < known.summary.age_ms;

@@ -7,8 +7,6 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use milena_base::collect::CollectBTree;
-use milena_base::sort::StableSort;
 use milena_cluster::client_metrics::{ClientDataPoint, ClientReport};
 use milena_protocol::otlp::PointKind;
 
@@ -49,7 +47,7 @@ impl ClientSeries {
     /// Builds at most `limit` series from these clients' reports.
     pub(super) fn of(mut reports: Vec<Arc<ClientReport>>, limit: usize) -> Self {
         // The same clients are left out each time.
-        reports.stable_sort_by(|one, other| one.identity.cmp(&other.identity));
+        reports.sort_by(|one, other| one.identity.cmp(&other.identity));
         let mut all = Self::default();
         let (mut count, mut last_labels) = (0, BTreeMap::new());
         for report in &reports {
@@ -102,7 +100,7 @@ impl ClientSeries {
             return None;
         }
         let own = metric.attributes.iter().map(|(name, value)| (identifier(name), value.clone()));
-        let mut labels: BTreeMap<String, String> = own.collect_btree();
+        let mut labels: BTreeMap<String, String> = own.collect();
         labels.extend(of_client.clone());
         Some(family.rows.entry(labels))
     }
@@ -113,7 +111,7 @@ fn labels_of(report: &ClientReport) -> BTreeMap<String, String> {
     let group = report.about.get("group_id").cloned().unwrap_or_default();
     let labels =
         [("client_id", &identity.client_id), ("group", &group), ("principal", &identity.principal)];
-    labels.into_iter().map(|(name, value)| (name.to_owned(), value.clone())).collect_btree()
+    labels.into_iter().map(|(name, value)| (name.to_owned(), value.clone())).collect()
 }
 
 /// A name that Prometheus accepts for a label, or for the end of a metric's name.

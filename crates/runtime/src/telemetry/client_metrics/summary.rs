@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collect::CollectBTree;
 use milena_cluster::client_metrics::{ClientDataPoint, ClientReport};
 use milena_protocol::ids::Uuid;
 use milena_protocol::otlp::PointKind;
@@ -132,7 +131,7 @@ impl ClientDetails {
         };
         Self {
             summary: ClientSummary::of(id, age, report),
-            attributes: report.about.clone().into_iter().collect_btree(),
+            attributes: report.about.clone().into_iter().collect(),
             metrics: report.figures.iter().map(value).collect(),
         }
     }

@@ -240,7 +240,7 @@ mod tests {
         assert_eq!(names, ["Fetch", "wait for records", "send the answer", "deliver orders"]);
         assert_eq!(messages[0]["links"][0]["spanId"], format!("{:016x}", 9));
         assert_eq!(messages[1]["parentSpanId"], messages[0]["spanId"]);
-        let ids: milena_base::collections::OrdSet<_> =
+        let ids: std::collections::BTreeSet<_> =
             messages.iter().map(|one| one["spanId"].as_str().unwrap()).collect();
         assert_eq!(ids.len(), messages.len());
     }

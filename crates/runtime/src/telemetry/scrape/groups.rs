@@ -1,9 +1,9 @@
 //! Metrics of groups, under the names of `kafka_exporter` where it has them.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt;
 
-use milena_base::collections::OrdMap;
 use milena_reports::queue::PartitionBacklog;
 use prometheus_client::metrics::MetricType;
 
@@ -122,7 +122,7 @@ impl MetricsCollector {
         ];
         for (name, help, metric) in families {
             let rows = self.state.groups.groups.iter().flat_map(|group| {
-                let mut sums: OrdMap<&str, i64> = OrdMap::new();
+                let mut sums: BTreeMap<&str, i64> = BTreeMap::new();
                 for one in group.committed() {
                     let sum = sums.entry(&one.topic).or_default();
                     *sum = sum.saturating_add(metric(one));

@@ -1,9 +1,9 @@
 //! Metrics under the names and labels that Redpanda gives them at `/public_metrics`, so that its
 //! public dashboards and alerts work unchanged.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::api::ApiKey;
 use milena_protocol::release;
 use prometheus_client::metrics::MetricType;
@@ -149,7 +149,7 @@ impl RedpandaCollector {
                 family.add(&labels, bytes.now())?;
             }
         }
-        let mut replicas: OrdMap<&str, usize> = OrdMap::new();
+        let mut replicas: BTreeMap<&str, usize> = BTreeMap::new();
         for partition in &state.partitions {
             let most = replicas.entry(&partition.topic).or_default();
             *most = partition.standing.replicas.max(*most);

@@ -1,7 +1,7 @@
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use milena_base::collections::OrdSet;
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use milena_reports::health::PartitionHealth;
@@ -250,7 +250,7 @@ fn the_page_is_well_formed() {
     let page = page();
     assert!(page.ends_with("# EOF\n"));
     let types: Vec<_> = page.lines().filter(|line| line.starts_with("# TYPE ")).collect();
-    let unique: OrdSet<_> = types.iter().collect();
+    let unique: BTreeSet<_> = types.iter().collect();
     assert_eq!(types.len(), unique.len(), "a family is there twice");
     for line in page.lines().filter(|line| !line.starts_with('#')) {
         let (_, value) = line.rsplit_once(' ').unwrap();

@@ -4,8 +4,6 @@
 
 use std::f64::consts::LOG10_2;
 
-use milena_base::sort::StableSort;
-
 use crate::avro::schema::logical_type;
 use crate::avro::syntax::number::round_to_float;
 use crate::avro::syntax::tree::{Declaration, Primitive, Shape, Tree, Type, TypeIndex};
@@ -29,7 +27,7 @@ pub fn normalize(tree: &Tree) -> Tree {
         let Shape::Record(record) = &mut kind.shape else { continue };
         record.is_error = false;
         for field in &mut record.fields {
-            field.aliases.stable_sort_by(|left, right| compare_as_java(left, right));
+            field.aliases.sort_by(|left, right| compare_as_java(left, right));
             field.properties.sort_keys(compare_as_java);
             let Some(default) = &mut field.default else { continue };
             default.sort_keys(compare_as_java);
@@ -52,7 +50,7 @@ fn normalize_declaration(declaration: &mut Declaration) {
         let prefix = if is_moved { format!("{namespace}.") } else { String::new() };
         keyed.push(((prefix + alias.full()).encode_utf16().collect::<Vec<_>>(), alias));
     }
-    keyed.stable_sort_by(|left, right| left.0.cmp(&right.0));
+    keyed.sort_by(|left, right| left.0.cmp(&right.0));
     declaration.aliases.extend(keyed.into_iter().map(|(_, alias)| alias));
 }
 

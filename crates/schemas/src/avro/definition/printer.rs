@@ -1,7 +1,7 @@
 //! Prints a schema as Java's `Schema.toString` does: without spaces, with the attributes in a fixed
 //! order, and with the definition of each named type where it is first used.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
 
 use crate::avro::syntax::name::Name;
 use crate::avro::syntax::tree::{Declaration, Field, Primitive, Shape, Tree, Type, TypeIndex};
@@ -21,7 +21,7 @@ pub enum References {
 
 /// Returns the text of a schema, unless it is too large or too deep.
 pub fn print(tree: &Tree, references: References) -> Result<String, DecodeFailure> {
-    let mut printer = Printer { tree, known: OrdSet::new(), out: String::new(), depth: 0 };
+    let mut printer = Printer { tree, known: BTreeSet::new(), out: String::new(), depth: 0 };
     if references == References::Named {
         let names = tree.references.iter().filter_map(|index| tree.types[*index].name());
         printer.known.extend(names.map(Name::full));
@@ -33,7 +33,7 @@ pub fn print(tree: &Tree, references: References) -> Result<String, DecodeFailur
 struct Printer<'a> {
     tree: &'a Tree,
     /// The full names that need no definition.
-    known: OrdSet<&'a str>,
+    known: BTreeSet<&'a str>,
     out: String,
     depth: usize,
 }

@@ -6,7 +6,7 @@
 //! Records must also decode with what other registries have stored and Java rejects. A *lenient*
 //! parser therefore checks only what decoding needs, and a name means its latest definition so far.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::defaults::validate_default;
 use super::name::{Name, validate_name, validate_namespace};
@@ -35,7 +35,7 @@ pub struct Parser {
     types: Vec<Type>,
     references: Vec<TypeIndex>,
     /// The first complete definition of each full name; if lenient, the latest that has begun.
-    definitions: OrdMap<String, TypeIndex>,
+    definitions: BTreeMap<String, TypeIndex>,
     /// The first type that is not from a reference, once the references are parsed.
     first_own_type: Option<TypeIndex>,
     name_bytes: usize,
@@ -97,7 +97,7 @@ impl Parser {
 
     /// Replaces the unresolved names in the types from `first` on. Returns whether there were any.
     fn resolve_names(&mut self, first: TypeIndex) -> Parsed<bool> {
-        let mut targets = OrdMap::new();
+        let mut targets = BTreeMap::new();
         for (index, kind) in self.types.iter().enumerate().skip(first) {
             if let Shape::Unresolved(name) = &kind.shape {
                 targets.insert(index, self.find_definition(name)?);
@@ -116,7 +116,7 @@ impl Parser {
     }
 
     fn validate_union(&self, branches: &[TypeIndex]) -> Parsed<()> {
-        let mut names = OrdSet::new();
+        let mut names = BTreeSet::new();
         let mut branches = branches.iter().map(|branch| self.types[*branch].full_name());
         match branches.find(|name| !names.insert(*name)) {
             Some(name) => Err(format!("a union contains the type {name:?} twice").into()),
@@ -310,7 +310,7 @@ impl Parser {
             return Err(format!("the name {:?} belongs to a primitive type", name.full()).into());
         }
         self.record_strict_fault(validate_namespace(name.namespace()));
-        let (mut aliases, mut seen) = (Vec::new(), OrdSet::new());
+        let (mut aliases, mut seen) = (Vec::new(), BTreeSet::new());
         for alias in parse_aliases(members).map_err(|fault| fault.within(name.full()))? {
             let alias = Name::new(&alias, name.namespace())?;
             self.count_name(alias.full())?;
@@ -409,7 +409,7 @@ fn take_required(members: &mut Members, key: &str) -> Parsed<Value> {
 fn parse_enum(members: &mut Members) -> Parsed<Shape> {
     let symbols = members.take("symbols").and_then(into_strings);
     let symbols = symbols.ok_or("an enum needs an array of strings as \"symbols\"")?;
-    let mut symbol_set = OrdSet::new();
+    let mut symbol_set = BTreeSet::new();
     for symbol in &symbols {
         check_length(symbol.len())?;
         if !symbol_set.insert(symbol.clone()) {
@@ -444,7 +444,7 @@ fn parse_aliases(members: &mut Members) -> Parsed<Vec<String>> {
     let Some(aliases) = members.take("aliases") else { return Ok(Vec::new()) };
     let mut aliases = into_strings(aliases).ok_or("\"aliases\" must be an array of strings")?;
     aliases.iter().try_for_each(|alias| check_length(alias.len()))?;
-    let mut seen = OrdSet::new();
+    let mut seen = BTreeSet::new();
     aliases.retain(|alias| seen.insert(alias.clone()));
     Ok(aliases)
 }

@@ -1,7 +1,7 @@
 //! The types of a schema and of its references. They refer to each other by index, so that a type
 //! can contain itself.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::name::Name;
 use super::value::{Members, Value};
@@ -68,7 +68,7 @@ pub struct Declaration {
 pub struct Record {
     pub fields: Vec<Field>,
     /// The index of each field, by name.
-    pub positions: OrdMap<String, usize>,
+    pub positions: BTreeMap<String, usize>,
     /// Whether its type is written as `error`.
     pub is_error: bool,
 }
@@ -88,7 +88,7 @@ pub struct Field {
 #[derive(Clone, Debug, Default)]
 pub struct Enum {
     pub symbols: Vec<String>,
-    pub symbol_set: OrdSet<String>,
+    pub symbol_set: BTreeSet<String>,
     pub default: Option<String>,
 }
 

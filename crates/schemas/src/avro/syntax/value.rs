@@ -4,9 +4,7 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
-
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
+use std::collections::BTreeMap;
 
 use super::number::format_double;
 use crate::decode_failure::DecodeFailure;
@@ -184,7 +182,7 @@ impl Members {
 
     /// Sorts the keys, and those of all objects in the values.
     pub fn sort_keys(&mut self, compare: fn(&str, &str) -> Ordering) {
-        self.0.stable_sort_by(|left, right| compare(&left.0, &right.0));
+        self.0.sort_by(|left, right| compare(&left.0, &right.0));
         self.0.iter_mut().for_each(|it| it.1.sort_keys(compare));
     }
 
@@ -200,7 +198,7 @@ impl Members {
 /// The order of the members does not matter.
 impl PartialEq for Members {
     fn eq(&self, other: &Self) -> bool {
-        let mut values = OrdMap::new();
+        let mut values = BTreeMap::new();
         values.extend(self.0.iter().map(|(key, value)| (key, value)));
         self.0.len() == other.0.len()
             && other.0.iter().all(|(key, value)| values.get(key) == Some(&value))

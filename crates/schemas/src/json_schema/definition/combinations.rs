@@ -2,8 +2,6 @@
 //!
 //! Each branch of the writer needs one branch of the reader that accepts it.
 
-use milena_base::sort::StableSort;
-
 use super::comparison::{Comparison, Part, Progress};
 use super::mismatch::Mismatch;
 use super::writer::{Branch, Choice, Writer};
@@ -42,7 +40,7 @@ impl Comparison<'_> {
             return Ok(());
         }
         let mut choices = writer.choices.clone();
-        choices.stable_sort_by_key(|choice| (choice.node.abs_diff(node), *choice));
+        choices.sort_by_key(|choice| (choice.node.abs_diff(node), *choice));
         for choice in &choices {
             if self.probe(|this| this.expect_part(node, part, only(vec![*choice])))? {
                 return Ok(());
@@ -114,7 +112,7 @@ impl Comparison<'_> {
         let candidates = writer.logic(self.writer).filter_map(|it| Some((it.condition?, it)));
         let mut candidates: Vec<(NodeId, &Logic)> = candidates.collect();
         // Similar schemas number their nodes similarly.
-        candidates.stable_sort_by_key(|(other, _)| (other.abs_diff(*condition), *other));
+        candidates.sort_by_key(|(other, _)| (other.abs_diff(*condition), *other));
         let mut counterpart = None;
         for (other, written) in candidates {
             if self.are_equivalent(*condition, other)? {

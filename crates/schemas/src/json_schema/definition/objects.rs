@@ -3,7 +3,7 @@
 //! A property that only one schema declares is compared with what the other has for its name: the
 //! patterns that match, or else the schema for additional properties.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
 
 use super::comparison::{Comparison, Progress, Stop};
 use super::evaluation::Evaluation;
@@ -63,7 +63,7 @@ impl<'a> Comparison<'a> {
     ) -> Progress {
         let Some(read) = self.members(self.reader, node, of_reader)? else { return Ok(()) };
         let written = self.written_members(writer, of_writer)?;
-        let mut names: OrdSet<&str> = read.rules.properties.keys().map(|it| &**it).collect();
+        let mut names: BTreeSet<&str> = read.rules.properties.keys().map(|it| &**it).collect();
         // Without these, the reader accepts whatever it does not declare.
         if read.rest.is_some() || !read.rules.patterns.is_empty() || read.rules.names.is_some() {
             for rules in written.iter().flat_map(|members| &members.declaring) {
@@ -239,7 +239,7 @@ impl<'a> Comparison<'a> {
     fn compare_names(
         &mut self,
         schema: NodeId,
-        names: &OrdSet<&str>,
+        names: &BTreeSet<&str>,
         written: &[Members<'a>],
     ) -> Progress {
         let others: Vec<NodeId> = written.iter().filter_map(|it| it.rules.names).collect();

@@ -2,8 +2,6 @@
 //!
 //! Forgetting one of them is always safe, because the reader must then accept more.
 
-use milena_base::sort::StableSort;
-
 use crate::json_schema::{JsonSchema, Logic, Node, NodeId, Types};
 
 /// The maximum length of a chain of references that is shortened.
@@ -66,9 +64,9 @@ impl Writer {
             self.types = self.types & schema.nodes[id].types;
             self.choices.extend(Choice::of_node(schema, id));
         }
-        self.nodes.stable_sort();
+        self.nodes.sort();
         self.nodes.dedup();
-        self.choices.stable_sort();
+        self.choices.sort();
         self.choices.dedup();
         self.has_one_of |= self.choices.iter().any(|choice| choice.is_one_of);
         self.choices.retain(|choice| {

@@ -3,7 +3,6 @@
 //! dropped.
 
 use milena_base::protobuf::Input;
-use milena_base::sort::StableSort;
 
 use super::members::{Member, Members, Target, UNINTERPRETED};
 use super::scalars;
@@ -87,7 +86,7 @@ impl<'a, 'b> OptionDecoder<'a, 'b> {
             fields.push(field.map_err(|_| MALFORMED)?);
         }
         fields.retain(|(number, _)| depth > 0 || *number != UNINTERPRETED);
-        fields.stable_sort_by_key(|(number, _)| *number);
+        fields.sort_by_key(|(number, _)| *number);
         let (members, mut entries) = (self.members, Vec::new());
         let is_map_entry = members.pool.messages[message].is_map_entry;
         for same in fields.chunk_by(|one, other| one.0 == other.0) {
@@ -122,7 +121,7 @@ impl<'a, 'b> OptionDecoder<'a, 'b> {
                 items.push(Value::Message(self.entries(message, &[part], depth + 1)?));
             }
             if self.members.pool.messages[message].is_map_entry {
-                items.stable_sort();
+                items.sort();
             }
             return Ok(Value::List(items));
         }

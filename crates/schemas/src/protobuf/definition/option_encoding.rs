@@ -3,8 +3,6 @@
 //! Registries accept options whose declaration they do not have. Such an option, and one whose
 //! value does not fit, becomes an `UninterpretedOption`, which libraries ignore.
 
-use milena_base::sort::StableSort;
-
 use super::members::{Member, Members, Target, UNINTERPRETED};
 use super::{lines, scalars};
 use crate::protobuf::pool::{Origin, Type};
@@ -108,7 +106,7 @@ fn put_message(member: &Member<'_>, bytes: Vec<u8>, out: &mut Vec<u8>) {
 
 /// Joins fields in the order of their numbers. Those with one number keep their order.
 fn concatenate(mut fields: Vec<EncodedField>) -> Vec<u8> {
-    fields.stable_sort_by_key(|(number, _)| *number);
+    fields.sort_by_key(|(number, _)| *number);
     fields.into_iter().flat_map(|(_, bytes)| bytes).collect()
 }
 

@@ -2,8 +2,6 @@
 
 use std::ops::RangeInclusive;
 
-use milena_base::sort::StableSort;
-
 use crate::protobuf::syntax::Fault;
 use crate::protobuf::syntax::tree::{ExtensionRanges, Range, Reserved};
 
@@ -23,7 +21,7 @@ impl Ranges {
         let extensions = extensions.iter().flat_map(|statement| &statement.ranges);
         let mut all: Vec<_> =
             reserved.chain(extensions.map(|it| (*it, Purpose::Extensions))).collect();
-        all.stable_sort_by_key(|(range, _)| (range.first, range.position));
+        all.sort_by_key(|(range, _)| (range.first, range.position));
         Self(all)
     }
 

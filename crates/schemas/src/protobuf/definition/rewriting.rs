@@ -1,7 +1,5 @@
 //! The other forms of the first file of a pool.
 
-use milena_base::sort::StableSort;
-
 use super::members::Members;
 use super::option_decoding::OptionDecoder;
 use super::scalars;
@@ -59,10 +57,10 @@ pub fn normalize(pool: &Pool<'_>) -> File {
             if let Ok(settings) = decoder.decode(&encoded, target, origin) {
                 options.settings = settings;
             }
-            options.settings.stable_sort_by(|one, other| one.name.cmp(&other.name));
+            options.settings.sort_by(|one, other| one.name.cmp(&other.name));
         }
     });
-    file.imports.stable_sort_by(|one, other| one.path.text.cmp(&other.path.text));
+    file.imports.sort_by(|one, other| one.path.text.cmp(&other.path.text));
     if file.syntax == Syntax::Unstated {
         file.syntax = Syntax::Proto2;
     }
@@ -81,7 +79,7 @@ fn normalize_extends(pool: &Pool<'_>, types: &mut Types, origin: Origin) {
         qualify(pool, &mut extendee, origin);
         extensions.extend(fields.into_iter().map(|field| (extendee.clone(), field)));
     }
-    extensions.stable_sort_by(|one, other| {
+    extensions.sort_by(|one, other| {
         one.0.text.cmp(&other.0.text).then(one.1.number.cmp(&other.1.number))
     });
     for (extendee, field) in extensions {
@@ -91,7 +89,7 @@ fn normalize_extends(pool: &Pool<'_>, types: &mut Types, origin: Origin) {
 
 fn normalize_message(message: &mut Message) {
     message.collapse_maps();
-    message.fields.stable_sort_by_key(|field| field.number);
+    message.fields.sort_by_key(|field| field.number);
     let max = message.max_number();
     normalize_reserved(&mut message.reserved, max);
     for ExtensionRanges { ranges, options } in std::mem::take(&mut message.extension_ranges) {
@@ -100,7 +98,7 @@ fn normalize_message(message: &mut Message) {
             message.extension_ranges.push(ExtensionRanges { ranges, options });
         }
     }
-    message.extension_ranges.stable_sort_by_key(|statement| statement.ranges[0].first);
+    message.extension_ranges.sort_by_key(|statement| statement.ranges[0].first);
 }
 
 fn normalize_field(pool: &Pool<'_>, field: &mut Field, origin: Origin) {
@@ -116,7 +114,7 @@ fn normalize_field(pool: &Pool<'_>, field: &mut Field, origin: Origin) {
 fn normalize_enum(declared: &mut Enum) {
     // The first value is the default, and of several aliases the first is the name in JSON.
     if let Some((_, others)) = declared.values.split_first_mut() {
-        others.stable_sort_by_key(|value| value.number);
+        others.sort_by_key(|value| value.number);
     }
     normalize_reserved(&mut declared.reserved, i32::MAX);
 }
@@ -125,8 +123,8 @@ fn normalize_enum(declared: &mut Enum) {
 fn normalize_reserved(reserved: &mut Vec<Reserved>, max: i32) {
     let mut ranges: Vec<Range> = reserved.iter().flat_map(Reserved::ranges).copied().collect();
     let mut names: Vec<String> = reserved.iter().flat_map(Reserved::names).cloned().collect();
-    ranges.stable_sort_by_key(|range| range.first);
-    names.stable_sort();
+    ranges.sort_by_key(|range| range.first);
+    names.sort();
     names.dedup();
     reserved.clear();
     reserved.extend(ranges.into_iter().map(|range| Reserved::Numbers(vec![with_max(range, max)])));

@@ -4,9 +4,7 @@
 //! Libraries load a descriptor only if they have all its imports and these declare all its types.
 //! So an import without a reference is left out, and a reference whose types it needs is added.
 
-use std::collections::HashSet;
-
-use milena_base::collections::OrdSet;
+use std::collections::{BTreeSet, HashSet};
 
 use super::members::{Members, Target};
 use super::scalars;
@@ -24,7 +22,7 @@ const FILE_NAME: &str = "default";
 
 pub fn serialize(pool: &Pool<'_>) -> Vec<u8> {
     let syntax = pool.files[0].tree.syntax;
-    Serializer { members: Members::new(pool), syntax, needed_files: OrdSet::new() }.file().0
+    Serializer { members: Members::new(pool), syntax, needed_files: BTreeSet::new() }.file().0
 }
 
 /// The bytes of a message.
@@ -67,7 +65,7 @@ struct Serializer<'a> {
     members: Members<'a>,
     syntax: Syntax,
     /// The files whose types it uses without importing them.
-    needed_files: OrdSet<usize>,
+    needed_files: BTreeSet<usize>,
 }
 
 impl Serializer<'_> {

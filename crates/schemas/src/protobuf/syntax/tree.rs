@@ -4,8 +4,6 @@
 
 use std::collections::HashMap;
 
-use milena_base::sort::StableSort;
-
 use crate::protobuf::scalar::Scalar;
 
 /// The highest number of a field.
@@ -304,7 +302,7 @@ impl Message {
                 let entry = &mut self.types.messages[index];
                 entry.form = MessageForm::MapEntry;
                 entry.options = Options::default();
-                entry.fields.stable_sort_by_key(|field| field.number);
+                entry.fields.sort_by_key(|field| field.number);
             }
         }
     }

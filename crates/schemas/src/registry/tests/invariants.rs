@@ -1,8 +1,8 @@
 //! Checks the whole state, which takes too long for a running node.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collections::OrdSet;
 use milena_seeds::{Rng, quick_or_long};
 use serde_json::json;
 
@@ -15,7 +15,7 @@ impl Registry {
     pub(super) fn check_invariants(&self) {
         self.assert_indexed(self.versions.iter().count());
         assert!(self.versions.iter().is_sorted_by(|one, next| one.key() < next.key()));
-        let (mut schemas, mut references, mut bytes) = (OrdSet::new(), OrdSet::new(), 0);
+        let (mut schemas, mut references, mut bytes) = (BTreeSet::new(), BTreeSet::new(), 0);
         for version in self.versions.iter() {
             self.assert_valid(version);
             let is_it = |other: &Arc<Version>| Arc::ptr_eq(other, version);

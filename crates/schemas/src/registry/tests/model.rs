@@ -1,7 +1,8 @@
 //! Nodes decide on stale states and append conditionally, while the log is compacted, loses its
 //! end, and is restored from a backup.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_seeds::{Rng, quick_or_long};
 use serde_json::Value;
 
@@ -36,7 +37,7 @@ struct World {
     nodes: [Registry; 3],
     evidence: IdEvidence,
     /// Each acknowledged id, by context, with its schema.
-    assigned: OrdMap<(String, u32), String>,
+    assigned: BTreeMap<(String, u32), String>,
 }
 
 impl World {
@@ -142,7 +143,7 @@ impl World {
 }
 
 /// Each subject and version with its id, its schema, and whether it is deleted.
-type Contents = OrdMap<(String, i32), (u32, String, bool)>;
+type Contents = BTreeMap<(String, i32), (u32, String, bool)>;
 
 fn contents(registry: &Registry) -> Contents {
     let versions = registry.all_versions().map(|it| {

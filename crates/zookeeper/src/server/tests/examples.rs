@@ -1,5 +1,6 @@
+use std::collections::BTreeMap;
+
 use bytes::{Bytes, BytesMut};
-use milena_base::collections::OrdMap;
 
 use super::super::state::{Client, Now, Server, ServerSettings};
 use crate::acl::digest_id;
@@ -37,7 +38,7 @@ struct Fixture {
     server: Server,
     log: Vec<Bytes>,
     now_ms: u64,
-    received: OrdMap<u64, BytesMut>,
+    received: BTreeMap<u64, BytesMut>,
     closed: Vec<u64>,
     events: Vec<(u64, EventType, String)>,
     frame: BytesMut,
@@ -58,7 +59,7 @@ impl Fixture {
             server: Server::new(Recovered::default(), 0, settings, now(0)),
             log: Vec::new(),
             now_ms: 0,
-            received: OrdMap::new(),
+            received: BTreeMap::new(),
             closed: Vec::new(),
             events: Vec::new(),
             frame: BytesMut::new(),

@@ -14,7 +14,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-use milena_base::collect::CollectBTree;
 use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::ids::{self, LeaderEpoch};
 use milena_protocol::record::Batch;
@@ -146,7 +145,7 @@ pub(super) fn check_group(
         return Err(format!("the group is at {offset}, and its input ends at {ends:?}").into());
     }
     let outputs = logs[OUTPUT].records.iter().filter(|it| it.offset < ends[OUTPUT]);
-    let copied: BTreeSet<u64> = outputs.filter_map(|it| it.input).collect_btree();
+    let copied: BTreeSet<u64> = outputs.filter_map(|it| it.input).collect();
     match logs[INPUT].records.iter().find(|it| it.offset < offset && !copied.contains(&it.value)) {
         Some(input) => Err(format!("the group is at {offset} without output for {input:?}").into()),
         None => Ok(()),
@@ -227,8 +226,7 @@ pub(super) fn check_quarantine(
     switch: i64,
     replicas: impl Iterator<Item = PathBuf>,
 ) -> Result<u64, Failure> {
-    let mut missing: BTreeSet<&[u8]> =
-        source.batches_from(switch).map(|it| it.bytes()).collect_btree();
+    let mut missing: BTreeSet<&[u8]> = source.batches_from(switch).map(|it| it.bytes()).collect();
     let (count, mut searched) = (missing.len() as u64, Vec::new());
     for entry in replicas.flat_map(fs::read_dir).flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();

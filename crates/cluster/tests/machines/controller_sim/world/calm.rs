@@ -1,6 +1,7 @@
 //! Checks that the cluster recovers in bounded time once faults stop.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
 use super::ControllerSimulation;
@@ -93,7 +94,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
                     format!("{name} is led by {}: {partition:?}", partition.leader)
                 })?;
                 let sets = [&partition.isr, &partition.replicas];
-                let [isr, replicas] = sets.map(|ids| ids.iter().collect::<OrdSet<_>>());
+                let [isr, replicas] = sets.map(|ids| ids.iter().collect::<BTreeSet<_>>());
                 ensure(isr == replicas, || format!("{name} is not in sync: {partition:?}"))?;
                 ensure(!partition.is_reassigning(), || format!("{name} is moved for ever"))?;
                 ensure(partition.leader_recovery_state == 0, || format!("{name} is recovering"))?;

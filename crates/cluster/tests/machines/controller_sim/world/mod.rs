@@ -4,10 +4,10 @@ mod brokers;
 mod calm;
 mod controller;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::marker::PhantomData;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::StaticValues;
 use milena_cluster::controller::brokers::UncheckedRegistration;
 use milena_cluster::controller::directories::DirectoryAssignment;
@@ -50,13 +50,13 @@ pub struct ControllerSimulation<B> {
     controller: Controller,
     controller_epoch: LeaderEpoch,
     sessions: BrokerSessions,
-    hosts: OrdMap<NodeId, BrokerHost>,
+    hosts: BTreeMap<NodeId, BrokerHost>,
     mail: Vec<(u64, NodeId, ControllerMessage)>,
     checks: ControllerInvariants,
     /// For each registered broker, the last time that there was no reason to fence it.
-    received: OrdMap<NodeId, (BrokerEpoch, MonotonicTime)>,
+    received: BTreeMap<NodeId, (BrokerEpoch, MonotonicTime)>,
     /// Brokers whose processes were reported as gone.
-    gone: OrdSet<NodeId>,
+    gone: BTreeSet<NodeId>,
     topics: u64,
     records: u64,
     report: Report,
@@ -87,8 +87,8 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
             hosts,
             mail: Vec::new(),
             checks: ControllerInvariants::default(),
-            received: OrdMap::new(),
-            gone: OrdSet::new(),
+            received: BTreeMap::new(),
+            gone: BTreeSet::new(),
             topics: 0,
             records: 0,
             report: Report::default(),

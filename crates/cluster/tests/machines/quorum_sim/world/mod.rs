@@ -6,11 +6,11 @@ mod driver;
 mod faults;
 mod network;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::quorum::{
     BatchContent, CorrelationId, LeaderBatch, LogGeneration, QuorumEnvelope, QuorumInput,
     QuorumMembership, QuorumParticipant, QuorumRules, QuorumTimeouts, ReplicaKey, ReplicatedBatch,
@@ -93,16 +93,16 @@ pub struct World<R> {
     rng: Rng,
     bug: DriverBug,
     now: u64,
-    nodes: OrdMap<NodeId, Node<R>>,
-    events: OrdMap<(u64, u64), Event>,
+    nodes: BTreeMap<NodeId, Node<R>>,
+    events: BTreeMap<(u64, u64), Event>,
     event_count: u64,
-    calls: OrdMap<u64, Call>,
+    calls: BTreeMap<u64, Call>,
     call_count: u64,
     /// Directed links that lose all messages.
-    cut: OrdSet<(NodeId, NodeId)>,
+    cut: BTreeSet<(NodeId, NodeId)>,
     has_changing_addresses: bool,
     /// The node that the address of another one leads to.
-    routes: OrdMap<NodeId, NodeId>,
+    routes: BTreeMap<NodeId, NodeId>,
     snapshots: Vec<Snapshot>,
     checks: Checks,
     proposals: u64,
@@ -138,14 +138,14 @@ impl<R: QuorumRules> World<R> {
             rng,
             bug,
             now: 0,
-            nodes: OrdMap::new(),
-            events: OrdMap::new(),
+            nodes: BTreeMap::new(),
+            events: BTreeMap::new(),
             event_count: 0,
-            calls: OrdMap::new(),
+            calls: BTreeMap::new(),
             call_count: 0,
-            cut: OrdSet::new(),
+            cut: BTreeSet::new(),
             has_changing_addresses: false,
-            routes: OrdMap::new(),
+            routes: BTreeMap::new(),
             snapshots: Vec::new(),
             checks: Checks::default(),
             proposals: 0,

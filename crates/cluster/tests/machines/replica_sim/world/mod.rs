@@ -7,10 +7,10 @@ mod follower;
 mod leader;
 mod script;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::controller::isr::LeaderAndIsr;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::replica::comparison::LogSummary;
@@ -125,13 +125,13 @@ pub struct ReplicaSimulation<R: ReplicaRules> {
     is_traced: bool,
     now: u64,
     event_count: u64,
-    events: OrdMap<(u64, u64), ReplicaEvent>,
+    events: BTreeMap<(u64, u64), ReplicaEvent>,
     register: SimulatedController,
-    brokers: OrdMap<NodeId, SimulatedBroker<R>>,
+    brokers: BTreeMap<NodeId, SimulatedBroker<R>>,
     /// Directed links that lose all messages.
-    cut: OrdSet<(NodeId, NodeId)>,
+    cut: BTreeSet<(NodeId, NodeId)>,
     /// Brokers that have lost power and have not been in sync since.
-    lost: OrdSet<NodeId>,
+    lost: BTreeSet<NodeId>,
     /// The replicas that were eligible without being in sync at the last decision.
     eligible: Vec<NodeId>,
     values: u64,
@@ -158,11 +158,11 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             is_traced,
             now: 0,
             event_count: 0,
-            events: OrdMap::new(),
+            events: BTreeMap::new(),
             register: SimulatedController::new(&plan, bug),
             brokers: ids.map(|id| (id, SimulatedBroker::new(id))).collect(),
-            cut: OrdSet::new(),
-            lost: OrdSet::new(),
+            cut: BTreeSet::new(),
+            lost: BTreeSet::new(),
             eligible: Vec::new(),
             values: 0,
             is_calm: false,

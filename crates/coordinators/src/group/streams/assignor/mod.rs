@@ -5,8 +5,8 @@
 //! capacity. Standby replicas are placed in different processes from the active task and from each
 //! other.
 
-use milena_base::collections::{OrdMap, OrdSet};
-use milena_base::sort::StableSort;
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_protocol::codec::Text;
 
 use super::task::{TargetTasks, TaskId, TaskRole};
@@ -14,7 +14,7 @@ use super::task::{TargetTasks, TaskId, TaskRole};
 #[derive(Clone, Debug)]
 pub(super) struct TaskSpec<'a> {
     /// The members with their processes and previous target tasks.
-    pub members: OrdMap<&'a Text, (&'a Text, Option<&'a TargetTasks>)>,
+    pub members: BTreeMap<&'a Text, (&'a Text, Option<&'a TargetTasks>)>,
     /// All tasks, each with whether it is stateful.
     pub tasks: Vec<(TaskId, bool)>,
     pub standbys: usize,
@@ -22,8 +22,8 @@ pub(super) struct TaskSpec<'a> {
 
 #[derive(Debug)]
 struct Loads<'a> {
-    by_load: OrdSet<(usize, &'a Text)>,
-    of: OrdMap<&'a Text, usize>,
+    by_load: BTreeSet<(usize, &'a Text)>,
+    of: BTreeMap<&'a Text, usize>,
 }
 
 impl<'a> Loads<'a> {
@@ -43,20 +43,20 @@ impl<'a> Loads<'a> {
     }
 }
 
-pub(super) fn assign(spec: &TaskSpec<'_>) -> OrdMap<Text, TargetTasks> {
-    let mut assignment: OrdMap<&Text, TargetTasks> =
+pub(super) fn assign(spec: &TaskSpec<'_>) -> BTreeMap<Text, TargetTasks> {
+    let mut assignment: BTreeMap<&Text, TargetTasks> =
         spec.members.keys().map(|id| (*id, TargetTasks::new())).collect();
     if spec.members.is_empty() {
-        return OrdMap::new();
+        return BTreeMap::new();
     }
-    let mut former: OrdMap<&(TaskRole, TaskId), Vec<&Text>> = OrdMap::new();
+    let mut former: BTreeMap<&(TaskRole, TaskId), Vec<&Text>> = BTreeMap::new();
     for (id, (_, had)) in &spec.members {
         for task in had.iter().flat_map(|had| had.iter()) {
             former.entry(task).or_default().push(id);
         }
     }
     let mut loads =
-        Loads { by_load: spec.members.keys().map(|id| (0, *id)).collect(), of: OrdMap::new() };
+        Loads { by_load: spec.members.keys().map(|id| (0, *id)).collect(), of: BTreeMap::new() };
     let owners = assign_active(spec, &former, &mut loads);
     for (task, owner) in &owners {
         let tasks = assignment.entry(owner).or_default();
@@ -69,13 +69,13 @@ pub(super) fn assign(spec: &TaskSpec<'_>) -> OrdMap<Text, TargetTasks> {
 
 fn assign_active<'a>(
     spec: &'a TaskSpec<'a>,
-    former: &OrdMap<&(TaskRole, TaskId), Vec<&'a Text>>,
+    former: &BTreeMap<&(TaskRole, TaskId), Vec<&'a Text>>,
     loads: &mut Loads<'a>,
-) -> OrdMap<&'a TaskId, &'a Text> {
+) -> BTreeMap<&'a TaskId, &'a Text> {
     let fair = spec.tasks.len() / spec.members.len();
     // This many members get one extra task.
     let mut extra = spec.tasks.len() % spec.members.len();
-    let mut owners: OrdMap<&TaskId, &Text> = OrdMap::new();
+    let mut owners: BTreeMap<&TaskId, &Text> = BTreeMap::new();
     let mut give = |task: &'a TaskId, candidate: &'a Text, loads: &mut Loads<'a>| {
         let load = loads.get(candidate);
         let has_room = load < fair || (load == fair && extra > 0);
@@ -88,7 +88,7 @@ fn assign_active<'a>(
     };
     let mut open: Vec<&TaskId> = spec.tasks.iter().map(|(task, _)| task).collect();
     // Subtopologies differ in cost, so a member with too many tasks keeps some of each.
-    open.stable_sort_by_key(|task| task.partition);
+    open.sort_by_key(|task| task.partition);
     for role in [TaskRole::Active, TaskRole::Standby] {
         open.retain(|task| {
             let candidates = former.get(&(role, (*task).clone())).into_iter().flatten();
@@ -96,7 +96,7 @@ fn assign_active<'a>(
         });
     }
     // The rest is dealt out one subtopology at a time, for the same reason.
-    open.stable_sort();
+    open.sort();
     for task in open {
         if let Some((_, least)) = loads.by_load.first().copied() {
             give(task, least, loads);
@@ -107,17 +107,17 @@ fn assign_active<'a>(
 
 fn assign_standbys<'a>(
     spec: &'a TaskSpec<'a>,
-    former: &OrdMap<&(TaskRole, TaskId), Vec<&'a Text>>,
-    owners: &OrdMap<&'a TaskId, &'a Text>,
+    former: &BTreeMap<&(TaskRole, TaskId), Vec<&'a Text>>,
+    owners: &BTreeMap<&'a TaskId, &'a Text>,
     loads: &mut Loads<'a>,
-    assignment: &mut OrdMap<&'a Text, TargetTasks>,
+    assignment: &mut BTreeMap<&'a Text, TargetTasks>,
 ) {
     let process = |id: &Text| spec.members.get(id).map(|(process, _)| *process);
     let with_state = spec.tasks.iter().filter(|(_, has_state)| *has_state).count();
     let fair = (spec.tasks.len() + spec.standbys * with_state).div_ceil(spec.members.len());
     for (task, _) in spec.tasks.iter().filter(|(_, has_state)| *has_state) {
         let owner = owners.get(task).copied();
-        let mut taken: OrdSet<&Text> = owner.and_then(process).into_iter().collect();
+        let mut taken: BTreeSet<&Text> = owner.and_then(process).into_iter().collect();
         let had = |role| former.get(&(role, task.clone())).into_iter().flatten().copied();
         // A member that loses the active task has its state too.
         let former: Vec<&Text> = had(TaskRole::Standby).chain(had(TaskRole::Active)).collect();
@@ -138,9 +138,9 @@ fn assign_standbys<'a>(
 /// have left the later ones no choice.
 fn even_out<'a>(
     spec: &'a TaskSpec<'a>,
-    owners: &OrdMap<&'a TaskId, &'a Text>,
+    owners: &BTreeMap<&'a TaskId, &'a Text>,
     loads: &mut Loads<'a>,
-    assignment: &mut OrdMap<&'a Text, TargetTasks>,
+    assignment: &mut BTreeMap<&'a Text, TargetTasks>,
 ) {
     let process = |id: &Text| spec.members.get(id).map(|(process, _)| *process);
     for (task, _) in spec.tasks.iter().filter(|(_, has_state)| *has_state) {
@@ -152,7 +152,7 @@ fn even_out<'a>(
         let holders = assignment.iter().filter(|(_, tasks)| tasks.contains(&copy));
         let holders: Vec<&Text> = holders.map(|(id, _)| *id).collect();
         let with_copy = holders.iter().chain(owners.get(task)).filter_map(|id| process(id));
-        let mut taken: OrdSet<&Text> = with_copy.collect();
+        let mut taken: BTreeSet<&Text> = with_copy.collect();
         for holder in holders {
             let is_open = |id: &&Text| process(id).is_some_and(|it| !taken.contains(it));
             let Some(least) = loads.by_load.iter().map(|(_, id)| *id).find(is_open) else { break };

@@ -9,24 +9,24 @@ fn task(partition: i32) -> TaskId {
 /// Assigns `count` tasks to members named with their process and a number, such as `a1`.
 fn assigned(
     members: &[&str],
-    before: &OrdMap<Text, TargetTasks>,
+    before: &BTreeMap<Text, TargetTasks>,
     count: i32,
     standbys: usize,
-) -> OrdMap<Text, TargetTasks> {
+) -> BTreeMap<Text, TargetTasks> {
     let ids: Vec<(Text, Text)> = members.iter().map(|id| ((*id).into(), id[..1].into())).collect();
     let members = ids.iter().map(|(id, process)| (id, (process, before.get(id)))).collect();
     assign(&TaskSpec { members, tasks: (0..count).map(|it| (task(it), true)).collect(), standbys })
 }
 
-fn of_role(tasks: &TargetTasks, role: TaskRole) -> OrdSet<&TaskId> {
+fn of_role(tasks: &TargetTasks, role: TaskRole) -> BTreeSet<&TaskId> {
     tasks.iter().filter(|(of, _)| *of == role).map(|(_, task)| task).collect()
 }
 
 #[test]
 fn tasks_are_even_and_stay_where_they_are() {
-    let first = assigned(&["a1", "b1"], &OrdMap::new(), 10, 0);
+    let first = assigned(&["a1", "b1"], &BTreeMap::new(), 10, 0);
     let counts =
-        |of: &OrdMap<Text, TargetTasks>| of.values().map(|it| it.len()).collect::<Vec<_>>();
+        |of: &BTreeMap<Text, TargetTasks>| of.values().map(|it| it.len()).collect::<Vec<_>>();
     assert_eq!(counts(&first), [5, 5]);
     let more = assigned(&["a1", "b1", "c1"], &first, 10, 0);
     let mut sizes = counts(&more);
@@ -53,15 +53,15 @@ fn a_new_member_gets_tasks_of_every_subtopology() {
 /// Replicas in one process would fail together, and two threads would open the same directory.
 #[test]
 fn standby_replicas_are_in_other_processes() {
-    let found = assigned(&["a1", "a2", "b1", "b2", "c1"], &OrdMap::new(), 12, 2);
+    let found = assigned(&["a1", "a2", "b1", "b2", "c1"], &BTreeMap::new(), 12, 2);
     for partition in 0..12 {
         let holders =
             found.iter().filter(|(_, tasks)| tasks.iter().any(|(_, it)| *it == task(partition)));
-        let processes: OrdSet<&str> = holders.map(|(id, _)| &id[..1]).collect();
+        let processes: BTreeSet<&str> = holders.map(|(id, _)| &id[..1]).collect();
         assert_eq!(processes.len(), 3, "{partition}");
     }
     // Two processes can hold only one standby replica.
-    let found = assigned(&["a1", "b1"], &OrdMap::new(), 4, 2);
+    let found = assigned(&["a1", "b1"], &BTreeMap::new(), 4, 2);
     assert!(found.values().all(|tasks| tasks.len() == 4));
 }
 
@@ -69,7 +69,7 @@ fn standby_replicas_are_in_other_processes() {
 /// elsewhere.
 #[test]
 fn the_copy_takes_over() {
-    let before = assigned(&["a1", "b1", "c1"], &OrdMap::new(), 9, 1);
+    let before = assigned(&["a1", "b1", "c1"], &BTreeMap::new(), 9, 1);
     let after = assigned(&["b1", "c1"], &before, 9, 1);
     let lost = of_role(&before["a1"], TaskRole::Active);
     let warm = lost.iter().filter(|task| {

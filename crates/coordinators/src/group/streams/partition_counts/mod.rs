@@ -7,7 +7,8 @@
 //! Kafka takes only the sources whose counts it knows already. That rule applies to topologies with
 //! loops, such as foreign-key joins, and to internal topics that Kafka has created by it.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::streams_group::{
@@ -45,10 +46,10 @@ pub(super) enum TopologyProblem {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ResolvedTopology {
     /// The number of partitions of internal topics, as far as it could be decided.
-    pub internal_counts: OrdMap<Text, i32>,
+    pub internal_counts: BTreeMap<Text, i32>,
     /// The number of tasks by subtopology, and whether they have state; empty while there is a
     /// problem.
-    pub tasks: OrdMap<Text, (i32, bool)>,
+    pub tasks: BTreeMap<Text, (i32, bool)>,
     pub problem: Option<TopologyProblem>,
 }
 
@@ -103,8 +104,8 @@ fn resolve_by(
 ) -> Result<ResolvedTopology, GroupError> {
     let subtopologies = &topology.subtopologies;
     let count_of = |name: &Text| topics.topic(name).map(|topic| topic.partition_count());
-    let external: OrdSet<&Text> = subtopologies.iter().flat_map(|it| &it.source_topics).collect();
-    let mut counts: OrdMap<&Text, i32> = OrdMap::new();
+    let external: BTreeSet<&Text> = subtopologies.iter().flat_map(|it| &it.source_topics).collect();
+    let mut counts: BTreeMap<&Text, i32> = BTreeMap::new();
     let mut missing: Vec<&str> = Vec::new();
     for name in &external {
         match count_of(name) {
@@ -124,8 +125,8 @@ fn resolve_by(
         return Ok(resolved);
     }
     check_input_partitions(subtopologies, &counts)?;
-    let mut to_create: OrdMap<&Text, InternalTopicSpec> = OrdMap::new();
-    let mut tasks = OrdMap::new();
+    let mut to_create: BTreeMap<&Text, InternalTopicSpec> = BTreeMap::new();
+    let mut tasks = BTreeMap::new();
     for subtopology in subtopologies {
         let of_sources = topology::sources(subtopology).filter_map(|name| counts.get(name));
         let task_count = of_sources.max().copied().unwrap_or(0);
@@ -166,7 +167,7 @@ fn resolve_by(
 
 fn check_input_partitions(
     subtopologies: &[StreamsGroupTopologySubtopology],
-    counts: &OrdMap<&Text, i32>,
+    counts: &BTreeMap<&Text, i32>,
 ) -> Result<(), GroupError> {
     let inputs = subtopologies.iter().flat_map(topology::sources);
     let count: i64 = inputs.filter_map(|name| counts.get(name).copied()).map(i64::from).sum();
@@ -198,16 +199,16 @@ fn specify(topic: &StreamsGroupTopologyTopicInfo, partitions: i32) -> InternalTo
 fn count_repartition_topics<'a>(
     rule: CountRule,
     subtopologies: &'a [StreamsGroupTopologySubtopology],
-    counts: &mut OrdMap<&'a Text, i32>,
+    counts: &mut BTreeMap<&'a Text, i32>,
 ) -> Result<(), GroupError> {
     let invalid = |message| Err(GroupError::new(ErrorCode::STREAMS_INVALID_TOPOLOGY, message));
-    let mut writers: OrdMap<&Text, Vec<usize>> = OrdMap::new();
+    let mut writers: BTreeMap<&Text, Vec<usize>> = BTreeMap::new();
     for (index, subtopology) in subtopologies.iter().enumerate() {
         for name in &subtopology.repartition_sink_topics {
             writers.entry(name).or_default().push(index);
         }
     }
-    let mut open: OrdSet<&Text> = OrdSet::new();
+    let mut open: BTreeSet<&Text> = BTreeSet::new();
     for topic in subtopologies.iter().flat_map(|it| &it.repartition_source_topics) {
         if topic.partitions.0 > 0 {
             counts.insert(&topic.name, topic.partitions.0);
@@ -241,9 +242,9 @@ fn count_repartition_topics<'a>(
 /// One round of [`CountRule::AllSources`].
 fn count_by_all<'a>(
     subtopologies: &'a [StreamsGroupTopologySubtopology],
-    writers: &OrdMap<&'a Text, Vec<usize>>,
-    open: &mut OrdSet<&'a Text>,
-    counts: &mut OrdMap<&'a Text, i32>,
+    writers: &BTreeMap<&'a Text, Vec<usize>>,
+    open: &mut BTreeSet<&'a Text>,
+    counts: &mut BTreeMap<&'a Text, i32>,
 ) {
     // Once for each subtopology, not for each topic that it writes.
     let largest_input = |subtopology| {
@@ -268,8 +269,8 @@ fn count_by_all<'a>(
 /// One round of [`CountRule::KnownSources`].
 fn count_by_known<'a>(
     subtopologies: &'a [StreamsGroupTopologySubtopology],
-    open: &mut OrdSet<&'a Text>,
-    counts: &mut OrdMap<&'a Text, i32>,
+    open: &mut BTreeSet<&'a Text>,
+    counts: &mut BTreeMap<&'a Text, i32>,
 ) {
     for subtopology in subtopologies {
         let known = topology::sources(subtopology).filter_map(|name| counts.get(name).copied());
@@ -285,7 +286,7 @@ fn count_by_known<'a>(
 /// Gives co-partitioned topics the same count, or returns why that is impossible.
 fn join_counts<'a>(
     subtopologies: &'a [StreamsGroupTopologySubtopology],
-    counts: &mut OrdMap<&'a Text, i32>,
+    counts: &mut BTreeMap<&'a Text, i32>,
 ) -> Result<(), String> {
     for subtopology in subtopologies {
         for group in &subtopology.copartition_groups {

@@ -1,6 +1,7 @@
 //! Key order, delivery times and an orderly close, at sizes that the simulation does not reach.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_seeds::Rng;
 
 use super::*;
@@ -74,7 +75,7 @@ fn many_keys_keep_their_order_across_failovers() {
     let (mut rng, mut queue) = (Rng::new(1), Queue::new(ORDERED));
     let keys: Vec<u64> = (0..20_000).map(|_| rng.below(700)).collect();
     queue.produce(keys.iter().map(|key| (*key, 0)));
-    let mut last = OrdMap::new();
+    let mut last = BTreeMap::new();
     let mut delivered = 0;
     for round in 0.. {
         let offsets = queue.fetch_offsets();

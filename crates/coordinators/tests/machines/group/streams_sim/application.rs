@@ -1,7 +1,8 @@
 //! The applications that the simulated processes run, and how many tasks and partitions follow from
 //! their topics.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatCopartitionGroup, StreamsGroupHeartbeatSubtopology,
@@ -122,14 +123,14 @@ impl ReleasedApplication {
 
     /// Returns each subtopology's task count and whether its tasks are stateful, or `None` if a
     /// source topic does not exist.
-    pub fn tasks(&self, topics: &MetadataImage) -> Option<OrdMap<&'static str, (i32, bool)>> {
+    pub fn tasks(&self, topics: &MetadataImage) -> Option<BTreeMap<&'static str, (i32, bool)>> {
         let each = self.subtopologies().iter();
         each.map(|it| Some((it.id, (it.tasks.in_image(topics)?, it.changelog.is_some())))).collect()
     }
 
     /// Returns the expected partition count of each internal topic.
-    pub fn internal_topics(&self, topics: &MetadataImage) -> Option<OrdMap<&'static str, i32>> {
-        let mut found = OrdMap::new();
+    pub fn internal_topics(&self, topics: &MetadataImage) -> Option<BTreeMap<&'static str, i32>> {
+        let mut found = BTreeMap::new();
         for it in self.subtopologies() {
             let count = it.tasks.in_image(topics)?;
             let names = it.reads.map(|(name, _)| name).into_iter().chain(it.changelog);

@@ -1,6 +1,7 @@
 //! The invariants at each step and at the end.
 
-use milena_base::collections::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_coordinators::group::streams::{InternalTopicSpec, StreamsGroupState, TaskId, TaskRole};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::PartitionIndex;
@@ -14,7 +15,7 @@ impl<H: StreamsHost> StreamsSimulation<H> {
     /// Checks that no task is active in two members, and that no process has one twice. Threads
     /// that the group has removed do not count: they stop once they are notified.
     pub fn check_owners(&self) -> Result<(), String> {
-        let (mut active, mut in_process) = (OrdSet::new(), OrdSet::new());
+        let (mut active, mut in_process) = (BTreeSet::new(), BTreeSet::new());
         let members = self.threads.iter().filter(|it| self.log.group.member(&it.id).is_some());
         for thread in members {
             for (role, task) in thread.running.difference(&thread.doubtful) {
@@ -128,21 +129,21 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         let Some(wanted) = self.application.tasks(&self.image) else {
             return Some("topics are missing".to_owned());
         };
-        let mut owners: OrdMap<(TaskRole, &str, i32), Vec<&Text>> = OrdMap::new();
+        let mut owners: BTreeMap<(TaskRole, &str, i32), Vec<&Text>> = BTreeMap::new();
         for thread in &self.threads {
             for (role, task) in &thread.running {
                 let key = (*role, &*task.subtopology, task.partition.0);
                 owners.entry(key).or_default().push(&thread.process);
             }
         }
-        let processes: OrdSet<&Text> = self.threads.iter().map(|it| &it.process).collect();
+        let processes: BTreeSet<&Text> = self.threads.iter().map(|it| &it.process).collect();
         for (subtopology, (count, has_state)) in wanted {
             let copies = if has_state { self.standbys.min(processes.len() - 1) } else { 0 };
             for partition in 0..count {
                 let mut of = |role| owners.remove(&(role, subtopology, partition));
                 let active = of(TaskRole::Active).unwrap_or_default();
                 let standby = of(TaskRole::Standby).unwrap_or_default();
-                let places: OrdSet<&&Text> = active.iter().chain(&standby).collect();
+                let places: BTreeSet<&&Text> = active.iter().chain(&standby).collect();
                 if active.len() != 1 || standby.len() != copies || places.len() != copies + 1 {
                     return Some(format!(
                         "{subtopology} {partition} runs in {active:?}, with copies in {standby:?}"

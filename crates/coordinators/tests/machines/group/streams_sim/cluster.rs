@@ -1,9 +1,9 @@
 //! The processes of an application, their coordinator and their topics under faults.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::OrdSet;
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
 use milena_cluster::time::{ClockReading, MonotonicTime};
@@ -42,7 +42,7 @@ const WATCHING_MS: u64 = 2 * HEARTBEAT_MS + 500;
 /// A process of the application, and the tasks whose state is in its directory.
 pub struct StreamsProcess {
     pub id: Text,
-    on_disk: OrdSet<TaskId>,
+    on_disk: BTreeSet<TaskId>,
 }
 
 pub struct StreamsSimulation<H> {
@@ -258,7 +258,7 @@ impl<H: StreamsHost> StreamsSimulation<H> {
     fn begin_process(&mut self) {
         self.born += 1;
         let id = format!("p{}", self.born).into();
-        self.processes.push(StreamsProcess { id, on_disk: OrdSet::new() });
+        self.processes.push(StreamsProcess { id, on_disk: BTreeSet::new() });
     }
 
     fn begin_thread(&mut self, process: usize, instance_id: Option<Text>, pause: u64) {
@@ -305,7 +305,7 @@ impl<H: StreamsHost> StreamsSimulation<H> {
             self.meet("restarted without state");
             self.born += 1;
             let id = format!("p{}", self.born).into();
-            self.processes[process] = StreamsProcess { id, on_disk: OrdSet::new() };
+            self.processes[process] = StreamsProcess { id, on_disk: BTreeSet::new() };
         } else {
             self.meet("restarted");
         }

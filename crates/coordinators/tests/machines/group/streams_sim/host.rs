@@ -1,9 +1,9 @@
 //! The state machine that manages the simulated group, and the log from which it is replayed.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::collections::OrdMap;
 use milena_cluster::coordinator::{
     CoordinatorMachine, CoordinatorOutput, CoordinatorOutputs, CoordinatorRecord, RequestTicket,
 };
@@ -243,7 +243,7 @@ impl StreamsLog {
 
     /// Removes records before an offset whose keys have later ones there, and perhaps tombstones.
     pub fn compact(&mut self, end: usize, drops_tombstones: bool) {
-        let mut newest: OrdMap<Bytes, usize> = OrdMap::new();
+        let mut newest: BTreeMap<Bytes, usize> = BTreeMap::new();
         let cleaned = self.records.iter().take(end).enumerate();
         newest.extend(cleaned.map(|(offset, record)| (record.key.clone(), offset)));
         let mut offset = 0;

@@ -1,6 +1,7 @@
 //! A thread of a Kafka Streams application: a group member, with the tasks that it runs.
 
-use milena_base::collections::OrdMap;
+use std::collections::BTreeMap;
+
 use milena_coordinators::group::streams::{TargetTasks, TaskId, TaskRole};
 use milena_protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatEndpoint, StreamsGroupHeartbeatEndpointToPartitions,
@@ -215,7 +216,7 @@ impl StreamsThread {
 }
 
 fn ids(tasks: &TargetTasks, role: TaskRole) -> Vec<StreamsGroupHeartbeatTaskIds> {
-    let mut grouped: OrdMap<&Text, StreamsGroupHeartbeatTaskIds> = OrdMap::new();
+    let mut grouped: BTreeMap<&Text, StreamsGroupHeartbeatTaskIds> = BTreeMap::new();
     for (_, task) in tasks.iter().filter(|(of, _)| *of == role) {
         let ids = grouped.entry(&task.subtopology).or_default();
         ids.subtopology_id = task.subtopology.clone();

@@ -1,7 +1,8 @@
 //! Which records a member may get, and which it must get. Both are derived from the log, the store
 //! and the model each time, without an index.
 
-use milena_base::collections::OrdSet;
+use std::collections::BTreeSet;
+
 use milena_coordinators::share::partition::ShareRules;
 use milena_protocol::ids::Offset;
 
@@ -79,7 +80,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
 
     /// A removed record may hold its key until it would be delivered, as only a read shows that.
     fn first_eligible(&mut self) -> Option<i64> {
-        let (settings, mut held_keys, mut blocked) = (self.model.settings, OrdSet::new(), 0);
+        let (settings, mut held_keys, mut blocked) = (self.model.settings, BTreeSet::new(), 0);
         for offset in self.log.start..self.log.end {
             let (record, entry) = (self.log.entry(offset), self.model.entry(offset));
             let key = record.key.filter(|_| settings.is_ordered);

@@ -7,10 +7,10 @@ mod fetches;
 mod operator;
 mod writes;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_coordinators::share::partition::{
     AcknowledgeType, Acknowledgement, AcquiredRange, Acquisition, AppendTimes, MAX_LOOK_AHEAD,
@@ -56,7 +56,7 @@ struct Leadership {
     /// Whether the wall clock was set after its last reading.
     is_clock_unread: bool,
     /// The records that an operator has dropped while members held them.
-    revoked: OrdSet<i64>,
+    revoked: BTreeSet<i64>,
     /// The results of slow reads, which arrive after other inputs.
     slow_scan: Option<Scan>,
     slow_read: Option<(usize, Acquisition)>,
@@ -86,15 +86,15 @@ pub struct SharePartitionSimulation<R: ShareRules> {
     model: Model,
     /// The records that each member believes it holds.
     members: [Vec<Range<i64>>; MEMBERS],
-    requests: OrdMap<u64, Request>,
+    requests: BTreeMap<u64, Request>,
     last_request: u64,
     write: Option<ShareStateChange>,
     letters: DeadLetterTracker,
     ledger: JobLedger,
     /// Records that a member has finished, or that were delivered too often.
-    ended: OrdSet<i64>,
+    ended: BTreeSet<i64>,
     /// Records whose completion was confirmed to a member.
-    confirmed: OrdSet<i64>,
+    confirmed: BTreeSet<i64>,
     /// Since when the leader has timed all appends with the current delay.
     observed_since: u64,
     is_traced: bool,
@@ -151,13 +151,13 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             machine: SharePartition::begin(begin),
             model: Model::new(settings),
             members: Default::default(),
-            requests: OrdMap::new(),
+            requests: BTreeMap::new(),
             last_request: 0,
             write: None,
             letters: DeadLetterTracker::default(),
             ledger: JobLedger::default(),
-            ended: OrdSet::new(),
-            confirmed: OrdSet::new(),
+            ended: BTreeSet::new(),
+            confirmed: BTreeSet::new(),
             observed_since: 0,
             is_traced,
             report: Report::default(),

@@ -1,8 +1,7 @@
 //! Faults, and their end.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use milena_base::collections::OrdMap;
 use milena_cluster::coordinator::CoordinatorMachine as _;
 use milena_coordinators::transaction::{TransactionMachine, TransactionRules, TransactionSettings};
 use milena_protocol::ids::LeaderEpoch;
@@ -27,7 +26,7 @@ impl<R: TransactionRules> TransactionSimulation<R> {
         for at in 0..self.log.len() {
             replay(&mut machine, &self.log, at);
         }
-        let (pending, releases) = (OrdMap::new(), VecDeque::new());
+        let (pending, releases) = (BTreeMap::new(), VecDeque::new());
         self.live = Some(RunningCoordinator { machine, pending, releases });
         let now = self.clock();
         self.with_machine(|machine, outputs| machine.on_loaded(now, outputs))

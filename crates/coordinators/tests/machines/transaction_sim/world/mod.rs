@@ -4,9 +4,8 @@ mod clients;
 mod faults;
 mod markers;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use milena_base::collections::OrdMap;
 use milena_cluster::coordinator::{
     CoordinatorMachine as _, CoordinatorOutput, CoordinatorRecord, ProducerIdentity, RequestTicket,
 };
@@ -109,7 +108,7 @@ enum DelayedOutput {
 
 struct RunningCoordinator<R> {
     machine: TransactionMachine<R>,
-    pending: OrdMap<RequestTicket, PendingProducerRequest>,
+    pending: BTreeMap<RequestTicket, PendingProducerRequest>,
     releases: VecDeque<(usize, DelayedOutput)>,
 }
 
@@ -122,13 +121,13 @@ pub struct TransactionSimulation<R: TransactionRules> {
     sequence: u64,
     /// The number of ticks at this moment.
     ticks: u64,
-    events: OrdMap<(u64, u64), TransactionEvent>,
+    events: BTreeMap<(u64, u64), TransactionEvent>,
     live: Option<RunningCoordinator<R>>,
     epoch: i32,
     tickets: u64,
     log: Vec<CoordinatorRecord>,
     committed: usize,
-    partitions: OrdMap<i32, TransactionalPartition>,
+    partitions: BTreeMap<i32, TransactionalPartition>,
     clients: Vec<SimulatedProducer>,
     producer_ids: i64,
     uids: TransactionUid,
@@ -149,7 +148,7 @@ impl<R: TransactionRules> TransactionSimulation<R> {
             now: 0,
             sequence: 0,
             ticks: 0,
-            events: OrdMap::new(),
+            events: BTreeMap::new(),
             live: None,
             epoch: 0,
             tickets: 0,

@@ -1,10 +1,9 @@
 //! A broker's unfinished moves between directories.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use milena_base::collections::OrdMap;
 use milena_protocol::partition::TopicIdPartition;
 use milena_runtime::telemetry::scrape::state::DirectoryMovesState;
 use parking_lot::Mutex;
@@ -25,7 +24,7 @@ pub struct MoveCounts {
 /// The running and queued moves.
 #[derive(Default)]
 pub struct ActiveMoves {
-    moves: Mutex<OrdMap<TopicIdPartition, Arc<ReplicaMove>>>,
+    moves: Mutex<BTreeMap<TopicIdPartition, Arc<ReplicaMove>>>,
     queued: Mutex<VecDeque<Arc<ReplicaMove>>>,
     added: Notify,
     /// Move counters since startup.

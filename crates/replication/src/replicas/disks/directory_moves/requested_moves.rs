@@ -8,9 +8,9 @@
 //!
 //! Each is a checkpoint with the lines `topicId partition directoryId` and a trailer.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_storage::LogDirectory;
@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 pub(crate) struct RequestedDirectories {
     place: Option<(Arc<LogDirectory>, StateFile)>,
     /// Never held during IO.
-    requests: Mutex<OrdMap<TopicIdPartition, Uuid>>,
+    requests: Mutex<BTreeMap<TopicIdPartition, Uuid>>,
     writing: Mutex<()>,
 }
 
@@ -92,8 +92,8 @@ impl RequestedDirectories {
 }
 
 /// Reads the text of the file; `None` if a line is malformed.
-pub fn parse(text: &str) -> Option<OrdMap<TopicIdPartition, Uuid>> {
-    let mut requests = OrdMap::new();
+pub fn parse(text: &str) -> Option<BTreeMap<TopicIdPartition, Uuid>> {
+    let mut requests = BTreeMap::new();
     for line in text.strip_prefix("0\n")?.lines().skip(1) {
         let mut fields = line.split(' ');
         let topic_id = Uuid::parse(fields.next()?)?;

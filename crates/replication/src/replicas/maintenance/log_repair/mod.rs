@@ -4,13 +4,13 @@
 pub(super) mod adopted_offsets;
 mod sources;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_base::backoff::Backoff;
-use milena_base::collections::OrdMap;
 use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_reports::health::{DamageReport, UndecidedTransaction};
@@ -51,14 +51,14 @@ pub(super) fn spawn_job(context: &Arc<MaintenanceContext>, jobs: &JobBoard) {
         let metrics = context.metrics.clone();
         directory.on_suspected_log(move || metrics.observed.damage.changed.notify_one());
     }
-    let job = Repairs { context: context.clone(), pending: OrdMap::new(), has_run: false };
+    let job = Repairs { context: context.clone(), pending: BTreeMap::new(), has_run: false };
     // Each log has its own backoff.
     jobs.spawn(JobSpec::essential("log repair").with_long_steps().without_retries(), Box::new(job));
 }
 
 struct Repairs {
     context: Arc<MaintenanceContext>,
-    pending: OrdMap<TopicIdPartition, PendingLog>,
+    pending: BTreeMap<TopicIdPartition, PendingLog>,
     has_run: bool,
 }
 
@@ -103,7 +103,8 @@ impl Repairs {
             let log = pending.entry(key).or_insert_with(new);
             (log.due_at, log.skip) = (due_at, Some(offsets));
         }
-        for (key, mut log) in pending.extract(|_, log| log.due_at <= due_at) {
+        let due: Vec<_> = pending.extract_if(.., |_, log| log.due_at <= due_at).collect();
+        for (key, mut log) in due {
             if attempt(context, key, &mut log).await {
                 pending.insert(key, log);
             }

@@ -3,12 +3,11 @@
 //! The requests use the debugging replica id (-2), which leaders and followers of every release and
 //! of Apache Kafka serve. `milena_storage` decides which batches are accepted.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::collections::OrdMap;
-use milena_base::sort::StableSort;
 use milena_client::connection::Connection;
 use milena_protocol::api::fetch::FetchReplicaState;
 use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic};
@@ -49,7 +48,7 @@ pub(super) enum SourceFailure {
 /// Why no source completed a repair.
 #[derive(Default)]
 struct SourceFailures {
-    replicas: OrdMap<NodeId, SourceFailure>,
+    replicas: BTreeMap<NodeId, SourceFailure>,
     remote: Option<String>,
     merge: Option<&'static str>,
 }
@@ -58,12 +57,12 @@ struct SourceFailures {
 pub(super) struct RepairSources<'a> {
     context: &'a MaintenanceContext,
     partition: &'a Partition,
-    connections: OrdMap<NodeId, Result<Connection, String>>,
+    connections: BTreeMap<NodeId, Result<Connection, String>>,
 }
 
 impl<'a> RepairSources<'a> {
     pub(super) fn new(context: &'a MaintenanceContext, partition: &'a Partition) -> Self {
-        Self { context, partition, connections: OrdMap::new() }
+        Self { context, partition, connections: BTreeMap::new() }
     }
 
     /// Repairs a range or a prefix of it. Offsets in `skip` are skipped if no replica has them.
@@ -217,7 +216,7 @@ impl<'a> RepairSources<'a> {
         };
         let others = partition.replicas.iter().filter(|id| **id != self.context.node_id);
         let mut others: Vec<NodeId> = others.copied().collect();
-        others.stable_sort_by_key(|id| !partition.isr.contains(id));
+        others.sort_by_key(|id| !partition.isr.contains(id));
         others
     }
 

@@ -4,13 +4,13 @@
 //! Platforms set these variables for every container, so a value that Milena cannot use causes a
 //! warning and does not stop the start. Only a certificate or key that cannot be used does.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_auth::rustls::ClientConfig;
 use milena_auth::text;
 use milena_auth::tls::{CertificateStore, ClientTls, Identity, client_config};
-use milena_base::collections::OrdMap;
 use milena_client::http_client::HttpUrl;
 use milena_client::http_client::header::{HeaderName, HeaderValue};
 use milena_protocol::release;
@@ -115,7 +115,7 @@ impl OtlpSettings {
     /// The resource that describes this node, in OTLP's JSON form.
     pub fn resource(&self, cluster_id: &str, node_id: i32) -> Value {
         let node_id = node_id.to_string();
-        let mut attributes = OrdMap::new();
+        let mut attributes = BTreeMap::new();
         attributes.extend([
             ("service.name", "milena"),
             ("service.version", release::VERSION),
