@@ -2,6 +2,7 @@
 //! thread does.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use milena_cluster::controller::{Controller, IdleLogWatch, SyncLinger, features};
@@ -43,6 +44,14 @@ pub struct AppendTiming {
     pub idle_interval: Option<Duration>,
 }
 
+/// What a new cluster has besides the bootstrap records of every cluster.
+#[derive(Debug, Default)]
+pub struct InitialRecords {
+    pub alone: Vec<MetadataRecord>,
+    /// For a cluster that Apache Kafka has formatted, or in which it votes.
+    pub with_kafka: Vec<MetadataRecord>,
+}
+
 /// The controller with its quorum member and its log.
 pub struct ControllerDriver {
     pub(super) quorum: QuorumDriver,
@@ -56,7 +65,9 @@ pub struct ControllerDriver {
     /// The records with which the directory was formatted for a new cluster, if there are any.
     pub(super) first_records: Vec<MetadataRecord>,
     /// Additional records for a new cluster, if this node bootstraps one.
-    initial_records: Vec<MetadataRecord>,
+    initial_records: InitialRecords,
+    /// Whether this node has connected to a voter that runs Apache Kafka.
+    pub(super) has_met_kafka: Arc<AtomicBool>,
     pub(super) environment: NodeEnvironment,
     inbox: ControllerInbox,
     /// The other end of the inbox, until the thread takes it.
@@ -85,7 +96,8 @@ impl ControllerDriver {
             linger: SyncLinger::new(timing.linger),
             idle_interval: timing.idle_interval,
             first_records: Vec::new(),
-            initial_records: Vec::new(),
+            initial_records: InitialRecords::default(),
+            has_met_kafka: Arc::default(),
             environment,
             inbox: ControllerInbox(sender),
             events: Some(events),
@@ -100,7 +112,7 @@ impl ControllerDriver {
 
     /// Adds records to a new cluster's bootstrap records. They are dropped if the cluster exists or
     /// another node bootstraps it.
-    pub fn begin_cluster_with(&mut self, records: Vec<MetadataRecord>) {
+    pub fn begin_cluster_with(&mut self, records: InitialRecords) {
         self.initial_records = records;
     }
 
@@ -250,8 +262,13 @@ impl ControllerDriver {
             } else {
                 controller.bootstrap_formatted(self.first_records.clone())
             };
-            records.extend(self.initial_records.iter().cloned());
+            let InitialRecords { alone, with_kafka } = &self.initial_records;
+            let is_alone =
+                self.first_records.is_empty() && !self.has_met_kafka.load(Ordering::Acquire);
+            records.extend_from_slice(if is_alone { alone } else { with_kafka });
             self.propose(records)?;
+        } else if let Some(record) = leads_in.and_then(|_| controller.raise_stored_level()) {
+            self.propose(vec![record])?;
         }
         Ok(())
     }

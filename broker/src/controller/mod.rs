@@ -43,12 +43,13 @@ mod shared_detector;
 mod snapshot_schedule;
 mod state;
 pub mod status_client;
+mod stored_peers;
 #[cfg(test)]
 mod tests;
 mod thread;
 mod work_queue;
 
-pub use driver::{AppendTiming, ControllerDriver};
+pub use driver::{AppendTiming, ControllerDriver, InitialRecords};
 pub use error::FatalError;
 pub use handle::{
     ControllerHandle, ControllerInbox, DecisionContext, ErasedDecision, QuorumView, erase_decision,
@@ -60,3 +61,4 @@ pub use recover::OfflineMetadata;
 pub use restore::{RestoreOptions, restore};
 pub use snapshot_schedule::SnapshotRules;
 pub use state::Controllers;
+pub use stored_peers::StoredPeers;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_cluster::metadata::image::{EVIDENCE_LEVEL, MetadataImage};
+use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::group::LogEnds;
 use milena_protocol::api::offset_for_leader_epoch::{
     OffsetForLeaderEpochPartition, OffsetForLeaderEpochRequest, OffsetForLeaderEpochTopic,
@@ -71,7 +71,7 @@ impl EpochEnds {
     /// are about to be lost, and a needless setback only repeats some.
     pub async fn for_commit(&self, offsets: Vec<(TopicIdPartition, Offset)>) -> LogEnds {
         let (image, mut ends) = (self.resources.metadata.image_owned(), LogEnds::new());
-        if image.milena_version() < EVIDENCE_LEVEL {
+        if image.admits_kafka() {
             return ends;
         }
         let (mut queries, mut remote) = (BTreeSet::new(), Vec::new());

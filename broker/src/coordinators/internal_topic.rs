@@ -59,7 +59,7 @@ impl InternalTopic {
         let brokers = i16::try_from(brokers.max(1)).unwrap_or(i16::MAX);
         NewTopic {
             name: Text::from_static(self.name),
-            id: coordinator_topic_id(new_uuid(), image),
+            id: coordinator_topic_id(new_uuid()),
             partitions: self.partitions,
             replication_factor: self.replication_factor.min(brokers),
             assignments: Vec::new(),

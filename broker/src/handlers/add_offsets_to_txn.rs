@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use milena_cluster::coordinator::partition_for;
 use milena_coordinators::transaction::{ProducerRequest, TransactionResponse};
 use milena_protocol::api::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use milena_protocol::error_code::ErrorCode;
@@ -38,7 +39,7 @@ async fn add(
         return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED);
     }
     let count = broker.coordinators.groups.ensure_topic().await?;
-    let offsets_partition = broker.coordinators.groups.partition_of(&request.group_id, count);
+    let offsets_partition = partition_for(&request.group_id, count);
     let operation = ProducerRequest::AddOffsets { request, offsets_partition };
     match transactions::call_coordinator(broker, &id, context.version, operation).await? {
         TransactionResponse::AddOffsets(response) => Ok(response),

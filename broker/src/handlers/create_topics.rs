@@ -173,7 +173,7 @@ fn new_topic(broker: &Broker, topic: CreateTopicsTopic) -> NewTopic {
     let mut id = new_uuid();
     // The request of another node's coordinator cannot carry the id that it has chosen.
     if INTERNAL_TOPICS.contains(&topic.name.as_str()) {
-        id = coordinator_topic_id(id, &broker.metadata.image());
+        id = coordinator_topic_id(id);
     }
     NewTopic {
         name: topic.name.detach(),

@@ -1,4 +1,5 @@
-//! DescribeNodeStatus (24000), version 0: this broker's reports about itself.
+//! DescribeNodeStatus (24000), version 0: this node's reports about itself. A controller's listener
+//! serves only the observations.
 
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use milena_protocol::api::describe_node_status::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_reports::status::StatusKind;
-use milena_runtime::request::RequestContext;
+use milena_runtime::request::{ListenerScope, RequestContext};
 use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
@@ -26,7 +27,10 @@ pub async fn handle(
     if !broker.allows(&context, operation, AclResource::Cluster) {
         return rejected(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
-    let Some(kind) = StatusKind::from_number(request.kind) else {
+    let is_served = |kind: &StatusKind| {
+        *kind == StatusKind::Observations || context.peer.scope != ListenerScope::Controllers
+    };
+    let Some(kind) = StatusKind::from_number(request.kind).filter(is_served) else {
         return rejected(ErrorCode::UNSUPPORTED_VERSION);
     };
     let report = visible_report(&broker, &context.peer.requester, kind, &request.name).await;

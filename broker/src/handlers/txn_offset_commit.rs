@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use milena_cluster::coordinator::partition_for;
 use milena_cluster::request_limits::check_partitions;
 use milena_coordinators::group::{GroupRequest, GroupRequestContext, OffsetCommitResults};
 use milena_protocol::api::add_partitions_to_txn::{
@@ -155,7 +156,7 @@ async fn store(
     check_partitions(&request.group_id, sizes)
         .map_err(|_| ErrorCode::INVALID_COMMIT_OFFSET_SIZE)?;
     let count = broker.coordinators.groups.ensure_topic().await?;
-    let partition = broker.coordinators.groups.partition_of(&request.group_id, count);
+    let partition = partition_for(&request.group_id, count);
     // Before the verification, so that the transaction cannot end during this wait.
     let mut unverified = Vec::new();
     for topic in &request.topics {
@@ -189,10 +190,9 @@ async fn join_transaction(
 ) -> Result<(), ErrorCode> {
     let verify_only = context.version < FIRST_IMPLICIT;
     let mut code = add_partition(broker, request, partition, verify_only).await;
-    // The key placement may have changed since AddOffsetsToTxn added the group's partition.
+    // An upgrade may have moved the group since AddOffsetsToTxn added the group's partition.
     if code == Some(ErrorCode::TRANSACTION_ABORTABLE)
-        && let Some(other) =
-            broker.coordinators.groups.other_partition_of(&request.group_id, partition)
+        && let Some(other) = broker.coordinators.groups.former_partition_of(&request.group_id)
     {
         code = match add_partition(broker, request, other, true).await {
             None => add_partition(broker, request, partition, false).await,

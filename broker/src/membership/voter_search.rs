@@ -10,14 +10,15 @@ use std::time::Duration;
 use milena_base::backoff::Backoff;
 use milena_client::admin::QuorumStatus;
 use milena_client::error::ClientError;
-use milena_cluster::controller::features::MILENA_VERSION;
 use milena_cluster::quorum::{
     AddressVisit, DYNAMIC_VOTERS, QuorumEndpoint, ReplicaKey, UpdateVoterRequest, Voter,
     VoterSearch,
 };
+use milena_cluster::release::Release;
 use milena_cluster::wire::{WireContext, WireMessage};
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::describe_cluster::DescribeClusterRequest;
+use milena_replication::peers::release_of;
 use milena_replication::peers::{NodeDialer, PeerIdentity, PeerPurpose, identify_controller};
 use milena_runtime::config::{Config, HostPort};
 use tokio::task::JoinSet;
@@ -189,12 +190,12 @@ impl VoterLocator {
         if cluster.cluster_id != self.link.cluster_id {
             return Ok(());
         }
-        // Apache Kafka and earlier releases report their own address from the metadata log.
-        let is_current = connection.features().iter().any(|it| it.name == MILENA_VERSION);
+        // Apache Kafka reports its own address from the metadata log.
+        let is_milena = release_of(&connection) != Release::Kafka;
         for node in cluster.brokers.iter().filter(|node| node.broker_id != self.me.key.id) {
             let Ok(port) = node.port.try_into() else { continue };
             let reported = HostPort { host: node.host.to_string(), port };
-            if is_current && visit.voter.is_some_and(|voter| voter.id == node.broker_id) {
+            if is_milena && visit.voter.is_some_and(|voter| voter.id == node.broker_id) {
                 visit.advertised = Some(reported.clone());
             }
             visit.reported.push(reported);

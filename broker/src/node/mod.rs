@@ -26,6 +26,7 @@ mod set_aside;
 mod start;
 mod startup_banner;
 mod trace_export;
+mod upgrade_check;
 
 pub use error::{ServeError, StartError};
 pub use ports::BoundHttpListener;

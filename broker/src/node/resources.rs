@@ -34,8 +34,6 @@ const METADATA_DESCRIPTORS: usize = 8;
 pub(super) struct NodeResources {
     pub(super) node_id: NodeId,
     pub(super) cluster_id: String,
-    /// Whether the id comes from the settings or a directory, as it does for Apache Kafka.
-    pub(super) is_id_given: bool,
     pub(super) bound: Vec<BoundListener>,
     pub(super) directories: Vec<Arc<LogDirectory>>,
     /// The directories of `log.dirs` that could not be opened. The node runs without them.
@@ -54,7 +52,6 @@ impl NodeResources {
         let node_id = config.node_id.unwrap_or_else(|| known_node_id(config));
         config.settle_node_id(node_id);
         let cluster_id = config.cluster_id.clone().or_else(|| known_property(config, "cluster.id"));
-        let is_id_given = cluster_id.is_some();
         let cluster_id = cluster_id.unwrap_or_else(|| new_cluster_id(config));
         config.cluster_id = Some(cluster_id.clone());
         let open_separate = || {
@@ -75,7 +72,6 @@ impl NodeResources {
         Ok(Self {
             node_id,
             cluster_id,
-            is_id_given,
             bound,
             directories,
             unusable_directories,
@@ -152,7 +148,7 @@ fn read_property(directory: &Path, key: &str) -> Option<String> {
 }
 
 /// The node id that the data directory was created with, else the default.
-fn known_node_id(config: &Config) -> NodeId {
+pub(super) fn known_node_id(config: &Config) -> NodeId {
     known_property(config, "node.id").and_then(|id| id.parse().ok()).map_or(DEFAULT_NODE_ID, NodeId)
 }
 

@@ -11,7 +11,6 @@ use std::time::Instant;
 use milena_cluster::configs::{ConfigResolver, TopicTiering, broker_keys};
 use milena_cluster::controller::brokers::BrokerRegistration;
 use milena_cluster::controller::features;
-use milena_cluster::coordinator::placement::with_placement_flag;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::wire::WireContext;
 use milena_protocol::codec::Text;
@@ -36,11 +35,14 @@ use super::metadata_location::locate_metadata;
 use super::ports::{BoundHttpListener, NodePorts, controller_listener};
 use super::quorum_member::{QuorumMember, own_voter, restore};
 use super::resources::{NodeResources, restore_identities};
+use super::upgrade_check::check_running_peers;
 use crate::broker::Broker;
 use crate::controller::active_controller::ActiveController;
 use crate::controller::metadata_publisher::{MetadataPublisher, PublishTargets};
 use crate::controller::quorum_network::QuorumNetwork;
-use crate::controller::{ControllerDriver, ControllerHandle, LostPartitionCheck, metadata_log};
+use crate::controller::{
+    ControllerDriver, ControllerHandle, InitialRecords, LostPartitionCheck, metadata_log,
+};
 use crate::membership::VoterLocator;
 use crate::membership::registration::BrokerLifecycle;
 use crate::network::listener::BoundListener;
@@ -90,6 +92,8 @@ impl Node {
         restore_identities(&config, &environment);
         locate_metadata(&mut config)?;
         check_not_removed(&config)?;
+        // Before the ports are bound, or nodes that start together would wait for each other.
+        tokio::runtime::Handle::current().block_on(check_running_peers(&config))?;
         let mut ports = NodePorts::take(&mut config)?;
         begin_with_valid_certificates(&config);
         let _guard = while_starting(&config, &ports.http);
@@ -107,6 +111,7 @@ impl Node {
         restore_identities(&config, &environment);
         locate_metadata(&mut config)?;
         check_not_removed(&config)?;
+        check_running_peers(&config).await?;
         let mut ports = NodePorts::take(&mut config)?;
         begin_with_valid_certificates(&config);
         let incarnation_id = join_cluster(&mut config, &mut ports.bound).await?;
@@ -141,8 +146,13 @@ impl Node {
         let is_new = last_offset == Offset::NONE;
         let metadata_offset_at_start = (!is_new && driver.has_whole_log()).then_some(last_offset);
         if is_new && driver.quorum().members.iter().any(|it| it.key.id == resources.node_id) {
-            let levels = initial_levels(&config, resources.is_id_given);
-            driver.begin_cluster_with(initial_users(&config)?.into_iter().chain(levels).collect());
+            let users = initial_users(&config)?;
+            let records =
+                |is_with_kafka| [&users[..], &initial_levels(&config, is_with_kafka)].concat();
+            driver.begin_cluster_with(InitialRecords {
+                alone: records(false),
+                with_kafka: records(true),
+            });
         }
         if let Some(files) = &config.secure {
             let on_disk = IdentityFiles(files).ca_state();
@@ -158,8 +168,6 @@ impl Node {
             let check = LostPartitionCheck::new(directories, &resources.metadata_directory, run);
             driver.check_for_lost_partitions(check);
         }
-        // A controller of an earlier release does not add the flag itself.
-        let features = with_placement_flag(features::ranges(), driver.controller().image());
         check_not_tiered_by_kafka(driver.controller().image(), roles.broker)?;
         let (static_values, image) = (config.static_values(), driver.controller().image());
         check_metadata(&ConfigResolver { node: resources.node_id, static_values, image })
@@ -189,7 +197,7 @@ impl Node {
         let quorum_member =
             roles.controller.then(|| QuorumMember::new(&config, &resources, &link, to_controller));
         let lifecycle = registration.map(|registration| {
-            broker_lifecycle(&config, &resources, &targets, registration, features, to_controller())
+            broker_lifecycle(&config, &resources, &targets, registration, to_controller())
         });
         let broker = new_broker(&config, resources.node_id, targets, &controller, &link, tiering);
         if environment.threads == ThreadingMode::None {
@@ -235,8 +243,7 @@ impl Node {
     }
 }
 
-/// Warns if the metadata holds credentials and its directory is accessible to other users, as those
-/// of earlier versions are.
+/// Warns if the metadata holds credentials and its directory is accessible to other users.
 fn warn_of_open_metadata(resources: &NodeResources, image: &MetadataImage) {
     let directory = resources.metadata_directory.path().join(metadata_log::DIRECTORY);
     if image.credentials().next().is_some() && is_open_to_all(&directory) {
@@ -278,7 +285,7 @@ fn start_controller(
             publisher.publish(image, changes);
         }))
         .map_err(StartError::System)?;
-    let mut members = QuorumNetwork::new(driver.inbox(), link.clone(), config);
+    let mut members = QuorumNetwork::new(&driver, link.clone(), config);
     driver.connect(Box::new(move |outgoing| members.send(outgoing)));
     driver.begin()?;
     driver.spawn(node).map_err(StartError::System)
@@ -289,12 +296,11 @@ fn broker_lifecycle(
     resources: &NodeResources,
     targets: &PublishTargets,
     registration: BrokerRegistration,
-    features: Vec<features::FeatureRange>,
     channel: ActiveController,
 ) -> BrokerLifecycle {
     BrokerLifecycle {
         registration,
-        features,
+        features: features::ranges(),
         cluster_id: resources.cluster_id.as_str().into(),
         channel,
         metadata: targets.metadata.clone(),

@@ -109,7 +109,7 @@ impl fmt::Display for StartupBanner {
         if self.serves_clients && !self.disabled_features.is_empty() {
             let (program, options) = (&self.program, self.connect_options());
             writeln!(f, "  off      {}", self.disabled_features.join(", "))?;
-            writeln!(f, "           If no Apache Kafka node or earlier release will join, run:")?;
+            writeln!(f, "           If no Apache Kafka node will join, run:")?;
             writeln!(f, "           {program} cluster features upgrade --all{options}")?;
         }
         self.next_steps(f)?;

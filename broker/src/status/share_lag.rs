@@ -53,7 +53,7 @@ pub async fn summaries(
 }
 
 /// Requests the blocked and scheduled records from a topic's leaders, by partition. Sends nothing
-/// without key order or delivery times, and so never to a release that lacks them.
+/// without key order or delivery times.
 pub async fn queues(
     broker: &Broker,
     group: &str,

@@ -130,7 +130,7 @@ async fn proxy_without_status_api(listener: TcpListener, node: String) -> std::i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_without_the_status_api_reports_through_hidden_settings() {
+async fn a_peer_without_the_status_api_reports_its_directories() {
     let directory = tempfile::tempdir().unwrap();
     let node = start_with_expiring_certificate(&directory);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -138,16 +138,7 @@ async fn a_peer_without_the_status_api_reports_through_hidden_settings() {
     tokio::spawn(proxy_without_status_api(listener, node.bootstrap_servers().to_owned()));
     let connection = Connection::open(&address, ConnectionOptions::default()).await.unwrap();
     assert!(connection.version_of::<DescribeNodeStatusRequest>().is_err());
-    let report = timeout(TIMEOUT, async {
-        loop {
-            let report = BrokerReport::request(&connection, NODE).await.unwrap();
-            if !report.observations.certificates.is_empty() {
-                return report;
-            }
-            sleep(POLL_PAUSE).await;
-        }
-    });
-    let report = report.await.expect("the node's observations");
+    let report = BrokerReport::request(&connection, NODE).await.unwrap();
     assert!(report.directories[0].free_bytes.is_some(), "{report:?}");
     assert_eq!(status::query_over(&connection, NODE, &NodeHistoryQuery).await.unwrap(), None);
 }

@@ -9,6 +9,7 @@ use milena_client::ClientError;
 use milena_client::admin::{Admin, LevelChange};
 use milena_client::connection::Feature;
 use milena_cluster::controller::features::KRAFT_VERSION;
+use milena_cluster::metadata::image::{MILENA_VERSION, effective_level};
 use milena_protocol::ids::NodeId;
 use serde_json::{Value, json};
 
@@ -33,7 +34,7 @@ enum Change {
     #[command(after_help = "\
 Examples:
   milena cluster features upgrade --all --dry-run
-  milena cluster features upgrade milena.version=1
+  milena cluster features upgrade milena.version=7
   milena cluster features upgrade kraft.version=1")]
     Upgrade(Upgrade),
     /// Lower feature levels, before rolling nodes back to an older version.
@@ -75,6 +76,7 @@ struct Downgrade {
 fn level(text: &str) -> Result<(String, i16), String> {
     let (name, level) = text.split_once('=').unwrap_or_default();
     match level.parse::<i16>() {
+        Ok(level @ 0..) if name == MILENA_VERSION => Ok((name.to_owned(), effective_level(level))),
         Ok(level) if level >= 0 && !name.is_empty() => Ok((name.to_owned(), level)),
         _ => Err("use FEATURE=LEVEL, such as metadata.version=30".to_owned()),
     }

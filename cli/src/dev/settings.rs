@@ -4,7 +4,6 @@ use std::ffi::OsString;
 
 use milena_base::spelling::did_you_mean_setting;
 use milena_cluster::configs;
-use milena_cluster::metadata::image::NEWEST_LEVEL;
 
 use super::arguments::Dev;
 use super::directory::ClusterDirectory;
@@ -119,8 +118,6 @@ pub fn of_node(
         let map: String = names.iter().map(|name| format!(",{name}:{protocol}")).collect();
         own.push(format!("listener.security.protocol.map=PLAINTEXT:PLAINTEXT{map}"));
     }
-    // With a `cluster.id`, a cluster would start at level 0.
-    let level = vec![format!("milena.initial.version={NEWEST_LEVEL}")];
     let defaults = DEFAULTS.map(str::to_owned).to_vec();
-    [defaults, level, security.node_settings(&names), arguments.set.clone(), own].concat()
+    [defaults, security.node_settings(&names), arguments.set.clone(), own].concat()
 }

@@ -128,7 +128,7 @@ pub fn run(arguments: &Promote, out: &mut impl Write) -> CliResult {
     writeln!(out, "\nPoint the producers and consumers at this cluster.")?;
     let source = match fence {
         Fence::ReadOnly => {
-            "A Milena source with milena.version 4 or later rejects writes to these topics. Any \
+            "A Milena source with a milena.version above 0 rejects writes to these topics. Any \
              other source still accepts them: keep producers away from it."
         }
         Fence::Acl => "The source denies writes to all but its super users.",

@@ -25,8 +25,7 @@ const FENCE_ARGUMENT: &str = "--fence-old-cluster";
 /// What no bucket has.
 const NEVER_RESTORED: [&str; 12] = [
     "records that were not uploaded",
-    "the delivery counts of share groups, and below milena.version 5 their acknowledgements beyond \
-     the start offset",
+    "the delivery counts of share groups",
     "transactions that were open at the last upload",
     "the state of transactional ids",
     "the members of groups",
@@ -35,7 +34,7 @@ const NEVER_RESTORED: [&str; 12] = [
     "delegation tokens",
     "the cluster id",
     "the CA",
-    "feature levels other than milena.version 5 and above",
+    "feature levels",
     "configuration files",
 ];
 

@@ -69,7 +69,7 @@ pub fn run(arguments: &DeadLetters, out: &mut impl Write) -> CliResult {
         )?);
     }
     let mut table = Table::new(&[">PARTITION", ">OFFSET", "ORIGIN", "KEY", "VALUE", "REASON"]);
-    for DeadLetter { record, origin } in &letters {
+    for DeadLetter { record, origin, .. } in &letters {
         let place = match (origin.partition, origin.offset) {
             (Some(partition), Some(offset)) => format!("{}-{partition}@{offset}", origin.topic),
             _ => origin.topic.clone(),
@@ -131,7 +131,7 @@ fn display(bytes: Option<&Bytes>) -> String {
     text(bytes).map_or_else(|| "–".to_owned(), |text| text.chars().take(CELL_CHARACTERS).collect())
 }
 
-fn json_of(DeadLetter { record, origin }: &DeadLetter) -> Value {
+fn json_of(DeadLetter { record, origin, .. }: &DeadLetter) -> Value {
     json!({
         "partition": record.partition.0,
         "offset": record.offset.0,

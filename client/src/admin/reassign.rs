@@ -132,8 +132,11 @@ impl Admin {
 
     fn reassignments_boxed(&self) -> BoxedResult<'_, Vec<Reassignment>> {
         Box::pin(async move {
-            let request =
-                ListPartitionReassignmentsRequest { timeout_ms: self.timeout_ms(), topics: None };
+            let request = ListPartitionReassignmentsRequest {
+                timeout_ms: self.timeout_ms(),
+                topics: None,
+                ..Default::default()
+            };
             let response = self.client.ask_any(&request).await?;
             Refused::check(response.error_code, response.error_message.as_deref())
                 .map_err(|rejected| rejected.of("the reassignments"))?;

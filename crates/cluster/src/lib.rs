@@ -35,6 +35,7 @@ pub mod placement;
 pub mod quorum;
 pub mod quota;
 pub mod reachability;
+pub mod release;
 pub mod replica;
 pub mod request_limits;
 pub mod tier;

@@ -2,22 +2,18 @@
 //!
 //! A broker cannot determine this by itself, because its outgoing connections work whatever it
 //! advertises. Instead, the live brokers that follow it in the ring of node ids connect to it. Both
-//! sides derive these brokers from the metadata. Apache Kafka brokers and earlier releases do not
-//! take part.
+//! sides derive these brokers from the metadata. Apache Kafka brokers do not take part.
 
 use milena_protocol::ids::NodeId;
 
-use crate::metadata::image::{BrokerImage, MILENA_VERSION, MetadataImage};
+use crate::metadata::image::{BrokerImage, MetadataImage};
 
 /// The number of brokers that check each broker.
 const CHECKERS: usize = 2;
 
-/// The live brokers that make the checks: those that know `milena.version`, at any level.
+/// The live brokers that make the checks.
 fn ring(image: &MetadataImage) -> Vec<&BrokerImage> {
-    let takes_part = |broker: &&BrokerImage| {
-        broker.is_active() && broker.features.keys().any(|name| &**name == MILENA_VERSION)
-    };
-    image.brokers().filter(takes_part).collect()
+    image.brokers().filter(|broker| broker.is_active() && broker.is_milena()).collect()
 }
 
 pub fn brokers_to_check(image: &MetadataImage, node: NodeId) -> Vec<&BrokerImage> {

@@ -17,7 +17,7 @@ use rustls::pki_types::pem::PemObject as _;
 
 use crate::fingerprint::Fingerprint;
 
-/// The common name of the identity that all nodes share below level 2 of `milena.version`. From
+/// The common name of the identity that all nodes share at level 0 of `milena.version`. From
 /// then on it is followed by a hyphen and the node id.
 pub(crate) const NODE_NAME: &str = "milena-node";
 /// Certificates are valid from this long before they are issued, because clocks may be behind.

@@ -12,7 +12,7 @@ use bytes::{Buf, BufMut};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_cluster::controller::features::SHARE_VERSION;
-use milena_cluster::metadata::image::{MILENA_VERSION, QUEUES_LEVEL};
+use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL};
 use milena_coordinators::share::partition::{AcknowledgeType, ShareSettings};
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::acknowledge_receipts::{AcknowledgeReceiptsRequest, Receipt};
@@ -47,7 +47,7 @@ impl Worker {
             return Err(Failure::not_ready("this node is starting; try again"));
         }
         call.check(api, (AclOperation::Read, AclResource::Group(group)))?;
-        for (feature, level) in [(SHARE_VERSION, 1), (MILENA_VERSION, QUEUES_LEVEL)] {
+        for (feature, level) in [(SHARE_VERSION, 1), (MILENA_VERSION, OWN_FORMATS_LEVEL)] {
             if call.broker.metadata.image().feature(feature) < level {
                 return Err(Failure::bad_request(format!(
                     "queues over HTTP need {feature} {level}; upgrade all nodes, then run `milena \

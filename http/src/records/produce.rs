@@ -368,14 +368,10 @@ impl TopicProducer {
 
     fn forwarded(&self, index: i32, content: RecordContent) -> ForwardedRecord {
         let RecordContent { timestamp, key, value, headers } = content;
-        ForwardedRecord {
-            partition: Some(PartitionIndex(index)),
-            timestamp: Some(timestamp),
-            key,
-            value,
-            headers,
-            ..ForwardedRecord::new(self.topic.as_str())
-        }
+        let mut record = ForwardedRecord::new(self.topic.as_str());
+        (record.partition, record.timestamp) = (Some(PartitionIndex(index)), Some(timestamp));
+        (record.key, record.value, record.headers) = (key, value, headers);
+        record
     }
 }
 

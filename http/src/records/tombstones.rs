@@ -71,7 +71,7 @@ impl TombstoneKeys {
         let likely: BTreeSet<i32> = likely.map(|index| index.0).collect();
         let all: Vec<i32> = (0..).take(count as usize).collect();
         let LogRanges { mut logs, unavailable } = LogRanges::look_up(context, topic, &all).await;
-        logs.sort_by(|a, b| likely.contains(&b.partition).cmp(&likely.contains(&a.partition)));
+        logs.sort_by_key(|log| !likely.contains(&log.partition));
         let request = context.read_request(topic, 0).await?;
         for mut log in logs {
             while log.size() > 0 {

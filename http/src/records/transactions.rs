@@ -45,7 +45,7 @@ impl TransactionOutcomes {
     /// Takes the outcomes from the response to a `read_committed` fetch.
     pub fn of(committed: &FetchPartitionResponse) -> Self {
         let mut ahead = committed.aborted_transactions.clone().unwrap_or_default();
-        ahead.sort_by(|a, b| b.first_offset.cmp(&a.first_offset));
+        ahead.sort_by_key(|it| std::cmp::Reverse(it.first_offset));
         let known_end = batches(committed).last().map(|batch| batch.next_offset());
         Self { ahead, aborting: BTreeSet::new(), known_end }
     }

@@ -49,7 +49,7 @@ impl Nodes {
     /// Starts at the feature level of the balancer.
     fn upgraded(factor: i16) -> Self {
         let nodes = Self::start(factor);
-        nodes.run("cluster features upgrade milena.version=3");
+        nodes.run("cluster features upgrade milena.version=6");
         nodes
     }
 
@@ -191,9 +191,9 @@ fn by_default_the_balancer_only_advises_and_it_respects_assignments() {
     let mut nodes = Nodes::start(1);
     nodes.cluster.grow(1, &SETTINGS);
     nodes.assert_prints("cluster balance --dry-run", &["0 → 5", "replica count"]);
-    nodes.assert_fails("cluster balance", &["features upgrade milena.version=3"]);
+    nodes.assert_fails("cluster balance", &["features upgrade milena.version=6"]);
 
-    nodes.run("cluster features upgrade milena.version=3");
+    nodes.run("cluster features upgrade milena.version=6");
     let other = nodes.cluster.partition(TOPIC).replica_nodes[0].0 % 3 + 1;
     let moved = nodes.output(&format!("topic move {TOPIC} --partition 0 --to {other}"));
     assert_exit(&moved, 0, &["balance unpin orders"]);

@@ -12,6 +12,8 @@ use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::metadata_record::FeatureLevelRecord;
 
 const GIVEN_ID: &str = "cluster.id=4L6g3nShT-eMCtK--X86sw";
+const FORMATTED_BY_KAFKA: &[u8] =
+    include_bytes!("../../../broker/tests/fixtures/formatted-by-kafka-4.3.checkpoint");
 
 /// Returns `milena.version` and `milena.storage.version`.
 fn levels(shell: &Shell) -> [i64; 2] {
@@ -30,15 +32,17 @@ fn a_new_cluster_starts_at_the_newest_levels() {
 }
 
 #[test]
-fn a_new_cluster_with_a_zookeeper_listener_starts_at_level_3() {
-    assert_eq!(levels(&Shell::start_with(&["milena.zookeeper.listeners=127.0.0.1:0"])), [3, 1]);
+fn neither_a_given_id_nor_a_zookeeper_listener_lowers_the_levels() {
+    for setting in [GIVEN_ID, "milena.zookeeper.listeners=127.0.0.1:0"] {
+        assert_eq!(levels(&Shell::start_with(&[setting])), [7, 1], "{setting}");
+    }
 }
 
 #[test]
 fn one_setting_chooses_the_levels() {
     let lowest = ["milena.initial.version=0", "milena.balance.mode=on"];
     assert_eq!(levels(&Shell::start_with(&lowest)), [0, 0]);
-    assert_eq!(levels(&Shell::start_with(&["milena.initial.version=3", GIVEN_ID])), [3, 1]);
+    assert_eq!(levels(&Shell::start_with(&["milena.initial.version=3", GIVEN_ID])), [6, 1]);
 }
 
 #[test]
@@ -48,25 +52,16 @@ fn a_restart_without_the_setting_raises_no_level() {
 }
 
 #[test]
-fn a_cluster_with_a_given_id_starts_as_high_as_its_settings_need() {
-    assert_eq!(levels(&Shell::start_with(&[GIVEN_ID])), [0, 0]);
-    let bucket = tempfile::tempdir().unwrap();
-    let tiering = format!("milena.tier.url=file://{}", bucket.path().display());
-    for setting in [&tiering, "milena.balance.mode=on", "milena.zookeeper.listeners=127.0.0.1:0"] {
-        assert_eq!(levels(&Shell::start_with(&[GIVEN_ID, setting])), [3, 0], "{setting}");
-    }
-}
-
-#[test]
-fn the_banner_names_what_a_given_id_leaves_off_and_the_command_for_it() {
+fn the_banner_names_what_a_directory_of_kafka_leaves_off_and_the_command_for_it() {
     let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("bootstrap.checkpoint"), FORMATTED_BY_KAFKA).unwrap();
     let start = || {
         let node = Background::spawn(&mut serve(directory.path(), &[GIVEN_ID]));
         until("the banner is printed", || node.stdout().contains("  stop "));
         (node.stdout(), node)
     };
     let (banner, mut node) = start();
-    assert!(banner.contains("  off      fast writes, ordered queues"), "{banner}");
+    assert!(banner.contains("  off      fast writes, setbacks after a loss"), "{banner}");
     let line = banner.lines().find_map(|it| Some(&it[it.find("cluster features")?..]));
     stdout_of(&mut milena_line(line.expect("a command")));
     node.kill();
@@ -78,14 +73,21 @@ fn the_banner_names_what_a_given_id_leaves_off_and_the_command_for_it() {
 fn raising_to_a_passed_level_succeeds_and_changes_nothing() {
     let shell = Shell::start();
     let output = shell.run("cluster features upgrade milena.version=1");
-    assert_eq!(output, "milena.version is already at level 6\n");
-    assert_eq!(levels(&shell), [6, 1]);
+    assert_eq!(output, "milena.version is already at level 7\n");
+    assert_eq!(levels(&shell), [7, 1]);
+}
+
+#[test]
+fn raising_to_a_level_below_6_gives_6() {
+    let shell = Shell::start_with(&["milena.initial.version=0"]);
+    shell.run("cluster features upgrade milena.version=3");
+    assert_eq!(levels(&shell), [6, 0]);
 }
 
 #[test]
 fn a_lock_above_a_minute_needs_level_6_or_an_explicit_maximum() {
     let set = |ms: i32| format!("group config workers --set share.record.lock.duration.ms={ms}");
-    let level = "milena.initial.version=5";
+    let level = "milena.initial.version=0";
     let shell = Shell::start_with(&[level]);
     shell.run(&set(60_000));
     shell.assert_fails(&set(60_001), &["upgrade milena.version=6"]);
@@ -95,23 +97,8 @@ fn a_lock_above_a_minute_needs_level_6_or_an_explicit_maximum() {
 }
 
 #[test]
-fn from_level_5_a_directory_has_a_version_that_earlier_releases_reject() {
-    let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join("meta.properties");
-    let is_guarded = || std::fs::read_to_string(&path).unwrap().contains("\nversion=01\n");
-    let node = Process::start(directory.path(), &["milena.initial.version=4"]);
-    assert!(!is_guarded());
-    node.run("cluster features upgrade milena.version=5");
-    until("the directory has the version", is_guarded);
-    node.kill();
-    Process::start(directory.path(), &[]).stop();
-    assert!(is_guarded());
-}
-
-#[test]
 fn a_single_node_does_not_start_at_the_level_of_a_later_release() {
-    let file = include_bytes!("../../../broker/tests/fixtures/formatted-by-kafka-4.3.checkpoint");
-    let image = snapshot::read(&file[..], Offset::ZERO, LeaderEpoch(0)).unwrap().image;
+    let image = snapshot::read(FORMATTED_BY_KAFKA, Offset::ZERO, LeaderEpoch(0)).unwrap().image;
     let mut delta = MetadataDelta::new(&image);
     let level = FeatureLevelRecord { name: "milena.version".into(), feature_level: 99 };
     delta.replay(Offset::ZERO, LeaderEpoch(0), &level.into()).unwrap();

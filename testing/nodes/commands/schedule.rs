@@ -24,11 +24,11 @@ fn records(shell: &Shell, topic: &str, count: usize) -> Vec<String> {
 
 #[test]
 fn the_settings_wait_for_their_feature_level() {
-    let shell = Shell::start_with(&["milena.initial.version=4"]);
+    let shell = Shell::start_with(&["milena.initial.version=0"]);
     let create = format!("topic create jobs --config {MAX}=1000");
     let lines = [create.as_str(), "group config workers --set milena.share.ordering=key"];
-    lines.iter().for_each(|line| shell.assert_fails(line, &["upgrade milena.version=5"]));
-    shell.run("cluster features upgrade milena.version=5");
+    lines.iter().for_each(|line| shell.assert_fails(line, &["upgrade milena.version=6"]));
+    shell.run("cluster features upgrade milena.version=6");
     lines.iter().for_each(|line| _ = shell.run(line));
 }
 

@@ -132,7 +132,7 @@ async fn headers_return_and_do_not_redirect_their_job() {
 
 #[test]
 fn headers_wait_for_their_feature_level() {
-    let shell = Shell::start_with(&["milena.initial.version=5"]);
+    let shell = Shell::start_with(&["milena.initial.version=0"]);
     shell.assert_fails(KEEP_HEADERS, &["upgrade milena.version=6"]);
 }
 

@@ -212,7 +212,7 @@ fn marks_are_restored_although_the_saved_metadata_lacks_their_topic() {
 
 #[test]
 fn a_mark_has_a_leader_epoch_only_from_level_6() {
-    for (level, has_epoch) in [(5, false), (6, true)] {
+    for (level, has_epoch) in [(0, false), (6, true)] {
         let site = Site::new();
         let node = site.start("node", &[&format!("milena.initial.version={level}")]);
         node.run("topic create t dlq --partitions 1");
@@ -286,10 +286,8 @@ fn an_export_carries_the_settings_of_groups_and_schedules() {
 }
 
 #[test]
-fn a_group_without_key_order_is_exported_only_on_request() {
+fn a_group_without_key_order_is_exported() {
     let (_site, node) = start();
-    let before = node.run("export");
     node.run("group config workers --set share.delivery.count.limit=7");
-    node.until_prints("export --only groups", "workers");
-    assert_eq!(node.run("export"), before);
+    node.until_prints("export", "\"share.delivery.count.limit\" = \"7\"");
 }

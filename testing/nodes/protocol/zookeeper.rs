@@ -166,7 +166,7 @@ fn four_letter_words_and_the_status_report_the_tree() {
 fn an_existing_cluster_serves_once_its_feature_level_is_raised() {
     let broker = Broker::start(&["milena.initial.version=0"]).restart(&[LISTENER]);
     let health = || outcome(broker.output("cluster health")).1;
-    let raise = "cluster features upgrade milena.version=3";
+    let raise = "cluster features upgrade milena.version=6";
     until("the health check names the command", || health().contains(raise));
     assert_eq!(four_letter_word(&broker.process, "isro"), "null");
     broker.run(raise);

@@ -238,9 +238,9 @@ fn the_balancer_is_inspected_and_commanded_over_http() {
     let page = call(node, "GET", "/console/cluster/balance", "").body;
     assert!(page.contains("Balance now") && page.contains("replica count"), "{page}");
     let rejected = request(node, "PUT", "/balance", &json!({"is_running": true}));
-    assert!(rejected.body.contains("milena.version=3"), "{}", rejected.body);
+    assert!(rejected.body.contains("milena.version=6"), "{}", rejected.body);
 
-    assert!(node.process().succeeds("cluster features upgrade milena.version=3"));
+    assert!(node.process().succeeds("cluster features upgrade milena.version=6"));
     cluster.until_propagated();
     let succeeds =
         |method, path, body: Value| assert_eq!(request(node, method, path, &body).status, 204);

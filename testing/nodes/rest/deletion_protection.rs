@@ -36,6 +36,6 @@ fn a_link_is_not_deleted_with_a_protected_mirror() {
 
 #[test]
 fn the_protection_waits_for_its_feature_level() {
-    let shell = Shell::start_with(&["milena.initial.version=5"]);
+    let shell = Shell::start_with(&["milena.initial.version=0"]);
     shell.assert_fails("topic create t --set milena.deletion.protection=true", &["version=6"]);
 }

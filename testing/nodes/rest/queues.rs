@@ -366,10 +366,10 @@ fn an_invalid_call_is_rejected_with_its_reason() {
 }
 
 #[test]
-fn a_cluster_that_may_have_older_nodes_names_the_upgrade() {
-    let cluster = Cluster::live(1, &[HTTP, "cluster.id=4L6g3nShT-eMCtK--X86sw"]);
+fn a_cluster_that_admits_kafka_names_the_upgrade() {
+    let cluster = Cluster::live(1, &[HTTP, "milena.initial.version=0"]);
     let response = post(any(&cluster), RECEIVE, &json!({"topic_name": "jobs"}));
-    assert_response(&response, 400, "features upgrade milena.version=5");
+    assert_response(&response, 400, "features upgrade milena.version=6");
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod outbound_request;
 mod peer_sender;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use milena_cluster::quorum::{QuorumEndpoint, QuorumRequest};
 use milena_cluster::wire::WireContext;
@@ -21,7 +22,7 @@ use tokio::sync::mpsc::{Sender, channel, error::TrySendError};
 use tokio::task::AbortHandle;
 
 use super::active_controller::listener_address;
-use crate::controller::{ControllerInbox, OutgoingRequest};
+use crate::controller::{ControllerDriver, OutgoingRequest};
 
 /// The maximum number of queued requests per task. The quorum retries requests that get no
 /// response.
@@ -64,11 +65,16 @@ struct SenderTask {
 impl QuorumNetwork {
     /// Creates a network whose tasks run on the current runtime. It connects to each member on
     /// first use.
-    pub fn new(inbox: ControllerInbox, link: WireContext, config: &Config) -> Self {
+    pub fn new(driver: &ControllerDriver, link: WireContext, config: &Config) -> Self {
         let dialer = NodeDialer::new(PeerPurpose::Quorum, config);
         Self {
             runtime: Handle::current(),
-            context: SenderContext { inbox, link, dialer },
+            context: SenderContext {
+                inbox: driver.inbox(),
+                link,
+                dialer,
+                has_met_kafka: Arc::clone(&driver.has_met_kafka),
+            },
             bootstrap_servers: config.quorum.bootstrap_servers.clone(),
             senders: BTreeMap::new(),
         }

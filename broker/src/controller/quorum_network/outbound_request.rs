@@ -1,5 +1,8 @@
 //! A request on its way to another member of the quorum.
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
 use milena_cluster::quorum::{CorrelationId, QuorumRequest};
 use milena_cluster::wire::WireContext;
 use milena_protocol::ids::NodeId;
@@ -20,4 +23,5 @@ pub(super) struct SenderContext {
     pub(super) inbox: ControllerInbox,
     pub(super) link: WireContext,
     pub(super) dialer: NodeDialer,
+    pub(super) has_met_kafka: Arc<AtomicBool>,
 }

@@ -1,13 +1,16 @@
 //! Sends requests to one member: one connection, one request at a time.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_client::connection::Connection;
 use milena_client::error::ClientError;
 use milena_cluster::quorum::{QuorumEnvelope, QuorumMessage, QuorumRequest, QuorumResponse};
+use milena_cluster::release::Release;
 use milena_cluster::wire::{BadQuorumResponse, WireMessage};
 use milena_protocol::ids::NodeId;
 use milena_replication::peers::is_refused;
+use milena_replication::peers::release_of;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, timeout};
 
@@ -86,11 +89,13 @@ impl PeerSender {
             |known: &Connection| known.address() == outbound.address && !known.is_lost();
         if !self.connection.as_ref().is_some_and(is_usable) {
             self.connection = None;
-            let SenderContext { dialer, link, .. } = &self.context;
+            let SenderContext { dialer, link, has_met_kafka, .. } = &self.context;
             self.connection = Some(if outbound.to < NodeId::NONE {
                 dialer.dial(&outbound.address).await?
             } else {
-                dialer.dial_controller(&outbound.address, outbound.to, link).await?
+                let voter = dialer.dial_controller(&outbound.address, outbound.to, link).await?;
+                has_met_kafka.fetch_or(release_of(&voter) == Release::Kafka, Ordering::Release);
+                voter
             });
             self.connected_at = Instant::now();
         }

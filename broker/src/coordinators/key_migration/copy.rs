@@ -4,9 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use milena_cluster::coordinator::placement::{
-    is_legacy_release, may_have_legacy_keys, paired_partition,
-};
+use milena_cluster::coordinator::placement::{may_have_legacy_keys, paired_partition};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::key_migration::{
     CopyProgress, LogEntry, MigrationRecord, MovedKeys, StateKind, completion_record, plan_copy,
@@ -102,9 +100,6 @@ impl PartitionMigration {
             if self.incoming.is_copied() {
                 return Ok(false);
             }
-            // A 0.1.0 broker still writes to the source, so the next load must check again.
-            let image = self.topic.replicas.image();
-            let is_final = !image.brokers().any(|it| !it.fenced && is_legacy_release(it));
             let records = self.plan().await?;
             if !records.is_empty() {
                 self.append(&records)?;
@@ -112,7 +107,7 @@ impl PartitionMigration {
                 let (partition, source, records) = (&self.partition, self.paired.0, records.len());
                 info!(%partition, source, records, "migrated coordinator state of 0.1.0");
             }
-            if is_final && let Err(reason) = self.append(&[completion_record(WallClock.now())]) {
+            if let Err(reason) = self.append(&[completion_record(WallClock.now())]) {
                 // If nothing was copied, a second check cannot resurrect anything.
                 if !records.is_empty() {
                     return Err(reason);

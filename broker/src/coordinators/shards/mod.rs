@@ -6,8 +6,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::coordinator::placement::{KeyPlacement, may_have_legacy_keys};
-use milena_cluster::coordinator::{CoordinatorMachine, belongs};
+use milena_cluster::coordinator::placement::{first_partition_for, may_have_legacy_keys};
+use milena_cluster::coordinator::{CoordinatorMachine, belongs, partition_for};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::key_migration::LogEntry;
 use milena_protocol::error_code::ErrorCode;
@@ -37,10 +37,9 @@ pub struct CoordinatorShards<M: CoordinatorMachine> {
     resources: CoordinatorResources,
     make: MachineFactory<M>,
     effects: EffectHandler<M>,
-    /// None for a topic that Milena 0.1.0 did not have.
+    /// None for a topic that the first release did not have.
     migration: Option<KeyMigration>,
-    /// The coordinators, each with the placement by which it selected its keys.
-    slots: Mutex<BTreeMap<PartitionIndex, (KeyPlacement, ShardSlot<M>)>>,
+    slots: Mutex<BTreeMap<PartitionIndex, ShardSlot<M>>>,
     failed: Mutex<BTreeMap<PartitionIndex, FailedLoad>>,
     started_at: tokio::time::Instant,
 }
@@ -117,35 +116,16 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
     /// As [`CoordinatorShards::leader_of`], in a given image.
     pub fn leader_in(&self, image: &MetadataImage, key: &str) -> Option<NodeId> {
         let topic = image.topic(self.topic.name)?;
-        let index = self.placement_in(image).partition(key, topic.partitions().len());
+        let index = partition_for(key, topic.partitions().len());
         Some(topic.partition(index)?.leader)
     }
 
-    /// The partition that holds a group or a transactional id, if the topic has `count` partitions.
-    pub fn partition_of(&self, key: &str, count: usize) -> PartitionIndex {
-        self.placement().partition(key, count)
-    }
-
-    /// The partition that the other placement selects for a key, if it differs and may have been in
-    /// use.
-    pub fn other_partition_of(&self, key: &str, known: PartitionIndex) -> Option<PartitionIndex> {
+    /// The partition in which the first release kept a key, if that has moved.
+    pub fn former_partition_of(&self, key: &str) -> Option<PartitionIndex> {
         let image = self.resources.metadata.image();
         let topic = image.topic(self.topic.name).filter(|it| may_have_legacy_keys(it.id()))?;
-        let partition = |it: KeyPlacement| it.partition(key, topic.partitions().len());
-        [KeyPlacement::Kafka, KeyPlacement::Legacy]
-            .map(partition)
-            .into_iter()
-            .find(|it| *it != known)
-    }
-
-    /// The placement in the image that the partitions follow, which is ahead of the published one:
-    /// a partition never has a leader epoch from after a change of placement that this misses.
-    fn placement(&self) -> KeyPlacement {
-        self.placement_in(&self.resources.replicas.image())
-    }
-
-    fn placement_in(&self, image: &MetadataImage) -> KeyPlacement {
-        if self.migration.is_some() { KeyPlacement::of(image) } else { KeyPlacement::Kafka }
+        let count = topic.partitions().len();
+        Some(first_partition_for(key, count)).filter(|it| *it != partition_for(key, count))
     }
 
     /// The coordinator of a group or a transactional id. Waits while it is being loaded.
@@ -155,10 +135,7 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
     /// partition cannot be read.
     pub async fn of_key(&self, key: &str) -> Result<Arc<CoordinatorShard<M>>, ErrorCode> {
         let count = self.topic.count(&self.resources).ok_or(ErrorCode::NOT_COORDINATOR)?;
-        let index = self.partition_of(key, count);
-        let shard = self.of_partition(index).await?;
-        // The key may have moved while the coordinator was loaded.
-        (self.partition_of(key, count) == index).then_some(shard).ok_or(ErrorCode::NOT_COORDINATOR)
+        self.of_partition(partition_for(key, count)).await
     }
 
     pub async fn of_partition(
@@ -173,9 +150,9 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
             .replicas
             .leading(&topic_id, index)
             .map_err(|_| ErrorCode::NOT_COORDINATOR)?;
-        let (placement, slot) = self.slot(index, &partition);
+        let slot = self.slot(index, &partition);
         let _stage = slot.get().is_none().then(|| stages::begin("load the coordinator"));
-        let shard = slot.get_or_try_init(|| self.load(partition, placement)).await?;
+        let shard = slot.get_or_try_init(|| self.load(partition)).await?;
         Ok(Arc::clone(shard))
     }
 
@@ -197,7 +174,7 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
 
     pub fn loaded(&self) -> Vec<Arc<CoordinatorShard<M>>> {
         let loaded: Vec<_> =
-            self.slots.lock().values().filter_map(|(_, slot)| slot.get().cloned()).collect();
+            self.slots.lock().values().filter_map(|slot| slot.get().cloned()).collect();
         loaded.into_iter().filter(|shard| !shard.is_stopped()).collect()
     }
 
@@ -216,23 +193,17 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
                 shard.end();
             }
         }
-        self.slots.lock().retain(|_, (_, slot)| slot.get().is_none_or(|it| !it.is_stopped()));
+        self.slots.lock().retain(|_, slot| slot.get().is_none_or(|it| !it.is_stopped()));
     }
 
-    /// Returns the slot for a partition's coordinator. Evicts a coordinator that has stopped,
-    /// belonged to a deleted topic of the same name, or has the keys of another placement.
-    fn slot(
-        &self,
-        index: PartitionIndex,
-        partition: &Arc<Partition>,
-    ) -> (KeyPlacement, ShardSlot<M>) {
+    /// Returns the slot for a partition's coordinator. Evicts a coordinator that has stopped, or
+    /// belonged to a deleted topic of the same name.
+    fn slot(&self, index: PartitionIndex, partition: &Arc<Partition>) -> ShardSlot<M> {
         loop {
             let mut slots = self.slots.lock();
-            let current = self.placement();
-            let (placement, slot) = slots.entry(index).or_default();
-            let has_moved = *placement != current;
+            let slot = slots.entry(index).or_default();
             if let Some(shard) = slot.get().filter(|shard| !shard.is_stopped())
-                && (has_moved || !Arc::ptr_eq(shard.partition(), partition) || !shard.is_current())
+                && (!Arc::ptr_eq(shard.partition(), partition) || !shard.is_current())
             {
                 let shard = Arc::clone(shard);
                 // This may wait for its disk, and the other coordinators must not.
@@ -240,18 +211,14 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
                 shard.end();
                 continue;
             }
-            if has_moved || slot.get().is_some_and(|shard| shard.is_stopped()) {
-                (*placement, *slot) = (current, ShardSlot::default());
+            if slot.get().is_some_and(|shard| shard.is_stopped()) {
+                *slot = ShardSlot::default();
             }
-            return (current, Arc::clone(slot));
+            return Arc::clone(slot);
         }
     }
 
-    async fn load(
-        &self,
-        partition: Arc<Partition>,
-        placement: KeyPlacement,
-    ) -> Result<Arc<CoordinatorShard<M>>, ErrorCode> {
+    async fn load(&self, partition: Arc<Partition>) -> Result<Arc<CoordinatorShard<M>>, ErrorCode> {
         let (index, topic_id) = (partition.index(), partition.topic_id());
         let is_too_soon = self.failed.lock().get(&index).is_some_and(|failed| {
             failed.topic_id == topic_id && failed.tried_at.elapsed() < LOAD_RETRY_INTERVAL
@@ -260,12 +227,11 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         }
         let epoch = partition.leader_epoch();
-        match self.read(&partition, epoch, placement).await {
+        match self.read(&partition, epoch).await {
             // Another leader may have written records during the load.
             _ if !partition.is_leading() || partition.leader_epoch() != epoch => {
                 Err(ErrorCode::NOT_COORDINATOR)
             }
-            _ if self.placement() != placement => Err(ErrorCode::NOT_COORDINATOR),
             Ok((machine, migration)) => {
                 self.failed.lock().remove(&index);
                 let context = ShardContext {
@@ -295,7 +261,7 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
         let mut failed = self.failed.lock();
         if failed.get(&partition.index()).is_none_or(|before| before.reason != reason) {
             if is_waiting {
-                warn!(%partition, reason, "a coordinator is waiting to migrate state of 0.1.0");
+                warn!(%partition, reason, "a coordinator is waiting to migrate its groups or ids");
             } else {
                 error!(%partition, reason, "cannot load a coordinator");
             }
@@ -309,14 +275,13 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
         &self,
         partition: &Arc<Partition>,
         epoch: LeaderEpoch,
-        placement: KeyPlacement,
     ) -> Result<(M, Option<PartitionMigration>), LoadError> {
-        let (machine, migration) = self.replay(partition, epoch, placement).await?;
+        let (machine, migration) = self.replay(partition, epoch).await?;
         if let Some(migration) = &migration
             && migration.copy().await.map_err(LoadError::Migration)?
         {
             drop(machine);
-            return self.replay(partition, epoch, placement).await;
+            return self.replay(partition, epoch).await;
         }
         Ok((machine, migration))
     }
@@ -325,12 +290,11 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
         &self,
         partition: &Arc<Partition>,
         epoch: LeaderEpoch,
-        placement: KeyPlacement,
     ) -> Result<(M, Option<PartitionMigration>), LoadError> {
         let mut machine = (self.make)(partition);
         let (source, index) = (Arc::clone(partition), partition.index());
         let count = self.topic.count(&self.resources).unwrap_or(1);
-        let migration = self.migration.as_ref().filter(|_| placement == KeyPlacement::Kafka);
+        let migration = self.migration.as_ref();
         let mut migration = migration.and_then(|it| it.of_partition(partition, epoch, count));
         let loaded = blocking::spawn(move || {
             let last_gap = load::read_log(source.reader(), &mut |entry| {
@@ -339,7 +303,7 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
                 }
                 match entry {
                     LogEntry::Record { record, timestamp, .. } => {
-                        if belongs::<M>(record.key, placement, index, count) {
+                        if belongs::<M>(record.key, index, count) {
                             machine.replay_with_timestamp(record, timestamp);
                         }
                     }

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use milena_cluster::release::UpgradeObstacle;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, NodeId};
 use milena_storage::StorageError;
@@ -14,6 +15,7 @@ pub enum JoinError {
     NoController(ErrorCode),
     /// Its epoch cannot be written to this data directory.
     Storage(PathBuf, StorageError),
+    Upgrade(UpgradeObstacle),
     /// It was registered, and has to leave.
     Ended(EndOfLife),
 }
@@ -78,6 +80,7 @@ impl std::fmt::Display for JoinError {
                 "cannot use the data directory {}: {error}; fix the cause and start the node again",
                 path.display()
             ),
+            Self::Upgrade(obstacle) => write!(f, "the active controller {obstacle}"),
             Self::Ended(end) => end.fmt(f),
         }
     }

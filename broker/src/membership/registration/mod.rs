@@ -13,10 +13,12 @@ use milena_cluster::configs::{ConfigResolver, StaticValues, broker_keys};
 use milena_cluster::controller::brokers::{BrokerRegistration, UncheckedRegistration};
 use milena_cluster::controller::heartbeats::{BrokerHeartbeat, HeartbeatAnswer};
 use milena_cluster::controller::{Controller, ControllerDecision, features};
+use milena_cluster::coordinator::placement::has_first_placement;
 use milena_cluster::eligibility::BrokerReport;
 use milena_cluster::liveness::{DiskCondition, DiskHold, NetworkHold, worst_condition};
 use milena_cluster::metadata::batch::CORDONED;
 use milena_cluster::metadata::image::{BrokerImage, MetadataImage};
+use milena_cluster::release::{Release, UpgradeObstacle};
 use milena_cluster::wire::broker_epoch;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -89,7 +91,7 @@ impl BrokerLifecycle {
     pub async fn join(&self) -> Result<BrokerEpoch, JoinError> {
         let epoch = self.register().await?;
         self.write_to_directories(|directory| directory.persist_broker_epoch(epoch))?;
-        while !self.metadata.image().is_live(self.registration.id) {
+        while !self.is_admitted(epoch)? {
             let pause = match self.send_heartbeat(epoch, false).await {
                 Ok(_) => ADMISSION_PAUSE,
                 Err(ErrorCode::STALE_BROKER_EPOCH) => {
@@ -108,6 +110,19 @@ impl BrokerLifecycle {
             debug!(%code, "the next heartbeat reports the cordoned directories");
         }
         Ok(epoch)
+    }
+
+    /// Whether the broker is unfenced. Fails if its cluster allows no rolling upgrade.
+    fn is_admitted(&self, epoch: BrokerEpoch) -> Result<bool, JoinError> {
+        let image = self.metadata.image();
+        // A controller of this release has removed both obstacles by the time of the registration.
+        if image.offset().0 >= epoch.0 {
+            let (level, is_first) = (image.milena_version(), has_first_placement(&image));
+            if let Some(obstacle) = UpgradeObstacle::of(Release::Previous, level, is_first) {
+                return Err(JoinError::Upgrade(obstacle));
+            }
+        }
+        Ok(image.is_live(self.registration.id))
     }
 
     /// Writes to every data directory. The broker continues without offline directories, unless one

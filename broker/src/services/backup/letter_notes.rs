@@ -13,7 +13,7 @@ use milena_client::dead_letters::{NOTES_TOPIC, notes, recovery};
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::configs::topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE;
 use milena_cluster::finished_ranges::{FinishedRange, FinishedRanges};
-use milena_cluster::metadata::image::{LETTER_NOTES_LEVEL, MetadataImage};
+use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::tier::{BucketOwner, DeletedTopic, SavedOffset};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
@@ -32,7 +32,7 @@ const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) fn has_notes(image: &MetadataImage) -> bool {
-    image.milena_version() >= LETTER_NOTES_LEVEL && image.topic(NOTES_TOPIC).is_some()
+    image.topic(NOTES_TOPIC).is_some()
 }
 
 /// Whether a restored cluster may have sent letters back. The metadata that it has saved can be

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use milena_base::backoff::Backoff;
 use milena_cluster::configs::broker_keys;
-use milena_cluster::metadata::image::OWN_FORMATS_LEVEL;
 use milena_cluster::tier::{
     BucketOwner, DeletedTopic, SavedCluster, SavedMetadata, is_bucket_unused, settings_revision,
 };
@@ -152,7 +151,7 @@ async fn save(
     let controller = &broker.controllers.local;
     // The controller's calls fail only when it stops being active.
     let Ok(image) = controller.committed().await else { return Ok(()) };
-    if image.milena_version() < OWN_FORMATS_LEVEL {
+    if image.admits_kafka() {
         return Ok(());
     }
     maintain(broker, Vec::new()).await;

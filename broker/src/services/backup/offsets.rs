@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use milena_cluster::finished_ranges::FinishedRanges;
-use milena_cluster::metadata::image::{MetadataImage, QUEUES_LEVEL};
+use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::tier::{BucketOwner, SavedOffset};
 use milena_coordinators::group::{GroupRequest, Reply};
 use milena_coordinators::share::state::SharePartitionKey;
@@ -171,9 +171,8 @@ async fn share_start_offsets(
                 let key = SharePartitionKey { group: group.clone(), topic_id, partition };
                 let state = broker.share.states.read_finished(&key, ALL_RANGES).await.ok()?;
                 let Some(offset) = state.start else { continue };
-                let finished = state.finished.filter(|_| image.milena_version() >= QUEUES_LEVEL);
                 let (group, metadata, finished) =
-                    (key.group, Text::default(), finished.unwrap_or_default());
+                    (key.group, Text::default(), state.finished.unwrap_or_default());
                 offsets.push(SavedOffset {
                     group,
                     topic_id,

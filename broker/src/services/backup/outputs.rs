@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::configs::queues::{SCHEDULE_GROUP, schedule_target};
-use milena_cluster::metadata::image::QUEUES_LEVEL;
 use milena_cluster::tier::SavedOffset;
 use milena_coordinators::share::letter_route::dead_letter_topic;
 use milena_protocol::codec::Text;
@@ -28,8 +27,6 @@ pub(super) fn output_topics(broker: &Broker, offsets: &[SavedOffset]) -> BTreeSe
     let image = broker.metadata.image_owned();
     let resolver = broker.resolver(&image);
     let output = |saved: &SavedOffset| match saved.group.as_str() {
-        // Earlier releases do not serve the request.
-        _ if image.milena_version() < QUEUES_LEVEL => None,
         SCHEDULE_GROUP => {
             schedule_target(&image, image.topic_by_id(saved.topic_id)?.name()).map(Text::from)
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use milena_cluster::controller::features::FeatureUpdate;
 use milena_cluster::finished_ranges::FinishedRanges;
-use milena_cluster::metadata::image::{LETTER_NOTES_LEVEL, MILENA_VERSION, MetadataImage};
+use milena_cluster::metadata::image::{MILENA_VERSION, MetadataImage};
 use milena_cluster::tier::{BucketOwner, SavedOffset, SavedTopic};
 use milena_coordinators::group::{GroupRequest, GroupRequestContext, OffsetCommitResults};
 use milena_coordinators::share::state::SharePartitionKey;
@@ -114,9 +114,9 @@ pub async fn finish_restore(broker: &Broker) -> Result<bool, String> {
 pub async fn restore_letter_notes(broker: &Broker) -> Result<(), String> {
     let path = broker.config.metadata_log_dir.join(NOTES_FILE_NAME);
     let Some(mut plan) = read_plan(&path)? else { return Ok(()) };
-    let has_level = plan.cluster.metadata.required_level() >= LETTER_NOTES_LEVEL;
+    let has_notes = plan.cluster.metadata.has_letter_notes();
     plan.share_offsets.retain(SavedOffset::is_letter_note);
-    if has_level && letter_notes::may_have_notes(broker, &plan.share_offsets) {
+    if has_notes && letter_notes::may_have_notes(broker, &plan.share_offsets) {
         letter_notes::restore(broker, &plan.share_offsets, plan.noted_at).await;
         sync_partitions(broker).await?;
     }
@@ -150,7 +150,7 @@ async fn sync_partitions(broker: &Broker) -> Result<(), String> {
     Ok(())
 }
 
-/// A new cluster starts below the feature level of tiered storage. Its leaders would ignore the
+/// `milena.initial.version` may be below the level of the backup. At 0, leaders would ignore the
 /// bucket and reuse the offsets of its records, so the level must precede the topics.
 async fn raise_level(broker: &Broker, required: i16) -> Result<(), String> {
     let call = broker.controllers.local.call(move |controller, _| {

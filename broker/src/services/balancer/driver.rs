@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::balance::ledger::{self, BalanceOrders};
+use milena_cluster::balance::ledger::BalanceOrders;
 use milena_cluster::balance::{BalanceHold, BalanceStep, BalanceWatch, MoveReason};
 use milena_cluster::configs::BalanceMode;
 use milena_cluster::metadata::image::MetadataImage;
@@ -86,7 +86,7 @@ impl Job for BalanceDriver {
             if let Some(seen) = &self.seen {
                 return balancer.metadata.until(|image| triggers(balancer, image) != *seen).await;
             }
-            balancer.metadata.until(ledger::is_available).await;
+            balancer.metadata.until(|image| !image.admits_kafka()).await;
             let mut quorum = balancer.controller.watch();
             if quorum.wait_for(|view| view.is_leading).await.is_err() {
                 // The controller has stopped.
@@ -100,7 +100,7 @@ impl BalanceDriver {
     async fn drive(&mut self) -> Result<(), JobError> {
         let balancer = Arc::clone(&self.balancer);
         let controller = &balancer.controller;
-        if !controller.is_active() || !ledger::is_available(&balancer.metadata.image()) {
+        if !controller.is_active() || balancer.metadata.image().admits_kafka() {
             (self.watch, self.seen) = (BalanceWatch::default(), None);
             return Ok(());
         }

@@ -50,8 +50,8 @@ impl CaStatus {
         let Some(ca) = &self.ca else {
             return vec![
                 "all nodes share one identity and have the CA's key, so removing a node does not \
-                 revoke it: once all are upgraded, run `milena cluster features upgrade \
-                 milena.version=2`"
+                 revoke it: run `milena cluster features upgrade \
+                 milena.version=6`"
                     .to_owned(),
             ];
         };

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_cluster::controller::features::SCHEMA_REGISTRY_FLAG;
 use milena_protocol::api::change_schemas::ChangeSchemasRequest;
 use milena_protocol::ids::NodeId;
 use milena_schemas::registry::forwarding::{
@@ -90,9 +89,9 @@ impl SchemaRegistry {
         deadline: Instant,
     ) -> ChangeResult {
         let image = self.resources.metadata.image_owned();
-        if image.broker(leader).is_some_and(|it| !it.features.contains_key(SCHEMA_REGISTRY_FLAG)) {
+        if image.broker(leader).is_some_and(|it| !it.is_milena()) {
             let message = format!(
-                "Broker {leader} leads {TOPIC}, but its release has no schema registry. Upgrade \
+                "Broker {leader} leads {TOPIC}, but Apache Kafka has no schema registry. Replace \
                  it, or move the leadership to another broker."
             );
             return Err(RegistryError::new(code::FORWARDING, message).into());

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::metadata::image::{EVIDENCE_LEVEL, MetadataImage};
+use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::losses::is_recent;
 use milena_coordinators::share::partition::{DropReason, DroppedRecords};
 use milena_coordinators::share::state::SharePartitionKey;
@@ -102,7 +102,7 @@ impl DropCounts {
     pub(super) fn all(&self, node: NodeId, image: &MetadataImage) -> Vec<DropCount> {
         let is_own = |key: &SharePartitionKey| {
             let leader = image.partition(key.topic_id, key.partition).map(|it| it.leader);
-            image.milena_version() < EVIDENCE_LEVEL
+            image.admits_kafka()
                 || leader.is_some_and(|leader| leader == node || leader == NodeId::NONE)
         };
         let all = self.histories.lock();

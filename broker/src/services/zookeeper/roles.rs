@@ -42,7 +42,7 @@ enum Placement {
 
 impl Placement {
     fn of(image: &MetadataImage) -> Self {
-        if image.milena_version() < OWN_FORMATS_LEVEL {
+        if image.admits_kafka() {
             return Self::FeatureLevelTooLow;
         }
         image.topic(ZOOKEEPER_TOPIC).map_or(Self::NoTopic, |topic| Self::Topic {

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use milena_cluster::controller::features::FOLLOWER_READS_FLAG;
 use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::Checkpoint;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
@@ -214,34 +213,20 @@ impl Drop for ClientLink {
 /// Returns the service's partition, if `node` may serve reads from its replica.
 fn readable_replica(image: &MetadataImage, node: NodeId) -> Option<TopicIdPartition> {
     let topic = image.topic(ZOOKEEPER_TOPIC)?;
-    let partition = topic.partition(PARTITION).filter(|it| it.isr.contains(&node))?;
-    // Any replica may lead next, and an earlier release would expire these sessions too early.
-    let mut brokers = partition.replicas.iter().filter_map(|id| image.broker(*id));
-    let is_upgraded = brokers.all(|broker| broker.features.contains_key(FOLLOWER_READS_FLAG));
-    is_upgraded.then(|| TopicIdPartition::new(topic.id(), PARTITION))
+    let is_in_sync = topic.partition(PARTITION)?.isr.contains(&node);
+    is_in_sync.then(|| TopicIdPartition::new(topic.id(), PARTITION))
 }
 
 #[cfg(test)]
 mod tests {
     use milena_cluster::configs::StaticValues;
-    use milena_cluster::controller::{Controller, features};
-    use milena_protocol::metadata_record::{
-        MetadataRecord, PartitionRecord, RegisterBrokerFeature, RegisterBrokerRecord, TopicRecord,
-    };
+    use milena_cluster::controller::Controller;
+    use milena_protocol::metadata_record::{PartitionRecord, TopicRecord};
 
     use super::*;
 
-    /// Four brokers, of which 1 to 3 are replicas, and 1 and 2 are in sync.
-    fn image(of_earlier_release: NodeId) -> MetadataImage {
-        let register = |broker_id| {
-            let feature = |(name, min_supported_version, max_supported_version)| {
-                RegisterBrokerFeature { name, min_supported_version, max_supported_version }
-            };
-            let mut ranges = features::ranges();
-            ranges.retain(|it| broker_id != of_earlier_release || it.0 != FOLLOWER_READS_FLAG);
-            let features = ranges.into_iter().map(feature).collect();
-            RegisterBrokerRecord { broker_id, features, ..Default::default() }.into()
-        };
+    #[test]
+    fn only_an_in_sync_follower_serves_reads() {
         let topic_id = Uuid::from_u128(9 << 64);
         let partition = PartitionRecord {
             partition_id: PARTITION,
@@ -252,21 +237,12 @@ mod tests {
             leader: NodeId(1),
             ..Default::default()
         };
-        let mut records: Vec<MetadataRecord> = (1..=4).map(NodeId).map(register).collect();
-        records.push(TopicRecord { name: ZOOKEEPER_TOPIC.into(), topic_id }.into());
-        records.push(partition.into());
+        let records =
+            [TopicRecord { name: ZOOKEEPER_TOPIC.into(), topic_id }.into(), partition.into()];
         let mut controller =
             Controller::new(NodeId(1), StaticValues::default(), MetadataImage::default());
         controller.replay(Offset(1), LeaderEpoch(1), &records).unwrap();
-        controller.image().clone()
-    }
-
-    #[test]
-    fn an_in_sync_follower_serves_reads_unless_an_earlier_release_may_lead() {
-        let serves =
-            |node, earlier| readable_replica(&image(NodeId(earlier)), NodeId(node)).is_some();
-        assert!(serves(2, 4));
-        assert!(!serves(3, 4), "it is out of sync");
-        assert!(!serves(2, 1) && !serves(2, 3));
+        assert!(readable_replica(controller.image(), NodeId(2)).is_some());
+        assert!(readable_replica(controller.image(), NodeId(3)).is_none());
     }
 }

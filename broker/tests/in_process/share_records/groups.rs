@@ -139,7 +139,8 @@ async fn every_share_api_is_rejected_while_the_feature_is_off() {
     let done = ShareAcknowledgeRequest { group_id: group, member_id: member, ..Default::default() };
     code(&connection, done, |response| response.error_code).await;
     let requested = DescribeShareGroupOffsetsRequestGroup { group_id: "g".into(), topics: None };
-    let offsets = DescribeShareGroupOffsetsRequest { groups: vec![requested] };
+    let offsets =
+        DescribeShareGroupOffsetsRequest { groups: vec![requested], ..Default::default() };
     code(&connection, offsets, |response| response.groups[0].error_code).await;
     code(&connection, AlterShareGroupOffsetsRequest::default(), |response| response.error_code)
         .await;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_client::admin::Admin;
-use milena_cluster::metadata::image::{MILENA_VERSION, MIRROR_LEVEL};
+use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL};
 use milena_cluster::mirror::commands::MirrorCommand;
 use milena_cluster::mirror::settings::{LinkSettings, validate_link_name};
 use milena_reports::format::controls::escape_controls;
@@ -242,8 +242,8 @@ async fn apply(
 async fn feature_warning(admin: &Admin) -> Option<String> {
     let connection = admin.client().any().await.ok()?;
     let feature = connection.features().iter().find(|it| it.name == MILENA_VERSION)?;
-    (feature.finalized < Some(MIRROR_LEVEL)).then(|| {
-        format!("First run `milena cluster features upgrade {MILENA_VERSION}={MIRROR_LEVEL}`.")
+    (feature.finalized < Some(OWN_FORMATS_LEVEL)).then(|| {
+        format!("First run `milena cluster features upgrade {MILENA_VERSION}={OWN_FORMATS_LEVEL}`.")
     })
 }
 

@@ -11,7 +11,7 @@ use milena_client::admin::{
 use milena_client::{ClientError, Refused};
 use milena_cluster::configs::{broker_keys, group_keys, topic_keys};
 use milena_cluster::controller::features::SHARE_VERSION;
-use milena_cluster::metadata::image::{LETTER_HEADERS_LEVEL, MILENA_VERSION};
+use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL};
 use milena_cluster::metadata::topic_names::check_name;
 use milena_protocol::api::describe_producers::{
     DescribeProducersRequest, DescribeProducersTopicRequest,
@@ -238,7 +238,7 @@ async fn group_settings(
         duration(backoff, queue.backoff.as_deref())?.or(Some(default(backoff, BACKOFF_MS))),
         Some(required(keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name(), letters)),
         Some(default(keys::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE.name(), "true")),
-        (level(MILENA_VERSION) >= Some(LETTER_HEADERS_LEVEL)).then_some(headers),
+        (level(MILENA_VERSION) >= Some(OWN_FORMATS_LEVEL)).then_some(headers),
         queue.ordering.as_ref().map(|it| required(keys::MILENA_SHARE_ORDERING.name(), it)),
         queue.attempts.map(|it| required(keys::SHARE_DELIVERY_COUNT_LIMIT.name(), it)),
         duration(keys::SHARE_RECORD_LOCK_DURATION_MS.name(), queue.lock.as_deref())?,

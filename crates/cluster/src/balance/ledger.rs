@@ -16,7 +16,7 @@ use milena_protocol::metadata_record::MetadataRecord;
 use serde::{Deserialize, Serialize};
 
 use crate::configs::{ConfigResolver, broker_keys};
-use crate::metadata::image::{MetadataImage, OWN_FORMATS_LEVEL, PartitionImage};
+use crate::metadata::image::{MetadataImage, PartitionImage};
 use crate::metadata::private::{BALANCER, UnreadableEntry, from_json};
 
 const RUN: &str = "run";
@@ -146,11 +146,6 @@ pub(crate) fn list_unreadable(image: &MetadataImage, found: &mut Vec<UnreadableE
     }
 }
 
-/// Whether all nodes understand the ledger.
-pub fn is_available(image: &MetadataImage) -> bool {
-    image.milena_version() >= OWN_FORMATS_LEVEL
-}
-
 /// Whether an operator has assigned the topic's replicas.
 pub fn is_pinned(image: &MetadataImage, topic_id: Uuid) -> bool {
     BALANCER.sibling(&topic_id.to_string()).text(image, PINNED).is_some()
@@ -195,7 +190,7 @@ pub fn pin_record(topic_id: Uuid, is_pinned: bool) -> MetadataRecord {
 
 /// The record that pins a topic because an operator assigns its replicas, if one is needed.
 pub fn assignment_record(image: &MetadataImage, topic_id: Uuid) -> Option<MetadataRecord> {
-    (is_available(image) && !is_pinned(image, topic_id)).then(|| pin_record(topic_id, true))
+    (!image.admits_kafka() && !is_pinned(image, topic_id)).then(|| pin_record(topic_id, true))
 }
 
 /// The record that marks a reassignment as the balancer's.

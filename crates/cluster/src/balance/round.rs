@@ -7,7 +7,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicPartition;
 
-use super::ledger::{self, BalanceOrders, BalanceRun};
+use super::ledger::{BalanceOrders, BalanceRun};
 use super::model::{BalanceMove, BalancePlan, BrokerRole, BrokerTotals, ClusterModel, MoveReason};
 use super::planner::{PlanScope, plan};
 use super::survey::{BalanceInput, Survey};
@@ -108,7 +108,7 @@ impl BalanceRound {
             incoming_bytes,
             pinned_topics: std::mem::take(&mut survey.pinned_topics),
         };
-        if ledger::is_available(image) {
+        if !image.admits_kafka() {
             round.start_moves(&survey);
             round.step.cancel = hopeless_moves(input, &survey, watch);
             let drains = round.step.orders.drains.iter().filter(|(_, it)| !it.is_complete);
@@ -163,7 +163,7 @@ fn hold(
     watch: &BalanceWatch,
     run: Option<BalanceRun>,
 ) -> Option<BalanceHold> {
-    if !ledger::is_available(input.resolver.image) {
+    if input.resolver.image.admits_kafka() {
         return Some(BalanceHold::FeatureLevel);
     }
     let is_away = |role| matches!(role, BrokerRole::Absent | BrokerRole::Dead);

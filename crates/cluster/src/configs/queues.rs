@@ -1,4 +1,4 @@
-//! The settings for key order and scheduled delivery, which need [`QUEUES_LEVEL`].
+//! The settings for key order and scheduled delivery, which Apache Kafka would ignore.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,8 +9,7 @@ use super::resolve::ConfigResolver;
 use super::rules::BrokenRule;
 use super::{broker_keys, group_keys, topic_keys};
 use crate::metadata::image::{
-    ConfigOverrides, ConfigResource, INTERNAL_TOPICS, LETTER_HEADERS_LEVEL, LONG_LOCKS_LEVEL,
-    MetadataImage, QUEUES_LEVEL,
+    ConfigOverrides, ConfigResource, INTERNAL_TOPICS, MetadataImage, needs_own_formats,
 };
 use crate::metadata::topic_names::check_name;
 
@@ -21,8 +20,8 @@ pub const SETTINGS: [&str; 3] =
 pub const SCHEDULE_GROUP: &str = "__milena_schedule";
 /// The most targets that a record may pass through.
 const MAX_HOPS: usize = 16;
-/// The default of `group.share.max.record.lock.duration.ms` up to release 0.5.0.
-const EARLIER_MAX_LOCK_MS: i64 = 60_000;
+/// Apache Kafka's default of `group.share.max.record.lock.duration.ms`.
+const KAFKA_MAX_LOCK_MS: i64 = 60_000;
 
 /// Whether a share group has `milena.share.ordering=key`.
 pub fn has_key_order(image: &MetadataImage, group: &str) -> bool {
@@ -57,28 +56,7 @@ pub fn schedule_sources(image: &MetadataImage) -> Vec<Text> {
 }
 
 fn entry<'a>(image: &'a MetadataImage, kind: i8, name: &str, key: &str) -> Option<&'a str> {
-    image.config_entry(kind, name, key).filter(|_| image.milena_version() >= QUEUES_LEVEL)
-}
-
-/// Rejects these settings of a topic or a group while a node might ignore them.
-pub(crate) fn check_level(
-    image: &MetadataImage,
-    overrides: &ConfigOverrides,
-) -> Result<(), String> {
-    let keys = [
-        (group_keys::MILENA_DEADLETTERQUEUE_COPY_HEADERS_ENABLE.name(), LETTER_HEADERS_LEVEL),
-        (group_keys::MILENA_SHARE_ORDERING.name(), QUEUES_LEVEL),
-        (topic_keys::MILENA_SCHEDULE_MAX_MS.name(), QUEUES_LEVEL),
-        (topic_keys::MILENA_SCHEDULE_TARGET.name(), QUEUES_LEVEL),
-    ];
-    let mut early = keys.into_iter().filter(|(_, level)| image.milena_version() < *level);
-    match early.find(|(key, _)| overrides.contains_key(*key)) {
-        Some((key, level)) => Err(format!(
-            "{key} needs a higher feature level; run `milena cluster features upgrade \
-             milena.version={level}`, which cannot be undone"
-        )),
-        None => Ok(()),
-    }
+    image.config_entry(kind, name, key).filter(|_| !image.admits_kafka())
 }
 
 /// Returns the rule that a group's lock breaks while a leader might shorten it.
@@ -89,16 +67,12 @@ pub(crate) fn broken_lock_rule(
     let key = group_keys::SHARE_RECORD_LOCK_DURATION_MS.name();
     let max = broker_keys::GROUP_SHARE_MAX_RECORD_LOCK_DURATION_MS.declaration;
     let lock_ms: i64 = overrides.get(key)?.as_str().parse().ok()?;
-    let is_early = lock_ms > EARLIER_MAX_LOCK_MS
-        && resolver.image.milena_version() < LONG_LOCKS_LEVEL
+    let is_early = lock_ms > KAFKA_MAX_LOCK_MS
+        && resolver.image.admits_kafka()
         && resolver.broker_override(max).is_none();
     is_early.then(|| {
-        let why = format!(
-            "{key} above {EARLIER_MAX_LOCK_MS} needs a higher feature level; run `milena cluster \
-             features upgrade milena.version={LONG_LOCKS_LEVEL}`, which cannot be undone, or set \
-             {} on all nodes",
-            max.name
-        );
+        let why = needs_own_formats(&format!("{key} above {KAFKA_MAX_LOCK_MS}"));
+        let why = format!("{why} Or set {} on all nodes.", max.name);
         BrokenRule { keys: vec![key], why }
     })
 }

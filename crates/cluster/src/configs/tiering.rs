@@ -8,7 +8,7 @@ use super::resolve::ConfigResolver;
 use super::topic_keys as keys;
 use super::values::ConfigValue;
 use crate::metadata::image::{
-    ConfigOverrides, ConfigResource, INTERNAL_TOPICS, MetadataImage, OWN_FORMATS_LEVEL, TopicImage,
+    ConfigOverrides, ConfigResource, INTERNAL_TOPICS, MetadataImage, TopicImage, needs_own_formats,
 };
 use crate::metadata::private::BUCKET;
 
@@ -143,9 +143,7 @@ impl TopicTiering {
 
     /// Returns a topic whose older records a plug-in of Apache Kafka has moved off the disk.
     pub fn find_tiered_by_kafka(image: &MetadataImage) -> Option<&str> {
-        image
-            .topic(KAFKA_TIER_METADATA_TOPIC)
-            .filter(|_| image.milena_version() < OWN_FORMATS_LEVEL)?;
+        image.topic(KAFKA_TIER_METADATA_TOPIC).filter(|_| image.admits_kafka())?;
         let is_enabled = |name: &&str| {
             let value =
                 image.config_entry(ConfigResource::TOPIC, name, keys::REMOTE_STORAGE_ENABLE.name());
@@ -204,11 +202,7 @@ impl TopicTiering {
                      configured with remote log storage. Set milena.tier.url on all nodes."
                     .to_owned())
             }
-            (false, true) if !is_available => Err(format!(
-                "Tiered storage needs level {OWN_FORMATS_LEVEL} of milena.version, which earlier \
-                 releases and Apache Kafka do not support. Run `milena cluster features upgrade \
-                 milena.version={OWN_FORMATS_LEVEL}`."
-            )),
+            (false, true) if !is_available => Err(needs_own_formats("Tiered storage")),
             (_, true) => check_enabled(values),
         }
     }
@@ -217,7 +211,7 @@ impl TopicTiering {
 fn is_available(resolver: &ConfigResolver<'_>) -> bool {
     TopicTiering::has_bucket(resolver.image)
         || (resolver.broker(broker_keys::MILENA_TIER_URL).is_some()
-            && resolver.image.milena_version() >= OWN_FORMATS_LEVEL)
+            && !resolver.image.admits_kafka())
 }
 
 fn check_enabled(values: TopicValues<'_>) -> Result<(), String> {

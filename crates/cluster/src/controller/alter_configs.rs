@@ -20,12 +20,11 @@ use crate::client_metrics::ClientPatterns;
 use crate::configs::queues::{self, SCHEDULE_GROUP, ScheduleTargets};
 use crate::configs::{
     self, BrokenRule, ConfigDeclaration, ConfigResolver, ConfigType, ConfigUpdateMode,
-    TopicTiering, broken_group_rules, broken_rules, client_metrics_keys, elements, topic_keys,
+    TopicTiering, broken_group_rules, broken_rules, client_metrics_keys, elements, group_keys,
+    topic_keys,
 };
 use crate::metadata::batch::CORDONED;
-use crate::metadata::image::{
-    ConfigOverrides, ConfigResource, DELETION_PROTECTION_LEVEL, OWN_FORMATS_LEVEL, TopicImage,
-};
+use crate::metadata::image::{ConfigOverrides, ConfigResource, TopicImage, needs_own_formats};
 use crate::metadata::topic_names::check_name;
 use crate::request_limits::{MAX_BROKER_RESOURCES, MAX_CHANGES, MAX_METRICS_RESOURCES};
 
@@ -160,19 +159,7 @@ impl Controller {
                 lags.0, lags.1
             )));
         }
-        // A node of an earlier release would ignore these.
-        for (key, level) in [
-            (topic_keys::MILENA_CONDITIONAL_APPEND.name(), OWN_FORMATS_LEVEL),
-            (topic_keys::MILENA_DELETION_PROTECTION.name(), DELETION_PROTECTION_LEVEL),
-        ] {
-            if own(key).is_some() && self.image.milena_version() < level {
-                return Err(invalid_config(format!(
-                    "{key} needs a higher feature level; run `milena cluster features upgrade \
-                     milena.version={level}`"
-                )));
-            }
-        }
-        queues::check_level(&self.image, overrides).map_err(invalid_config)?;
+        self.check_own_keys(overrides)?;
         // A conflict with a default from a node's file must not prevent unrelated changes.
         let conflict = |overrides| queues::schedule_conflict(&resolver, topic, overrides);
         if let Some(why) = conflict(overrides).filter(|why| conflict(before).as_ref() != Some(why))
@@ -181,6 +168,18 @@ impl Controller {
         }
         self.check_schema_validation(topic, before, overrides)?;
         TopicTiering::check(&resolver, before, overrides).map_err(invalid_config)
+    }
+
+    /// Rejects the keys of a topic or a group that a node of Apache Kafka would ignore.
+    fn check_own_keys(&self, overrides: &ConfigOverrides) -> Result<(), ControllerError> {
+        let keys = [
+            topic_keys::MILENA_CONDITIONAL_APPEND.name(),
+            topic_keys::MILENA_DELETION_PROTECTION.name(),
+            group_keys::MILENA_DEADLETTERQUEUE_COPY_HEADERS_ENABLE.name(),
+        ];
+        let own = keys.into_iter().chain(queues::SETTINGS).find(|it| overrides.contains_key(*it));
+        own.filter(|_| self.image.admits_kafka())
+            .map_or(Ok(()), |key| Err(invalid_config(needs_own_formats(key))))
     }
 
     /// Checks that a change breaks none of the rules that involve several keys of a broker, or keys
@@ -205,7 +204,7 @@ impl Controller {
                 broken_rules(&changed)
             }
             ConfigResource::GROUP => {
-                queues::check_level(&self.image, after).map_err(invalid_config)?;
+                self.check_own_keys(after)?;
                 let resolver = self.resolver();
                 let mut broken = broken_group_rules(&resolver, |declaration| {
                     let own = after.get(declaration.name).map(|value| value.to_string());

@@ -13,7 +13,7 @@ use super::reassign::PartitionReassignment;
 use crate::balance::ledger::{self, BalanceOrders, BalanceRun, Drain, StartedMove};
 use crate::balance::{BalanceMove, BalanceStep, MoveReason};
 use crate::eligibility::{Duty, judge};
-use crate::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL, PartitionImage};
+use crate::metadata::image::{PartitionImage, needs_own_formats};
 use crate::trust::TrustRegistry;
 
 /// The most entries that one decision removes from the ledger.
@@ -53,11 +53,8 @@ impl Controller {
         let image = &self.image;
         let invalid =
             |message: String| Err(ControllerError::new(ErrorCode::INVALID_REQUEST, message));
-        if !ledger::is_available(image) {
-            return invalid(format!(
-                "The balancer needs {MILENA_VERSION} {OWN_FORMATS_LEVEL}. Run `milena cluster \
-                 features upgrade {MILENA_VERSION}={OWN_FORMATS_LEVEL}`, which cannot be undone."
-            ));
+        if image.admits_kafka() {
+            return invalid(needs_own_formats("The balancer"));
         }
         let drains = BalanceOrders::of(image).drains;
         Ok(match command {
@@ -139,7 +136,7 @@ impl Controller {
         now: Timestamp,
     ) -> ControllerDecision<Vec<BalanceMove>> {
         let (mut records, mut started) = (Vec::new(), Vec::new());
-        if !ledger::is_available(&self.image) || BalanceOrders::of(&self.image) != step.orders {
+        if self.image.admits_kafka() || BalanceOrders::of(&self.image) != step.orders {
             return ControllerDecision { records, response: started };
         }
         for id in &step.cancel {

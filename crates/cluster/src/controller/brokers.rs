@@ -19,9 +19,9 @@ use super::coordinator_epochs;
 use super::features::{FeatureRange, KRAFT_VERSION, METADATA_VERSION};
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use super::sessions::BrokerSessions;
-use crate::coordinator::placement::with_placement_flag;
 use crate::metadata::batch::{CONTROLLER_REGISTRATION, DIRECTORIES};
 use crate::metadata::image::{BrokerImage, EndpointImage};
+use crate::release::{Release, UpgradeObstacle};
 use crate::time::MonotonicTime;
 use crate::trust::TrustRegistry;
 
@@ -44,7 +44,7 @@ pub struct BrokerRegistration {
 
 impl BrokerRegistration {
     /// Encodes the last epoch of a broker that may have lost unsynced records. The result is below
-    /// −1, so Apache Kafka and earlier releases take it for an unclean shutdown.
+    /// −1, so Apache Kafka takes it for an unclean shutdown.
     pub fn lossy_epoch(epoch: BrokerEpoch) -> BrokerEpoch {
         BrokerEpoch((-2_i64).saturating_sub(epoch.0))
     }
@@ -143,8 +143,7 @@ impl Controller {
             self.check_directories(registration)?;
         }
         self.check_features(id, features)?;
-        self.check_validating_topics(features)?;
-        self.check_switch_offs(features)
+        self.check_validating_topics(features)
     }
 
     /// Checks that the broker supports every feature at its finalized level, where 0 is off.
@@ -153,6 +152,8 @@ impl Controller {
             let message = format!("the registration has no version range for {METADATA_VERSION}");
             return Err(ControllerError::new(ErrorCode::INVALID_REGISTRATION, message));
         }
+        let highest = |name: &str| features.iter().find(|it| it.0 == name).map(|it| it.2);
+        check_release(id, Release::of(highest))?;
         let offered = features.iter().map(|(name, min, max)| (name.as_str(), *min, *max));
         let silent = self.image.features().map(|(name, _)| name);
         let silent = silent.filter(|name| features.iter().all(|(known, ..)| known != name));
@@ -202,7 +203,6 @@ impl Controller {
             Some(broker) => broker.epoch,
             None => BrokerEpoch(self.image.offset().0 + 1),
         };
-        let features = with_placement_flag(features.to_vec(), &self.image);
         let record = RegisterBrokerRecord {
             broker_id: registration.id,
             incarnation_id: registration.incarnation_id,
@@ -223,7 +223,7 @@ impl Controller {
             ..Default::default()
         };
         let mut records = vec![MetadataRecord::RegisterBroker(record)];
-        records.extend(coordinator_epochs::on_registration(&self.image, existing, &features));
+        records.extend(coordinator_epochs::on_registration(&self.image, existing, features));
         if same.is_none() {
             records.extend(self.after_restart(registration));
         }
@@ -286,8 +286,7 @@ impl Controller {
             let rejected = ControllerError::new(ErrorCode::BROKER_ID_NOT_REGISTERED, message);
             return ControllerDecision { records: Vec::new(), response: Err(rejected) };
         };
-        let mut records = coordinator_epochs::on_unregistration(&self.image, id);
-        records.extend(self.without_broker(id));
+        let mut records = self.without_broker(id);
         records.push(MetadataRecord::UnregisterBroker(UnregisterBrokerRecord {
             broker_id: id,
             broker_epoch: broker.epoch,
@@ -325,6 +324,15 @@ impl Controller {
         let record = UnregisterControllerRecord { controller_id: id };
         ControllerDecision { records: vec![record.into()], response: Ok(()) }
     }
+}
+
+/// Keeps a broker out that this release cannot run beside.
+pub(super) fn check_release(id: NodeId, release: Release) -> Result<(), ControllerError> {
+    if release != Release::Older {
+        return Ok(());
+    }
+    let message = format!("Broker {id} {}.", UpgradeObstacle::OlderRelease);
+    Err(ControllerError::new(ErrorCode::UNSUPPORTED_VERSION, message))
 }
 
 /// Returns whether the new process can prove that its predecessor has exited, and so need not wait

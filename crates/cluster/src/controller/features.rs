@@ -13,10 +13,10 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_protocol::metadata_record::{FeatureLevelRecord, MetadataRecord};
 
-use super::coordinator_epochs;
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::configs::StaticValues;
-use crate::metadata::image::{ConfigResource, NEWEST_LEVEL, STORAGE_VERSION};
+use crate::coordinator::placement::KAFKA_PLACEMENT_FLAG;
+use crate::metadata::image::{ConfigResource, NEWEST_LEVEL, STORAGE_VERSION, effective_level};
 
 /// The feature for eligible leader replicas (KIP-966).
 pub const ELIGIBLE_LEADERS: &str = "eligible.leader.replicas.version";
@@ -40,20 +40,16 @@ pub const SHARE_VERSION: &str = "share.version";
 /// The feature for streams groups (KIP-1071).
 pub const STREAMS_VERSION: &str = "streams.version";
 
-/// Has no levels. In a registration it says that the broker keeps reading the bucket after tiering
-/// is switched off. Release 0.3.0 forgets the records that its disk lacks.
-pub(super) const SWITCH_OFF_FLAG: &str = "milena.tier.switch.off";
-
 /// Has no levels. In a registration it says that a data directory of the broker ignores case.
 pub const IGNORES_CASE_FLAG: &str = "milena.ignores.case";
 
-/// Has no levels. In a registration it says that the broker, when it leads the ZooKeeper service,
-/// extends sessions by the time in which followers may serve their reads.
-pub const FOLLOWER_READS_FLAG: &str = "milena.zookeeper.follower.reads";
-
-/// Has no levels. In a registration it says that the broker serves ChangeSchemas, and validates
-/// the schemas of records.
-pub const SCHEMA_REGISTRY_FLAG: &str = "milena.schema.registry";
+/// Entries without levels that the previous release expects in the registration of a broker.
+const EXPECTED_FLAGS: [&str; 4] = [
+    KAFKA_PLACEMENT_FLAG,
+    "milena.tier.switch.off",
+    "milena.zookeeper.follower.reads",
+    "milena.schema.registry",
+];
 
 /// Fixed for all brokers while eligible leader replicas are on.
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -89,8 +85,7 @@ pub type FeatureRange = (Text, i16, i16);
 
 pub fn ranges() -> Vec<FeatureRange> {
     let range = |it: &FeatureSupport| (Text::from_static(it.name), it.min_level, it.max_level);
-    let flags = [SWITCH_OFF_FLAG, FOLLOWER_READS_FLAG, SCHEMA_REGISTRY_FLAG]
-        .map(|name| (Text::from_static(name), 0, 0));
+    let flags = EXPECTED_FLAGS.map(|name| (Text::from_static(name), 0, 0));
     SUPPORTED.iter().map(range).chain(flags).collect()
 }
 
@@ -101,6 +96,16 @@ pub struct FeatureUpdate {
     pub level: i16,
     /// 1 upgrade only, 2 safe downgrade, 3 any downgrade.
     pub upgrade_type: i8,
+}
+
+impl FeatureUpdate {
+    fn effective(&self) -> Self {
+        let is_own = self.name == MILENA_VERSION;
+        Self {
+            level: if is_own { effective_level(self.level) } else { self.level },
+            ..self.clone()
+        }
+    }
 }
 
 /// Returns the bootstrap records of a new cluster, as Apache Kafka's controller writes them: the
@@ -154,6 +159,7 @@ impl Controller {
         updates: &[FeatureUpdate],
         validate_only: bool,
     ) -> ControllerDecision<Vec<(String, Result<(), ControllerError>)>> {
+        let updates: Vec<FeatureUpdate> = updates.iter().map(FeatureUpdate::effective).collect();
         let results: Vec<(String, Result<(), ControllerError>)> =
             updates.iter().map(|update| (update.name.clone(), self.check_update(update))).collect();
         let rejected = results.iter().any(|(_, result)| result.is_err());
@@ -163,12 +169,17 @@ impl Controller {
             let changed = |update: &&FeatureUpdate| {
                 self.image.feature(&update.name) != update.level && !self.has_passed(update)
             };
-            let levels = updates.iter().map(|update| (update.name.as_str(), update.level));
-            let epochs = coordinator_epochs::on_feature_update(&self.image, levels);
-            let records = updates.iter().filter(changed).flat_map(|it| self.level_records(it));
-            records.chain(epochs).collect()
+            updates.iter().filter(changed).flat_map(|it| self.level_records(it)).collect()
         };
         ControllerDecision { records, response: results }
+    }
+
+    /// Returns the record that raises a stored `milena.version` to the level that it stands for.
+    /// The nodes that had no higher one have all stopped, and cannot return.
+    pub fn raise_stored_level(&self) -> Option<MetadataRecord> {
+        let feature_level = effective_level(self.image.milena_version());
+        (feature_level != self.image.milena_version())
+            .then(|| FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level }.into())
     }
 
     /// The record of a level and the configuration that it requires: eligible leader replicas need
@@ -240,6 +251,7 @@ impl Controller {
         update: &FeatureUpdate,
         voters: &[NodeId],
     ) -> Result<(), ControllerError> {
+        let update = &update.effective();
         let is_own = [MILENA_VERSION, STORAGE_VERSION].contains(&update.name.as_str());
         if !is_own || update.level <= self.image.feature(&update.name) {
             return Ok(());

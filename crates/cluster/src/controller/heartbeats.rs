@@ -8,12 +8,14 @@
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset, Uuid};
 use milena_protocol::metadata_record::{BrokerRegistrationChangeRecord, MetadataRecord};
 
+use super::brokers::check_release;
 use super::directories::has_lost_all;
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use super::sessions::BrokerSessions;
 use crate::eligibility::{BrokerReport, Duty};
 use crate::liveness::is_demotion_enabled;
 use crate::metadata::image::BrokerImage;
+use crate::release::Release;
 use crate::time::MonotonicTime;
 
 const FENCE: i8 = 1;
@@ -77,6 +79,10 @@ impl Controller {
         beat: &BrokerHeartbeat,
         sessions: &mut BrokerSessions,
     ) {
+        // A broker that was left running through a full stop must lose its session.
+        if self.image.broker(beat.id).is_some_and(|it| Release::of_broker(it) == Release::Older) {
+            return;
+        }
         let mut report = beat.report.clone();
         if !is_demotion_enabled(&self.static_values) {
             report.degraded.clear();
@@ -96,7 +102,10 @@ impl Controller {
         beat: &BrokerHeartbeat,
         sessions: &BrokerSessions,
     ) -> ControllerDecision<Result<HeartbeatAnswer, ControllerError>> {
-        let broker = match self.registered(beat.id, beat.epoch) {
+        let admitted = self
+            .registered(beat.id, beat.epoch)
+            .and_then(|broker| check_release(beat.id, Release::of_broker(broker)).map(|()| broker));
+        let broker = match admitted {
             Ok(broker) => broker,
             Err(error) => {
                 return ControllerDecision { records: Vec::new(), response: Err(error) };

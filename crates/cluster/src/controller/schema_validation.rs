@@ -3,7 +3,7 @@
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
-use super::features::{FeatureRange, SCHEMA_REGISTRY_FLAG};
+use super::features::{FeatureRange, MILENA_VERSION};
 use super::machine::{Controller, ControllerError};
 use crate::configs::{schema_validation, topic_keys};
 use crate::metadata::image::{ConfigOverrides, ConfigResource, INTERNAL_TOPICS};
@@ -36,9 +36,9 @@ impl Controller {
             ));
         }
         let is_changed = schema_validation(&resolver, topic, before) != Some(validation);
-        match self.image.brokers().find(|it| !it.features.contains_key(SCHEMA_REGISTRY_FLAG)) {
+        match self.image.brokers().find(|it| !it.is_milena()) {
             Some(broker) if is_changed => reject(format!(
-                "broker {} runs an earlier release, which would ignore it. Upgrade or remove that \
+                "broker {} runs Apache Kafka, which would ignore it. Replace or remove that \
                  broker first",
                 broker.id
             )),
@@ -51,7 +51,7 @@ impl Controller {
         &self,
         features: &[FeatureRange],
     ) -> Result<(), ControllerError> {
-        if features.iter().any(|(name, ..)| name == SCHEMA_REGISTRY_FLAG) {
+        if features.iter().any(|(name, ..)| name == MILENA_VERSION) {
             return Ok(());
         }
         let resolver = self.resolver();
@@ -61,7 +61,7 @@ impl Controller {
         });
         let Some((topic, _)) = validating else { return Ok(()) };
         let message = format!(
-            "Topic {} has schema validation, which this broker's release would ignore. Upgrade the \
+            "Topic {} has schema validation, which Apache Kafka would ignore. Start Milena on this \
              broker, or remove the topic's validation settings.",
             topic.name
         );
@@ -86,19 +86,19 @@ mod tests {
     }
 
     #[test]
-    fn validation_cannot_be_enabled_while_an_earlier_release_is_registered() {
-        let earlier = RegisterBrokerRecord { broker_id: NodeId(2), ..Default::default() };
-        let controller = controller(earlier.into());
+    fn validation_cannot_be_enabled_while_a_broker_of_kafka_is_registered() {
+        let kafka = RegisterBrokerRecord { broker_id: NodeId(2), ..Default::default() };
+        let controller = controller(kafka.into());
         let check = |value: &'static str| {
             let after = ConfigOverrides::from([(SETTING.into(), value.into())]);
             controller.check_schema_validation("t", &ConfigOverrides::new(), &after)
         };
         assert!(check("false").is_ok());
-        assert!(check("true").unwrap_err().message.contains("broker 2 runs an earlier release"));
+        assert!(check("true").unwrap_err().message.contains("broker 2 runs Apache Kafka"));
     }
 
     #[test]
-    fn an_earlier_release_cannot_register_while_a_topic_validates() {
+    fn a_broker_of_kafka_cannot_register_while_a_topic_validates() {
         for (value, is_admitted) in [("true", false), ("false", true)] {
             let topic = ConfigResource::topic("t".into());
             let controller = controller(topic.record(SETTING.into(), Some(value.into())));

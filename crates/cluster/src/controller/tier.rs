@@ -2,11 +2,9 @@
 //! and takes over the metadata of a restored cluster.
 
 use milena_protocol::codec::Text;
-use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 
-use super::features::{FeatureRange, SWITCH_OFF_FLAG};
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::configs::{TopicTiering, broker_keys, topic_keys};
 use crate::metadata::image::{ConfigOverrides, ConfigResource, TopicImage};
@@ -68,43 +66,10 @@ impl Controller {
         }
         let mut records = vec![self.next_revision()];
         if let Some(topic) = self.image.topic(&resource.name).filter(|_| was_tiered && !is_tiered) {
-            records.push(self.begin_switch_off(topic.id())?);
+            let offset = self.image.offset().plus(1);
+            records.push(PendingSwitchOff { topic_id: topic.id(), offset }.record());
         }
         Ok(records)
-    }
-
-    fn begin_switch_off(&self, topic_id: Uuid) -> Result<MetadataRecord, ControllerError> {
-        let mut brokers = self.image.brokers();
-        if let Some(broker) = brokers.find(|it| !it.features.contains_key(SWITCH_OFF_FLAG)) {
-            let message = format!(
-                "Broker {} runs an earlier release, which can lose records when remote storage is \
-                 disabled. Upgrade or remove it first, or set remote.log.copy.disable=true.",
-                broker.id
-            );
-            return Err(ControllerError::new(ErrorCode::INVALID_CONFIG, message));
-        }
-        Ok(PendingSwitchOff { topic_id, offset: self.image.offset().plus(1) }.record())
-    }
-
-    /// Checks that a registering broker can take part in the pending switch-offs. It opens its logs
-    /// only once it is registered.
-    pub(super) fn check_switch_offs(
-        &self,
-        features: &[FeatureRange],
-    ) -> Result<(), ControllerError> {
-        if features.iter().any(|(name, ..)| name == SWITCH_OFF_FLAG) {
-            return Ok(());
-        }
-        let mut pending = PendingSwitchOff::all(&self.image);
-        let Some(topic) = pending.find_map(|it| self.image.topic_by_id(it.topic_id)) else {
-            return Ok(());
-        };
-        let message = format!(
-            "Remote storage is being disabled for topic {}, whose records this broker's release \
-             could lose. Upgrade the broker, or enable remote storage again.",
-            topic.name()
-        );
-        Err(ControllerError::new(ErrorCode::UNSUPPORTED_VERSION, message))
     }
 
     /// Ends a switch-off, unless a later one has replaced it.

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
 
-use self::placement::KeyPlacement;
+pub use self::placement::partition_for;
 use crate::metadata::image::MetadataImage;
 use crate::time::{ClockReading, MonotonicTime};
 
@@ -82,21 +82,10 @@ pub struct ReplayedRecord<'a> {
     pub value: Option<&'a [u8]>,
 }
 
-/// The partition of the coordinator's topic that holds a group or a transactional id in Kafka's
-/// placement. A cluster that was upgraded from 0.1.0 may use another: see [`KeyPlacement::of`].
-pub fn partition_for(key: &str, count: usize) -> PartitionIndex {
-    KeyPlacement::Kafka.partition(key, count)
-}
-
 /// Returns whether a record with this key belongs to this partition. Keys of an unknown type always
 /// do.
-pub fn belongs<M: CoordinatorMachine>(
-    key: &[u8],
-    placement: KeyPlacement,
-    index: PartitionIndex,
-    count: usize,
-) -> bool {
-    M::owner(key).is_none_or(|owner| placement.partition(&owner, count) == index)
+pub fn belongs<M: CoordinatorMachine>(key: &[u8], index: PartitionIndex, count: usize) -> bool {
+    M::owner(key).is_none_or(|owner| partition_for(&owner, count) == index)
 }
 
 pub trait CoordinatorMachine: Sized + Send + 'static {

@@ -20,37 +20,28 @@ use crate::authorization::AclIndex;
 
 /// The feature that enables Milena's own changes to the meaning of stored or exchanged data.
 pub const MILENA_VERSION: &str = "milena.version";
-/// The level of `milena.version` from which a node may store data that is not in Apache Kafka's
-/// files, or that means something else to Apache Kafka and to earlier releases.
-pub const OWN_FORMATS_LEVEL: i16 = 3;
-/// The level of `milena.version` from which the snapshot of a share partition may span several
-/// records. Earlier releases take its first part for the whole state.
-pub const SNAPSHOT_PARTS_LEVEL: i16 = 4;
-/// The level of `milena.version` from which a topic may be a mirror. Earlier releases would accept
-/// writes to it.
-pub const MIRROR_LEVEL: i16 = 4;
-/// The level of `milena.version` from which share groups may keep key order, and records may have
-/// delivery times. Earlier releases would deliver such records early or out of order.
-pub const QUEUES_LEVEL: i16 = 5;
-/// The level of `milena.version` from which a node stores evidence for its next start that earlier
-/// releases would not keep current, such as the use of `acks=1`.
-pub const EVIDENCE_LEVEL: i16 = 6;
-/// The level of `milena.version` from which dead letters may keep their records' headers, or get a
-/// generated key. Earlier releases would drop the headers.
-pub const LETTER_HEADERS_LEVEL: i16 = 6;
-/// The level of `milena.version` from which the backup says which dead letters were sent back.
-/// Earlier releases would restore that as a share group.
-pub const LETTER_NOTES_LEVEL: i16 = 6;
+/// The lowest level of `milena.version` above 0, and the highest of the previous release. From it
+/// on, a node may store data that Apache Kafka would misread.
+pub const OWN_FORMATS_LEVEL: i16 = 6;
+/// The highest level of `milena.version`, which the previous release does not support.
+pub const NEWEST_LEVEL: i16 = 7;
 /// The topic in which clients note which dead letters they have sent back.
 pub const LETTER_NOTES_TOPIC: &str = "__milena_dead_letters";
-/// The level of `milena.version` from which a topic may be protected from deletion. A controller
-/// of an earlier release would delete it.
-pub const DELETION_PROTECTION_LEVEL: i16 = 6;
-/// The level of `milena.version` from which a share group may have a lock above a minute by
-/// default. A leader of an earlier release would shorten it.
-pub const LONG_LOCKS_LEVEL: i16 = 6;
-/// The highest level of `milena.version` that this release supports.
-pub const NEWEST_LEVEL: i16 = EVIDENCE_LEVEL;
+
+/// The level of `milena.version` that a requested or stored one stands for. Those between 0 and
+/// [`OWN_FORMATS_LEVEL`] are all part of that level.
+pub fn effective_level(level: i16) -> i16 {
+    if level > 0 { level.max(OWN_FORMATS_LEVEL) } else { level }
+}
+
+/// The error message for a feature that a cluster lacks while it admits Apache Kafka.
+pub fn needs_own_formats(feature: &str) -> String {
+    format!(
+        "{feature} needs {MILENA_VERSION} {OWN_FORMATS_LEVEL}, which Apache Kafka does not \
+         support. Run `milena cluster features upgrade {MILENA_VERSION}={OWN_FORMATS_LEVEL}`, \
+         which cannot be undone."
+    )
+}
 
 /// The feature that lets brokers keep their newest records in a write buffer and a sync journal.
 /// It can be lowered again, because a broker can move those records to its segments.
@@ -480,6 +471,11 @@ pub struct BrokerImage {
 }
 
 impl BrokerImage {
+    /// Whether it runs Milena, and not Apache Kafka.
+    pub fn is_milena(&self) -> bool {
+        self.features.contains_key(MILENA_VERSION)
+    }
+
     /// Whether it may lead partitions and join ISRs.
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown

@@ -17,7 +17,7 @@ use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
 use serde::{Deserialize, Serialize};
 
 use super::settings::LinkSettings;
-use crate::metadata::image::{ConfigOverrides, MIRROR_LEVEL, MetadataImage};
+use crate::metadata::image::{ConfigOverrides, MetadataImage};
 use crate::metadata::private::{MIRROR, PrivateResource, UnreadableEntry, from_json, to_json};
 
 const LINKS: PrivateResource<'_> = MIRROR.sibling("links");
@@ -319,12 +319,7 @@ impl LedgerRevision {
     }
 }
 
-/// Whether all nodes understand the ledger.
-pub fn is_available(image: &MetadataImage) -> bool {
-    image.milena_version() >= MIRROR_LEVEL
-}
-
-/// Whether the cluster has links or fences, which earlier releases would ignore.
+/// Whether the cluster has links or fences.
 pub fn restricts_writes(image: &MetadataImage) -> bool {
     has_links(image) || FENCES.stored(image).is_some()
 }

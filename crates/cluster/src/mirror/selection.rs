@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::settings::LinkSettings;
-use crate::configs::{self, ConfigResolver, queues, topic_keys};
-use crate::metadata::image::{ConfigResource, QUEUES_LEVEL};
+use crate::configs::{self, ConfigResolver, topic_keys};
+use crate::metadata::image::ConfigResource;
 
 const UNLIMITED: &str = "9223372036854775807";
 const TIMESTAMP_LIMITS: [&str; 2] =
@@ -94,14 +94,7 @@ impl CopiedSettings {
             let own = here.image.config_entry(ConfigResource::TOPIC, mirror, key);
             let own = own.filter(|_| !is_copied).and_then(|own| canonical(key, own));
             let own = own.or_else(|| Some(here.inherited(configs::topic(key)?)?.into_owned()));
-            let is_early =
-                here.image.milena_version() < QUEUES_LEVEL && queues::SETTINGS.contains(&key);
             match value {
-                Some(value) if setting.is_override && is_early => {
-                    copied
-                        .unsupported
-                        .push(format!("{key}={value} (needs milena.version {QUEUES_LEVEL})"));
-                }
                 Some(value) if key == topic_keys::MILENA_SCHEDULE_TARGET.name() => {
                     copied.target = Some(value).filter(|name| !name.is_empty());
                 }

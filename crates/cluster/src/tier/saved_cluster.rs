@@ -11,9 +11,7 @@ use super::registry::{self, BucketOwner};
 use super::saved_topic::SavedTopic;
 use crate::configs::{self, ConfigResolver, broker_keys};
 use crate::finished_ranges::FinishedRanges;
-use crate::metadata::image::{
-    ConfigResource, MILENA_VERSION, MIRROR_LEVEL, OWN_FORMATS_LEVEL, QUEUES_LEVEL, ZOOKEEPER_TOPIC,
-};
+use crate::metadata::image::{ConfigResource, MILENA_VERSION, OWN_FORMATS_LEVEL, ZOOKEEPER_TOPIC};
 use crate::metadata::private::BUCKET;
 use crate::metadata::snapshot::image_records;
 use crate::mirror::ledger;
@@ -24,12 +22,12 @@ pub struct SavedMetadata {
     /// All but the internal ones.
     pub topics: Vec<SavedTopic>,
     /// ACLs, users, quotas, the settings of groups and of the cluster, deleted topics, links, the
-    /// next producer id, and `milena.version` from level 5 on.
+    /// next producer id, and `milena.version`.
     pub records: Vec<MetadataRecord>,
     /// The names of the settings that are left out because they are secret or belong to one broker.
     pub omitted_settings: Vec<Text>,
     /// The internal topics whose content users would miss. The ZooKeeper tree is in an object of
-    /// its own, which release 0.3.0 does not read.
+    /// its own.
     pub omitted_topics: Vec<Text>,
 }
 
@@ -83,7 +81,7 @@ impl SavedMetadata {
                 | MetadataRecord::UserScramCredential(_)
                 | MetadataRecord::ClientQuota(_)
                 | MetadataRecord::ProducerIds(_) => saved.records.push(record),
-                _ if level_in(&record) >= Some(QUEUES_LEVEL) => saved.records.push(record),
+                _ if level_in(&record).is_some() => saved.records.push(record),
                 _ => {}
             }
         }
@@ -92,14 +90,12 @@ impl SavedMetadata {
 
     /// The level of `milena.version` that a restored cluster needs.
     pub fn required_level(&self) -> i16 {
-        if let Some(level) = self.records.iter().find_map(level_in) {
-            return level;
-        }
-        let is_mirroring = |record: &MetadataRecord| match record {
-            MetadataRecord::Config(config) => ledger::owns(config),
-            _ => false,
-        };
-        if self.records.iter().any(is_mirroring) { MIRROR_LEVEL } else { OWN_FORMATS_LEVEL }
+        self.records.iter().find_map(level_in).unwrap_or(0).max(OWN_FORMATS_LEVEL)
+    }
+
+    /// Whether the backup says which dead letters were sent back. One below that level does not.
+    pub fn has_letter_notes(&self) -> bool {
+        self.records.iter().find_map(level_in) >= Some(OWN_FORMATS_LEVEL)
     }
 
     /// The ids of the deleted topics whose objects may still exist.

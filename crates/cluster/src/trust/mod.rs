@@ -12,7 +12,7 @@ mod tests;
 
 pub use membership::{JoinRejection, JoinRequest, KeyRejection, MAX_JOIN_TOKENS, NodeStanding};
 pub use registry::{
-    CaCertificate, CaState, JoinTokenCreator, JoinTokenEntry, NODE_IDENTITY_LEVEL, NodeEntry,
-    NodeReport, RotationStage, TrustRegistry,
+    CaCertificate, CaState, JoinTokenCreator, JoinTokenEntry, NodeEntry, NodeReport, RotationStage,
+    TrustRegistry,
 };
 pub use rotation::{ClusterNodes, NewCa, RotationRejection};

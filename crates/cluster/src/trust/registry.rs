@@ -19,13 +19,10 @@ use serde::{Deserialize, Serialize};
 use crate::metadata::image::{ConfigOverrides, MetadataImage};
 use crate::metadata::private::{TRUST, UnreadableEntry, to_json};
 
-/// The level of `milena.version` from which each node of a secure cluster has its own identity.
-pub const NODE_IDENTITY_LEVEL: i16 = 2;
-
 /// The CA, the nodes and the join tokens of a secure cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrustRegistry {
-    /// `None` below [`NODE_IDENTITY_LEVEL`], and in clusters without `--secure`.
+    /// `None` while the cluster admits Apache Kafka, and in clusters without `--secure`.
     pub ca: Option<CaState>,
     /// The nodes by id.
     pub nodes: BTreeMap<i32, NodeEntry>,
@@ -69,7 +66,7 @@ pub struct CaState {
     pub stage: RotationStage,
     /// Whether the rotation waits until an operator confirms that clients trust the newest CA.
     pub waits_for_clients: bool,
-    /// Whether the certificate that all nodes shared below [`NODE_IDENTITY_LEVEL`] is accepted.
+    /// Whether the certificate that all nodes shared before they had their own is accepted.
     pub accepts_shared_identity: bool,
     /// Removed nodes that had the key of a trusted CA, with the newest generation that they had.
     pub exposed_by: BTreeMap<i32, u32>,

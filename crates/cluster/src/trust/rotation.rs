@@ -36,7 +36,7 @@ pub enum RotationRejection {
     /// The cluster has no registry.
     #[error(
         "the nodes share one identity: upgrade all of them, then run `milena cluster features \
-         upgrade milena.version=2`"
+         upgrade milena.version=6`"
     )]
     NotEnabled,
     /// The migration waits for these nodes.

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 
 use bytes::Bytes;
-use milena_cluster::coordinator::placement::KeyPlacement;
+use milena_cluster::coordinator::partition_for;
 use milena_cluster::coordinator::{CoordinatorRecord, ProducerIdentity, ReplayedRecord, record};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::Timestamp;
@@ -250,7 +250,7 @@ fn orphan_record(orphan: &TransactionMetadata, target: &MovedKeys) -> Option<Mig
     let count = target.partition_count;
     let mut ids = (0..count.saturating_mul(1000))
         .map(|number| format!("milena-recovered-{}-{number}", orphan.producer.id));
-    let id = ids.find(|id| KeyPlacement::Kafka.partition(id, count) == target.target)?;
+    let id = ids.find(|id| partition_for(id, count) == target.target)?;
     let record = transaction::record::record(&Text::from(id), orphan, TRANSACTION_VERSION);
     Some(MigrationRecord { record, timestamp: orphan.updated_at, transaction: None })
 }

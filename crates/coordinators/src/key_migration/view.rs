@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use milena_cluster::coordinator::placement::KeyPlacement;
+use milena_cluster::coordinator::placement::{first_partition_for, partition_for};
 use milena_cluster::coordinator::{ProducerIdentity, record};
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 
@@ -143,8 +143,8 @@ impl MovedKeys {
 
     fn moves(&self, key: &[u8]) -> bool {
         record::owner(key).is_some_and(|owner| {
-            KeyPlacement::Kafka.partition(owner, self.partition_count) == self.target
-                && KeyPlacement::Legacy.partition(owner, self.partition_count) != self.target
+            partition_for(owner, self.partition_count) == self.target
+                && first_partition_for(owner, self.partition_count) != self.target
         })
     }
 

@@ -4,7 +4,6 @@ use std::fmt;
 
 use milena_cluster::configs::{ConfigResolver, broker_keys, group_keys, topic_keys};
 use milena_cluster::controller::features::SHARE_VERSION;
-use milena_cluster::metadata::image::LETTER_HEADERS_LEVEL;
 use milena_cluster::metadata::topic_names::is_valid_name;
 use milena_protocol::codec::Text;
 
@@ -99,7 +98,7 @@ pub fn letter_route(
     let headers = group_keys::MILENA_DEADLETTERQUEUE_COPY_HEADERS_ENABLE;
     let has_headers = has_copies && resolver.group_override(group, headers).unwrap_or_default();
     let needs_key = resolver.topic(&topic, topic_keys::CLEANUP_POLICY).compact
-        && resolver.image.milena_version() >= LETTER_HEADERS_LEVEL;
+        && !resolver.image.admits_kafka();
     let max_bytes = resolver.topic(&topic, topic_keys::MAX_MESSAGE_BYTES) as usize;
     Ok(Some(DeadLetterRoute { topic, partitions, has_copies, has_headers, needs_key, max_bytes }))
 }

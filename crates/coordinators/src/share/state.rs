@@ -5,7 +5,7 @@ use std::fmt;
 use std::ops::Range;
 
 use milena_cluster::finished_ranges::FinishedRanges;
-use milena_cluster::metadata::image::{EVIDENCE_LEVEL, MetadataImage};
+use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::node_share::WaitingRecords;
 use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::share_state::ShareLoss;
@@ -218,7 +218,7 @@ impl ShareStateSummary {
 
 /// Whether a leader whose log has this end can record that it has reached a start offset.
 pub fn is_recordable_start(start: Offset, log_end: Offset, image: &MetadataImage) -> bool {
-    Offset::ZERO < start && start <= log_end && image.milena_version() >= EVIDENCE_LEVEL
+    Offset::ZERO < start && start <= log_end && !image.admits_kafka()
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

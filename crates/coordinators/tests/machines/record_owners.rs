@@ -1,6 +1,5 @@
 //! The partition to which a coordinator's record belongs.
 
-use milena_cluster::coordinator::placement::KeyPlacement;
 use milena_cluster::coordinator::{CoordinatorMachine, belongs, partition_for};
 use milena_coordinators::group::GroupCoordinator;
 use milena_coordinators::share::coordinator::ShareCoordinator;
@@ -13,7 +12,7 @@ use milena_protocol::ids::{PartitionIndex, Uuid};
 #[test]
 fn records_belong_where_their_owner_does() {
     fn is_at<M: CoordinatorMachine>(key: &[u8], index: i32) -> bool {
-        belongs::<M>(key, KeyPlacement::Kafka, PartitionIndex(index), 50)
+        belongs::<M>(key, PartitionIndex(index), 50)
     }
     // The key of an offset: its type, the group, the topic, the partition.
     let key = b"\0\x01\0\x07billing\0\x01t\0\0\0\0";

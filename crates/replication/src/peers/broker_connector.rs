@@ -105,7 +105,7 @@ impl BrokerConnector {
 
     /// Returns how to reach a broker, and the addresses to try. A controller that does not know the
     /// brokers' listener tries all whose protocol it can use.
-    fn route(&self, broker: &BrokerImage) -> (&NodeDialer, Vec<String>) {
+    pub fn route(&self, broker: &BrokerImage) -> (&NodeDialer, Vec<String>) {
         let address = |it: &EndpointImage| host_and_port(&it.host, i32::from(it.port));
         if self.listener.is_empty() {
             let secured =

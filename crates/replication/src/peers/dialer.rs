@@ -7,9 +7,12 @@ use milena_auth::node_certificate::NodeCertificate;
 use milena_client::connection::{Connection, ConnectionOptions, Transport};
 use milena_client::error::ClientError;
 use milena_cluster::liveness::is_demotion_enabled;
+use milena_cluster::metadata::image::METADATA_VERSION;
 use milena_cluster::quorum::ReplicaKey;
+use milena_cluster::release::{Release, UpgradeObstacle};
 use milena_cluster::trust::NodeStanding;
 use milena_cluster::wire::WireContext;
+use milena_protocol::api::ApiKey;
 use milena_protocol::ids::{NodeId, Uuid};
 use milena_runtime::config::Config;
 use milena_runtime::security::NodeDirectory;
@@ -20,6 +23,9 @@ use parking_lot::Mutex;
 use super::connect_timeouts::ConnectTimeouts;
 use super::identity::{PeerIdentity, identify_controller};
 use super::purpose::PeerPurpose;
+
+/// The highest `metadata.version` of the second release, and of Apache Kafka 4.4.
+const SECOND_METADATA_VERSION: i16 = 33;
 
 /// Opens connections to other nodes for one purpose. Clones share what they learn about addresses.
 #[derive(Clone, Debug)]
@@ -79,9 +85,22 @@ impl NodeDialer {
     /// Connects to whichever node listens at `HOST:PORT`.
     ///
     /// # Errors
-    /// When it cannot be reached, or does not speak Kafka's protocol.
-    #[expect(clippy::disallowed_methods, reason = "this is the place that opens connections")]
+    /// When it cannot be reached, does not speak Kafka's protocol, or runs too old a release.
     pub async fn dial(&self, address: &str) -> Result<Connection, ClientError> {
+        let connection = self.dial_any_release(address).await?;
+        if release_of(&connection) != Release::Older {
+            return Ok(connection);
+        }
+        let why = format!("the node at {address} {}", UpgradeObstacle::OlderRelease);
+        if self.wrong_peers.lock().is_news() {
+            error!("{why}");
+        }
+        Err(ClientError::Unreachable { tried: vec![(address.to_owned(), why)] })
+    }
+
+    /// As [`NodeDialer::dial`], for a caller that only needs to know the node's release.
+    #[expect(clippy::disallowed_methods, reason = "this is the place that opens connections")]
+    pub async fn dial_any_release(&self, address: &str) -> Result<Connection, ClientError> {
         let mut options = self.options.clone();
         options.connect_timeout = options.connect_timeout.min(self.connect_timeouts.next(address));
         let opened = if self.fails_early {
@@ -164,6 +183,26 @@ impl NodeDialer {
         }
         let why = format!("the node at this address is not node {node} of this cluster");
         ClientError::Unreachable { tried: vec![(address.to_owned(), why)] }
+    }
+}
+
+/// The program at the other end of a connection.
+pub fn release_of(connection: &Connection) -> Release {
+    let highest = |name: &str| {
+        connection.features().iter().find(|it| it.name == name).map(|it| it.supported.max)
+    };
+    let serves = |key| connection.served(key).is_some();
+    // Only its APIs tell the second release from Kafka, whose controllers serve the last of these
+    // three and never the second.
+    let has_own_apis = serves(ApiKey::Vote)
+        && serves(ApiKey::Produce) == serves(ApiKey::DescribeUserScramCredentials);
+    match Release::of(highest) {
+        Release::Kafka
+            if has_own_apis && highest(METADATA_VERSION) == Some(SECOND_METADATA_VERSION) =>
+        {
+            Release::Older
+        }
+        release => release,
     }
 }
 

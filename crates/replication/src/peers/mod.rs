@@ -26,7 +26,7 @@ pub use batching_client::{BatchingClient, MissingResponse};
 pub use broker_connector::BrokerConnector;
 pub use clients::InterBrokerClients;
 pub use connection_pool::BrokerConnectionPool;
-pub use dialer::NodeDialer;
+pub use dialer::{NodeDialer, release_of};
 pub use exclusive_pool::ExclusivePool;
 pub use identity::{PeerIdentity, identify_controller};
 pub use pings::await_with_pings;

@@ -71,17 +71,17 @@ impl SecureFiles {
         self.directory.join("authority.pem")
     }
 
-    /// The private keys of the trusted CAs. From level 2 of `milena.version` only voters have it.
+    /// The private keys of the trusted CAs. From level 6 of `milena.version` only voters have it.
     pub fn authority_key(&self) -> PathBuf {
         self.directory.join("authority.key")
     }
 
-    /// The trusted CAs and the progress of their rotation, from level 2 of `milena.version`.
+    /// The trusted CAs and the progress of their rotation, from level 6 of `milena.version`.
     pub fn ca_state(&self) -> PathBuf {
         self.directory.join("authority-state.json")
     }
 
-    /// The default of `delegation.token.secret.key`, from level 2 of `milena.version`.
+    /// The default of `delegation.token.secret.key`, from level 6 of `milena.version`.
     pub fn token_secret_file(&self) -> PathBuf {
         self.directory.join("delegation-token.key")
     }
@@ -116,7 +116,7 @@ impl SecureFiles {
         self.directory.join("node.pem")
     }
 
-    /// A copy of [`Self::node_certificate`], from level 2 of `milena.version`.
+    /// A copy of [`Self::node_certificate`], from level 6 of `milena.version`.
     pub fn node_backup(&self) -> PathBuf {
         self.directory.join("node.backup")
     }
@@ -144,7 +144,7 @@ impl SecureFiles {
             || (self.authority_certificate().exists() && self.has_own_identity())
     }
 
-    /// Whether the node's certificate names it, as from level 2 of `milena.version`. Unlike
+    /// Whether the node's certificate names it, as from level 6 of `milena.version`. Unlike
     /// [`Self::ca_state`], its key cannot be restored from the metadata.
     pub fn has_own_identity(&self) -> bool {
         let pem = milena_auth::text::read(self.node_certificate()).ok();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use milena_auth::node_certificate::NodeCertificate;
 use milena_cluster::metadata::image::{ConfigOverrides, MetadataImage};
-use milena_cluster::trust::{CaState, NODE_IDENTITY_LEVEL, NodeStanding, TrustRegistry};
+use milena_cluster::trust::{CaState, NodeStanding, TrustRegistry};
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use tokio::sync::{Mutex, MutexGuard, watch};
 
@@ -42,7 +42,7 @@ impl NodeDirectory {
             registry.ca = on_disk;
         }
         self.view.send_replace(Arc::new(TrustView {
-            is_enabled: image.milena_version() >= NODE_IDENTITY_LEVEL || registry.ca.is_some(),
+            is_enabled: !image.admits_kafka() || registry.ca.is_some(),
             registry,
             restored_at: Some((image.epoch(), image.offset())),
             min_revision,
@@ -57,7 +57,7 @@ impl NodeDirectory {
             return false;
         }
         let stored = TrustRegistry::stored(image);
-        let is_enabled = image.milena_version() >= NODE_IDENTITY_LEVEL;
+        let is_enabled = !image.admits_kafka();
         let is_same = stored.map(Arc::as_ptr) == current.stored.as_ref().map(Arc::as_ptr);
         if current.is_committed && is_same && is_enabled == current.is_enabled {
             return false;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use milena_cluster::configs::topic_keys;
-use milena_cluster::metadata::image::{LETTER_NOTES_LEVEL, LETTER_NOTES_TOPIC, ZOOKEEPER_TOPIC};
+use milena_cluster::metadata::image::{LETTER_NOTES_TOPIC, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::{
     BucketOwner, Checkpoints, Fence, SavedCluster, SavedOffset, SavedTopic, TierPartition, Writer,
 };
@@ -148,7 +148,7 @@ pub async fn prepare_restore(
     let times = checks.values().map(|check| check.complete_at(&checkpoints));
     let times = times.chain(tree.complete_at(&checkpoints));
     report.restorable_as_of = checkpoints.restorable_as_of(times).filter(|_| has_offsets);
-    let has_notes = cluster.metadata.required_level() >= LETTER_NOTES_LEVEL;
+    let has_notes = cluster.metadata.has_letter_notes();
     for topic in &mut cluster.metadata.topics {
         report.add_topic(topic, &checks, has_notes);
     }

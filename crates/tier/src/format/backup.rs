@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::{BufMut as _, Bytes};
 use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::batch::encode_records_at;
-use milena_cluster::metadata::image::QUEUES_LEVEL;
+use milena_cluster::metadata::image::OWN_FORMATS_LEVEL;
 use milena_cluster::tier::{
     BucketOwner, Checkpoint, SavedCluster, SavedMetadata, SavedOffset, SavedTopic, TierPartition,
 };
@@ -54,7 +54,7 @@ pub(crate) fn encode_cluster(cluster: &SavedCluster) -> Result<Bytes, TierError>
     let SavedMetadata { topics, records, omitted_settings, omitted_topics } = &cluster.metadata;
     let records = encode_records_at(records, i16::MAX)
         .map_err(|error| TierError::BadRecords(error.to_string()))?;
-    let has_queues = cluster.metadata.required_level() >= QUEUES_LEVEL;
+    let has_queues = cluster.metadata.required_level() >= OWN_FORMATS_LEVEL;
     let version = if has_queues { envelope::QUEUES_VERSION } else { envelope::VERSION };
     Ok(envelope::seal_as(CLUSTER, version, |out| {
         out.put_slice(&encode_owner(cluster.owner));

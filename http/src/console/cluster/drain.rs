@@ -7,7 +7,6 @@ use maud::{Markup, html};
 use milena_admin::balance::{BalanceCommand, Drain};
 use milena_admin::reassignment::{ClusterSnapshot, PlacementGoal, PlannedMove, ReplicaMigration};
 use milena_broker::access::{AclResource, RequestedApi};
-use milena_cluster::balance::ledger;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
 use milena_reports::format::node_ids::join_ids;
@@ -147,7 +146,7 @@ async fn start(
     let throttle = read_throttle(context, input)?;
     let migration = migration(node, input.has("fewer"));
     let image = context.broker.metadata.image_owned();
-    if ledger::is_available(&image) {
+    if !image.admits_kafka() {
         plan_moves(context, &migration, &ClusterSnapshot::of(&image))?;
         let drain = Drain { may_shrink: migration.may_shrink, throttle, ..Drain::default() };
         context.command_balancer(BalanceCommand::Drain { broker: node.0, drain }).await?;

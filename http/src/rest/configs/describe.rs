@@ -2,7 +2,6 @@
 
 use milena_broker::access::AclOperation;
 use milena_client::admin::{ConfigDetails, ConfigEntry, ConfigSource, ConfigSynonym};
-use milena_reports::status::StatusKind;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -123,10 +122,6 @@ impl HttpRequestContext {
     }
 
     pub(super) async fn config(&self, owner: &ConfigTarget, name: &str) -> Result<Config, Failure> {
-        // Nodes serve their status under these names, but they are not configurations.
-        if StatusKind::from_setting(name).is_some() {
-            return Err(config_not_found(owner, name));
-        }
         let found = self.describe(owner, Some(name)).await?.into_iter().next();
         let config = found.ok_or_else(|| config_not_found(owner, name))?;
         Ok(Config::of(self, owner, config.entry, config.synonyms))

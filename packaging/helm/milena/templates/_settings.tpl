@@ -18,13 +18,9 @@
 {{- $defaults = dict "default.replication.factor" 3 "min.insync.replicas" 2 }}
 {{- end }}
 {{- /* Only a new cluster reads milena.initial.version, so no upgrade raises a level through it. */}}
-{{- $newestLevel := 6 }}
 {{- if not (kindIs "invalid" .Values.featureLevel) }}
-{{- $lowestLevel := ternary 3 0 (not (empty (get .Values.config "milena.zookeeper.listeners"))) }}
+{{- $lowestLevel := ternary 6 0 (not (empty (get .Values.config "milena.zookeeper.listeners"))) }}
 {{- $_ := set $defaults "milena.initial.version" (max $lowestLevel (int .Values.featureLevel)) }}
-{{- else if and (eq (.Values.image.tag | default .Chart.AppVersion | toString) .Chart.AppVersion) (not (.Values.restore).clusterId) }}
-{{- /* The image of another release may not know this level, and chooses its own. */}}
-{{- $_ := set $defaults "milena.initial.version" $newestLevel }}
 {{- end }}
 {{- if .Values.tls.secretName }}
 {{- $_ := set $own "http.listeners" "https://:9644" }}

@@ -38,7 +38,7 @@ pub(crate) async fn connect_with(options: impl Fn() -> ClientOptions) -> Client 
     }
 }
 
-/// Raises the level that a cluster with a given id does not start with.
+/// Raises the level that a simulated cluster does not start with.
 pub(crate) async fn allow_fast_writes(admin: &Admin) -> Result<(), ClientError> {
     let level = ("milena.storage.version".to_owned(), 1);
     admin.update_features(&[level], LevelChange::Upgrade, false).await

@@ -159,6 +159,8 @@ pub(super) fn config(node: usize, root: &Path, setup: &ClusterSetup) -> Config {
         "controller.listener.names=CONTROLLER".to_owned(),
         "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT".to_owned(),
         "http.listeners=".to_owned(),
+        // The runs raise the levels themselves, some of them under load.
+        "milena.initial.version=0".to_owned(),
         format!("log.dirs={}", directories.join(",")),
         format!("default.replication.factor={}", setup.nodes),
         format!("min.insync.replicas={}", setup.nodes.min(2)),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use milena_client::admin::{Admin, LevelChange, NewTopic};
 use milena_client::error::ClientError;
-use milena_cluster::metadata::image::{MILENA_VERSION, MIRROR_LEVEL};
+use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL};
 use milena_cluster::mirror::commands::{MirrorCommand, StoppedPartition};
 use milena_cluster::mirror::ledger::{FenceMethod, ReadOnlyFence};
 use milena_cluster::mirror::progress::StopReason;
@@ -43,7 +43,7 @@ pub(super) fn link(cluster: usize) -> String {
 /// Raises the feature levels that links need.
 pub(super) async fn allow_mirroring(admin: &Admin) -> Result<(), ClientError> {
     set_features(admin, None).await?;
-    let level = (MILENA_VERSION.to_owned(), MIRROR_LEVEL);
+    let level = (MILENA_VERSION.to_owned(), OWN_FORMATS_LEVEL);
     admin.update_features(&[level], LevelChange::Upgrade, false).await
 }
 

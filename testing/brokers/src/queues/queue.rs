@@ -8,7 +8,7 @@ use milena_client::consumer::{ConsumedRecord, Consumer, ConsumerOptions, Isolati
 use milena_client::error::ClientError;
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_client::share::{ShareConsumer, ShareOptions};
-use milena_cluster::metadata::image::{MILENA_VERSION, QUEUES_LEVEL};
+use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL};
 use milena_protocol::ids::{Offset, PartitionIndex};
 use tokio::time::sleep;
 
@@ -114,7 +114,7 @@ pub(crate) fn wall_ms() -> u64 {
 
 /// Raises the feature level that the settings need.
 pub(crate) async fn allow_queues(admin: &Admin) -> Result<(), ClientError> {
-    let level = (MILENA_VERSION.to_owned(), QUEUES_LEVEL);
+    let level = (MILENA_VERSION.to_owned(), OWN_FORMATS_LEVEL);
     admin.update_features(&[level], LevelChange::Upgrade, false).await
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use milena_broker::server::QueueBug;
 use milena_client::admin::{Admin, LevelChange};
-use milena_cluster::metadata::image::{EVIDENCE_LEVEL, MILENA_VERSION};
+use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL};
 use milena_nemesis::queue_clients::{QueueRecorder, draw_settings};
 use milena_seeds::Rng;
 use tokio::time::sleep;
@@ -161,7 +161,7 @@ async fn run_clients(
     await_health(&admin, &[]).await;
     set_features(&admin, None).await?;
     // From this level on, a new leader continues the counts of dropped jobs.
-    let level = (MILENA_VERSION.to_owned(), EVIDENCE_LEVEL);
+    let level = (MILENA_VERSION.to_owned(), OWN_FORMATS_LEVEL);
     admin.update_features(&[level], LevelChange::Upgrade, false).await?;
     workload::run(admin.client(), &recorder, &progress, &history, Rng::new(!seed)).await?;
     await_health(&admin, &[("__share_group_state", 2)]).await;

@@ -17,7 +17,7 @@ use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Start};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions};
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
-use milena_cluster::metadata::image::{EVIDENCE_LEVEL, MILENA_VERSION, MIRROR_LEVEL, QUEUES_LEVEL};
+use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL};
 use milena_cluster::mirror::commands::{MirrorCommand, StoppedPartition};
 use milena_cluster::mirror::ledger::{FenceMethod, LINKAGE_SETTING};
 use milena_cluster::mirror::settings::LinkSettings;
@@ -111,8 +111,8 @@ const DESTINATION: Range<usize> = 1..4;
 /// Returns clients of the source and of a destination that mirrors one record and a group.
 async fn link() -> (Admin, Admin) {
     let (source, destination) = (connect(SOURCE).await, connect(DESTINATION).await);
-    upgrade(&source, MILENA_VERSION, MIRROR_LEVEL).await;
-    upgrade(&destination, MILENA_VERSION, MIRROR_LEVEL).await;
+    upgrade(&source, MILENA_VERSION, OWN_FORMATS_LEVEL).await;
+    upgrade(&destination, MILENA_VERSION, OWN_FORMATS_LEVEL).await;
     create(&source, NewTopic::new(TOPIC)).await;
     produce(&source, TOPIC).await;
     commit(&source, 1).await;
@@ -205,7 +205,7 @@ fn a_group_that_a_cut_has_set_back_stays_there_in_a_power_cut() {
 fn a_power_cut_leaves_no_consumer_group_ahead_of_its_records() {
     Machines::simulate(&[SOURCE], async |machines| {
         let admin = connect(0..1).await;
-        upgrade(&admin, MILENA_VERSION, EVIDENCE_LEVEL).await;
+        upgrade(&admin, MILENA_VERSION, OWN_FORMATS_LEVEL).await;
         create(&admin, NewTopic::new(TOPIC)).await;
         produce(&admin, TOPIC).await;
         commit(&admin, 1).await;
@@ -283,7 +283,7 @@ fn an_archived_record_keeps_its_dead_letter_in_a_power_cut() {
 fn a_due_record_keeps_its_copy_in_a_power_cut() {
     Machines::simulate(&[SOURCE], async |machines| {
         let admin = connect(0..1).await;
-        upgrade(&admin, MILENA_VERSION, QUEUES_LEVEL).await;
+        upgrade(&admin, MILENA_VERSION, OWN_FORMATS_LEVEL).await;
         create(&admin, NewTopic::new("due")).await;
         let source = NewTopic::new(TOPIC).config("milena.schedule.max.ms", "1000");
         create(&admin, source.config("milena.schedule.target", "due")).await;
@@ -332,7 +332,7 @@ fn a_caught_up_queue_receives_the_offsets_that_an_unclean_election_reuses() {
 fn a_share_group_without_workers_is_set_back_after_an_unclean_election() {
     Machines::simulate(&[Range { start: 0, end: 3 }], async |machines| {
         let admin = connect(0..3).await;
-        upgrade(&admin, MILENA_VERSION, EVIDENCE_LEVEL).await;
+        upgrade(&admin, MILENA_VERSION, OWN_FORMATS_LEVEL).await;
         let topic = NewTopic::new(TOPIC).config("unclean.leader.election.enable", "true");
         let topic = topic.config("min.insync.replicas", "1");
         create(&admin, NewTopic { assignment: vec![vec![NodeId(1), NodeId(2)]], ..topic }).await;
@@ -370,7 +370,7 @@ async fn connect_without(node: i32) -> Admin {
 fn deliver_across_an_unclean_election(first: Acknowledgement) {
     Machines::simulate(&[Range { start: 0, end: 3 }], async move |machines| {
         let admin = connect(0..3).await;
-        upgrade(&admin, MILENA_VERSION, QUEUES_LEVEL).await;
+        upgrade(&admin, MILENA_VERSION, OWN_FORMATS_LEVEL).await;
         let topic = NewTopic::new(TOPIC).config("unclean.leader.election.enable", "true");
         let topic = topic.config("min.insync.replicas", "1");
         create(&admin, NewTopic { assignment: vec![vec![NodeId(1), NodeId(2)]], ..topic }).await;

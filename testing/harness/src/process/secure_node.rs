@@ -43,7 +43,7 @@ impl SecureNode {
         node
     }
 
-    /// The first node of a cluster below level 2 of `milena.version`: it was open before.
+    /// The first node of a cluster at level 0 of `milena.version`: it was open before.
     pub fn founder_with_shared_identity() -> Self {
         Self::founder_that_was_open("milena.initial.version=0")
     }

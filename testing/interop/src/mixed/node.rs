@@ -111,6 +111,7 @@ impl MixedNode {
             }
             BrokerKind::Milena => {
                 settings.push(format!("cluster.id={CLUSTER_ID}"));
+                settings.push("milena.initial.version=0".to_owned());
                 NodeProcess::Milena(MilenaNode::spawn(&place.binary, &self.data, &settings)?)
             }
         });

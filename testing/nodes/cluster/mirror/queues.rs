@@ -169,17 +169,6 @@ fn describe_on_the_group_keeps_its_order_and_the_missing_permission_is_named() {
 }
 
 #[test]
-fn a_destination_below_the_feature_level_names_the_settings_until_it_is_raised() {
-    let (old, new) = (working(&[]), start(1, &["cluster.id=earlier"]));
-    new.run("cluster features upgrade milena.version=4");
-    follow(&new, "create", &old, "");
-    assert_reports(&new, &["milena.share.ordering is not copied", "needs milena.version 5"]);
-    new.run("cluster features upgrade milena.version=5");
-    promote(&new);
-    finish_work(&new, "t");
-}
-
-#[test]
 fn a_group_that_reads_a_local_topic_keeps_its_settings() {
     let (old, new) = (working(&[]), start(1, &[]));
     new.run("topic create own --partitions 1");

@@ -42,7 +42,7 @@ fn a_power_cut_of_a_leader_with_acks_all_is_no_loss() {
 
 #[test]
 fn below_level_6_the_use_of_acks_1_is_not_stored() {
-    after_power_cut_of_leader(1, &["milena.initial.version=5"]).until_healthy();
+    after_power_cut_of_leader(1, &["milena.initial.version=0"]).until_healthy();
 }
 
 fn two_nodes_serve_in_new_mounts(mut cluster: Cluster) {

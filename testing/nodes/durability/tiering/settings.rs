@@ -1,11 +1,7 @@
 //! Enabling and disabling tiering, retention, and deleting records.
 
-use milena_cluster::controller::brokers::{BrokerRegistration, UncheckedRegistration};
-use milena_cluster::controller::features::SUPPORTED;
 use milena_harness::process::broker::{batch, create, large, now_ms, until};
-use milena_harness::process::cluster::describe;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{NodeId, Uuid};
 
 use super::fixture::{EARLIEST, KEPT, LATEST_TIERED, OFF, OFFLOADED, Tiered};
 
@@ -111,33 +107,4 @@ fn one_setting_tiers_every_new_topic_that_does_not_opt_out() {
     tiered.write(batch(&[now_ms()]));
     tiered.until_uploaded(0);
     assert_eq!(std::fs::read_dir(tiered.bucket().join("topics")).unwrap().count(), 1);
-}
-
-/// Registers a broker with the features of release 0.3.0.
-fn register_earlier_release(tiered: &Tiered) -> ErrorCode {
-    let registration = BrokerRegistration {
-        id: NodeId(9),
-        incarnation_id: Uuid::from_u128(9 << 64),
-        previous_epoch: None,
-        endpoints: Vec::new(),
-        rack: None,
-        log_dirs: vec![Uuid::from_u128(9 << 64)],
-    };
-    let features = SUPPORTED.iter().map(|it| (it.name.into(), it.min_level, it.max_level));
-    let unchecked =
-        UncheckedRegistration { registration, features: features.collect(), is_migrating: false };
-    let request = unchecked.to_request(&describe(&mut tiered.connect()).cluster_id);
-    tiered.elected().process().connect_by("CONTROLLER").ask(&request, 4).error_code
-}
-
-#[test]
-fn a_switch_off_and_a_broker_of_an_earlier_release_exclude_each_other() {
-    let tiered = Tiered::offloaded(batch(&[1]));
-    tiered.set_store_away(true);
-    tiered.set(&OFF);
-    assert_eq!(register_earlier_release(&tiered), ErrorCode::UNSUPPORTED_VERSION);
-    tiered.set_store_away(false);
-    until("the end of the switch-off", || register_earlier_release(&tiered).is_none());
-    tiered.set(&OFFLOADED);
-    assert_eq!(tiered.alter(&OFF), ErrorCode::INVALID_CONFIG);
 }

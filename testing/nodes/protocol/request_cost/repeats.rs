@@ -57,7 +57,8 @@ fn committed_offsets_are_returned_once() {
 #[test]
 fn offsets_of_a_share_group_are_returned_once() {
     let group = DescribeShareGroupOffsetsRequestGroup { group_id: "g".into(), topics: None };
-    let request = DescribeShareGroupOffsetsRequest { groups: vec![group; 100] };
+    let request =
+        DescribeShareGroupOffsetsRequest { groups: vec![group; 100], ..Default::default() };
     assert_eq!(CappedNode::with_coordinators().request_cheaply(&request, 0).groups.len(), 1);
 }
 

@@ -9,16 +9,34 @@ use openssl::pkey::PKey;
 use openssl::x509::X509;
 use openssl::x509::extension::{BasicConstraints, KeyUsage};
 
-const RAISE: &str = "cluster features upgrade milena.version=2";
+const RAISE: &str = "cluster features upgrade milena.version=6";
+
+/// Starts another node with the files of the shared identity, as release 0.2.0 handed them out.
+fn share_identity(founder: &SecureNode, arguments: &[&str]) -> SecureNode {
+    let mut node = SecureNode::default();
+    std::fs::create_dir(node.file("")).unwrap();
+    for name in ["authority.pem", "authority.key", "node.pem"] {
+        std::fs::copy(founder.file(name), node.file(name)).unwrap();
+    }
+    node.start(&[&["--secure", "--join", &founder.node_address()], arguments].concat());
+    node
+}
+
+#[test]
+fn a_cluster_with_a_shared_identity_admits_no_node() {
+    let output = SecureNode::founder_with_shared_identity().try_token(&[]);
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && error.contains("features upgrade --all"), "{error}");
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn raising_the_level_ends_the_shared_identity_without_a_failed_record() {
     let controller = SecureNode::founder_with_shared_identity();
     let role = ["--set", "process.roles=broker"];
-    let (broker, mut absent) = (controller.invite(&role), controller.invite(&role));
+    let (broker, mut absent) =
+        (share_identity(&controller, &role), share_identity(&controller, &role));
     absent.kill();
     until("the advice", || controller.run("cluster ca status").contains(RAISE));
-    assert!(broker.file("authority.key").exists(), "a rollback needs it");
     let shared = broker.read("node.pem");
     let open = controller.connect_with(&shared).await.unwrap();
     let producer = SteadyProducer::start(&controller, "admin.properties", "orders", 2);
@@ -35,7 +53,7 @@ async fn raising_the_level_ends_the_shared_identity_without_a_failed_record() {
 
 #[test]
 fn an_open_cluster_at_the_newest_level_is_secured_without_a_shared_identity() {
-    let controller = SecureNode::founder_that_was_open("milena.initial.version=3");
+    let controller = SecureNode::founder_that_was_open("milena.initial.version=7");
     let broker = controller.invite(&["--set", "process.roles=broker"]);
     controller.await_ca(1);
     assert!(!broker.file("authority.key").exists());

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use milena_client::ClientError;
 use milena_client::admin::{Acl, AclFilter, AclOperation, AclPermission, AclResourceType, Admin};
-use milena_cluster::metadata::image::{MILENA_VERSION, MIRROR_LEVEL};
+use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL};
 use milena_cluster::mirror::commands::MirrorCommand;
 use milena_cluster::mirror::ledger::{self, FenceMethod, PromotionAttempt, ReadOnlyFence};
 use milena_protocol::api::execute_command::ExecuteCommandRequest;
@@ -31,9 +31,9 @@ impl From<ClientError> for FenceFailure {
                 format!("{text}; allow the link's user ALTER on the source cluster")
             }
             Some(ErrorCode::INVALID_REQUEST) if text.contains(MILENA_VERSION) => format!(
-                "the source needs {MILENA_VERSION} {MIRROR_LEVEL}; run `milena cluster features \
-                 upgrade {MILENA_VERSION}={MIRROR_LEVEL}` against the source, which cannot be \
-                 undone"
+                "the source needs {MILENA_VERSION} {OWN_FORMATS_LEVEL}; run `milena cluster \
+                 features upgrade {MILENA_VERSION}={OWN_FORMATS_LEVEL}` against the source, which \
+                 cannot be undone"
             ),
             _ => return Self { why: text, is_rejected: false },
         };

@@ -116,6 +116,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
                     group_id: idle(names),
                     topics,
                 }],
+                ..Default::default()
             };
             let named = move |names: &Names| {
                 let topic = DescribeShareGroupOffsetsRequestTopic {

@@ -65,11 +65,10 @@ keys! { NODE_KEYS =>
         .fraction(0.0, 1.0).unlisted();
     /// The id of this node, unique among brokers and controllers.
     NODE_ID: Option<i32> = int("node.id").at_least(0);
-    /// The level of `milena.version` at which a new cluster starts. Below 3, it also starts without
-    /// fast writes; 0 admits nodes of Apache Kafka. The default is the newest level, but 3 with
-    /// a ZooKeeper listener or after a restore, and with `cluster.id` the lowest that the settings
-    /// need.
-    MILENA_INITIAL_VERSION: Option<i32> = int("milena.initial.version").between(0, 6).unlisted();
+    /// The level of `milena.version` at which a new cluster starts. The default is the newest. With
+    /// 0, nodes of Apache Kafka can join, and fast writes start off. With 1 to 6, the cluster
+    /// starts at 6, and can return to the previous release.
+    MILENA_INITIAL_VERSION: Option<i32> = int("milena.initial.version").between(0, 7).unlisted();
     /// The roles of this node: broker, controller or both.
     PROCESS_ROLES: Vec<String> = list("process.roles").default("broker,controller")
         .one_or_more_of(&["broker", "controller"]);

@@ -256,12 +256,13 @@ mod tests {
 
     use super::*;
     use crate::configs::StaticValues;
-    use crate::metadata::image::{MILENA_VERSION, MIRROR_LEVEL, MetadataImage};
+    use crate::metadata::image::{MILENA_VERSION, MetadataImage, OWN_FORMATS_LEVEL};
     use crate::metadata::private::MIRROR;
     use crate::mirror::ledger::FenceMethod;
 
     fn on_unreadable_link(command: &MirrorCommand) -> Result<Vec<MetadataRecord>, ControllerError> {
-        let level = FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level: MIRROR_LEVEL };
+        let level =
+            FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level: OWN_FORMATS_LEVEL };
         let records =
             [MetadataRecord::from(level), MIRROR.sibling("links").text_record("a", Some("?"))];
         let mut image = MetadataImage::default();

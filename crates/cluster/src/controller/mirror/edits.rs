@@ -8,7 +8,7 @@ use milena_protocol::metadata_record::MetadataRecord;
 
 use crate::controller::isr;
 use crate::controller::machine::{Controller, ControllerDecision, ControllerError};
-use crate::metadata::image::{MILENA_VERSION, MIRROR_LEVEL, MetadataImage, TopicImage};
+use crate::metadata::image::{MetadataImage, TopicImage, needs_own_formats};
 use crate::mirror::commands::StoppedPartition;
 use crate::mirror::epochs;
 use crate::mirror::ledger::{self, Link, MirrorPhase, MirroredTopic, Promotion, TailCut};
@@ -35,12 +35,9 @@ impl<'a> LedgerEdit<'a> {
         edit: impl FnOnce(&mut Self) -> Result<T, ControllerError>,
     ) -> ControllerDecision<Result<T, ControllerError>> {
         let mut this = Self { controller, image: controller.image(), now, records: Vec::new() };
-        let response = match ledger::is_available(this.image) {
-            true => edit(&mut this),
-            false => invalid(format!(
-                "Mirroring needs {MILENA_VERSION} {MIRROR_LEVEL}. Run `milena cluster features \
-                 upgrade {MILENA_VERSION}={MIRROR_LEVEL}`, which cannot be undone."
-            )),
+        let response = match this.image.admits_kafka() {
+            true => invalid(needs_own_formats("Mirroring")),
+            false => edit(&mut this),
         };
         let records = if response.is_ok() { this.records } else { Vec::new() };
         ControllerDecision { records, response }

@@ -1,7 +1,7 @@
 //! Migrations between two logs in memory, read by the real group coordinator's offset store.
 
 use bytes::Bytes;
-use milena_cluster::coordinator::placement::KeyPlacement;
+use milena_cluster::coordinator::partition_for;
 use milena_cluster::coordinator::{CoordinatorRecord, ProducerIdentity, ReplayedRecord};
 use milena_protocol::coordinator_record::offset::{OffsetCommitKey, OffsetCommitValue};
 use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
@@ -359,5 +359,5 @@ fn an_open_transaction_whose_id_has_a_new_producer_keeps_a_coordinator() {
     let [(_, current), (id, orphan)] = &target.transactions()[..] else { panic!("two ids") };
     assert_eq!(current.producer, producer(8, 0));
     assert_eq!((orphan.producer, orphan.state), (producer(7, 3), TransactionState::Ongoing));
-    assert_eq!(KeyPlacement::Kafka.partition(id, PARTITIONS), TARGET);
+    assert_eq!(partition_for(id, PARTITIONS), TARGET);
 }

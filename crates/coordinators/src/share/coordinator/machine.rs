@@ -4,8 +4,8 @@
 //! would be larger than a new one. The log that a coordinator loads is therefore at most about
 //! twice the size of the states. Records before the oldest snapshot in use are deleted; idle states
 //! are rewritten when they pin too many old records. A large state gets its snapshots only at that
-//! upkeep, because no record is deleted sooner. Below [`SNAPSHOT_PARTS_LEVEL`], a state that is too
-//! large for one record gets none, and the log grows until the state shrinks.
+//! upkeep, because no record is deleted sooner. While the cluster admits Apache Kafka, a state that
+//! is too large for one record gets none, and the log grows until the state shrinks.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use milena_cluster::coordinator::{
     OnFailure, ProducerIdentity, ReplayedRecord, RequestTicket,
 };
 use milena_cluster::finished_ranges::FinishedRanges;
-use milena_cluster::metadata::image::{EVIDENCE_LEVEL, MetadataImage, SNAPSHOT_PARTS_LEVEL};
+use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
@@ -140,7 +140,7 @@ impl ShareCoordinator {
         if change.state_epoch < state.state_epoch {
             return Err(ErrorCode::FENCED_STATE_EPOCH);
         }
-        let stores_losses = self.metadata.milena_version() >= EVIDENCE_LEVEL;
+        let stores_losses = !self.metadata.admits_kafka();
         change.losses.retain(|loss| stores_losses && !state.losses.contains(loss));
         let is_snapshot_due = stored.is_snapshot_smaller(change.batches.len())
             || stored.updates >= self.settings.updates_per_snapshot;
@@ -159,7 +159,7 @@ impl ShareCoordinator {
     }
 
     fn may_snapshot(&self, stored: &StoredState) -> bool {
-        self.metadata.milena_version() >= SNAPSHOT_PARTS_LEVEL || !stored.needs_parts()
+        !self.metadata.admits_kafka() || !stored.needs_parts()
     }
 
     /// The first record that is still needed.

@@ -3,7 +3,7 @@
 //! A snapshot that is too large for one record is written in parts: a snapshot record with exactly
 //! [`PART_BATCHES`] batches, then updates with its epoch, of which the last has fewer. The log may
 //! end between two parts, so the snapshot takes effect only with the last one. Until then, other
-//! updates keep the earlier epoch. Earlier releases do not wait, so parts need a feature level.
+//! updates keep the earlier epoch. Apache Kafka does not wait, so parts need a feature level.
 //!
 //! No record has the time of a failure. Its bound is the timestamp of the first record that has the
 //! delivery count. A snapshot is therefore merged with the state, which it can only extend.
@@ -12,7 +12,7 @@ use std::sync::OnceLock;
 
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_cluster::finished_ranges::FinishedRanges;
-use milena_cluster::metadata::image::{EVIDENCE_LEVEL, MetadataImage};
+use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::node_share::WaitingRecords;
 use milena_protocol::ids::{Offset, Timestamp};
 
@@ -126,8 +126,7 @@ impl StoredState {
         metadata: &MetadataImage,
     ) -> Vec<CoordinatorRecord> {
         let (epoch, state) = (self.next_epoch(), &self.head.state);
-        let is_start_reached =
-            state.is_start_reached && metadata.milena_version() >= EVIDENCE_LEVEL;
+        let is_start_reached = state.is_start_reached && !metadata.admits_kafka();
         let mut all = without_times(self.batches.iter());
         let mut records = Vec::new();
         loop {

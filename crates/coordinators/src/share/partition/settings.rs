@@ -5,7 +5,6 @@ use std::time::Duration;
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_cluster::configs::queues::{has_key_order, schedule_limit};
 use milena_cluster::configs::{ConfigResolver, broker_keys, group_keys};
-use milena_cluster::metadata::image::QUEUES_LEVEL;
 
 use crate::share::backoff::RetryBackoff;
 use crate::share::letter_route::dead_letter_topic;
@@ -97,7 +96,7 @@ impl ShareSettings {
                 .unwrap_or_default(),
             is_ordered: has_key_order(resolver.image, group),
             has_delivery_times: false,
-            may_store_due: resolver.image.milena_version() >= QUEUES_LEVEL,
+            may_store_due: !resolver.image.admits_kafka(),
         }
     }
 

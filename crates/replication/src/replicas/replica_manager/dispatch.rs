@@ -10,9 +10,7 @@ use std::time::Duration;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::directories::DirectoryAssignment;
 use milena_cluster::metadata::delta::MetadataChanges;
-use milena_cluster::metadata::image::{
-    ConfigResource, EVIDENCE_LEVEL, MetadataImage, QUEUES_LEVEL, STORAGE_VERSION, TopicImage,
-};
+use milena_cluster::metadata::image::{ConfigResource, MetadataImage, STORAGE_VERSION, TopicImage};
 use milena_cluster::mirror::ledger::restricts_writes;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::Uuid;
@@ -115,11 +113,10 @@ impl ReplicaManager {
         let assigned =
             (self.assigned_count() + count_in(image)).saturating_sub(count_in(&previous));
         self.assigned_count.store(assigned, Ordering::Relaxed);
-        let stores_leader_acks = image.milena_version() >= EVIDENCE_LEVEL;
+        let stores_leader_acks = !image.admits_kafka();
         self.shared.stores_leader_acks.store(stores_leader_acks, Ordering::Relaxed);
         let needs_guard = restricts_writes(image) && (is_first || !restricts_writes(&previous));
-        let needs_level_guard = image.milena_version() >= QUEUES_LEVEL
-            && (is_first || previous.milena_version() < QUEUES_LEVEL);
+        let needs_level_guard = !image.admits_kafka() && (is_first || previous.admits_kafka());
         let directories = self.directories().iter().zip(&self.queues);
         let mut log_counts: Vec<usize> =
             directories.map(|(it, own)| it.log_count() + own.unopened.waiting_count()).collect();

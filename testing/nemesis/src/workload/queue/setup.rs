@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_client::admin::Admin;
-use milena_cluster::metadata::image::{EVIDENCE_LEVEL, OWN_FORMATS_LEVEL, QUEUES_LEVEL};
+use milena_cluster::metadata::image::OWN_FORMATS_LEVEL;
 
 use super::options::{QueueOptions, WorkerKind};
 use crate::cluster::access::ClusterAccess;
@@ -44,10 +44,10 @@ pub(super) fn declare(options: &QueueOptions, needs: &mut ClusterNeeds) {
         || options.is_restored
         || options.roaming.is_some();
     if is_extended && !options.is_control {
-        needs.milena_version = needs.milena_version.max(QUEUES_LEVEL);
+        needs.milena_version = needs.milena_version.max(OWN_FORMATS_LEVEL);
     }
     if options.plan.rules.has_drop_counts {
-        needs.milena_version = needs.milena_version.max(EVIDENCE_LEVEL);
+        needs.milena_version = needs.milena_version.max(OWN_FORMATS_LEVEL);
     }
 }
 
