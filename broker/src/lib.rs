@@ -116,7 +116,7 @@ pub mod tools {
     pub use crate::node::debug::{NodeReport, Section, socket};
     pub use crate::services::ca::identity::protocol::{CA_PROTOCOL, CaRequest, CertificateRequest};
     pub use crate::services::ca::identity::{
-        IssuedToken, NewAdministrator, SHARED_JOIN_PROTOCOL, admit_key, issue_token,
+        NewAdministrator, SHARED_JOIN_PROTOCOL, admit_key, issue_token,
     };
     pub use crate::services::ca::{CaStatus, CaStatusQuery};
 }
@@ -126,7 +126,6 @@ pub mod tools {
 pub mod parsers {
     pub use crate::controller::known_voters::KnownVoters;
     pub use crate::membership::FormationBallot;
-    pub use crate::services::ca::identity::shared_join::parse_line as parse_used_token;
     pub use crate::services::zookeeper::messages::{
         ClientInput, read_inputs, read_outputs, write_counters, write_input, write_output,
     };

@@ -300,12 +300,12 @@ impl<H: LoginHost> Admission<'_, H> {
     ) -> Result<AdmittedConnection, AdmissionError> {
         let leaf = stream.client_chain().and_then(|chain| chain.first());
         let certificate = leaf.and_then(|leaf| NodeCertificate::from_der(leaf));
-        let (subject, protocol) = (stream.client_subject(), stream.protocol().map(<[u8]>::to_vec));
+        let (subject, wants_ca) = (stream.client_subject(), stream.protocol().is_some());
         let (stream, buffer) = (ClientStream::Tls(Box::new(stream)), FrameBuffer::default());
-        if let Some(protocol) = protocol {
+        if wants_ca {
             let mut client = UnauthenticatedConnection::new(stream, buffer, self.budget);
             let request = client.read_frame(MAX_MESSAGE_BYTES).await?;
-            let response = gate.respond(&protocol, (peer.remote.ip(), certificate), &request).await;
+            let response = gate.respond((peer.remote.ip(), certificate), &request).await;
             client.write(bare_frame(&response)).await?;
             return Err(AdmissionError::Closed);
         }

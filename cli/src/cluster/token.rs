@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use milena_broker::tools::{IssuedToken, issue_token};
+use milena_broker::tools::issue_token;
 use milena_reports::command::CaCommand;
 use milena_reports::format::duration::format_duration;
 use milena_runtime::config::{HostPort, SecureFiles};
@@ -48,16 +48,12 @@ fn address(text: &str) -> Result<HostPort, String> {
 pub fn run(arguments: &InviteNode, out: &mut impl Write) -> CliResult {
     let InviteNode { valid_for, address, log_dir } = arguments;
     let files = log_dir.as_deref().map_or_else(local_node::files, SecureFiles::of);
-    let IssuedToken { token, needs_registration } =
-        issue_token(&files, address.clone(), *valid_for)
-            .map_err(|error| CliError::Cannot(error.to_string()))?;
-    if needs_registration {
-        let expires_at_ms = token.secret.expires_at.saturating_mul(1000).cast_signed();
-        let command = CaCommand::AddJoinToken { hash: token.secret.hash(), expires_at_ms };
-        Connect::with_file(files.local_client()).run(async |admin| {
-            await_controller(&admin, ca_client::execute(&admin, &command)).await
-        })?;
-    }
+    let token = issue_token(&files, address.clone(), *valid_for)
+        .map_err(|error| CliError::Cannot(error.to_string()))?;
+    let expires_at_ms = token.secret.expires_at.saturating_mul(1000).cast_signed();
+    let command = CaCommand::AddJoinToken { hash: token.secret.hash(), expires_at_ms };
+    Connect::with_file(files.local_client())
+        .run(async |admin| await_controller(&admin, ca_client::execute(&admin, &command)).await)?;
     if *valid_for > LONG_LIFETIME {
         print_stderr(format_args!(
             "warning: until it is used or expires, anyone who has this token can join the cluster \

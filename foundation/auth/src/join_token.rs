@@ -1,8 +1,7 @@
 //! The text with which a new node joins a cluster that has its own CA: the address of a node, the
 //! CA's fingerprint, and a secret that expires.
 //!
-//! The cluster stores the hash of each secret. Below level 2 of `milena.version` the secret is
-//! instead a code that the CA's key computes, and is valid at one node.
+//! The cluster stores the hash of each secret.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,9 +11,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use ring::digest;
 use ring::rand::{SecureRandom as _, SystemRandom};
-use subtle::ConstantTimeEq as _;
 
-use crate::authority::{Authority, Fingerprint};
+use crate::authority::Fingerprint;
 use crate::sasl::SaslError;
 
 /// How tokens begin, so that they are not mistaken for addresses.
@@ -45,20 +43,6 @@ impl fmt::Debug for JoinSecret {
 pub const SECRET_BYTES: usize = 32;
 
 impl JoinSecret {
-    /// Creates a secret that is valid for a limited time at one node, identified by its directory
-    /// id.
-    pub fn new(
-        authority: &Authority,
-        node: &str,
-        now: SystemTime,
-        lifetime: Duration,
-    ) -> Result<Self, SaslError> {
-        let mut id = [0; 8];
-        SystemRandom::new().fill(&mut id).map_err(|_| SaslError::NoEntropy)?;
-        let expires_at = seconds(now).saturating_add(lifetime.as_secs());
-        Ok(Self { expires_at, id, code: code(authority, node, expires_at, id) })
-    }
-
     /// A random secret, which is valid once the cluster has stored its [hash](Self::hash).
     pub fn random(now: SystemTime, lifetime: Duration) -> Result<Self, SaslError> {
         let (mut id, mut code) = ([0; 8], [0; 16]);
@@ -70,26 +54,6 @@ impl JoinSecret {
     /// The SHA-256 of the secret, in hexadecimal. It identifies the token and is not secret.
     pub fn hash(&self) -> String {
         Fingerprint::of(&self.to_bytes()).to_hex()
-    }
-
-    /// Checks a secret of [`Self::new`].
-    ///
-    /// # Errors
-    /// When it is not for this node and CA, or has expired.
-    pub fn check(
-        &self,
-        authority: &Authority,
-        node: &str,
-        now: SystemTime,
-    ) -> Result<(), InvalidSecret> {
-        let expected = code(authority, node, self.expires_at, self.id);
-        if !bool::from(expected.ct_eq(&self.code)) {
-            return Err(InvalidSecret::Unknown);
-        }
-        if seconds(now) >= self.expires_at {
-            return Err(InvalidSecret::Expired);
-        }
-        Ok(())
     }
 
     /// Encodes the secret for transmission.
@@ -109,24 +73,8 @@ impl JoinSecret {
     }
 }
 
-/// The reason why a secret is rejected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum InvalidSecret {
-    /// It is of another node or CA, or was changed.
-    Unknown,
-    Expired,
-}
-
 fn seconds(time: SystemTime) -> u64 {
     time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
-}
-
-fn code(authority: &Authority, node: &str, expires_at: u64, id: [u8; 8]) -> [u8; 16] {
-    let message = [b"join ", node.as_bytes(), &expires_at.to_be_bytes(), &id].concat();
-    let tag = authority.authenticate(&message);
-    let mut code = [0; 16];
-    code.iter_mut().zip(tag.as_ref()).for_each(|(byte, part)| *byte = *part);
-    code
 }
 
 /// A token that `milena cluster token` prints.
@@ -193,6 +141,7 @@ fn checksum(bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::authority::Authority;
 
     const HOUR: Duration = Duration::from_secs(3600);
 
@@ -200,7 +149,7 @@ mod tests {
     fn a_copied_token_is_accepted_and_a_truncated_one_is_reported() {
         let now = SystemTime::now();
         let authority = Authority::create(now).unwrap();
-        let secret = JoinSecret::new(&authority, "node", now, HOUR).unwrap();
+        let secret = JoinSecret::random(now, HOUR).unwrap();
         let address = "kafka1.example:9093".to_owned();
         let token = JoinToken { address, authority: authority.fingerprint(), secret };
         let text = token.to_string();
@@ -211,20 +160,6 @@ mod tests {
             assert_eq!(wrong.parse::<JoinToken>(), Err(MalformedToken), "{wrong}");
         }
         assert!(!format!("{token:?}").contains("code"));
-    }
-
-    #[test]
-    fn a_secret_expires_and_is_valid_for_one_node_only() {
-        let now = SystemTime::now();
-        let (ours, foreign) = (Authority::create(now).unwrap(), Authority::create(now).unwrap());
-        let secret = JoinSecret::new(&ours, "node", now, HOUR).unwrap();
-        let secret = JoinSecret::from_bytes(&secret.to_bytes()).unwrap();
-        assert_eq!(secret.check(&ours, "node", now), Ok(()));
-        assert_eq!(secret.check(&ours, "other", now), Err(InvalidSecret::Unknown));
-        assert_eq!(secret.check(&foreign, "node", now), Err(InvalidSecret::Unknown));
-        assert_eq!(secret.check(&ours, "node", now + HOUR), Err(InvalidSecret::Expired));
-        let longer = JoinSecret { expires_at: secret.expires_at + 1, ..secret };
-        assert_eq!(longer.check(&ours, "node", now), Err(InvalidSecret::Unknown));
         assert_eq!(JoinSecret::from_bytes(&[0; SECRET_BYTES + 1]), None);
     }
 }

@@ -17,8 +17,8 @@ use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_runtime::system::tasks;
 use tokio::time::timeout;
 
+use super::identity::admitted_key;
 use super::identity::protocol::{CA_PROTOCOL, CaResponse};
-use super::identity::{SHARED_JOIN_PROTOCOL, admitted_key};
 use super::service::{self, CaCaller};
 use crate::broker::Broker;
 
@@ -30,7 +30,6 @@ pub struct NodeGate {
     broker: Arc<Broker>,
     members: Arc<ServerConfig>,
     ca_service: Arc<ServerConfig>,
-    shared_join: Arc<ServerConfig>,
 }
 
 impl NodeGate {
@@ -41,43 +40,26 @@ impl NodeGate {
     pub fn new(broker: Arc<Broker>, security: &ListenerSecurity) -> Result<Self, TlsError> {
         let tls = security.tls.clone().zip(security.identity.clone());
         let (members, identity) = tls.ok_or(TlsError::NoAuthorities)?;
-        let with_protocol = |protocol: &[u8]| -> Result<_, TlsError> {
-            let mut config = pinned_server_config(identity.clone())?;
-            config.alpn_protocols = vec![protocol.to_vec()];
-            Ok(Arc::new(config))
-        };
+        let mut ca_service = pinned_server_config(identity)?;
+        ca_service.alpn_protocols = vec![CA_PROTOCOL.to_vec()];
         Ok(Self {
             broker,
             members: Arc::new(without_resumption(Arc::unwrap_or_clone(members))),
-            ca_service: with_protocol(CA_PROTOCOL)?,
-            shared_join: with_protocol(SHARED_JOIN_PROTOCOL)?,
+            ca_service: Arc::new(ca_service),
         })
     }
 
     pub fn tls_for(&self, hello: &ClientHello<'_>) -> Arc<ServerConfig> {
-        let offers = |protocol: &[u8]| hello.alpn().is_some_and(|mut it| it.any(|p| p == protocol));
-        let offers_shared_join = offers(SHARED_JOIN_PROTOCOL);
-        if offers(CA_PROTOCOL)
-            && (!offers_shared_join || self.broker.config.nodes.view().is_enabled)
-        {
-            self.ca_service.clone()
-        } else if offers_shared_join {
-            self.shared_join.clone()
-        } else {
-            self.members.clone()
-        }
+        let wants_ca = hello.alpn().is_some_and(|mut it| it.any(|name| name == CA_PROTOCOL));
+        Arc::clone(if wants_ca { &self.ca_service } else { &self.members })
     }
 
-    /// Handles the one request of a client that has chosen `protocol`. Returns the response.
+    /// Handles the one request of a client of the CA service. Returns the response.
     pub async fn respond(
         &self,
-        protocol: &[u8],
         (address, certificate): (IpAddr, Option<NodeCertificate>),
         request: &[u8],
     ) -> Vec<u8> {
-        if protocol == SHARED_JOIN_PROTOCOL {
-            return service::handle_shared_join(&self.broker, address, request);
-        }
         let Ok(request) = serde_json::from_slice(request) else {
             debug!(%address, "a malformed request to the CA service");
             let response = CaResponse::Rejected("the request is malformed".to_owned());

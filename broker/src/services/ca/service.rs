@@ -23,7 +23,7 @@ use super::controller::{catch_up, change_registry, cluster_nodes, trusted_cas};
 use super::identity::protocol::{
     CaRequest, CaResponse, CertificateRequest, MAX_HOSTS, MemberRequest,
 };
-use super::identity::{IdentityFiles, admitted_key, redeem_shared_token, shared_join_response};
+use super::identity::{IdentityFiles, admitted_key};
 use crate::broker::Broker;
 use crate::controller::active_controller::listener_address;
 
@@ -53,20 +53,6 @@ pub async fn handle(broker: &Broker, caller: &CaCaller, request: CaRequest) -> C
         CaRequest::Member { node_id, request } => service.serve_member(node_id, request).await,
     };
     outcome.unwrap_or_else(|response| response)
-}
-
-/// Handles a request in the join protocol of release 0.2.0. Returns the encoded response.
-pub fn handle_shared_join(broker: &Broker, address: IpAddr, request: &[u8]) -> Vec<u8> {
-    let secret = JoinSecret::from_bytes(request);
-    let outcome = match (&broker.config.secure, &secret) {
-        (Some(files), Some(secret)) if !broker.config.nodes.view().is_enabled => {
-            run_blocking_in_place(|| redeem_shared_token(files, secret))
-        }
-        _ => Err("the cluster runs a newer release of Milena; upgrade this node".to_owned()),
-    };
-    let used = "it has received the CA's key".to_owned();
-    audit_join(broker, address, secret.as_ref(), outcome.as_ref().map(|_| &used));
-    shared_join_response(&outcome)
 }
 
 /// Logs and audits the use or the rejection of a join token.

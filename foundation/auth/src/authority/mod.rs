@@ -147,7 +147,7 @@ impl Authority {
         Fingerprint::of(&self.issuer.key().subject_public_key_info())
     }
 
-    /// Generates a key and a certificate with the identity that all nodes share below level 2 of
+    /// Generates a key and a certificate with the identity that all nodes share at level 0 of
     /// `milena.version`. Returns a keystore in PEM: the key, its certificate, and the CA's.
     pub fn certify_node(
         &self,
@@ -178,7 +178,7 @@ impl Authority {
         self.sign(key, ca_parameters(key), now, CA_VALIDITY)
     }
 
-    /// Whether clients accept its cross certificates. The CAs of release 0.2.0 have a path
+    /// Whether clients accept its cross certificates. The CAs of storage format 2 have a path
     /// length constraint that forbids them.
     pub fn allows_cross_signing(&self) -> bool {
         X509::from_der(&self.certificate).is_ok_and(|certificate| certificate.pathlen().is_none())
@@ -199,12 +199,6 @@ impl Authority {
         (parameters.not_before, parameters.not_after) = validity(now, lifetime);
         parameters.use_authority_key_identifier_extension = true;
         Ok(pem("CERTIFICATE", parameters.signed_by(key, &self.issuer)?.der()))
-    }
-
-    /// A message authentication code that only holders of this CA's key can compute.
-    pub(crate) fn authenticate(&self, message: &[u8]) -> hmac::Tag {
-        let key = hmac::Key::new(hmac::HMAC_SHA256, self.issuer.key().serialized_der());
-        hmac::sign(&key, message)
     }
 }
 

@@ -95,7 +95,7 @@ impl ServerCertVerifier for PinnedVerifier {
             }
         }
         // A trust anchor's path length constraint is not applied here, so a node that was down
-        // also follows the rotation of a CA of release 0.2.0.
+        // also follows the rotation of a CA of storage format 2.
         let leaf = ParsedCertificate::try_from(end_entity)?;
         verify_server_cert_signed_by_trust_anchor(&leaf, &roots, intermediates, now, self.1.all)?;
         Ok(ServerCertVerified::assertion())

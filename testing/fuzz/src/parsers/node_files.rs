@@ -6,7 +6,7 @@ use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 
 use milena_auth::text;
-use milena_broker::parsers::{FormationBallot, KnownVoters, parse_used_token};
+use milena_broker::parsers::{FormationBallot, KnownVoters};
 use milena_broker::tools::BootstrapRecord;
 use milena_protocol::ids::NodeId;
 use milena_replication::replicas::disks::directory_moves::parse_requested_moves;
@@ -17,14 +17,13 @@ use super::storage::open_directory;
 use crate::parser::Harness;
 
 /// Names and contents. `ID` stands for an id.
-const FILES: [(&str, &str); 7] = [
+const FILES: [(&str, &str); 6] = [
     ("bootstrap-servers", "servers=a:1,[::1]:2\nwants.vote=true\nlisted=true\ntowards=b:3\n"),
     ("formation", "voter=ID\ncandidate=ID\nbegun=true\n"),
     ("quorum-voters", "1,2,3\n"),
     ("users", "# comment\r\nann:pass:word\r\n\r\nbob:x\r\n"),
     ("removed-logs", "ID 0\nID 1\n"),
     ("directory-moves", "0\n1\nID 0 ID\n"),
-    ("used-join-tokens", "00000000000000ff 1700000000"),
 ];
 
 pub fn files() -> Harness {
@@ -43,8 +42,7 @@ pub fn files() -> Harness {
             "quorum-voters" => !KnownVoters::read(&directory, NodeId(1)).is_damaged(),
             "users" => initial_users::read(&path).is_ok(),
             "removed-logs" => parse_removed_logs(&text).is_some(),
-            "directory-moves" => parse_requested_moves(&text).is_some(),
-            _ => parse_used_token(&text).is_some(),
+            _ => parse_requested_moves(&text).is_some(),
         })
     })
 }

@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use milena_auth::authority::Authority;
 use milena_auth::join_token::JoinToken;
 use milena_auth::rustls::{CertificateError, Error as TlsError};
 use milena_auth::tls::{PinnedCa, pinned_client_config};
@@ -17,7 +16,6 @@ use super::error::AuthorityFileError;
 use super::identity_files::IdentityFiles;
 use super::meta_properties::{self, CLUSTER_ID};
 use super::protocol::{CA_PROTOCOL, CaRequest, CaResponse, CertificateRequest, MAX_HOSTS};
-use super::shared_join::{GRANTED, SHARED_JOIN_PROTOCOL};
 use super::store;
 
 /// How long connecting, and one exchange, may take.
@@ -106,7 +104,6 @@ pub fn join_by_token(
     let connection = joiner.connect(&token.address)?;
     match connection.protocol() {
         Some(CA_PROTOCOL) => joiner.request_certificate(connection),
-        Some(SHARED_JOIN_PROTOCOL) => joiner.request_shared_ca(connection),
         _ => Err(TokenJoinError::ForeignServer(token.address.clone())),
     }
 }
@@ -122,7 +119,7 @@ impl Joiner<'_> {
     fn connect(&self, address: &str) -> Result<CaConnection, TokenJoinError> {
         let tls = pinned_client_config(PinnedCa::Fingerprint(self.token.authority), None);
         let opened = tls.map_err(io::Error::other).and_then(|mut tls| {
-            tls.alpn_protocols = vec![CA_PROTOCOL.to_vec(), SHARED_JOIN_PROTOCOL.to_vec()];
+            tls.alpn_protocols = vec![CA_PROTOCOL.to_vec()];
             CaConnection::open(address, Arc::new(tls), TIMEOUT)
         });
         opened.map_err(|error| explain(address, error))
@@ -175,28 +172,6 @@ impl Joiner<'_> {
             }
             std::thread::sleep(RETRY_INTERVAL);
         }
-    }
-
-    /// Below level 2 of `milena.version` every node needs the CA's key, to be able to roll back.
-    fn request_shared_ca(&self, mut connection: CaConnection) -> Result<(), TokenJoinError> {
-        let address = &self.token.address;
-        let foreign = || TokenJoinError::ForeignServer(address.clone());
-        let sent = connection.send(&self.token.secret.to_bytes());
-        let response = sent.and_then(|()| connection.receive());
-        let response = response.map_err(|error| explain(address, error))?;
-        let (status, text) = response.split_first().ok_or_else(foreign)?;
-        let text = String::from_utf8_lossy(text);
-        if *status != GRANTED {
-            return Err(self.rejected(text.into_owned()));
-        }
-        let theirs = meta_properties::value_in(&text, CLUSTER_ID);
-        if self.cluster_id.as_deref().is_some_and(|ours| theirs != Some(ours)) {
-            return Err(TokenJoinError::OtherCluster(self.files.clone()));
-        }
-        store::install(self.files, &Authority::read(&text, &text).map_err(|_| foreign())?)?;
-        // Release 0.2.0 uses the token up only after this confirmation.
-        let _ = connection.send(&[GRANTED]);
-        Ok(())
     }
 }
 

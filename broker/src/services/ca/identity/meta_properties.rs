@@ -5,8 +5,6 @@ use milena_runtime::system::blocking_calls::check_may_block;
 
 use super::error::AuthorityFileError;
 
-/// The key of the directory id, which is unique to the node.
-pub(super) const DIRECTORY_ID: &str = "directory.id";
 pub(super) const CLUSTER_ID: &str = "cluster.id";
 
 pub(super) fn value(files: &SecureFiles, key: &str) -> Result<String, AuthorityFileError> {
@@ -21,7 +19,7 @@ pub(super) fn value(files: &SecureFiles, key: &str) -> Result<String, AuthorityF
 }
 
 /// Looks up a key in `key=value` lines.
-pub(super) fn value_in<'a>(text: &'a str, key: &str) -> Option<&'a str> {
+fn value_in<'a>(text: &'a str, key: &str) -> Option<&'a str> {
     let mut lines = text.lines().filter_map(|line| line.split_once('='));
     lines.find(|(name, _)| name.trim() == key).map(|(_, value)| value.trim())
 }

@@ -11,7 +11,6 @@ mod join;
 mod meta_properties;
 pub mod protocol;
 mod recovery;
-pub mod shared_join;
 mod store;
 mod token;
 
@@ -22,8 +21,7 @@ pub use error::AuthorityFileError;
 pub use identity_files::IdentityFiles;
 pub use join::{TokenJoinError, join_by_token};
 pub use recovery::{KeystoreState, mirror_keystore, restore_stores};
-pub use shared_join::{SHARED_JOIN_PROTOCOL, redeem_shared_token, shared_join_response};
 pub use store::{
     NewAdministrator, certificate_hosts, create, read, renew_shared_certificate, write_client_files,
 };
-pub use token::{IssuedToken, issue_token};
+pub use token::issue_token;

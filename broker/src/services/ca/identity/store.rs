@@ -33,16 +33,13 @@ pub fn create(files: &SecureFiles) -> Result<(), AuthorityFileError> {
 }
 
 /// Writes the files of a CA, the key last.
-pub(super) fn install(
-    files: &SecureFiles,
-    authority: &Authority,
-) -> Result<(), AuthorityFileError> {
+fn install(files: &SecureFiles, authority: &Authority) -> Result<(), AuthorityFileError> {
     certify_node(files, authority, &local_hosts(), FIRST_LIFETIME)?;
     write(files.authority_certificate(), &authority.certificate_pem())?;
     write(files.authority_key(), &authority.key_pem())
 }
 
-/// Reads the CA of this node's cluster, below level 2 of `milena.version`.
+/// Reads the CA of this node's cluster, at level 0 of `milena.version`.
 pub fn read(files: &SecureFiles) -> Result<Authority, AuthorityFileError> {
     let key = files.authority_key();
     let certificate = text(files.authority_certificate())?;
@@ -62,7 +59,7 @@ pub fn certificate_hosts(config: &Config) -> Vec<String> {
     hosts
 }
 
-/// Gives this node a new key and a certificate with the identity that all nodes share below level 2
+/// Gives this node a new key and a certificate with the identity that all nodes share at level 0
 /// of `milena.version`. A node that has its own identity keeps it.
 ///
 /// # Errors

@@ -9,8 +9,6 @@ use milena_runtime::system::blocking_calls::check_may_block;
 
 use super::error::AuthorityFileError;
 use super::identity_files::IdentityFiles;
-use super::meta_properties::{self, DIRECTORY_ID};
-use super::store;
 
 /// Why a token could not be issued.
 #[derive(Debug, thiserror::Error)]
@@ -23,6 +21,13 @@ pub enum TokenError {
         .0.directory().display()
     )]
     NotSecure(SecureFiles),
+    /// A token would hand out the identity that all nodes share.
+    #[error(
+        "the nodes do not have their own identities yet, so no node can join; if this one has just \
+         started, try again; otherwise first run `milena cluster features upgrade --all`, which \
+         cannot be undone"
+    )]
+    SharedIdentity,
     /// The lifetime exceeds [`MAX_LIFETIME`].
     #[error(
         "a join token may be valid for at most 7 days, because anyone who has it can become a \
@@ -33,21 +38,13 @@ pub enum TokenError {
     File(#[from] AuthorityFileError),
 }
 
-#[derive(Debug)]
-pub struct IssuedToken {
-    pub token: JoinToken,
-    /// Whether it is valid only once the cluster has stored its hash. That is so from level 2 of
-    /// `milena.version`.
-    pub needs_registration: bool,
-}
-
 /// Creates a token that leads to the node whose files these are: at the address that the node has
-/// recorded, or at `address`.
+/// recorded, or at `address`. It is valid once the cluster has stored its hash.
 pub fn issue_token(
     files: &SecureFiles,
     address: Option<HostPort>,
     lifetime: Duration,
-) -> Result<IssuedToken, TokenError> {
+) -> Result<JoinToken, TokenError> {
     check_may_block("use a key file");
     if lifetime > MAX_LIFETIME {
         return Err(TokenError::TooLong);
@@ -59,26 +56,16 @@ pub fn issue_token(
         Some(address) => address.to_string(),
         None => recorded_address(files)?,
     };
-    let now = SystemTime::now();
-    let state = IdentityFiles(files).ca_state()?;
-    let (authority, secret) = match &state {
-        // During a rotation the chains of all nodes lead to the older CA.
-        Some(state) => {
-            let pin = ca_key_fingerprint(&state.oldest().certificate).ok_or("it is malformed");
-            (
-                pin.map_err(AuthorityFileError::at(&files.ca_state()))?,
-                JoinSecret::random(now, lifetime),
-            )
-        }
-        None => {
-            let ca = store::read(files)?;
-            let directory_id = meta_properties::value(files, DIRECTORY_ID)?;
-            (ca.fingerprint(), JoinSecret::new(&ca, &directory_id, now, lifetime))
-        }
-    };
-    let secret = secret.map_err(AuthorityFileError::at(files.directory()))?;
-    let token = JoinToken { address, authority, secret };
-    Ok(IssuedToken { token, needs_registration: state.is_some() })
+    let state = IdentityFiles(files).ca_state()?.ok_or(TokenError::SharedIdentity)?;
+    // During a rotation the chains of all nodes lead to the older CA.
+    let pin = ca_key_fingerprint(&state.oldest().certificate).ok_or("it is malformed");
+    let authority = pin.map_err(AuthorityFileError::at(&files.ca_state()))?;
+    let secret = JoinSecret::random(SystemTime::now(), lifetime);
+    Ok(JoinToken {
+        address,
+        authority,
+        secret: secret.map_err(AuthorityFileError::at(files.directory()))?,
+    })
 }
 
 /// Where other nodes reach the node.
