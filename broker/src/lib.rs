@@ -102,9 +102,7 @@ pub mod monitoring {
     pub use milena_runtime::telemetry::metrics::Metrics;
     pub use milena_runtime::telemetry::scrape::state::{NodeState, ThrottledClient};
     pub use milena_runtime::telemetry::scrape::{ExpositionFormat, LabelFilter};
-    pub use milena_runtime::telemetry::topic_rates::{
-        RecentTopicRatesQuery, TopicRate, TopicRatesQuery, TopicSizesQuery,
-    };
+    pub use milena_runtime::telemetry::topic_rates::{TopicRate, TopicRatesQuery, TopicSizesQuery};
 }
 
 /// What the command line needs beyond the Kafka protocol: a node's files, its debug socket, and
@@ -115,9 +113,7 @@ pub mod tools {
     pub use crate::membership::BootstrapRecord;
     pub use crate::node::debug::{NodeReport, Section, socket};
     pub use crate::services::ca::identity::protocol::{CA_PROTOCOL, CaRequest, CertificateRequest};
-    pub use crate::services::ca::identity::{
-        NewAdministrator, SHARED_JOIN_PROTOCOL, admit_key, issue_token,
-    };
+    pub use crate::services::ca::identity::{NewAdministrator, admit_key, issue_token};
     pub use crate::services::ca::{CaStatus, CaStatusQuery};
 }
 

@@ -14,9 +14,7 @@ use milena_reports::tier::{FlushQuery, TierQuery, UploadQuery};
 use milena_reports::zookeeper_status::ZooKeeperQuery;
 use milena_runtime::security::{AclOperation, AclResource, Requester, Visibility};
 use milena_runtime::telemetry::client_metrics::{ClientQuery, ClientsQuery};
-use milena_runtime::telemetry::topic_rates::{
-    RecentTopicRatesQuery, TopicRatesQuery, TopicSizesQuery,
-};
+use milena_runtime::telemetry::topic_rates::{TopicRatesQuery, TopicSizesQuery};
 
 use crate::broker::Broker;
 use crate::controller::disk_status::DiskCheckQuery;
@@ -142,10 +140,6 @@ reports! {
     TopicSizes: TopicSizesQuery {
         build: broker.metrics.observed.rates.sizes(),
         hide: view.retain_topics(report),
-    }
-    RecentTopicRates: RecentTopicRatesQuery<'_> {
-        build: broker.metrics.observed.rates.recent(name),
-        hide: visibility::clear_if_hidden(view, AclResource::Topic(name), report),
     }
     TopicHistory: TopicHistoryQuery<'_> {
         build: broker.metrics.observed.rates.history(name),

@@ -4,7 +4,6 @@
 //! metadata records. The response is sent once the active controller's node has applied them. From
 //! version 6, topics beyond the client's quota are rejected (KIP-599).
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +12,6 @@ use milena_cluster::controller::topics::{CreatedTopic, NewTopic};
 use milena_cluster::controller::{ControllerDecision, ControllerError};
 use milena_cluster::coordinator::placement::coordinator_topic_id;
 use milena_cluster::metadata::image::{ConfigResource, INTERNAL_TOPICS};
-use milena_cluster::request_limits::MAX_CHANGES;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::create_topics::{
     CreateTopicsConfigResult, CreateTopicsRequest, CreateTopicsResponse, CreateTopicsTopic,
@@ -22,13 +20,11 @@ use milena_protocol::api::create_topics::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
-use milena_reports::command::legacy;
 use milena_runtime::config::ConfigWarning;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 use milena_runtime::system::entropy::new_uuid;
 
-use super::execute_command;
 use crate::broker::Broker;
 use crate::request_steps::{client_change, forward, resolve, schedule_target, throttle};
 
@@ -65,45 +61,7 @@ pub(super) async fn create_implicitly(
     handle(broker.clone(), RequestContext { api, version, ..context.clone() }, request).await
 }
 
-/// Executes the commands that an earlier release has sent as topics, and creates the other topics.
 async fn decide(
-    broker: Arc<Broker>,
-    context: RequestContext,
-    mut request: CreateTopicsRequest,
-) -> CreateTopicsResponse {
-    let mut response = CreateTopicsResponse::default();
-    let (topics, validate_only) = (std::mem::take(&mut request.topics), request.validate_only);
-    // The controller rejects too many topics, and those that are named twice.
-    let is_within_limit = topics.len() <= MAX_CHANGES;
-    let mut seen = BTreeSet::new();
-    let names = topics.iter().map(|topic| topic.name.clone());
-    let repeated: BTreeSet<Text> = names.filter(|it| !seen.insert(it.clone())).collect();
-    for topic in topics {
-        let is_valid = is_within_limit && !repeated.contains(&topic.name);
-        let Some(command) = legacy::command_in_topic(&topic).filter(|_| is_valid) else {
-            request.topics.push(topic);
-            continue;
-        };
-        let result = execute_command::execute(&broker, &context, command, validate_only).await;
-        response.throttle_time_ms = response.throttle_time_ms.max(result.throttle_time_ms);
-        response.topics.push(CreateTopicsTopicResult {
-            topic_id: result.topic_id,
-            error_message: result.error_message,
-            num_partitions: result.num_partitions,
-            replication_factor: result.replication_factor,
-            ..fault(topic.name, result.error_code, None)
-        });
-    }
-    let created = create(broker, context, request).await;
-    response.throttle_time_ms = response.throttle_time_ms.max(created.throttle_time_ms);
-    response.topics.extend(created.topics);
-    // A topic that is named twice has one result.
-    let mut responded = BTreeSet::new();
-    response.topics.retain(|topic| responded.insert(topic.name.clone()));
-    response
-}
-
-async fn create(
     broker: Arc<Broker>,
     context: RequestContext,
     request: CreateTopicsRequest,
@@ -135,7 +93,7 @@ async fn create(
         }
     }
     let names: Vec<Text> = allowed.iter().map(|topic| topic.name.clone()).collect();
-    let new: Vec<NewTopic> = allowed.into_iter().map(|it| new_topic(&broker, it)).collect();
+    let new: Vec<NewTopic> = allowed.into_iter().map(new_topic).collect();
     let keys = new.iter().flat_map(|topic| &topic.configs).map(|(name, _)| &**name);
     let without_effect = ConfigWarning::without_effect(ConfigResource::TOPIC, keys);
     let mutations = broker.limits.quotas().mutations(&context, context.version >= 6);
@@ -169,7 +127,7 @@ async fn create(
     CreateTopicsResponse { throttle_time_ms: throttle::millis(wait), topics }
 }
 
-fn new_topic(broker: &Broker, topic: CreateTopicsTopic) -> NewTopic {
+fn new_topic(topic: CreateTopicsTopic) -> NewTopic {
     let mut id = new_uuid();
     // The request of another node's coordinator cannot carry the id that it has chosen.
     if INTERNAL_TOPICS.contains(&topic.name.as_str()) {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures_util::FutureExt as _;
 use milena_cluster::configs::broker_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX as LETTER_PREFIX;
 use milena_cluster::configs::{
     ConfigDescription, ConfigResolver, describe_broker, describe_client_metrics, describe_group_of,
@@ -19,21 +18,17 @@ use milena_protocol::api::describe_configs::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
-use milena_reports::status::StatusKind;
 use milena_runtime::request::RequestContext;
-use milena_runtime::security::{AclOperation, AclResource};
+use milena_runtime::security::AclOperation;
 use milena_runtime::telemetry::broker_loggers::{self, BROKER_LOGGER};
 
 use super::incremental_alter_configs::check_config_permission;
 use crate::broker::Broker;
-use crate::reports::{required_operation, visible_report};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
-/// The longest text that one setting can have in the protocol.
-const MAX_PART_BYTES: usize = 32_000;
 
 /// Counts a request's resources of the types that have a configuration under any name.
 #[derive(Default)]
@@ -112,9 +107,6 @@ fn describe(
     // An empty list means all keys, as null does.
     let wanted = requested.configuration_keys.as_deref().filter(|keys| !keys.is_empty());
     let resource = (requested.resource_type, &**name);
-    if let Some(observed) = observed(broker, context, requested) {
-        return observed;
-    }
     check_config_permission(broker, context, AclOperation::DescribeConfigs, resource)
         .map_err(|denied| (denied, denied.text().unwrap_or_default().into()))?;
     let invalid = |message: String| Err((ErrorCode::INVALID_REQUEST, message));
@@ -164,46 +156,6 @@ fn linkage(linkage: TopicLinkage) -> DescribeConfigsConfig {
         read_only: true,
         ..Default::default()
     }
-}
-
-/// Returns a status report, if only its hidden setting is requested. Earlier releases request them
-/// this way, instead of with DescribeNodeStatus, and need the same permission.
-fn observed(
-    broker: &Broker,
-    context: &RequestContext,
-    requested: &DescribeConfigsResource,
-) -> Option<Result<Vec<DescribeConfigsConfig>, (ErrorCode, String)>> {
-    let [key] = requested.configuration_keys.as_deref()? else { return None };
-    if requested.resource_type != BROKER || *requested.resource_name != *broker.node_id.to_string()
-    {
-        return None;
-    }
-    let (kind, name) = StatusKind::from_setting(key)?;
-    // No report that has a setting needs to wait.
-    let value = visible_report(broker, &context.peer.requester, kind, name).now_or_never()??;
-    let operation = required_operation(broker, &context.peer.requester, kind);
-    if !broker.allows(context, operation, AclResource::Cluster) {
-        let denied = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
-        return Some(Err((denied, denied.text().unwrap_or_default().into())));
-    }
-    let config = |part: &str| DescribeConfigsConfig {
-        name: key.clone(),
-        value: Some(part.into()),
-        read_only: true,
-        ..Default::default()
-    };
-    Some(Ok(parts_of(&value).map(config).collect()))
-}
-
-/// Splits a text into parts that the protocol can carry. The caller joins them again.
-fn parts_of(text: &str) -> impl Iterator<Item = &str> {
-    let mut rest = Some(text);
-    std::iter::from_fn(move || {
-        let whole = rest.take()?;
-        let (part, more) = whole.split_at(whole.floor_char_boundary(MAX_PART_BYTES));
-        rest = (!more.is_empty()).then_some(more);
-        Some(part)
-    })
 }
 
 /// Checks that the request is about this broker: each broker describes only itself.

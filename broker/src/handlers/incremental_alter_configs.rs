@@ -18,7 +18,6 @@ use milena_protocol::api::incremental_alter_configs::{
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_reports::command::{Command, legacy};
 use milena_runtime::config::{ConfigWarning, unknown_cordoned_dirs};
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::audit::AuditedChange;
@@ -26,7 +25,6 @@ use milena_runtime::security::{AclOperation, AclResource};
 use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_runtime::telemetry::broker_loggers::{self, BROKER_LOGGER};
 
-use super::execute_command;
 use crate::broker::Broker;
 use crate::request_steps::cordon::{CordonChange, is_this_broker};
 use crate::request_steps::dead_letter_topic::DeadLetterCheck;
@@ -39,16 +37,6 @@ pub async fn handle(
     context: RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    if let [resource] = &request.resources[..]
-        && resource.resource_name.is_empty()
-        && let Some(command) = legacy::command_in_setting(resource)
-    {
-        if let Ok(response) = forward::try_forward(&broker, &context, &request).await {
-            return response;
-        }
-        let result = execute(&broker, &context, resource, command, request.validate_only).await;
-        return IncrementalAlterConfigsResponse { responses: vec![result], ..Default::default() };
-    }
     let (loggers, others): (Vec<_>, Vec<_>) =
         request.resources.into_iter().partition(|it| it.resource_type == BROKER_LOGGER);
     let validate_only = request.validate_only;
@@ -67,12 +55,6 @@ pub async fn handle(
             continue;
         }
         let (kind, name) = (resource.resource_type, &resource.resource_name);
-        if !name.is_empty()
-            && let Some(command) = legacy::command_in_setting(&resource)
-        {
-            responded.push(execute(&broker, &context, &resource, command, validate_only).await);
-            continue;
-        }
         let settings = Vec::from_iter(resource.configs.iter().map(|it| {
             let is_deleted = Change::from_number(it.config_operation) == Some(Change::Delete);
             (&*it.name, it.value.as_deref().filter(|_| !is_deleted))
@@ -121,26 +103,6 @@ fn cordon_change(
     let key = broker_keys::CORDONED_LOG_DIRS.name();
     let config = own.configs.iter().find(|it| it.name.as_str() == key)?;
     Some(CordonChange::new(Change::from_number(config.config_operation)?, config.value.as_deref()))
-}
-
-/// Executes a command that an earlier release has sent as a setting.
-async fn execute(
-    broker: &Arc<Broker>,
-    context: &RequestContext,
-    resource: &IncrementalAlterConfigsResource,
-    command: Result<Command, String>,
-    validate_only: bool,
-) -> IncrementalAlterConfigsResourceResponse {
-    let result = match command {
-        Ok(command) => execute_command::execute(broker, context, command, validate_only).await,
-        Err(message) => execute_command::malformed(&message),
-    };
-    IncrementalAlterConfigsResourceResponse {
-        error_code: result.error_code,
-        error_message: result.error_message,
-        resource_type: resource.resource_type,
-        resource_name: resource.resource_name.detach(),
-    }
 }
 
 /// Handles a reload request in a resource. Returns the response, unless other changes remain.

@@ -28,12 +28,7 @@ pub async fn status(admin: &Admin) -> CliResult<Option<CaStatus>> {
         match timeout(BROKER_TIMEOUT, query(admin, broker.node_id, &CaStatusQuery)).await {
             Ok(Ok(status)) => return Ok(status),
             Ok(Err(error)) if is_denied(&error) => {
-                // An earlier release without a CA denies the query unless it may read settings.
-                // The quorum needs only Describe, like the state of a CA.
-                return match admin.describe_quorum().await {
-                    Err(error) if is_denied(&error) => Err(CliError::Cannot(DENIED.to_owned())),
-                    _ => Ok(None),
-                };
+                return Err(CliError::Cannot(DENIED.to_owned()));
             }
             Ok(Err(error)) => failure = error.into(),
             Err(_) => {}

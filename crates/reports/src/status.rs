@@ -1,13 +1,10 @@
 //! Typed queries for the reports that a broker keeps about itself.
 //!
-//! They travel as DescribeNodeStatus requests. Earlier releases serve some of the reports as hidden
-//! broker settings instead, which [`query`] falls back to.
+//! They travel as DescribeNodeStatus requests.
 
 use milena_client::admin::Admin;
 use milena_client::connection::Connection;
 use milena_client::{ClientError, Refused};
-use milena_cluster::metadata::image::ConfigResource;
-use milena_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
@@ -22,8 +19,6 @@ pub enum StatusKind {
     Observations = 1,
     /// The current throughput of the busiest topics.
     TopicRates = 2,
-    /// The throughput of one topic in the last ten minutes.
-    RecentTopicRates = 3,
     /// The connected clients.
     Clients = 4,
     /// All metrics of one client.
@@ -70,11 +65,10 @@ pub enum StatusKind {
 
 impl StatusKind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 24] = [
         Self::Health,
         Self::Observations,
         Self::TopicRates,
-        Self::RecentTopicRates,
         Self::Clients,
         Self::Client,
         Self::Ca,
@@ -114,47 +108,6 @@ impl StatusKind {
     pub fn from_number(number: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| *kind as i8 == number)
     }
-
-    /// Parses the key of a hidden broker setting into the kind and the name that it stands for.
-    pub fn from_setting(key: &str) -> Option<(Self, &str)> {
-        Self::ALL.into_iter().find_map(|kind| {
-            let prefix = kind.setting()?;
-            let name = key.strip_prefix(prefix)?;
-            (name.is_empty() || prefix.ends_with(':')).then_some((kind, name))
-        })
-    }
-
-    /// The hidden broker setting under which earlier releases serve and request this report. A name
-    /// follows the colon.
-    fn setting(self) -> Option<&'static str> {
-        match self {
-            Self::Observations => Some("milena.observations"),
-            Self::TopicRates => Some("milena.topic.rates"),
-            Self::RecentTopicRates => Some("milena.topic.history:"),
-            Self::Clients => Some("milena.clients"),
-            Self::Client => Some("milena.client:"),
-            Self::Ca => Some("milena.ca.status"),
-            Self::Health
-            | Self::Tier
-            | Self::TierFlush
-            | Self::TierUpload
-            | Self::Mirrors
-            | Self::MirrorProgress
-            | Self::MirrorCheck
-            | Self::DiskCheck
-            | Self::PathProbe
-            | Self::Queue
-            | Self::Backlog
-            | Self::ZooKeeper
-            | Self::NodeHistory
-            | Self::TopicHistory
-            | Self::GroupHistory
-            | Self::TopicSizes
-            | Self::Load
-            | Self::Controller
-            | Self::Balance => None,
-        }
-    }
 }
 
 /// A request for one kind of report.
@@ -172,19 +125,16 @@ pub trait StatusQuery {
     }
 }
 
-/// Sets the report type of a [`StatusQuery`]. Its JSON code is then compiled once, instead of in
-/// every crate that sends or receives the report.
+/// Sets the report type of a [`StatusQuery`], which travels as JSON.
 #[macro_export]
 macro_rules! json_report {
     ($report:ty) => {
         type Report = $report;
 
-        #[inline(never)]
         fn from_json(json: &str) -> Option<$report> {
             serde_json::from_str(json).ok()
         }
 
-        #[inline(never)]
         fn to_json(report: &$report) -> Option<String> {
             serde_json::to_string(report).ok()
         }
@@ -208,69 +158,14 @@ pub async fn query_over<Q: StatusQuery>(
     broker: NodeId,
     query: &Q,
 ) -> Result<Option<Q::Report>, ClientError> {
-    let json = if connection.version_of::<DescribeNodeStatusRequest>().is_ok() {
-        request_report(connection, broker, Q::KIND, query.name()).await?
-    } else {
-        request_setting(connection, broker, Q::KIND, query.name()).await?
-    };
-    Ok(std::str::from_utf8(&json).ok().and_then(Q::from_json))
-}
-
-async fn request_report(
-    connection: &Connection,
-    broker: NodeId,
-    kind: StatusKind,
-    name: &str,
-) -> Result<Vec<u8>, ClientError> {
-    let request = DescribeNodeStatusRequest { kind: kind as i8, name: name.into() };
+    if connection.version_of::<DescribeNodeStatusRequest>().is_err() {
+        return Ok(None);
+    }
+    let request = DescribeNodeStatusRequest { kind: Q::KIND as i8, name: query.name().into() };
     let response = connection.ask(&request).await?;
     if response.error_code != ErrorCode::UNSUPPORTED_VERSION {
-        check(response.error_code, broker)?;
+        Refused::check(response.error_code, None)
+            .map_err(|it| it.of(format!("broker {broker}")))?;
     }
-    Ok(response.report.into())
-}
-
-async fn request_setting(
-    connection: &Connection,
-    broker: NodeId,
-    kind: StatusKind,
-    name: &str,
-) -> Result<Vec<u8>, ClientError> {
-    let Some(prefix) = kind.setting() else { return Ok(Vec::new()) };
-    let key = format!("{prefix}{name}");
-    let resource = DescribeConfigsResource {
-        resource_type: ConfigResource::BROKER,
-        resource_name: broker.to_string().into(),
-        configuration_keys: Some(vec![key.as_str().into()]),
-    };
-    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    let mut json = Vec::new();
-    for result in connection.ask(&request).await?.results {
-        check(result.error_code, broker)?;
-        // A long value is split across several entries.
-        for part in result.configs.iter().filter(|config| *config.name == *key) {
-            json.extend_from_slice(part.value.as_deref().unwrap_or_default().as_bytes());
-        }
-    }
-    Ok(json)
-}
-
-fn check(code: ErrorCode, broker: NodeId) -> Result<(), ClientError> {
-    Refused::check(code, None).map_err(|refused| refused.of(format!("broker {broker}")))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_released_settings_name_a_report() {
-        let parse = StatusKind::from_setting;
-        assert_eq!(parse("milena.observations"), Some((StatusKind::Observations, "")));
-        assert_eq!(parse("milena.clients"), Some((StatusKind::Clients, "")));
-        assert_eq!(parse("milena.client:a:b"), Some((StatusKind::Client, "a:b")));
-        assert_eq!(parse("milena.topic.history:t"), Some((StatusKind::RecentTopicRates, "t")));
-        assert_eq!(parse("milena.clients.max"), None);
-        assert_eq!(parse("milena.client.metrics.series"), None);
-    }
+    Ok(std::str::from_utf8(&response.report).ok().and_then(Q::from_json))
 }

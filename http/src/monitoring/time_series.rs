@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use milena_admin::join::join_all;
 use milena_broker::access::AclResource;
-use milena_broker::monitoring::{RecentTopicRatesQuery, TopicRate, query_status};
+use milena_broker::monitoring::query_status;
 use milena_protocol::ids::NodeId;
 use milena_reports::history::{
     GroupHistoryQuery, Metric, NodeHistoryQuery, Samples, TimeSeries, TopicHistoryQuery,
@@ -91,14 +91,7 @@ impl HttpRequestContext {
                 Some(if is_visible { samples } else { Samples::default() })
             }
             Subject::Topic(topic) => {
-                let samples = query_status(broker, node, &TopicHistoryQuery(topic)).await.ok()?;
-                if samples.is_some() {
-                    return samples;
-                }
-                // An earlier release has the rates of the last ten minutes, and no sizes.
-                let rates =
-                    query_status(broker, node, &RecentTopicRatesQuery(topic)).await.ok()??;
-                Some(TopicRate::to_samples(&rates, Duration::ZERO))
+                query_status(broker, node, &TopicHistoryQuery(topic)).await.ok()?
             }
         }
     }

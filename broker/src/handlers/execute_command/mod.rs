@@ -12,7 +12,6 @@ use milena_protocol::api::execute_command::{ExecuteCommandRequest, ExecuteComman
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_reports::command::Command;
-use milena_reports::command::legacy::{self, LegacyRequest};
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
@@ -29,59 +28,22 @@ pub async fn handle(
     request: ExecuteCommandRequest,
 ) -> ExecuteCommandResponse {
     let Some(command) = Command::from_json(&request.command) else {
-        return malformed("the command is malformed, or needs a later release of Milena");
+        let message = "the command is malformed, or needs a later release of Milena";
+        let (error_code, error_message) = (ErrorCode::INVALID_REQUEST, Some(message.into()));
+        return ExecuteCommandResponse { error_code, error_message, ..Default::default() };
     };
     if matches!(command, Command::RestoreTopic(_)) {
         // The audit log has all new topics under one API.
         context.api = ApiKey::CreateTopics;
     }
-    if command.broker().is_none() {
-        let forwarded = match try_forward(&broker, &context, &request).await {
-            Err(ErrorCode::UNSUPPORTED_VERSION) => {
-                forward_legacy(&broker, &context, &command).await
-            }
-            forwarded => forwarded,
-        };
-        if let Ok(response) = forwarded {
-            return response;
-        }
+    if command.broker().is_none()
+        && let Ok(response) = try_forward(&broker, &context, &request).await
+    {
+        return response;
     }
-    execute(&broker, &context, command, false).await
-}
-
-/// Forwards a command to an active controller that does not have this API.
-async fn forward_legacy(
-    broker: &Broker,
-    context: &RequestContext,
-    command: &Command,
-) -> Result<ExecuteCommandResponse, ErrorCode> {
-    let in_version = |version| RequestContext { version, ..context.clone() };
-    match LegacyRequest::of(command).ok_or(ErrorCode::UNSUPPORTED_VERSION)? {
-        LegacyRequest::Setting(request) => {
-            try_forward(broker, &in_version(1), &request).await.map(legacy::setting_result)
-        }
-        LegacyRequest::Topic(request) => {
-            try_forward(broker, &in_version(7), &request).await.map(legacy::topic_result)
-        }
-    }
-}
-
-pub(super) fn malformed(message: &str) -> ExecuteCommandResponse {
-    let (error_code, error_message) = (ErrorCode::INVALID_REQUEST, Some(message.into()));
-    ExecuteCommandResponse { error_code, error_message, ..Default::default() }
-}
-
-/// Authorizes, executes and audits a command on this node, whichever request has carried it.
-pub(super) async fn execute(
-    broker: &Arc<Broker>,
-    context: &RequestContext,
-    command: Command,
-    validate_only: bool,
-) -> ExecuteCommandResponse {
-    let (broker, context) = (broker.clone(), context.clone());
     let executed = client_change::to_its_end(async move {
         let mut response = ExecuteCommandResponse::default();
-        if let Err(error) = run(&broker, &context, command, validate_only, &mut response).await {
+        if let Err(error) = run(&broker, &context, command, &mut response).await {
             response.error_code = error.code;
             response.error_message = Some(error.message.into());
         }
@@ -95,25 +57,23 @@ async fn run(
     broker: &Broker,
     context: &RequestContext,
     command: Command,
-    validate_only: bool,
     response: &mut ExecuteCommandResponse,
 ) -> Result<(), ControllerError> {
     authorize(broker, context, &command)?;
     let change = match command {
-        Command::Balance(_) | Command::Ca(_) if validate_only => None,
         Command::Balance(command) => Some(balancer::execute(&broker.balancer, command).await?),
         Command::Ca(command) => ca::execute(broker, context, command).await?,
         Command::Mirror(command) => {
             Some(mirror::execute(&broker.controllers.local, &broker.cluster_id, command).await?)
         }
         Command::LinkStep(step) => mirror::apply_step(&broker.controllers.local, step).await?,
-        Command::SkipDamaged(command) => skip_damaged::execute(broker, &command, validate_only)?,
+        Command::SkipDamaged(command) => Some(skip_damaged::execute(broker, &command)?),
         Command::AlterJobs(command) => {
             response.records = Box::pin(alter_jobs::execute(broker, context, &command)).await?;
             None
         }
         Command::RestoreTopic(command) => {
-            return restore_topic::execute(broker, context, command, validate_only, response).await;
+            return restore_topic::execute(broker, context, command, response).await;
         }
     };
     if let Some(change) = change {

@@ -20,8 +20,7 @@ use crate::request_steps::resolve::{self, TopicKey};
 pub(super) fn execute(
     broker: &Broker,
     command: &SkipDamaged,
-    validate_only: bool,
-) -> Result<Option<AuditedChange>, ControllerError> {
+) -> Result<AuditedChange, ControllerError> {
     let invalid = |message| Err(ControllerError::new(ErrorCode::INVALID_REQUEST, message));
     if command.broker != broker.node_id.0 {
         return invalid(format!("send this command to broker {}", command.broker));
@@ -36,10 +35,7 @@ pub(super) fn execute(
     if start >= end || !lost.any(|it| it.start_offset < end && start < it.end_offset) {
         return invalid(format!("{name}-{index} has no unrepairable damage at these offsets"));
     }
-    if validate_only {
-        return Ok(None);
-    }
     board.request_skip(log, Offset(start)..Offset(end));
     let change = format!("skip damaged offsets {start} to {} of partition {index}", end - 1);
-    Ok(Some(AuditedChange::new(audit::resource(AclResourceType::Topic, name), change)))
+    Ok(AuditedChange::new(audit::resource(AclResourceType::Topic, name), change))
 }

@@ -1,6 +1,6 @@
 //! Restores a deleted topic from the bucket: `milena topic restore`.
 
-use milena_cluster::controller::{ControllerDecision, ControllerError, MutationQuota};
+use milena_cluster::controller::{ControllerDecision, ControllerError};
 use milena_protocol::api::execute_command::ExecuteCommandResponse;
 use milena_reports::command::RestoreTopic;
 use milena_runtime::request::RequestContext;
@@ -15,7 +15,6 @@ pub async fn execute(
     broker: &Broker,
     context: &RequestContext,
     RestoreTopic { name, id }: RestoreTopic,
-    validate_only: bool,
     response: &mut ExecuteCommandResponse,
 ) -> Result<(), ControllerError> {
     let (authorizer, requester) = (&broker.security.authorizer, &context.peer.requester);
@@ -24,10 +23,7 @@ pub async fn execute(
     let mutations = broker.limits.quotas().mutations(context, true);
     let decided = client_change::decide(broker, context, move |controller, _| {
         let restore = |quota: &mut _| controller.restore_deleted_topic(&name, &id, quota);
-        let (ControllerDecision { records, response }, wait) = mutations.spend(|quota| {
-            if validate_only { restore(&mut MutationQuota::unlimited()) } else { restore(quota) }
-        });
-        let records = if validate_only { Vec::new() } else { records };
+        let (ControllerDecision { records, response }, wait) = mutations.spend(restore);
         ControllerDecision { records, response: (response, wait) }
     });
     let (restored, wait) = decided.await?;

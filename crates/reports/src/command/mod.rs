@@ -1,7 +1,6 @@
 //! Operators' commands for which Kafka has no API. They travel as ExecuteCommand requests.
 
 mod kinds;
-pub mod legacy;
 mod send;
 
 pub use kinds::{AlterJobs, CaCommand, Command, JobAction, RestoreTopic, SkipDamaged};

@@ -1,12 +1,10 @@
-//! Sends a command in the form that the broker understands.
+//! Sends a command to the node that executes it.
 
 use milena_client::admin::Admin;
 use milena_client::{ClientError, Refused};
-use milena_protocol::api::Request;
 use milena_protocol::api::execute_command::ExecuteCommandResponse;
 
 use super::kinds::Command;
-use super::legacy::{self, LegacyRequest};
 
 /// Has the cluster execute a command. An error code in the response becomes
 /// [`ClientError::Refused`].
@@ -14,14 +12,10 @@ pub async fn execute(
     admin: &Admin,
     command: &Command,
 ) -> Result<ExecuteCommandResponse, ClientError> {
-    let response = match send(admin, command, &command.to_request()).await {
-        Err(error @ ClientError::Unsupported { .. }) => match LegacyRequest::of(command)
-            .ok_or(error)?
-        {
-            LegacyRequest::Setting(it) => legacy::setting_result(send(admin, command, &it).await?),
-            LegacyRequest::Topic(it) => legacy::topic_result(send(admin, command, &it).await?),
-        },
-        response => response?,
+    let request = command.to_request();
+    let response = match command.broker() {
+        Some(node) => admin.client().broker(node).await?.ask(&request).await?,
+        None => admin.client().ask_controller(&request).await?,
     };
     let subject = match command {
         Command::Balance(_) => "the balancer".to_owned(),
@@ -34,15 +28,4 @@ pub async fn execute(
     Refused::check(response.error_code, response.error_message.as_deref())
         .map_err(|rejected| rejected.of(subject))?;
     Ok(response)
-}
-
-async fn send<R: Request>(
-    admin: &Admin,
-    command: &Command,
-    request: &R,
-) -> Result<R::Response, ClientError> {
-    match command.broker() {
-        Some(node) => admin.client().broker(node).await?.ask(request).await,
-        None => admin.client().ask_controller(request).await,
-    }
 }

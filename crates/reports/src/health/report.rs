@@ -90,7 +90,7 @@ impl BrokerReport {
         Ok(report)
     }
 
-    /// Assembles the report of a broker that runs an earlier release, or Apache Kafka.
+    /// Assembles the report of a broker that runs Apache Kafka.
     async fn request_in_parts(
         connection: &Connection,
         broker: NodeId,
@@ -99,12 +99,6 @@ impl BrokerReport {
         let directories = connection.ask(&without_partitions).await?;
         Refused::check(directories.error_code, None)
             .map_err(|refused| refused.of(format!("broker {broker}")))?;
-        let observations = match status::query_over(connection, broker, &ObservationsQuery).await {
-            Ok(observations) => observations,
-            // Apache Kafka treats the key as a setting, which needs another permission.
-            Err(ClientError::Refused { .. }) => None,
-            Err(error) => return Err(error),
-        };
         let mut long_transactions = Vec::new();
         // Version 0 cannot filter by duration.
         if connection.version_of::<ListTransactionsRequest>().is_ok_and(|version| version >= 1) {
@@ -115,7 +109,6 @@ impl BrokerReport {
         }
         Ok(Self {
             directories: directories.results.iter().map(DirectoryReport::from).collect(),
-            observations: observations.unwrap_or_default(),
             long_transactions,
             ..Self::default()
         })

@@ -17,8 +17,6 @@ use super::history::{INTERVAL, SPAN};
 
 /// The number of samples kept per topic.
 const SAMPLES: usize = (SPAN.as_secs() / INTERVAL.as_secs()) as usize;
-/// The number of samples that earlier releases expect.
-const RECENT_SAMPLES: usize = 60;
 /// The maximum number of topics with samples. Others have only their current values.
 const MAX_HISTORIES: usize = 1_000;
 /// The maximum number of topics in the list for other nodes.
@@ -40,19 +38,6 @@ pub struct TopicSizesQuery;
 impl StatusQuery for TopicSizesQuery {
     const KIND: StatusKind = StatusKind::TopicSizes;
     milena_reports::json_report!(BTreeMap<String, u64>);
-}
-
-/// Requests the last ten minutes of the named topic's rates, which earlier releases have too.
-#[derive(Clone, Copy, Debug)]
-pub struct RecentTopicRatesQuery<'a>(pub &'a str);
-
-impl StatusQuery for RecentTopicRatesQuery<'_> {
-    const KIND: StatusKind = StatusKind::RecentTopicRates;
-    milena_reports::json_report!(Vec<TopicRate>);
-
-    fn name(&self) -> &str {
-        self.0
-    }
 }
 
 /// A topic's throughput per second.
@@ -96,7 +81,7 @@ impl TopicRate {
     }
 
     /// Converts consecutive rates, oldest first, of which the last is `age` old.
-    pub fn to_samples(rates: &[Self], age: Duration) -> Samples {
+    fn to_samples(rates: &[Self], age: Duration) -> Samples {
         let mut samples = Samples::new(INTERVAL, age);
         let column = |value: fn(&Self) -> f32| rates.iter().map(value).map(f64::from);
         samples.insert(Metric::RecordsIn, column(|rate| rate.records_in));
@@ -244,13 +229,6 @@ impl TopicRates {
         sizes.filter(|(_, size)| *size > 0).map(|(topic, size)| (topic.clone(), size)).collect()
     }
 
-    /// Returns a topic's rates in the last ten minutes, oldest first, from its first traffic on.
-    pub fn recent(&self, topic: &str) -> Vec<TopicRate> {
-        let all = self.0.lock().topics.get(topic).map(TopicSeries::expand).unwrap_or_default();
-        let recent = all.iter().skip(all.len().saturating_sub(RECENT_SAMPLES));
-        recent.map(|sample| sample.rate).skip_while(TopicRate::is_idle).collect()
-    }
-
     /// Returns a topic's rates and size in the last hour.
     pub fn history(&self, topic: &str) -> Samples {
         let table = self.0.lock();
@@ -286,7 +264,6 @@ mod tests {
         assert_eq!(rates.busiest()["t0"], expected);
         sample(&rates, 1, [100, 5_000, 2_000], 5_700);
         assert!(rates.busiest().is_empty());
-        assert_eq!(rates.recent("t0"), [expected, TopicRate::default()]);
         let history = rates.history("t0");
         assert_eq!(history.values(Metric::BytesIn), [0.0, 500.0, 0.0].map(Some));
         assert_eq!(history.values(Metric::Size), [700.0, 5_700.0, 5_700.0].map(Some));
@@ -308,7 +285,6 @@ mod tests {
         (0..=SAMPLES).for_each(|_| sample(&rates, 1, [1, 10, 0], 10));
         assert_eq!(stored_samples(&rates), 0);
         assert_eq!(rates.history("t0").values(Metric::Size), [Some(10.0); SAMPLES]);
-        assert!(rates.recent("t0").is_empty());
     }
 
     #[test]

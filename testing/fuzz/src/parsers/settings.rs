@@ -3,20 +3,15 @@
 use milena_client::http_client::HttpUrl;
 use milena_cluster::client_metrics::{ClientAttributes, ClientPatterns};
 use milena_cluster::configs::{self, Secret};
-use milena_cluster::metadata::image::ConfigResource;
 use milena_cluster::metadata::snapshot;
 use milena_cluster::pattern::{Alphabet, NamePattern, PatternError, StepBudget};
 use milena_cluster::quorum::QuorumState;
 use milena_cluster::replica::ThrottledPartitions;
 use milena_coordinators::group::consumer::compile_expression;
 use milena_coordinators::share::state::SharePartitionKey;
-use milena_protocol::api::incremental_alter_configs::{
-    IncrementalAlterConfigsConfig, IncrementalAlterConfigsResource,
-};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
 use milena_protocol::record::expected_offset::OffsetConflict;
-use milena_reports::command::legacy::command_in_setting;
 use milena_reports::format::duration::{format_duration, parse_duration};
 use milena_reports::format::setting::{parse_quota, parse_size, remove_unit, with_unit};
 use milena_reports::format::timestamp;
@@ -154,7 +149,6 @@ static SMALL_TEXTS: &[TextParser] = &[
     (&["info,milena_broker::replicas=debug"], |text| {
         Ok(!LoggerLevels::new(text, drop).all().is_empty())
     }),
-    (&["orders:0:10:20"], read_skip_command),
 ];
 
 pub fn small_texts() -> Harness {
@@ -165,17 +159,6 @@ pub fn small_texts() -> Harness {
 /// crate, whose Unicode support is not compiled in.
 fn ascii(url: &str) -> String {
     url.chars().filter(char::is_ascii).collect()
-}
-
-/// The form in which earlier releases send `topic skip-damaged`.
-fn read_skip_command(text: &str) -> Outcome {
-    let (name, value) = ("milena.skip.damaged".into(), Some(text.into()));
-    let resource = IncrementalAlterConfigsResource {
-        resource_type: ConfigResource::BROKER,
-        resource_name: "1".into(),
-        configs: vec![IncrementalAlterConfigsConfig { name, config_operation: 0, value }],
-    };
-    Ok(matches!(command_in_setting(&resource), Some(Ok(_))))
 }
 
 static NAME_PATTERNS: &[TextParser] = &[

@@ -5,14 +5,13 @@ use std::os::unix::fs::FileExt as _;
 use milena_client::dead_letters::NOTES_TOPIC;
 use milena_harness::command::CommandLine;
 use milena_harness::process::Connection;
-use milena_harness::process::broker::{
-    BROKER, create, describe_configs, large, produce, until, until_produced,
-};
+use milena_harness::process::broker::{create, large, produce, until, until_produced};
 use milena_harness::process::cluster::topic;
 use milena_harness::settings::FAST_SCRUBBER;
 use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::record::{BatchBuilder, BatchOptions};
+use milena_reports::status::StatusKind;
 use serde_json::json;
 
 use super::caller_fixture::{ADMIN, AuditedNode, PASSWORD};
@@ -135,9 +134,12 @@ fn health_reports_damage_without_naming_topics_that_the_caller_may_not_describe(
     }
     let segment = node.directory.path().join("secret-0/00000000000000000000.log");
     std::fs::File::options().write(true).open(segment).unwrap().write_all_at(b"x", 999).unwrap();
-    let id = topic(&mut admin, "secret").partitions[0].leader_id.to_string();
     let observe = |connection: &mut Connection| {
-        format!("{:?}", describe_configs(connection, BROKER, &id, &["milena.observations"]))
+        let request = DescribeNodeStatusRequest {
+            kind: StatusKind::Observations as i8,
+            ..Default::default()
+        };
+        String::from_utf8_lossy(&connection.ask(&request, 0).report).into_owned()
     };
     until("the damage is found", || observe(&mut admin).contains("secret"));
     let observations = observe(&mut node.connect_as("alice"));

@@ -9,13 +9,13 @@ use milena_auth::join_token::{JoinSecret, JoinToken};
 use milena_auth::node_certificate::{NodeCertificate, NodeKey};
 use milena_auth::rustls::{ClientConnection, StreamOwned};
 use milena_auth::tls::{PinnedCa, pinned_client_config};
-use milena_broker::tools::{CA_PROTOCOL, CaRequest, CertificateRequest, SHARED_JOIN_PROTOCOL};
-use milena_client::admin::{Admin, ConfigChange, Resource};
+use milena_broker::tools::{CA_PROTOCOL, CaRequest, CertificateRequest};
+use milena_client::admin::Admin;
 use milena_client::settings::{ClientSettings, PropertiesFile};
 use milena_harness::command::{CommandLine, assert_contains, failed, stderr};
 use milena_harness::process::broker::until;
 use milena_harness::process::secure_node::SecureNode;
-use milena_reports::command::CaCommand;
+use milena_reports::command::{CaCommand, Command, execute};
 
 /// Sends a request, and disconnects after the first byte of the response.
 fn send_and_disconnect(token: &JoinToken, protocol: &[u8], request: &[u8]) {
@@ -48,14 +48,6 @@ fn a_token_is_used_up_although_its_joiner_disconnects() {
         certificate: CertificateRequest { csr, hosts: Vec::new() },
     };
     send_and_disconnect(&token, CA_PROTOCOL, &serde_json::to_vec(&request).unwrap());
-    assert_is_used_up_and_audited(&node, &token);
-}
-
-#[test]
-fn a_token_of_the_shared_identity_is_used_up_although_its_joiner_disconnects() {
-    let node = SecureNode::founder_with_shared_identity();
-    let token: JoinToken = node.token().parse().unwrap();
-    send_and_disconnect(&token, SHARED_JOIN_PROTOCOL, &token.secret.to_bytes());
     assert_is_used_up_and_audited(&node, &token);
 }
 
@@ -117,11 +109,9 @@ async fn token_of_new_user(node: &SecureNode, user: &str) -> String {
     let secret = JoinSecret::random(SystemTime::now(), Duration::from_secs(3600)).unwrap();
     let expires_at_ms = i64::try_from(secret.expires_at * 1000).unwrap();
     let command = CaCommand::AddJoinToken { hash: secret.hash(), expires_at_ms };
-    let command = serde_json::to_string(&command).unwrap();
-    let change = [ConfigChange::Set("milena.ca.command".to_owned(), command)];
     let settings = ClientSettings::read(PropertiesFile { profile: None, path }).unwrap();
     let admin = Admin::new(node.client(&settings).await);
-    admin.alter_configs(&Resource::AllBrokers, &change, false).await.unwrap();
+    execute(&admin, &Command::Ca(command)).await.unwrap();
     JoinToken { secret, ..node.token().parse().unwrap() }.to_string()
 }
 
