@@ -5,7 +5,7 @@ mod sample;
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use milena_protocol::api::{fetch, node_fetch, offset_commit, produce};
+use milena_protocol::api::{fetch, offset_commit, produce};
 use milena_protocol::codec::{MEMORY_SLACK_BYTES, Records, SPLICE_MIN_BYTES};
 use milena_protocol::coordinator_record::offset::OffsetCommitValue;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
@@ -80,7 +80,6 @@ fn the_codecs_agree_on_random_messages() {
     compare_random::<produce::ProduceRequest>();
     compare_random::<produce::ProduceResponse>();
     compare_random::<fetch::FetchRequest>();
-    compare_random::<node_fetch::FetchRequest>();
     compare_random::<fetch::FetchResponse>();
     compare_random::<offset_commit::OffsetCommitRequest>();
     compare_random::<offset_commit::OffsetCommitResponse>();
@@ -140,22 +139,22 @@ fn produce_response(name: &str, sizes: &[usize]) -> produce::ProduceResponse {
     produce::ProduceResponse { responses: vec![topic; 2], ..Default::default() }
 }
 
-fn fetch_request(name: &str, sizes: &[usize]) -> node_fetch::FetchRequest {
-    let replica_log = node_fetch::FetchReplicaLog {
+fn fetch_request(name: &str, sizes: &[usize]) -> fetch::FetchRequest {
+    let replica_log = fetch::FetchReplicaLog {
         followed_epoch: LeaderEpoch(3),
         epochs: Vec::new(),
         reserved_end: Offset(4),
         is_full: true,
     };
-    let partition = node_fetch::FetchPartition {
+    let partition = fetch::FetchPartition {
         replica_directory_id: Uuid([5; 16]),
         high_watermark: Offset(6),
         replica_log,
         ..Default::default()
     };
     let partitions = vec![partition; sizes.len()];
-    let topic = node_fetch::FetchTopic { topic: name.into(), topic_id: Uuid([2; 16]), partitions };
-    node_fetch::FetchRequest {
+    let topic = fetch::FetchTopic { topic: name.into(), topic_id: Uuid([2; 16]), partitions };
+    fetch::FetchRequest {
         cluster_id: Some("cluster".into()),
         replica_state: fetch::FetchReplicaState { replica_id: NodeId(1), ..Default::default() },
         topics: vec![topic; 2],

@@ -5,11 +5,12 @@
 use std::sync::Arc;
 
 use milena_cluster::controller::ControllerDecision;
+use milena_cluster::release::{Release, UpgradeObstacle};
 use milena_cluster::wire::ControllerApi;
+use milena_protocol::api::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use milena_protocol::api::broker_registration::{
     BrokerRegistrationRequest, BrokerRegistrationResponse,
 };
-use milena_protocol::api::node_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_runtime::request::RequestContext;
@@ -36,9 +37,9 @@ macro_rules! node_requests {
 }
 node_requests!(
     allocate_producer_ids::AllocateProducerIdsRequest.broker_id,
-    node_alter_partition::AlterPartitionRequest.broker_id,
+    alter_partition::AlterPartitionRequest.broker_id,
     assign_replicas_to_dirs::AssignReplicasToDirsRequest.broker_id,
-    node_heartbeat::BrokerHeartbeatRequest.broker_id,
+    broker_heartbeat::BrokerHeartbeatRequest.broker_id,
     broker_registration::BrokerRegistrationRequest.broker_id,
     controller_registration::ControllerRegistrationRequest.controller_id
 );
@@ -87,6 +88,11 @@ pub async fn registration(
     }
     if request.cluster_id != broker.cluster_id {
         return request.reject(ErrorCode::INCONSISTENT_CLUSTER_ID);
+    }
+    let supported = |name: &str| request.features.iter().find(|it| it.name == name);
+    if Release::of(|name| supported(name).map(|it| it.max_supported_version)) == Release::Older {
+        // The response has no message, so that broker cannot say why it is rejected.
+        error!("broker {} {}", request.broker_id, UpgradeObstacle::OlderRelease);
     }
     decide_for_node(&broker, request).await
 }

@@ -12,7 +12,7 @@ use milena_cluster::configs::queues::{SCHEDULE_GROUP, has_key_order};
 use milena_cluster::request_limits::check_partitions;
 use milena_coordinators::group::{GroupRequest, SharePartitions};
 use milena_coordinators::share::state::{SharePartitionKey, ShareStateSummary};
-use milena_protocol::api::node_share::{
+use milena_protocol::api::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
     DescribeShareGroupOffsetsRequestTopic, DescribeShareGroupOffsetsResponse,
     DescribeShareGroupOffsetsResponseGroup, DescribeShareGroupOffsetsResponsePartition,

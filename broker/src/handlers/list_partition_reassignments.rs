@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use milena_cluster::controller::ControllerDecision;
 use milena_cluster::wire::list_reassignments;
-use milena_protocol::api::node_reassignments::{
+use milena_protocol::api::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 use milena_protocol::error_code::ErrorCode;

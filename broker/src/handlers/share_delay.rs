@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use milena_client::admin::TopicPartition;
 use milena_cluster::metadata::image::TopicImage;
-use milena_protocol::api::node_share::WaitingRecords;
+use milena_protocol::api::describe_share_group_offsets::WaitingRecords;
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Timestamp};
 use tokio::time::timeout;
 

@@ -18,13 +18,13 @@ use milena_protocol::api::describe_groups::DescribeGroupsRequest;
 use milena_protocol::api::describe_log_dirs::DescribeLogDirsRequest;
 use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
 use milena_protocol::api::describe_producers::DescribeProducersRequest;
+use milena_protocol::api::describe_share_group_offsets::DescribeShareGroupOffsetsRequest;
 use milena_protocol::api::describe_transactions::DescribeTransactionsRequest;
+use milena_protocol::api::fetch::FetchRequest;
 use milena_protocol::api::init_producer_id::InitProducerIdRequest;
 use milena_protocol::api::list_groups::ListGroupsRequest;
 use milena_protocol::api::list_offsets::ListOffsetsRequest;
 use milena_protocol::api::list_transactions::ListTransactionsRequest;
-use milena_protocol::api::node_fetch::FetchRequest;
-use milena_protocol::api::node_share::DescribeShareGroupOffsetsRequest;
 use milena_protocol::api::offset_commit::OffsetCommitRequest;
 use milena_protocol::api::offset_delete::OffsetDeleteRequest;
 use milena_protocol::api::offset_fetch::OffsetFetchRequest;
@@ -261,11 +261,8 @@ impl Rule for DescribeConfigsRequest {
     const IS_QUERY: bool = true;
 
     fn is_authorized(&self, caller: &Caller<'_>) -> bool {
-        // The other broker would report its observations with names that the caller must not see.
-        let mut keys = self.resources.iter().flat_map(|it| it.configuration_keys.iter().flatten());
         caller.may(DescribeConfigs, Cluster)
             && self.resources.iter().all(|resource| resource.resource_type == BROKER)
-            && !keys.any(|key| StatusKind::from_setting(key).is_some())
     }
 }
 

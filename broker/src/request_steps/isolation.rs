@@ -1,8 +1,8 @@
 //! Selects the requests that an isolated broker sends elsewhere.
 
 use milena_cluster::liveness::ServedTopics;
+use milena_protocol::api::fetch::FetchRequest;
 use milena_protocol::api::metadata::MetadataRequest;
-use milena_protocol::api::node_fetch::FetchRequest;
 use milena_protocol::api::produce::ProduceRequest;
 use milena_protocol::api::share_fetch::ShareFetchRequest;
 use milena_protocol::api::{ApiKey, Request};

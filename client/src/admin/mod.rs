@@ -46,7 +46,7 @@ pub use elect::{ElectedPartitions, Election};
 pub use features::LevelChange;
 pub use groups::ListedGroup;
 pub use loggers::Logger;
-pub use milena_protocol::api::node_share::WaitingRecords;
+pub use milena_protocol::api::describe_share_group_offsets::WaitingRecords;
 pub use outcomes::TransactionOutcomes;
 pub use quotas::{QuotaEntity, QuotaSubject, Quotas};
 pub use reassign::{ChangedPartition, Move, Reassignment};

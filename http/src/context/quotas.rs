@@ -3,7 +3,7 @@
 
 use milena_broker::admission::ClientQuota;
 use milena_cluster::quota::QuotaKind;
-use milena_protocol::api::node_fetch::FetchRequest;
+use milena_protocol::api::fetch::FetchRequest;
 
 use crate::context::request_context::HttpRequestContext;
 

@@ -7,7 +7,7 @@ use milena_coordinators::share::partition::AcknowledgeType;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::acknowledge_receipts::Receipt;
 use milena_protocol::api::acquire_records::{AcquireRecordsPartition, AcquireRecordsResponse};
-use milena_protocol::api::node_fetch::FetchRequest;
+use milena_protocol::api::fetch::FetchRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset};
 use milena_runtime::system::blocking;

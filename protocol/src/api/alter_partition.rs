@@ -2,14 +2,15 @@
 //! partitions (KIP-497).
 //!
 //! Version 3 adds the broker epoch of each replica.
+//!
+//! Only Milena knows the fields with tags from 10000. Apache Kafka skips them.
 
 use super::request;
 use crate::error_code::ErrorCode;
 use crate::ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use crate::message;
 
-/// Declares the request, with further fields for each partition.
-macro_rules! alter_request { ($($each:tt)*) => { message! {
+message! {
     /// The changes.
     pub struct AlterPartitionRequest: 2..=3, flexible 0 {
         broker_id: NodeId [0..],
@@ -33,14 +34,10 @@ macro_rules! alter_request { ($($each:tt)*) => { message! {
         leader_recovery_state: i8 [1..],
         /// Incremented on every change to the partition.
         partition_epoch: i32 [0..],
-        $($each)*
+        /// If it is above the leader epoch, the leader continues in it, and the ISR stays.
+        min_leader_epoch: LeaderEpoch [0.., tag 10000, default LeaderEpoch::NONE],
     }
-} } }
-pub(super) use alter_request;
 
-alter_request! {}
-
-message! {
     /// A replica and its broker epoch.
     pub struct AlterPartitionBrokerState {
         broker_id: NodeId [3..],

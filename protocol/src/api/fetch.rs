@@ -3,6 +3,8 @@
 //! Version 4 added isolation levels, 5 the log start offset, 7 fetch sessions (KIP-227), 9 leader
 //! epochs, 10 zstd, 11 the client's rack (KIP-392), 12 diverging epochs (KIP-595), 13 topic ids, 15
 //! the replica's state as a tagged field, 17 directory ids, 18 the replica's high watermark.
+//!
+//! Only Milena knows the fields with tags from 10000. Apache Kafka skips them.
 
 use super::request;
 use crate::codec::specialized::specialized;
@@ -11,8 +13,7 @@ use crate::error_code::ErrorCode;
 use crate::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, Uuid};
 use crate::message;
 
-/// Declares the request, with further fields for each partition.
-macro_rules! fetch_request { ($($fields:tt)*) => { message! {
+message! {
     /// Fetches records from given offsets on.
     pub struct FetchRequest: 4..=18, flexible 12, codec specialized {
         /// The cluster id, validated between controllers. Null skips the validation.
@@ -64,14 +65,10 @@ macro_rules! fetch_request { ($($fields:tt)*) => { message! {
         replica_directory_id: Uuid [17.., tag 0],
         /// The high watermark that the replica knows; the largest integer if it sends none.
         high_watermark: Offset [18.., tag 1, default Offset(i64::MAX)],
-        $($fields)*
+        /// Apache Kafka skips this field.
+        replica_log: FetchReplicaLog [12.., tag 10000],
     }
-} } }
-pub(super) use fetch_request;
 
-fetch_request! {}
-
-message! {
     pub struct FetchReplicaState, codec specialized {
         /// The broker id of the follower; −1 for a consumer, −2 for a tool that reads up to the log
         /// end.
@@ -166,6 +163,37 @@ message! {
     }
 }
 
-specialized! { except FetchNodeEndpoint, FetchEpochEndOffset, FetchCurrentLeader, FetchSnapshotId }
+message! {
+    /// What a leader needs to know about a follower's log.
+    pub struct FetchReplicaLog, codec specialized {
+        /// The newest epoch whose leader's log the follower's was a prefix of; −1 if unknown, and
+        /// the largest integer if the fetcher sends none.
+        followed_epoch: LeaderEpoch [12.., default LeaderEpoch(i32::MAX)],
+        /// The last epochs of its log; empty once it has followed the current leader.
+        epochs: Vec<FetchEpochStart> [12..],
+        /// The end of the lost offsets that it skips if it leads next, or −1.
+        reserved_end: Offset [12.., tag 0, default Offset::NONE],
+        /// Whether its disk is full, and it could not store the last response.
+        is_full: bool [12.., tag 1],
+    }
+
+    /// An epoch and the offset of its first record.
+    pub struct FetchEpochStart {
+        epoch: LeaderEpoch [12..],
+        start_offset: Offset [12..],
+    }
+}
+
+impl FetchReplicaLog {
+    /// The followed epoch, if the fetcher has sent one.
+    pub fn reported_epoch(&self) -> Option<LeaderEpoch> {
+        Some(self.followed_epoch).filter(|epoch| epoch.0 != i32::MAX)
+    }
+}
+
+specialized! {
+    except FetchEpochStart, FetchNodeEndpoint, FetchEpochEndOffset, FetchCurrentLeader,
+    FetchSnapshotId
+}
 
 request!(Fetch, FetchRequest => FetchResponse);

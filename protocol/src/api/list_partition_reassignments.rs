@@ -1,4 +1,6 @@
 //! ListPartitionReassignments (46), version 0: the reassignments in progress (KIP-455).
+//!
+//! Only Milena knows the fields with tags from 10000. Apache Kafka skips them.
 
 use super::request;
 use crate::codec::Text;
@@ -6,15 +8,15 @@ use crate::error_code::ErrorCode;
 use crate::ids::{NodeId, PartitionIndex};
 use crate::message;
 
-/// Declares the API, with further fields for the request, the response and each partition.
-macro_rules! list_reassignments { ({ $($ask:tt)* } { $($all:tt)* } $($each:tt)*) => { message! {
+message! {
     /// Lists reassignments.
     pub struct ListPartitionReassignmentsRequest: 0..=0, flexible 0 {
         /// The request timeout, in milliseconds.
         timeout_ms: i32 [0.., default 60_000],
         /// The topics; null means all.
         topics: Option<Vec<ListPartitionReassignmentsTopic>> [0.., nullable 0..],
-        $($ask)*
+        /// Whether to return the tagged fields of the response.
+        include_verdicts: bool [0.., tag 10000],
     }
 
     pub struct ListPartitionReassignmentsTopic {
@@ -29,7 +31,8 @@ macro_rules! list_reassignments { ({ $($ask:tt)* } { $($all:tt)* } $($each:tt)*)
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
         topics: Vec<ListPartitionReassignmentsTopicResponse> [0..],
-        $($all)*
+        /// The brokers that should get a new replica only if no other can take it.
+        avoided_brokers: Vec<NodeId> [0.., tag 10000],
     }
 
     pub struct ListPartitionReassignmentsTopicResponse {
@@ -45,12 +48,12 @@ macro_rules! list_reassignments { ({ $($ask:tt)* } { $($all:tt)* } $($each:tt)*)
         adding_replicas: Vec<NodeId> [0..],
         /// Replicas that a reassignment removes.
         removing_replicas: Vec<NodeId> [0..],
-        $($each)*
+        /// Why the reassignment is not complete, for display; empty if it is about to complete.
+        wait_reason: Text [0.., tag 10000],
+        /// Whether that reason is a fault, rather than a usual step of a reassignment.
+        is_blocked: bool [0.., tag 10001],
     }
-} } }
-pub(super) use list_reassignments;
-
-list_reassignments! { {} {} }
+}
 
 request!(
     ListPartitionReassignments,

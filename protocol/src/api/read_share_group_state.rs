@@ -1,13 +1,14 @@
 //! ReadShareGroupState (84), version 0: reads the state of share partitions (KIP-932).
+//!
+//! Only Milena knows the fields with tags from 10000. Apache Kafka skips them.
 
 use super::request;
 use crate::codec::Text;
 use crate::error_code::ErrorCode;
-use crate::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
+use crate::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
 use crate::message;
 
-/// Declares the API, with further fields for each state batch.
-macro_rules! read_state { ($($fields:tt)*) => { message! {
+message! {
     /// The share partitions.
     pub struct ReadShareGroupStateRequest: 0..=0, flexible 0 {
         group_id: Text [0..],
@@ -55,11 +56,10 @@ macro_rules! read_state { ($($fields:tt)*) => { message! {
         delivery_state: i8 [0..],
         /// The number of delivery attempts.
         delivery_count: i16 [0..],
-        $($fields)*
+        /// A time by which the last delivery of these records had failed; −1 if unknown, or if the
+        /// group has no retry backoff.
+        failed_at: Timestamp [0.., tag 10000, default Timestamp::NONE],
     }
-} } }
-pub(super) use read_state;
-
-read_state! {}
+}
 
 request!(ReadShareGroupState, ReadShareGroupStateRequest => ReadShareGroupStateResponse);

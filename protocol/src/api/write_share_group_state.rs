@@ -1,15 +1,17 @@
 //! WriteShareGroupState (85), versions 0–1: changes the state of share partitions (KIP-932).
 //!
 //! Version 1 added the count of completed deliveries.
+//!
+//! Only Milena knows the fields with tags from 10000. Apache Kafka skips them.
 
 use super::request;
 use crate::codec::Text;
+use crate::coordinator_record::share_state::ShareLoss;
 use crate::error_code::ErrorCode;
 use crate::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 use crate::message;
 
-/// Declares the API, with further fields for each partition of the request.
-macro_rules! write_state { ($($fields:tt)*) => { message! {
+message! {
     /// The changes.
     pub struct WriteShareGroupStateRequest: 0..=1, flexible 0 {
         group_id: Text [0..],
@@ -31,7 +33,8 @@ macro_rules! write_state { ($($fields:tt)*) => { message! {
         delivery_complete_count: i32 [1.., default -1],
         /// The states of ranges of records.
         state_batches: Vec<WriteShareGroupStateBatch> [0..],
-        $($fields)*
+        /// Each replaces the stored one of its kind.
+        losses: Vec<ShareLoss> [0.., tag 10000],
     }
 
     /// The state of a range of records.
@@ -60,9 +63,6 @@ macro_rules! write_state { ($($fields:tt)*) => { message! {
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
     }
-} } }
-pub(super) use write_state;
-
-write_state! {}
+}
 
 request!(WriteShareGroupState, WriteShareGroupStateRequest => WriteShareGroupStateResponse);

@@ -11,9 +11,10 @@ use milena_harness::process::cluster::topic;
 use milena_protocol::api::delete_share_group_state::DeleteShareGroupStateRequest;
 use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
 use milena_protocol::api::initialize_share_group_state::InitializeShareGroupStateRequest;
-use milena_protocol::api::node_share::{
-    ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
-    WriteShareGroupStateTopic,
+use milena_protocol::api::read_share_group_state::ReadShareGroupStateRequest;
+use milena_protocol::api::read_share_group_state_summary::ReadShareGroupStateSummaryRequest;
+use milena_protocol::api::write_share_group_state::{
+    WriteShareGroupStateRequest, WriteShareGroupStateTopic,
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use milena_cluster::quorum::EndQuorumEpochRequest;
 use milena_cluster::wire::WireMessage;
-use milena_protocol::api::node_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+use milena_protocol::api::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_runtime::system::tasks;

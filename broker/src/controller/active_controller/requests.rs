@@ -3,11 +3,10 @@
 use milena_cluster::controller::ControllerError;
 use milena_cluster::controller::topics::NewTopic;
 use milena_cluster::wire::{ControllerApi, producer_ids, producer_ids_request};
-use milena_protocol::api::alter_partition::AlterPartitionResponse;
+use milena_protocol::api::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
 use milena_protocol::api::create_topics::{
     CreateTopicsConfig, CreateTopicsReplicaAssignment, CreateTopicsRequest, CreateTopicsTopic,
 };
-use milena_protocol::api::node_alter_partition::AlterPartitionRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::BrokerEpoch;
 use milena_replication::replicas::isr_changes::ControllerChannel;

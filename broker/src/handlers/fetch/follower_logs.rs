@@ -3,8 +3,7 @@
 
 use milena_cluster::replica::comparison::{EpochStart, LogExtent, LogSummary, MAX_REPORTED_EPOCHS};
 use milena_cluster::replica::incomplete::FollowerLog;
-use milena_protocol::api::fetch::FetchResponse;
-use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest};
+use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchResponse};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 use milena_protocol::partition::TopicIdPartition;

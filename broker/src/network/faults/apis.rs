@@ -3,6 +3,7 @@
 use milena_protocol::api::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use milena_protocol::api::end_txn::EndTxnRequest;
+use milena_protocol::api::fetch::FetchRequest;
 use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
 use milena_protocol::api::heartbeat::HeartbeatRequest;
 use milena_protocol::api::init_producer_id::InitProducerIdRequest;
@@ -10,7 +11,6 @@ use milena_protocol::api::join_group::JoinGroupRequest;
 use milena_protocol::api::leave_group::LeaveGroupRequest;
 use milena_protocol::api::list_offsets::ListOffsetsRequest;
 use milena_protocol::api::metadata::MetadataRequest;
-use milena_protocol::api::node_fetch::FetchRequest;
 use milena_protocol::api::offset_commit::OffsetCommitRequest;
 use milena_protocol::api::offset_fetch::OffsetFetchRequest;
 use milena_protocol::api::produce::ProduceRequest;

@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_protocol::api::fetch::FetchResponse;
-use milena_protocol::api::node_fetch::FetchRequest;
+use milena_protocol::api::fetch::{FetchRequest, FetchResponse};
 use milena_protocol::error_code::ErrorCode;
 use milena_replication::peers::PeerPurpose;
 use milena_reports::dev::node_channel::{Fault, RequestSummary, Verdict};

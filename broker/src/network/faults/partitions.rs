@@ -1,8 +1,8 @@
 //! Fails partitions in the requests that read or write records and offsets.
 
 use milena_cluster::replica::rejected_batches::NamedPartition;
+use milena_protocol::api::fetch::FetchRequest;
 use milena_protocol::api::list_offsets::ListOffsetsRequest;
-use milena_protocol::api::node_fetch::FetchRequest;
 use milena_protocol::api::offset_commit::OffsetCommitRequest;
 use milena_protocol::api::produce::ProduceRequest;
 use milena_protocol::api::txn_offset_commit::TxnOffsetCommitRequest;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_client::connection::Connection;
-use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic};
+use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, ProducerId};
 use milena_protocol::partition::TopicIdPartition;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use milena_client::error::{ClientError, Refused};
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
-use milena_protocol::api::node_share::{
+use milena_protocol::api::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
 };
 use milena_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;

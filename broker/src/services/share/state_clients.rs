@@ -9,9 +9,9 @@ use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::delete_share_group_state::DeleteShareGroupStateRequest;
 use milena_protocol::api::initialize_share_group_state::InitializeShareGroupStateRequest;
-use milena_protocol::api::node_share::{
-    ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
-};
+use milena_protocol::api::read_share_group_state::ReadShareGroupStateRequest;
+use milena_protocol::api::read_share_group_state_summary::ReadShareGroupStateSummaryRequest;
+use milena_protocol::api::write_share_group_state::WriteShareGroupStateRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_replication::peers::BatchedRequest;
 use milena_replication::peers::BatchingClient;

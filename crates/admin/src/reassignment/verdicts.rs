@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use milena_client::admin::Admin;
-use milena_protocol::api::node_reassignments::ListPartitionReassignmentsRequest;
+use milena_protocol::api::list_partition_reassignments::ListPartitionReassignmentsRequest;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicPartition;
 use tokio::time::timeout;

@@ -1,6 +1,6 @@
 //! The tagged fields of BrokerHeartbeat (63) that carry a broker's report.
 
-use milena_protocol::api::node_heartbeat::{BrokerHeartbeatRequest, HeartbeatAwaitedLog};
+use milena_protocol::api::broker_heartbeat::{BrokerHeartbeatRequest, HeartbeatAwaitedLog};
 use milena_protocol::partition::TopicIdPartition;
 
 use super::network_holds::{decode_path, encode_path};

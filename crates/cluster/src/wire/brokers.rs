@@ -4,6 +4,7 @@
 use milena_protocol::api::allocate_producer_ids::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse,
 };
+use milena_protocol::api::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use milena_protocol::api::broker_registration::{
     BrokerRegistrationFeature, BrokerRegistrationListener, BrokerRegistrationRequest,
     BrokerRegistrationResponse,
@@ -12,7 +13,6 @@ use milena_protocol::api::controller_registration::{
     ControllerRegistrationFeature, ControllerRegistrationListener, ControllerRegistrationRequest,
     ControllerRegistrationResponse,
 };
-use milena_protocol::api::node_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use milena_protocol::api::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use milena_protocol::api::unregister_controller::{
     UnregisterControllerRequest, UnregisterControllerResponse,

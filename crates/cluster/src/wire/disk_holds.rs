@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use milena_protocol::api::node_heartbeat::{
+use milena_protocol::api::broker_heartbeat::{
     BrokerHeartbeatResponse, HeartbeatDegradedDirectory, HeartbeatDiskHold,
 };
 

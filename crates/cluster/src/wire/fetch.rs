@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use milena_protocol::api::fetch::{
-    FetchCurrentLeader, FetchEpochEndOffset, FetchNodeEndpoint, FetchPartitionResponse,
-    FetchReplicaState, FetchResponse, FetchSnapshotId, FetchTopicResponse,
+    FetchCurrentLeader, FetchEpochEndOffset, FetchNodeEndpoint, FetchPartition,
+    FetchPartitionResponse, FetchReplicaState, FetchRequest as Carrier, FetchResponse,
+    FetchSnapshotId, FetchTopic, FetchTopicResponse,
 };
-use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest as Carrier, FetchTopic};
 use milena_protocol::codec::Records;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, Offset};

@@ -1,6 +1,6 @@
 //! The tagged fields of BrokerHeartbeat (63) about faulty network paths.
 
-use milena_protocol::api::node_heartbeat::{
+use milena_protocol::api::broker_heartbeat::{
     BrokerHeartbeatResponse, HeartbeatFaultyPath, HeartbeatNetworkHold,
 };
 use milena_protocol::ids::NodeId;

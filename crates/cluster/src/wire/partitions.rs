@@ -1,15 +1,13 @@
 //! ElectLeaders (43) and AlterPartition (56).
 
 use milena_protocol::api::alter_partition::{
-    AlterPartitionBrokerState, AlterPartitionPartitionResponse, AlterPartitionResponse,
+    AlterPartitionBrokerState, AlterPartitionPartition, AlterPartitionPartitionResponse,
+    AlterPartitionRequest, AlterPartitionResponse, AlterPartitionTopic,
     AlterPartitionTopicResponse,
 };
 use milena_protocol::api::elect_leaders::{
     ElectLeadersPartitionResult, ElectLeadersRequest, ElectLeadersResponse,
     ElectLeadersTopicPartitions, ElectLeadersTopicResult,
-};
-use milena_protocol::api::node_alter_partition::{
-    AlterPartitionPartition, AlterPartitionRequest, AlterPartitionTopic,
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;

@@ -11,7 +11,7 @@ use milena_protocol::api::assign_replicas_to_dirs::{
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, AssignReplicasToDirsTopic,
     AssignReplicasToDirsTopicResponse,
 };
-use milena_protocol::api::node_reassignments::{
+use milena_protocol::api::list_partition_reassignments::{
     ListPartitionReassignmentsPartitionResponse, ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsResponse, ListPartitionReassignmentsTopicResponse,
 };

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::image::MetadataImage;
-use milena_protocol::api::node_share::WaitingRecords;
+use milena_protocol::api::describe_share_group_offsets::WaitingRecords;
 use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::share_state::ShareLoss;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
@@ -44,7 +44,7 @@ pub enum DeliveryState {
     /// May be delivered (again).
     Available,
     /// May be delivered again without a retry backoff. Only groups with a backoff store it, from
-    /// level 5 of `milena.version`. Kafka has no such state.
+    /// level 6 of `milena.version`. Kafka has no such state.
     Due,
     /// Delivered, and accepted by a consumer.
     Acknowledged,

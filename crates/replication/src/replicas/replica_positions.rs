@@ -5,7 +5,7 @@
 
 use milena_cluster::metadata::image::PartitionImage;
 use milena_cluster::replica::tombstones::ReplicaReport;
-use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic};
+use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::ids::{NodeId, Offset};
 
 use crate::peers::BrokerConnectionPool;

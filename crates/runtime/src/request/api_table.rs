@@ -28,7 +28,7 @@ macro_rules! with_api_rows {
         // minimum as a broker that is too new (KAFKA-18659).
         produce::ProduceRequest 3..=13 (advertised from 0), Broker,
             [Write Topic, Write TransactionalId] => start_produce;
-        node_fetch::FetchRequest 4..=18, BrokerOrController, [Read Topic, ClusterAction Cluster]
+        fetch::FetchRequest 4..=18, BrokerOrController, [Read Topic, ClusterAction Cluster]
             => start_fetch;
         list_offsets::ListOffsetsRequest 1..=11, Broker, [Describe Topic]
             => respond_later(list_offsets::handle);
@@ -126,7 +126,7 @@ macro_rules! with_api_rows {
         alter_partition_reassignments::AlterPartitionReassignmentsRequest 0..=1, ActiveController,
             [Alter Cluster]
             => forward_or(controller_decision::handle_client_request);
-        node_reassignments::ListPartitionReassignmentsRequest 0..=0, ActiveController,
+        list_partition_reassignments::ListPartitionReassignmentsRequest 0..=0, ActiveController,
             [Describe Cluster]
             => forward_or(list_partition_reassignments::handle);
         offset_delete::OffsetDeleteRequest 0..=0, Broker, [Delete Group, Read Topic]
@@ -151,7 +151,7 @@ macro_rules! with_api_rows {
             => respond_later(quorum::end_epoch);
         describe_quorum::DescribeQuorumRequest 0..=2, ActiveController, [Describe Cluster]
             => forward_or(describe_quorum::handle);
-        node_alter_partition::AlterPartitionRequest 2..=3, Controller, [ClusterAction Cluster]
+        alter_partition::AlterPartitionRequest 2..=3, Controller, [ClusterAction Cluster]
             => respond_later(controller_decision::handle_node_request);
         update_features::UpdateFeaturesRequest 0..=2, ActiveController, [Alter Cluster]
             => forward_or(update_features::handle);
@@ -167,7 +167,7 @@ macro_rules! with_api_rows {
             => respond_later(describe_producers::handle);
         broker_registration::BrokerRegistrationRequest 0..=4, Controller, [ClusterAction Cluster]
             => respond_later(controller_decision::registration);
-        node_heartbeat::BrokerHeartbeatRequest 0..=2, Controller, [ClusterAction Cluster]
+        broker_heartbeat::BrokerHeartbeatRequest 0..=2, Controller, [ClusterAction Cluster]
             => respond_later(controller_decision::heartbeat);
         unregister_broker::UnregisterBrokerRequest 0..=0, ActiveController, [Alter Cluster]
             => forward_or(controller_decision::handle_client_request);
@@ -218,14 +218,14 @@ macro_rules! with_api_rows {
         initialize_share_group_state::InitializeShareGroupStateRequest 0..=0, Broker,
             [ClusterAction Cluster]
             => respond_later(share_state::handle);
-        node_share::ReadShareGroupStateRequest 0..=0, Broker, [ClusterAction Cluster]
+        read_share_group_state::ReadShareGroupStateRequest 0..=0, Broker, [ClusterAction Cluster]
             => respond_later(share_state::handle);
-        node_share::WriteShareGroupStateRequest 0..=1, Broker, [ClusterAction Cluster]
+        write_share_group_state::WriteShareGroupStateRequest 0..=1, Broker, [ClusterAction Cluster]
             => start_share_write;
         delete_share_group_state::DeleteShareGroupStateRequest 0..=0, Broker,
             [ClusterAction Cluster]
             => respond_later(share_state::handle);
-        node_share::ReadShareGroupStateSummaryRequest 0..=1, Broker,
+        read_share_group_state_summary::ReadShareGroupStateSummaryRequest 0..=1, Broker,
             [ClusterAction Cluster]
             => respond_later(share_state::handle);
         streams_group_heartbeat::StreamsGroupHeartbeatRequest 0..=1, Broker,
@@ -234,7 +234,7 @@ macro_rules! with_api_rows {
         streams_group_describe::StreamsGroupDescribeRequest 0..=1, Broker,
             [Describe Group, Describe Topic]
             => respond_later(streams_group_describe::handle);
-        node_share::DescribeShareGroupOffsetsRequest 0..=1, Broker,
+        describe_share_group_offsets::DescribeShareGroupOffsetsRequest 0..=1, Broker,
             [Describe Group, Describe Topic]
             => respond_later(describe_share_group_offsets::handle);
         alter_share_group_offsets::AlterShareGroupOffsetsRequest 0..=0, Broker,
@@ -249,7 +249,8 @@ macro_rules! with_api_rows {
         unregister_controller::UnregisterControllerRequest 0..=0, ActiveController, [Alter Cluster]
             => forward_or(unregister_controller::handle);
         // The APIs that only Milena has.
-        describe_node_status::DescribeNodeStatusRequest 0..=0, Broker, [Describe Cluster]
+        describe_node_status::DescribeNodeStatusRequest 0..=0, BrokerOrController,
+            [Describe Cluster]
             => respond_later(describe_node_status::handle);
         relay_zookeeper::RelayZooKeeperRequest 0..=0 (is_listed false), Broker,
             [ClusterAction Cluster]

@@ -16,10 +16,8 @@ use milena_cluster::metadata::image::{ConfigResource, MetadataImage, PartitionIm
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_cluster::wire::{ControllerApi, WireContext};
 use milena_protocol::api::ApiKey;
-use milena_protocol::api::alter_partition::AlterPartitionResponse;
-use milena_protocol::api::fetch::FetchResponse;
-use milena_protocol::api::node_alter_partition::AlterPartitionRequest;
-use milena_protocol::api::node_fetch::FetchRequest;
+use milena_protocol::api::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
+use milena_protocol::api::fetch::{FetchRequest, FetchResponse};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{

@@ -9,8 +9,7 @@ use futures_util::FutureExt;
 use milena_cluster::configs::StaticValues;
 use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::ConfigResource;
-use milena_protocol::api::alter_partition::AlterPartitionResponse;
-use milena_protocol::api::node_alter_partition::AlterPartitionRequest;
+use milena_protocol::api::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
 use milena_protocol::ids::BrokerEpoch;
 use milena_protocol::metadata_record::{
     ConfigRecord, MetadataRecord, PartitionRecord, TopicRecord,

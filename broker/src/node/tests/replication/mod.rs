@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use cluster::*;
 use milena_protocol::api::ApiKey;
-use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic};
+use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::api::produce::{ProducePartitionData, ProduceRequest, ProduceTopicData};
 use milena_protocol::codec::Records;
 use milena_protocol::error_code::ErrorCode;

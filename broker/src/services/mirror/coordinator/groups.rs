@@ -10,11 +10,11 @@ use milena_cluster::finished_ranges::FinishedRanges;
 use milena_protocol::api::delete_share_group_offsets::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic,
 };
-use milena_protocol::api::list_groups::ListGroupsRequest;
-use milena_protocol::api::node_share::{
+use milena_protocol::api::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
     DescribeShareGroupOffsetsRequestTopic,
 };
+use milena_protocol::api::list_groups::ListGroupsRequest;
 use milena_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };

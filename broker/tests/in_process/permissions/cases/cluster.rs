@@ -5,6 +5,7 @@ use milena_broker::access::AclResourceType::Cluster;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::add_raft_voter::AddRaftVoterRequest;
 use milena_protocol::api::allocate_producer_ids::AllocateProducerIdsRequest;
+use milena_protocol::api::alter_partition::AlterPartitionRequest;
 use milena_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsPartition, AlterPartitionReassignmentsRequest,
     AlterPartitionReassignmentsTopic,
@@ -28,7 +29,6 @@ use milena_protocol::api::fetch_snapshot::FetchSnapshotRequest;
 use milena_protocol::api::get_telemetry_subscriptions::GetTelemetrySubscriptionsRequest;
 use milena_protocol::api::list_config_resources::ListConfigResourcesRequest;
 use milena_protocol::api::list_partition_reassignments::ListPartitionReassignmentsRequest;
-use milena_protocol::api::node_alter_partition::AlterPartitionRequest;
 use milena_protocol::api::push_telemetry::PushTelemetryRequest;
 use milena_protocol::api::remove_raft_voter::RemoveRaftVoterRequest;
 use milena_protocol::api::unregister_broker::UnregisterBrokerRequest;

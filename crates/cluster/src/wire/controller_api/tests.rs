@@ -1,13 +1,13 @@
 //! Encodes and decodes each request and response in every version.
 
+use milena_protocol::api::alter_partition::AlterPartitionRequest;
 use milena_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsPartition, AlterPartitionReassignmentsRequest,
     AlterPartitionReassignmentsTopic,
 };
+use milena_protocol::api::broker_heartbeat::BrokerHeartbeatRequest;
 use milena_protocol::api::elect_leaders::{ElectLeadersRequest, ElectLeadersTopicPartitions};
-use milena_protocol::api::node_alter_partition::AlterPartitionRequest;
-use milena_protocol::api::node_heartbeat::BrokerHeartbeatRequest;
-use milena_protocol::api::node_reassignments::{
+use milena_protocol::api::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopic,
 };
 use milena_protocol::api::unregister_broker::UnregisterBrokerRequest;

@@ -13,7 +13,7 @@ use std::sync::OnceLock;
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::image::MetadataImage;
-use milena_protocol::api::node_share::WaitingRecords;
+use milena_protocol::api::describe_share_group_offsets::WaitingRecords;
 use milena_protocol::ids::{Offset, Timestamp};
 
 use super::record::{self, ShareSnapshot};

@@ -5,8 +5,11 @@
 use milena_cluster::finished_ranges::FinishedRanges;
 use milena_protocol::api::Request;
 use milena_protocol::api::delete_share_group_state::*;
+use milena_protocol::api::describe_share_group_offsets::WaitingRecords;
 use milena_protocol::api::initialize_share_group_state::*;
-use milena_protocol::api::node_share::*;
+use milena_protocol::api::read_share_group_state::*;
+use milena_protocol::api::read_share_group_state_summary::*;
+use milena_protocol::api::write_share_group_state::*;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};

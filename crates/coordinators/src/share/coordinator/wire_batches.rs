@@ -1,7 +1,8 @@
 //! State batches in requests, responses and records, which all have the same fields. Only the
 //! response to a read adds the time of a failure.
 
-use milena_protocol::api::node_share::{ReadShareGroupStateBatch, WriteShareGroupStateBatch};
+use milena_protocol::api::read_share_group_state::ReadShareGroupStateBatch;
+use milena_protocol::api::write_share_group_state::WriteShareGroupStateBatch;
 use milena_protocol::coordinator_record::share_state::{
     ShareSnapshotStateBatch, ShareUpdateStateBatch,
 };

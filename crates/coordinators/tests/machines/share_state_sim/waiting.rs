@@ -3,7 +3,7 @@
 use milena_cluster::metadata::image::OWN_FORMATS_LEVEL;
 use milena_coordinators::share::coordinator::{ShareStateOperation, ShareStateStart};
 use milena_coordinators::share::state::{DeliveryState, ShareState, ShareStateChange, StateBatch};
-use milena_protocol::api::node_share::WaitingRecords;
+use milena_protocol::api::describe_share_group_offsets::WaitingRecords;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 
 use crate::share_state_sim::world::{ShareStateSimulation, change, key};
@@ -79,7 +79,7 @@ fn begin_large(level: i16) -> (ShareStateSimulation, Vec<StateBatch>) {
 /// An earlier release that took over between two parts would redeliver accepted records.
 #[test]
 fn a_snapshot_in_parts_waits_for_its_feature_level() {
-    let (mut world, all) = begin_large(OWN_FORMATS_LEVEL - 1);
+    let (mut world, all) = begin_large(0);
     let end = world.log_end();
     world.upkeep();
     // A higher state epoch is the other reason for a snapshot.
@@ -97,7 +97,7 @@ fn a_snapshot_in_parts_waits_for_its_feature_level() {
 
 #[test]
 fn no_state_is_rewritten_behind_one_that_pins_the_log() {
-    let mut world = begin_large(OWN_FORMATS_LEVEL - 1).0;
+    let mut world = begin_large(0).0;
     // The second state is idle, and the third leaves many obsolete records.
     for (index, state_epoch) in [(1, 1)].into_iter().chain((1..2_000).map(|epoch| (2, epoch))) {
         let start = ShareStateStart { state_epoch, start: Some(Offset(0)) };
@@ -110,7 +110,7 @@ fn no_state_is_rewritten_behind_one_that_pins_the_log() {
 
 #[test]
 fn the_updates_of_a_state_are_deleted_once_it_has_shrunk() {
-    let mut world = begin_large(OWN_FORMATS_LEVEL - 1).0;
+    let mut world = begin_large(0).0;
     let start = Some(Offset(60_000));
     let change = ShareStateChange { start, batches: Vec::new(), ..change(1, 0) };
     world.ask(&key(0), ShareStateOperation::Write(change)).unwrap();

@@ -11,8 +11,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use milena_protocol::api::fetch::FetchForgottenTopic;
-use milena_protocol::api::node_fetch::FetchTopic;
+use milena_protocol::api::fetch::{FetchForgottenTopic, FetchTopic};
 use milena_protocol::error_code::ErrorCode;
 use milena_runtime::security::Requester;
 use parking_lot::Mutex;

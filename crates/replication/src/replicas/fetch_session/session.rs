@@ -16,8 +16,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use milena_protocol::api::fetch::FetchForgottenTopic;
-use milena_protocol::api::node_fetch::FetchTopic;
+use milena_protocol::api::fetch::{FetchForgottenTopic, FetchTopic};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_runtime::security::Requester;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_protocol::api::node_fetch::FetchPartition;
+use milena_protocol::api::fetch::FetchPartition;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};

@@ -3,7 +3,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
 
-use milena_protocol::api::node_fetch::FetchPartition;
+use milena_protocol::api::fetch::FetchPartition;
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Uuid};
 use milena_storage::{DirectoryOptions, LogConfig, LogDirectory, RealDisk};
 

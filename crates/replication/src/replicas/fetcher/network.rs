@@ -4,8 +4,7 @@ use std::future::Future;
 
 use milena_client::error::ClientError;
 use milena_client::exclusive::ExclusiveConnection;
-use milena_protocol::api::fetch::FetchResponse;
-use milena_protocol::api::node_fetch::FetchRequest;
+use milena_protocol::api::fetch::{FetchRequest, FetchResponse};
 use milena_protocol::ids::NodeId;
 
 use crate::peers::BrokerConnector;

@@ -2,9 +2,9 @@
 //! request names only the partitions that changed.
 
 use milena_cluster::replica::comparison::EpochStart;
-use milena_protocol::api::fetch::{FetchForgottenTopic, FetchResponse};
-use milena_protocol::api::node_fetch::{
-    FetchEpochStart, FetchPartition, FetchReplicaLog, FetchRequest, FetchTopic,
+use milena_protocol::api::fetch::{
+    FetchEpochStart, FetchForgottenTopic, FetchPartition, FetchReplicaLog, FetchRequest,
+    FetchResponse, FetchTopic,
 };
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};

@@ -10,8 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::configs::broker_keys;
-use milena_protocol::api::fetch::{FetchReplicaState, FetchResponse};
-use milena_protocol::api::node_fetch::FetchRequest;
+use milena_protocol::api::fetch::{FetchReplicaState, FetchRequest, FetchResponse};
 use milena_protocol::ids::NodeId;
 use milena_runtime::config::Config;
 use milena_runtime::limits::memory_plan::MemoryPart;

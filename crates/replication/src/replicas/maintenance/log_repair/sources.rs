@@ -9,8 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use milena_client::connection::Connection;
-use milena_protocol::api::fetch::FetchReplicaState;
-use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic};
+use milena_protocol::api::fetch::{FetchPartition, FetchReplicaState, FetchRequest, FetchTopic};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset};
 use milena_runtime::system::blocking;
