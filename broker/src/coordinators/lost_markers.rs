@@ -176,7 +176,7 @@ impl LostMarkers {
         (fates, is_complete)
     }
 
-    /// A broker of an earlier release closes the connection.
+    /// A broker of Apache Kafka closes the connection.
     async fn query(
         &self,
         leader: NodeId,

@@ -1,8 +1,8 @@
 //! Expires the delegation tokens that have outlived the password behind them.
 //!
 //! The controller removes tokens together with the password. This job covers the rest: an active
-//! controller of an earlier release or of Apache Kafka, more tokens than one change can remove, and
-//! tokens of users that an earlier release removed.
+//! controller of Apache Kafka, more tokens than one change can remove, and stored tokens whose user
+//! was removed without them.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -92,8 +92,7 @@ pub fn run(arguments: &Ca, out: &mut impl Write) -> CliResult {
     }
     let status = arguments.shared.connect.run(async |admin| {
         let status = ca_client::status(&admin).await?.ok_or_else(|| {
-            let reason = "the cluster has no CA of its own: it does not run with --secure, or its \
-                          nodes run an earlier release";
+            let reason = "the cluster has no CA of its own: it does not run with --secure";
             CliError::Cannot(reason.to_owned())
         })?;
         match arguments.action {

@@ -9,9 +9,6 @@ use milena_client::admin::{
     Acl, AclFilter, AclPatternType, AclPermission, AclResourceType, Admin, ConfigEntry,
     QuotaEntity, Quotas,
 };
-use milena_cluster::configs::group_keys::{
-    MILENA_DEADLETTERQUEUE_COPY_HEADERS_ENABLE, MILENA_SHARE_ORDERING,
-};
 use milena_protocol::acl::WILDCARD;
 use milena_protocol::error_code::ErrorCode;
 use milena_reports::format::setting::with_unit;
@@ -75,7 +72,7 @@ pub fn run(arguments: &Export, out: &mut impl Write) -> CliResult {
             }
         }
         if includes(Kind::Groups) {
-            write_groups(&admin, !arguments.only.is_empty(), &mut text).await?;
+            write_groups(&admin, &mut text).await?;
         }
         Ok(())
     })?;
@@ -137,20 +134,13 @@ async fn write_topics(admin: &Admin, has_registry: bool, text: &mut Vec<u8>) -> 
     Ok(())
 }
 
-/// Unless all are requested, writes only groups that 0.4.0 cannot have: it rejects a `[[group]]`.
-async fn write_groups(admin: &Admin, wants_all: bool, text: &mut Vec<u8>) -> CliResult {
-    let later = [MILENA_SHARE_ORDERING.name(), MILENA_DEADLETTERQUEUE_COPY_HEADERS_ENABLE.name()];
+async fn write_groups(admin: &Admin, text: &mut Vec<u8>) -> CliResult {
     for group in state::configured_groups(admin).await.map_err(needs(READ_QUOTAS))? {
         match admin.describe_group_configs(&group).await {
             Err(error) if error.code() == Some(ErrorCode::GROUP_AUTHORIZATION_FAILED) => {
                 let why = format!("exporting group {} needs DESCRIBE_CONFIGS on it", quote(&group));
                 print_stderr(format_args!("warning: {why}"));
             }
-            Ok(settings)
-                if !wants_all
-                    && !state::overrides(&settings)
-                        .keys()
-                        .any(|it| later.contains(&it.as_str())) => {}
             settings => {
                 writeln!(text, "\n[[group]]\nname = {}", quote(&group))?;
                 write_overrides(&settings?, text)?;

@@ -19,7 +19,7 @@ pub fn is_available(cluster: &ClusterDescription) -> bool {
 
 /// Returns the report of the first broker that has one.
 pub async fn report(admin: &Admin) -> Result<BalanceReport, OperationError> {
-    let message = "these brokers have no balancer; it needs a later release of Milena";
+    let message = "these brokers have no balancer, which only Milena has";
     let mut failure = OperationError::Invalid(message.to_owned());
     let mut brokers = admin.describe_cluster().await?.brokers;
     brokers.retain(|broker| !broker.is_fenced);

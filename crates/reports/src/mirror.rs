@@ -224,7 +224,7 @@ pub struct SourceCheck {
     pub warnings: Vec<String>,
     /// The source's SCRAM users that have no password in this cluster. Passwords cannot be copied.
     pub users_without_password: Vec<String>,
-    /// Only for [`CheckScope::Reversal`], and not from release 0.4.0.
+    /// Only for [`CheckScope::Reversal`].
     pub reversal: Option<ReversalCheck>,
 }
 

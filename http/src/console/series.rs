@@ -57,7 +57,7 @@ pub fn missing_note(series: &TimeSeries) -> Markup {
         @if !missing.is_empty() {
             p.error.warning {
                 "The charts lack the samples of node " (join_ids(&missing))
-                ", which is down, slow to respond, or runs an earlier release."
+                ", which is down, slow to respond, or runs Apache Kafka."
             }
         }
     }

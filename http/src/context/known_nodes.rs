@@ -24,7 +24,7 @@ pub struct KnownNodes {
     pub transactions: ResponseCache<CoordinatedTransactions>,
     /// The topic rates on each broker.
     pub rates: ResponseCache<BTreeMap<String, TopicRate>>,
-    /// The topic sizes on each broker; `None` for an earlier release, which does not report them.
+    /// The topic sizes on each broker; `None` for Apache Kafka, which does not report them.
     pub topic_sizes: ResponseCache<Option<BTreeMap<String, u64>>>,
     /// The clients of each broker.
     pub clients: ResponseCache<Vec<ClientSummary>>,

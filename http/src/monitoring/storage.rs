@@ -28,7 +28,7 @@ pub struct BrokerStorage {
     pub damaged_ranges: Vec<DamagedRange>,
     /// The number of replicas that may have lost records and are still catching up.
     pub incomplete_replicas: usize,
-    /// What it has scrubbed and repaired since it started; null for an earlier release.
+    /// What it has scrubbed and repaired since it started; null for Apache Kafka.
     pub repairs: Option<RepairCounts>,
 }
 

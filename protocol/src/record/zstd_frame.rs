@@ -17,11 +17,6 @@ pub(super) fn has_large_window(frame: &[u8]) -> bool {
     window_bytes > Some(1 << WINDOW_LOG)
 }
 
-/// Whether earlier releases accept the window. They recognize a large one only by its exponent.
-pub(super) fn has_portable_header(frame: &[u8]) -> bool {
-    !has_large_window(frame) || declared_window_bytes(frame) >= Some(2 << WINDOW_LOG)
-}
-
 /// Whether contents of this size lack a declaration that a client needs.
 pub(super) fn lacks_size(frame: &[u8], plain_bytes: u64) -> bool {
     MUST_BE_DECLARED.contains(&plain_bytes) && content_bytes(frame) != Some(plain_bytes)

@@ -118,13 +118,6 @@ fn a_start_offset_that_looks_like_a_time_is_pointed_out() {
 }
 
 #[test]
-fn the_next_parameter_of_earlier_releases_still_works() {
-    let rest = start("orders", 3);
-    fill(&rest, 9, |number| number);
-    assert_eq!(numbers(&page(&rest, "?from=oldest&next=1-2")), [2, 5, 7, 8]);
-}
-
-#[test]
 fn a_key_is_searched_where_clients_put_it_and_exported_from_everywhere() {
     let rest = start("orders", 12);
     for partition in 0..12 {

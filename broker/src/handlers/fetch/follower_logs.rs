@@ -41,7 +41,7 @@ pub(super) fn report(
 }
 
 /// Sends the former ends in place of the high watermark, so that a follower that takes over does
-/// not reuse lost offsets. Apache Kafka and earlier releases ignore that field beside an error.
+/// not reuse lost offsets. Apache Kafka ignores that field beside an error.
 #[cold]
 pub(super) fn add_former_ends(
     broker: &Broker,

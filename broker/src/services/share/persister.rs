@@ -117,7 +117,7 @@ impl SharePersister {
     }
 
     /// Reads the start offset and the finished ranges, or only their digest if they exceed
-    /// `max_bytes`. A coordinator of an earlier release returns neither.
+    /// `max_bytes`. A coordinator of Apache Kafka returns neither.
     pub async fn read_finished(
         &self,
         key: &SharePartitionKey,

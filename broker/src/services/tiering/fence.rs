@@ -41,7 +41,6 @@ pub(super) async fn catch_up(
     let response =
         controller.decided(alter_partition_request(tiering.node, broker_epoch, &[change]));
     let results = response.await.and_then(|it| altered(&it)).unwrap_or_default();
-    // An earlier release accepts the request, but keeps the epoch.
     let is_raised =
         matches!(results.first(), Some((.., Ok(it))) if it.leader_epoch >= stored.leader_epoch);
     if is_raised {

@@ -111,7 +111,7 @@ pub(super) async fn correction(
         }
     }
     if transactions.iter().any(|note| note.last_offset < manifest.end_offset) {
-        // Compaction in 0.5.0 keeps the batch at that offset, so it must not have records.
+        // A note ends at a marker, which has no records.
         let (reader, from) = (partition.reader().clone(), manifest.end_offset);
         let marker =
             on_disk(partition.gate().clone(), move || Ok(reader.next_marker(from)?)).await?;

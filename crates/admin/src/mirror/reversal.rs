@@ -47,19 +47,12 @@ impl Reversal<'_> {
         survey: SourceCheck,
         options: &LinkOptions,
     ) -> Result<SourceCheck, OperationError> {
-        let (inherited, warning) = match survey.reversal {
-            Some(found) => (found.settings, found.settings_warning),
-            None => {
-                let known =
-                    self.reports.link(self.link).map(|it| it.ledger.value.link.settings.clone());
-                let warning = "A broker runs release 0.4.0, so the reversal inherits no settings, \
-                               has no plan, and ends no transactions. Upgrade first.";
-                (known.unwrap_or_default(), Some(warning.to_owned()))
-            }
-        };
-        self.settings = options.applied_to(inherited);
+        let missing =
+            || OperationError::Invalid("the broker has not checked the reversal".to_owned());
+        let found = survey.reversal.ok_or_else(missing)?;
+        self.settings = options.applied_to(found.settings);
         let mut check = self.check().await?;
-        check.warnings.extend(warning);
+        check.warnings.extend(found.settings_warning);
         for (name, mut topic) in survey.topics {
             if topic.reversed.take().is_some() {
                 topic.problem = Some("the link's patterns leave it out".to_owned());

@@ -15,7 +15,7 @@ use crate::brokers::RESPONSE_TIMEOUT;
 /// reassignment may wait for.
 const QUERY_INTERVAL: Duration = Duration::from_secs(3);
 
-/// The verdicts at one time. Apache Kafka and releases up to 0.5.0 give none.
+/// The verdicts at one time. Apache Kafka gives none.
 #[derive(Debug, Default)]
 pub struct ControllerVerdicts {
     /// The brokers that should get a new replica only if no other can take it.

@@ -29,7 +29,7 @@ pub struct BrokerLoad {
     pub short_directories: BTreeSet<String>,
     /// Whether one of its directories is degraded, so that it gets no replicas.
     pub is_degraded: bool,
-    /// Whether none of its directories has space for copies. Releases up to 0.5.0 omit it.
+    /// Whether none of its directories has space for copies.
     pub pauses_copies: bool,
     /// By topic and partition.
     pub replicas: BTreeMap<String, BTreeMap<i32, ReplicaLoad>>,

@@ -327,7 +327,7 @@ mod tests {
             );
             let before = MetadataImage::clone(cluster.0.image());
             let records = cluster.0.alter_credentials(vec![change.clone()], |_| false).records;
-            // A controller of an earlier release writes only the first record.
+            // A controller of Apache Kafka writes only the first record.
             let (credential, removals) = records.split_at(1);
             cluster.0.replay_next(credential);
             let orphans = orphaned_tokens(&before, cluster.0.image());

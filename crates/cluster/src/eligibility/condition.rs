@@ -15,8 +15,7 @@ pub enum ReplicaCondition {
     Unsynced,
     /// Its log has yet to be scanned for damage.
     Unscanned,
-    /// Its broker reports that a log cannot replace another, but not why. Releases up to 0.5.0 do
-    /// not name the log either.
+    /// Its broker reports that a log cannot replace another, but not why.
     Unconfirmed,
     /// It may lack acknowledged records, according to the metadata.
     OutOfSync,

@@ -1,7 +1,7 @@
 //! Metadata that only Milena has.
 //!
-//! It is stored as config records of resources that no API can read or change. Earlier releases
-//! keep such records without reading them. Kafka's resource types are powers of two.
+//! It is stored as config records of resources that no API can read or change. Apache Kafka
+//! keeps such records without reading them. Kafka's resource types are powers of two.
 //!
 //! A value that cannot be read is damaged, or of a later release. Its reader substitutes the value
 //! that permits the least, and `crate::unreadable` lists it for the health check.

@@ -23,7 +23,7 @@ use crate::time::MonotonicTime;
 
 /// The replica id of a request for a copy: that of Kafka's debugging tools.
 const SEARCHING_REPLICA: NodeId = NodeId(-2);
-/// Its epoch, which Apache Kafka and earlier releases reject as outdated.
+/// Its epoch, which Apache Kafka rejects as outdated.
 const SEARCHING_EPOCH: LeaderEpoch = LeaderEpoch(0);
 const MAX_COPY_BYTES: usize = 1 << 20;
 const REQUEST_INTERVAL: Duration = Duration::from_millis(200);

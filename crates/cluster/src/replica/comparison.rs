@@ -35,8 +35,8 @@ pub struct EpochStart {
     pub start_offset: Offset,
 }
 
-/// What a replica reports about its log. Earlier releases and Apache Kafka report neither epochs
-/// nor a followed epoch.
+/// What a replica reports about its log. Apache Kafka reports neither epochs nor
+/// a followed epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSummary {
     pub extent: LogExtent,
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_of_an_earlier_release_wins_with_a_later_epoch() {
+    fn a_follower_of_kafka_wins_with_a_later_epoch() {
         let earlier_release = LogSummary { epochs: Vec::new(), ..log(&[1, 1, 2], -1, 0) };
         assert_wins(&earlier_release, &[&log(&[1], 2, 1)]);
     }

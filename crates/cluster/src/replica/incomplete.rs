@@ -41,8 +41,8 @@ pub struct FollowerLog {
     pub broker_epoch: Option<BrokerEpoch>,
     pub leader_epoch: LeaderEpoch,
     pub summary: LogSummary,
-    /// The offset below which it appends no record if it leads next. `None` for Apache Kafka and
-    /// earlier releases, which reserve no offsets.
+    /// The offset below which it appends no record if it leads next. `None` for Apache Kafka,
+    /// which reserves no offsets.
     pub reserved_end: Option<Offset>,
 }
 

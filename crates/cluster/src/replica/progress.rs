@@ -23,8 +23,8 @@ pub struct FollowerFetch {
     pub log_start_offset: Offset,
     /// The leader's log end offset when it responded.
     pub leader_end_offset: Offset,
-    /// Whether its disk is full, so that it could not store the last response. Earlier releases and
-    /// Apache Kafka do not report that.
+    /// Whether its disk is full, so that it could not store the last response. Apache Kafka does
+    /// not report that.
     pub is_full: bool,
 }
 

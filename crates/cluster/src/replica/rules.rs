@@ -43,7 +43,7 @@ pub trait ReplicaRules {
 
     /// Whether a follower has recorded that its log is a prefix of this leader's. Only then does
     /// its fetch count: the fetch may be its last act, and its log must still win a comparison.
-    /// Earlier releases and Apache Kafka report no followed epoch.
+    /// Apache Kafka reports no followed epoch.
     fn has_followed(followed: Option<LeaderEpoch>, own: LeaderEpoch) -> bool {
         followed.is_none_or(|epoch| epoch == own)
     }

@@ -30,8 +30,7 @@ impl BrokerReport {
         }
     }
 
-    /// A heartbeat with only the fields of this report. Controllers up to 0.5.0 read the flag and
-    /// skip the list of logs.
+    /// A heartbeat with only the fields of this report. Its flag stands for unnamed logs.
     pub(super) fn to_request(&self) -> BrokerHeartbeatRequest {
         let all = self.logs.values().copied().chain(self.any_log);
         let all = all.fold(ConditionSet::default(), |set, condition| set.with(Some(condition)));

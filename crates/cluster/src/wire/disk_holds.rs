@@ -34,7 +34,7 @@ impl DegradedDirectory {
 }
 
 impl DiskHold {
-    /// Decodes the hold. Apache Kafka and earlier releases never report one.
+    /// Decodes the hold. Apache Kafka never reports one.
     pub fn in_response(response: &BrokerHeartbeatResponse) -> Option<Self> {
         response.disk_holds.first().map(|hold| Self {
             broker: hold.broker_id,

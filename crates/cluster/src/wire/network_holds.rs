@@ -8,7 +8,7 @@ use milena_protocol::ids::NodeId;
 use crate::liveness::{NetworkHold, PathCondition};
 
 impl NetworkHold {
-    /// Decodes the holds. Apache Kafka and earlier releases never report one.
+    /// Decodes the holds. Apache Kafka never reports one.
     pub fn in_response(response: &BrokerHeartbeatResponse) -> Vec<Self> {
         let holds = response.network_holds.iter().map(|hold| Self {
             broker: hold.broker_id,

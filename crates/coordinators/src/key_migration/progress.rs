@@ -2,7 +2,7 @@
 //!
 //! The completion record has the key type `0x4d00` followed by the string `milena.keys.migrated`,
 //! and the value version 0 without fields. The compaction guard is a tombstone with the key type
-//! `0x4d01` and the same string. Earlier releases and Apache Kafka skip records of an unknown type.
+//! `0x4d01` and the same string. Apache Kafka skips records of an unknown type.
 
 use std::collections::BTreeSet;
 

@@ -2,7 +2,7 @@
 //!
 //! The request is a [position query](super::replica_positions) at [`SYNC_OFFSET`]. A replica
 //! responds once all that its log had is on its disk. It leaves that to its periodic sync for the
-//! request's `max_wait_ms`. Earlier releases and Apache Kafka respond without a sync.
+//! request's `max_wait_ms`. Apache Kafka responds without a sync.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -201,8 +201,8 @@ async fn query_broker(admin: &Admin, node: NodeId) -> BrokerResponse {
     BrokerResponse { report, state }
 }
 
-/// Requests a dedicated controller's report from the first broker that relays it. Earlier releases
-/// and Apache Kafka do not.
+/// Requests a dedicated controller's report from the first broker that relays it. Apache Kafka
+/// does not.
 #[inline]
 async fn query_through_brokers(
     admin: &Admin,

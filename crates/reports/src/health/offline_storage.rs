@@ -35,7 +35,7 @@ impl FromIterator<StorageFailure> for OfflineStorage {
 
 #[derive(Debug, Default)]
 pub(super) struct OfflineStorageCheck {
-    /// Causes by node and path. Apache Kafka and older releases report no cause.
+    /// Causes by node and path. Apache Kafka reports no cause.
     directories: BTreeMap<(NodeId, String), Option<String>>,
     logs: AffectedItems,
 }

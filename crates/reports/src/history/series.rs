@@ -15,7 +15,7 @@ pub struct TimeSeries {
     /// The metrics, each with one value per timestamp.
     pub series: Vec<Series>,
     /// The brokers whose values are not included, because they are down, did not respond in time,
-    /// or run an earlier release.
+    /// or run Apache Kafka.
     pub missing_broker_ids: Vec<i32>,
 }
 

@@ -49,7 +49,7 @@ pub async fn show(context: HttpRequestContext, topic: PathName, input: FormInput
     let is_newest = selection.start == Start::Newest;
     let mut ranges = selection.ranges(&context, &topic).await;
     let starts = selection.ranges_from_start(&context, &topic, &mut ranges).await;
-    let (direction, position) = read_position(&input, is_newest, &ranges.logs)?;
+    let (direction, position) = read_position(&input, is_newest)?;
     let mut searched = Vec::with_capacity(starts.len());
     for (log, start) in ranges.logs.iter().zip(&starts) {
         let offset = position.get(&log.partition).copied().unwrap_or(start.from);
@@ -154,26 +154,14 @@ pub async fn show(context: HttpRequestContext, topic: PathName, input: FormInput
 }
 
 /// Returns the direction of a page, and its offsets where they differ from the selected start.
-fn read_position(
-    input: &FormInput,
-    is_newest: bool,
-    logs: &[SearchRange],
-) -> Result<(Direction, Cursor), Failure> {
+fn read_position(input: &FormInput, is_newest: bool) -> Result<(Direction, Cursor), Failure> {
     if let Some(text) = input.raw("older") {
         return Ok((Direction::Backward, cursor::parse(text)?));
     }
     if let Some(text) = input.raw("newer") {
         return Ok((Direction::Forward, cursor::parse(text)?));
     }
-    if is_newest {
-        return Ok((Direction::Backward, Cursor::new()));
-    }
-    // Links of earlier releases have `next`, which also skips all lower partitions.
-    let mut position = cursor::parse(input.text("next"))?;
-    let first = position.keys().next().copied().unwrap_or(0);
-    let skipped = logs.iter().filter(|log| log.partition < first);
-    position.extend(skipped.map(|log| (log.partition, log.until)));
-    Ok((Direction::Forward, position))
+    Ok((if is_newest { Direction::Backward } else { Direction::Forward }, Cursor::new()))
 }
 
 /// Renders the links to the previous and the next page, in the order of the list.

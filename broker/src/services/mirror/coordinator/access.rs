@@ -11,7 +11,6 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::mirror::ledger::{self, FenceMethod, Link};
 use milena_cluster::mirror::selection::is_internal_topic;
 use milena_cluster::mirror::settings::LinkSettings;
-use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_reports::mirror::{
@@ -129,7 +128,7 @@ impl<'a> Comparison<'a> {
             noted: ledger::copied_entries(image, name).into_iter().collect(),
             shared: copied_from(image, &link.source_cluster_id).into_iter().collect(),
             exported: exported.copied_access.into_iter().collect(),
-            // Release 0.4.0 does not mark its reversals.
+            // A stored reversal of format 4 has no mark.
             is_reversal: link.is_reversal || opposite.values().any(has_promoted),
         };
         Ok(Self {
@@ -286,9 +285,6 @@ fn source_failure(error: ClientError) -> String {
 /// Reads a report of a Milena source. It is empty for a user who may not read its ACLs either.
 async fn read_report(source: &Admin, name: &str) -> Result<NodeMirrors, String> {
     let connection = source.client().any().await.map_err(sentence)?;
-    if connection.version_of::<DescribeNodeStatusRequest>().is_err() {
-        return Ok(NodeMirrors::default());
-    }
     match query_over(&connection, NodeId::NONE, &MirrorsQuery(name)).await {
         Err(error) if error.code() != Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
             Err(sentence(error))
