@@ -1,81 +1,19 @@
 //! How identity providers are reached: their truststore, and the limits of requests to them.
 
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use milena_auth::http::{HttpError, HttpResponse, HttpsUrl};
 use milena_auth::jaas::JaasConfig;
 use milena_auth::tls::{CertificateStore, ClientTls, client_config};
 use tokio_rustls::rustls::ClientConfig;
 
-use crate::http_client::header::{HeaderName, HeaderValue};
-use crate::http_client::{HttpClient, HttpRequest, HttpUrl, Method, RequestError};
+use crate::http_client::{HttpClient, HttpUrl};
 
 /// The longest time that a request takes, from connecting to the end of the response.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The largest response. Key sets have a few kilobytes.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
-/// The most headers in a request that is given to [`ask`].
-const MAX_HEADERS: usize = 100;
-
-/// Why [`ask`] has no response.
-#[derive(Debug, thiserror::Error)]
-pub enum HttpsError {
-    /// The server cannot be reached, or its certificate is not accepted.
-    #[error("{0}")]
-    Io(io::Error),
-    /// The response did not arrive in time.
-    #[error("no response within {} s", TIMEOUT.as_secs())]
-    TimedOut,
-    /// The response is larger than any key set or token.
-    #[error("the response has more than {MAX_RESPONSE_BYTES} bytes")]
-    TooLarge,
-    /// The request is malformed.
-    #[error(transparent)]
-    Http(HttpError),
-}
-
-/// Sends a serialized HTTP/1.1 request, such as [`HttpsUrl::get`], to the host and port of `url`.
-/// Returns the response, whatever its status is; redirects are not followed. New code should use
-/// [`HttpClient`], which this function calls.
-///
-/// # Errors
-/// When the request is malformed, the server is unreachable or not trusted, or its response is
-/// malformed, late or too large.
-pub async fn ask(
-    url: &HttpsUrl,
-    request: &[u8],
-    tls: &Arc<ClientConfig>,
-) -> Result<HttpResponse, HttpsError> {
-    let request = parse_request(url, request).ok_or(HttpsError::Http(HttpError::Url))?;
-    let client = HttpClient::new(Some(Arc::clone(tls)), TIMEOUT, MAX_RESPONSE_BYTES);
-    match client.send(&request).await {
-        Ok(response) => Ok(HttpResponse { status: response.status, body: response.body }),
-        Err(RequestError::TimedOut(_)) => Err(HttpsError::TimedOut),
-        Err(RequestError::TooLarge(_)) => Err(HttpsError::TooLarge),
-        Err(error) => Err(HttpsError::Io(io::Error::other(error))),
-    }
-}
-
-fn parse_request(url: &HttpsUrl, bytes: &[u8]) -> Option<HttpRequest> {
-    let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
-    let mut head = httparse::Request::new(&mut headers);
-    let httparse::Status::Complete(head_bytes) = head.parse(bytes).ok()? else { return None };
-    let host = if url.host.contains(':') { format!("[{}]", url.host) } else { url.host.clone() };
-    let path = head.path.filter(|path| path.starts_with('/'))?;
-    let url = HttpUrl::parse(&format!("https://{host}:{}{path}", url.port)).ok()?;
-    let mut request = HttpRequest::new(Method::from_bytes(head.method?.as_bytes()).ok()?, url);
-    for header in &*head.headers {
-        let name = HeaderName::from_bytes(header.name.as_bytes()).ok()?;
-        request.headers.append(name, HeaderValue::from_bytes(header.value).ok()?);
-    }
-    request.body = Bytes::copy_from_slice(bytes.get(head_bytes..)?);
-    request.follows_redirects = false;
-    Some(request)
-}
 
 /// The path of a `file:` URL; `None` for any other URL.
 pub fn file_path(url: &str) -> Option<PathBuf> {
@@ -129,6 +67,7 @@ mod tests {
     use tokio_rustls::TlsAcceptor;
 
     use super::*;
+    use crate::http_client::{HttpRequest, Method, RequestError};
 
     /// Starts a server that sends the same response on every connection and leaves it open, then
     /// sends it a request.
@@ -136,7 +75,7 @@ mod tests {
         response: Vec<u8>,
         host: &str,
         is_trusted: bool,
-    ) -> Result<HttpResponse, HttpsError> {
+    ) -> Result<Vec<u8>, RequestError> {
         let now = SystemTime::now();
         let (ours, other) = (Authority::create(now).unwrap(), Authority::create(now).unwrap());
         let store = ours.certify_node(&["localhost".to_owned()], now, TIMEOUT * 100).unwrap();
@@ -166,22 +105,22 @@ mod tests {
              ssl.truststore.certificates=\"{}\";",
             trusted.certificate_pem().replace('\n', "\\n")
         );
-        let tls = provider_tls(Some(&JaasConfig::read(&jaas).unwrap())).unwrap();
-        let url = HttpsUrl::read(&format!("https://{host}:{port}/keys")).unwrap();
-        let response = ask(&url, &url.get(), &tls).await;
+        let url = HttpUrl::parse(&format!("https://{host}:{port}/keys")).unwrap();
+        let client = provider_client(&url, Some(&JaasConfig::read(&jaas).unwrap())).unwrap();
+        let response = client.send(&HttpRequest::new(Method::GET, url)).await;
         server.await.unwrap();
-        response
+        response.map(|it| it.body)
     }
 
     #[tokio::test]
     async fn only_trusted_servers_are_queried() {
         let hello = b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello".to_vec();
         let response = response_of(hello.clone(), "localhost", true).await.unwrap();
-        assert_eq!(response.successful().unwrap(), b"hello");
+        assert_eq!(response, b"hello");
         let untrusted = response_of(hello.clone(), "localhost", false).await;
-        assert!(matches!(untrusted, Err(HttpsError::Io(_))), "{untrusted:?}");
+        assert!(untrusted.unwrap_err().to_string().contains("certificate"));
         let other_name = response_of(hello, "127.0.0.1", true).await;
-        assert!(matches!(other_name, Err(HttpsError::Io(_))), "{other_name:?}");
+        assert!(other_name.unwrap_err().to_string().contains("certificate"));
     }
 
     /// A broken identity provider must not be able to exhaust a node's memory.
@@ -190,6 +129,6 @@ mod tests {
         let mut response = b"HTTP/1.1 200 OK\r\n\r\n".to_vec();
         response.resize(MAX_RESPONSE_BYTES * 2, b' ');
         let response = response_of(response, "localhost", true).await;
-        assert!(matches!(response, Err(HttpsError::TooLarge)), "{response:?}");
+        assert!(matches!(response, Err(RequestError::TooLarge(_))), "{response:?}");
     }
 }

@@ -50,13 +50,6 @@
 #![warn(missing_docs)]
 #![forbid(unsafe_code)]
 
-/// An alias of `tokio::select!`, which earlier releases exported.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! select {
-    ($($branch:tt)*) => { ::tokio::select! { $($branch)* } };
-}
-
 #[cfg(not(plain))]
 pub mod access_tokens;
 pub mod admin;
@@ -100,9 +93,6 @@ mod wire;
 
 pub use bytes::Bytes;
 pub use error::{ClientError, Refused};
-// A released path.
-#[doc(hidden)]
-pub use milena_base::backoff;
 /// The ids, messages and record batches of the wire protocol.
 ///
 /// Only the types that this crate's own items name are stable. The others, such as the messages

@@ -15,7 +15,6 @@ pub mod basic;
 pub mod client_properties;
 #[cfg(feature = "tls")]
 mod fingerprint;
-pub mod http;
 pub mod jaas;
 #[cfg(feature = "tls")]
 mod java_regex;

@@ -1,7 +1,6 @@
 //! Messages that clients send before they are authenticated, and the files that configure
 //! authentication.
 
-use milena_auth::http::HttpResponse;
 use milena_auth::jaas::JaasConfig;
 use milena_auth::sasl::decoy::DecoyKey;
 use milena_auth::sasl::oauthbearer::{self, OAuthBearerLogin};
@@ -35,13 +34,12 @@ type ReadMessage = fn(&LoginState, &[u8]) -> Result<bool, String>;
 const MESSAGES: [ReadMessage; 6] =
     [plain_login, scram_first, scram_proof, oauthbearer_login, signed_token, unsigned_token];
 /// The file readers, indexed in the same way.
-const FILES: [fn(&[u8]) -> bool; 6] = [
+const FILES: [fn(&[u8]) -> bool; 5] = [
     |bytes| std::str::from_utf8(bytes).is_ok_and(|text| JaasConfig::read(text).is_ok()),
     |bytes| Identity::read(bytes, bytes).is_ok(),
     |bytes| CertificateStore::read(bytes).is_ok(),
     |bytes| subject(bytes).is_some(),
     |bytes| KeySet::read(bytes).is_ok(),
-    |bytes| HttpResponse::read(bytes, true).is_ok(),
 ];
 
 pub struct LoginState {
@@ -163,7 +161,6 @@ pub fn files() -> Vec<FuzzInput> {
     let keys = TOKENS.lines().next().unwrap_or_default();
     let authorities = CertificateStore::read(CERTIFICATE).unwrap_or_default().0;
     let authority = authorities.first().map(|authority| authority.to_vec()).unwrap_or_default();
-    let chunked = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n";
     [
         (0, JAAS.into()),
         (1, [PRIVATE_KEY.as_bytes(), CERTIFICATE].concat()),
@@ -171,8 +168,6 @@ pub fn files() -> Vec<FuzzInput> {
         (2, OPEN_TRUST_STORE.to_vec()),
         (3, authority),
         (4, keys.into()),
-        (5, chunked.into()),
-        (5, b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}".to_vec()),
     ]
     .map(|(message_index, bytes)| FuzzInput { message_index, bytes })
     .into()

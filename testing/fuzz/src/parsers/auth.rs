@@ -4,7 +4,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use milena_auth::authority::RequestedKey;
 use milena_auth::basic::BasicLogin;
-use milena_auth::http::HttpsUrl;
 use milena_auth::node_certificate::NodeKey;
 use milena_auth::redact;
 use milena_auth::sasl::scram::{ScramClient, ScramMechanism};
@@ -40,7 +39,6 @@ static CREDENTIALS: &[TextParser] = &[
         let claims = base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(claims);
         Ok(AccessToken::new(&format!("e30.{claims}.c"), 1_000).renew_at_ms() > 1_000)
     }),
-    (&["https://[::1]:8443/keys?a=b"], |text| Ok(HttpsUrl::read(text).map(|it| it.get()).is_ok())),
     (&["https://a:b@c/?token=eyJhbGciOiJub25lIn0 password=\"x\""], |text| {
         let _ = (
             redact::scrub(&format!("{text:?} is invalid"), text),
