@@ -16,6 +16,9 @@
 //! | [`http_client`] | requests to identity providers and OpenTelemetry collectors |
 //! | [`tcp`] | the sockets underneath |
 //!
+//! The Cargo feature `tls` is on by default. Without it the crate needs no system library, and has
+//! no TLS, OAUTHBEARER, HTTP client or schema registry.
+//!
 //! All methods are `async` on tokio; their futures may be dropped at any await. Each request uses
 //! the highest version that client and broker have in common. An error from the broker is returned
 //! as [`Refused`], with the protocol's error code and the broker's message; every other error is a
@@ -45,12 +48,10 @@
 //! # Ok(())
 //! # }
 //! ```
-// The unit tests run in `milena-client`.
-#![cfg(not(all(plain, test)))]
 #![warn(missing_docs)]
 #![forbid(unsafe_code)]
 
-#[cfg(not(plain))]
+#[cfg(feature = "tls")]
 pub mod access_tokens;
 pub mod admin;
 pub mod client;
@@ -62,9 +63,9 @@ pub mod error;
 #[doc(hidden)]
 pub mod exclusive;
 pub mod group;
-#[cfg(not(plain))]
+#[cfg(feature = "tls")]
 pub mod http_client;
-#[cfg(not(plain))]
+#[cfg(feature = "tls")]
 pub mod https;
 mod identity;
 pub mod interceptor;
@@ -75,7 +76,7 @@ pub mod pipeline;
 pub mod producer;
 mod record_stream;
 mod response_buffer;
-#[cfg(not(plain))]
+#[cfg(feature = "tls")]
 pub mod schema_registry;
 pub mod security;
 mod security_keys;
@@ -87,7 +88,7 @@ mod stream;
 mod tasks;
 pub mod tcp;
 mod throttle;
-#[cfg_attr(plain, path = "no_tls.rs")]
+#[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
 mod tls;
 mod wire;
 

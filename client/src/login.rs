@@ -7,7 +7,7 @@ use milena_auth::jaas::{JaasConfig, LoginModule};
 use milena_auth::sasl::scram::{ScramClient, ScramMechanism};
 use milena_auth::sasl::{self, SaslError, oauthbearer, plain};
 
-#[cfg(not(plain))]
+#[cfg(feature = "tls")]
 use crate::access_tokens::AccessTokens;
 
 /// A client's SASL mechanism and credentials.
@@ -24,19 +24,19 @@ enum LoginSecret {
         is_token: bool,
     },
     /// The token source for OAUTHBEARER.
-    #[cfg(not(plain))]
+    #[cfg(feature = "tls")]
     Tokens(Box<AccessTokens>),
 }
 
 impl LoginSecret {
-    #[cfg(not(plain))]
+    #[cfg(feature = "tls")]
     fn tokens(properties: &BTreeMap<String, String>, jaas: &JaasConfig) -> Result<Self, String> {
         Ok(Self::Tokens(Box::new(AccessTokens::from_properties(properties, jaas)?)))
     }
 
-    #[cfg(plain)]
+    #[cfg(not(feature = "tls"))]
     fn tokens(_: &BTreeMap<String, String>, _: &JaasConfig) -> Result<Self, String> {
-        Err("milena-client-plain has no OAUTHBEARER; depend on milena-client instead".to_owned())
+        Err("OAUTHBEARER needs the Cargo feature `tls` of milena-client".to_owned())
     }
 }
 
@@ -52,7 +52,7 @@ pub(crate) enum LoginExchange {
     /// PLAIN: the response is empty.
     Plain,
     /// OAUTHBEARER: the response is empty, or rejects the token.
-    #[cfg_attr(plain, expect(dead_code))]
+    #[cfg_attr(not(feature = "tls"), expect(dead_code))]
     Token,
     /// SCRAM: the broker's challenge comes next.
     Challenge(ScramClient),
@@ -124,7 +124,7 @@ impl Login {
     pub(crate) async fn begin(&self) -> Result<(LoginExchange, Vec<u8>), String> {
         let failed = |error: SaslError| error.to_string();
         match (&self.secret, self.mechanism) {
-            #[cfg(not(plain))]
+            #[cfg(feature = "tls")]
             (LoginSecret::Tokens(tokens), _) => {
                 let token = tokens.token().await?;
                 let message = oauthbearer::login(&token, tokens.extensions()).map_err(failed)?;

@@ -1,4 +1,4 @@
-//! Replaces the folder `tls` in `milena-client-plain`. None of these types has a value, so a
+//! Replaces the folder `tls` without the feature `tls`. None of these types has a value, so a
 //! connection that should be encrypted is never opened.
 
 use std::collections::BTreeMap;
@@ -13,8 +13,7 @@ pub(crate) enum Tls {}
 
 impl Tls {
     pub(crate) fn from_properties(_: &BTreeMap<String, String>) -> Result<Self, String> {
-        Err("security.protocol requires TLS, which milena-client-plain does not have; depend on \
-             milena-client instead"
+        Err("security.protocol requires TLS, which needs the Cargo feature `tls` of milena-client"
             .to_owned())
     }
 

@@ -5,9 +5,9 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 
-#[cfg(not(plain))]
+#[cfg(feature = "tls")]
 use milena_auth::rustls::ClientConfig;
-#[cfg(not(plain))]
+#[cfg(feature = "tls")]
 use milena_auth::tls::{LiveIdentity, LiveTruststore};
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -110,7 +110,7 @@ impl Security {
     }
 }
 
-#[cfg(not(plain))]
+#[cfg(feature = "tls")]
 impl Security {
     /// Returns the client's own key and certificate, which can be replaced at runtime.
     pub fn identity(&self) -> Option<&Arc<LiveIdentity>> {

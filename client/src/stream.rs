@@ -5,22 +5,22 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-#[cfg(not(plain))]
+#[cfg(feature = "tls")]
 use tokio::io::{BufReader, Join};
-#[cfg(not(plain))]
+#[cfg(feature = "tls")]
 use tokio_rustls::client::TlsStream;
 
 use crate::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 /// The encrypted bytes that one system call reads; `rustls` itself reads 4 KiB at a time.
-#[cfg(not(plain))]
+#[cfg(feature = "tls")]
 const TLS_READ_BYTES: usize = 64 * 1024;
 
-#[cfg(not(plain))]
+#[cfg(feature = "tls")]
 type TcpHalves = Join<BufReader<OwnedReadHalf>, OwnedWriteHalf>;
 
 /// Joins the halves of a socket for use with TLS.
-#[cfg(not(plain))]
+#[cfg(feature = "tls")]
 pub(crate) fn join_for_tls(read: OwnedReadHalf, write: OwnedWriteHalf) -> TcpHalves {
     tokio::io::join(BufReader::with_capacity(TLS_READ_BYTES, read), write)
 }
@@ -29,7 +29,7 @@ pub(crate) fn join_for_tls(read: OwnedReadHalf, write: OwnedWriteHalf) -> TcpHal
 #[derive(Debug)]
 pub(crate) enum ReadHalf {
     Plain(OwnedReadHalf),
-    #[cfg(not(plain))]
+    #[cfg(feature = "tls")]
     Tls(tokio::io::ReadHalf<TlsStream<TcpHalves>>),
 }
 
@@ -37,7 +37,7 @@ pub(crate) enum ReadHalf {
 #[derive(Debug)]
 pub(crate) enum WriteHalf {
     Plain(OwnedWriteHalf),
-    #[cfg(not(plain))]
+    #[cfg(feature = "tls")]
     Tls(tokio::io::WriteHalf<TlsStream<TcpHalves>>),
 }
 
@@ -49,7 +49,7 @@ impl AsyncRead for ReadHalf {
     ) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(half) => Pin::new(half).poll_read(context, buffer),
-            #[cfg(not(plain))]
+            #[cfg(feature = "tls")]
             Self::Tls(half) => Pin::new(half).poll_read(context, buffer),
         }
     }
@@ -63,7 +63,7 @@ impl AsyncWrite for WriteHalf {
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Plain(half) => Pin::new(half).poll_write(context, bytes),
-            #[cfg(not(plain))]
+            #[cfg(feature = "tls")]
             Self::Tls(half) => Pin::new(half).poll_write(context, bytes),
         }
     }
@@ -75,7 +75,7 @@ impl AsyncWrite for WriteHalf {
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Plain(half) => Pin::new(half).poll_write_vectored(context, slices),
-            #[cfg(not(plain))]
+            #[cfg(feature = "tls")]
             Self::Tls(half) => Pin::new(half).poll_write_vectored(context, slices),
         }
     }
@@ -87,7 +87,7 @@ impl AsyncWrite for WriteHalf {
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(half) => Pin::new(half).poll_flush(context),
-            #[cfg(not(plain))]
+            #[cfg(feature = "tls")]
             Self::Tls(half) => Pin::new(half).poll_flush(context),
         }
     }
@@ -95,7 +95,7 @@ impl AsyncWrite for WriteHalf {
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(half) => Pin::new(half).poll_shutdown(context),
-            #[cfg(not(plain))]
+            #[cfg(feature = "tls")]
             Self::Tls(half) => Pin::new(half).poll_shutdown(context),
         }
     }

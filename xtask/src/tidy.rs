@@ -210,8 +210,7 @@ fn collect_rust_files(folder: &Path, found: &mut Vec<PathBuf>) -> io::Result<()>
     }
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
-        // `client/plain/src` links to sources that are checked already.
-        if path.is_dir() && !path.is_symlink() {
+        if path.is_dir() {
             collect_rust_files(&path, found)?;
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             found.push(path);

@@ -1,4 +1,4 @@
-//! The load with `milena-client` or `milena-client-plain`.
+//! The load with `milena-client`, with or without TLS.
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! TLS on the client's connections. In `milena-client-plain`, `no_tls.rs` replaces this folder.
+//! TLS on the client's connections. Without the feature `tls`, `no_tls.rs` replaces this folder.
 
 mod connector;
 mod properties;
