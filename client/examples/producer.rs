@@ -24,5 +24,5 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         let record = NewRecord::new("greetings").key(format!("user-{number}"));
         producer.send(record.value(format!("hello {number}"))).await?;
     }
-    Ok(producer.close_checked().await?)
+    Ok(producer.close().await?)
 }

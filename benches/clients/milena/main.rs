@@ -32,7 +32,7 @@ async fn produce(client: Client, load: &Load) -> Result {
     for _ in 1..load.records {
         producer.send(record()).await?;
     }
-    producer.flush_checked().await?;
+    producer.flush().await?;
     load.report(started_at, producer.statistics().acknowledged_records.try_into()?)
 }
 

@@ -132,6 +132,6 @@ async fn send(
             break;
         }
     }
-    producer.close().await;
+    producer.close().await?;
     Ok(())
 }

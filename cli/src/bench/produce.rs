@@ -174,7 +174,7 @@ async fn produce(
         sent += 1;
     }
     drop(sender);
-    producer.close().await;
+    producer.close().await?;
     collector.await.map_err(std::io::Error::other)?.map_err(CliError::from)
 }
 

@@ -297,7 +297,8 @@ async fn produce(arguments: &Produce, out: &mut impl Write) -> CliResult<Produce
         }
         return Err(error);
     }
-    producer.close().await;
+    // Every delivery has been awaited.
+    drop(producer);
     join_reader(reader).inspect_err(|_| counts.print_unfinished())?;
     Ok(counts)
 }
@@ -513,8 +514,7 @@ impl<W: Write> RecordWriter<'_, W> {
             self.settle().await?;
             self.options.max_request_bytes = MAX_RECORD_BYTES;
             self.options.buffer_bytes = MAX_RECORD_BYTES;
-            let larger = Producer::new(self.client.clone(), self.options.clone());
-            std::mem::replace(&mut self.producer, larger).close().await;
+            self.producer = Producer::new(self.client.clone(), self.options.clone());
         }
         Ok(())
     }

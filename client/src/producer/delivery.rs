@@ -28,7 +28,7 @@ pub struct Delivered {
 /// A sent record whose outcome is pending. Await it for the acknowledgement.
 ///
 /// Dropping it does not cancel the record. If the record then fails, the producer logs an error
-/// with `tracing`, and [`flush_checked`](crate::producer::Producer::flush_checked) returns it.
+/// with `tracing`, and [`flush`](crate::producer::Producer::flush) returns it.
 #[derive(Clone, Debug)]
 pub struct Delivery {
     pub(super) outcome: Arc<BatchOutcome>,

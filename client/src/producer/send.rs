@@ -18,8 +18,8 @@ use crate::client::Client;
 use crate::error::ClientError;
 use crate::metadata::Topic;
 
-/// Writes records. Dropping it discards records that are not acknowledged yet;
-/// [`Producer::close_checked`] waits for them.
+/// Writes records. Dropping it discards records that are not acknowledged yet, and logs an error;
+/// [`Producer::close`] waits for them.
 ///
 /// # Examples
 ///
@@ -36,7 +36,7 @@ use crate::metadata::Topic;
 /// for drink in ["coffee", "juice"] {
 ///     producer.send(NewRecord::new("orders").value(drink)).await?;
 /// }
-/// producer.close_checked().await?;
+/// producer.close().await?;
 ///
 /// // With a transactional id, a producer can write to several topics atomically.
 /// let transactional_id = Some("checkout-1".to_owned());
@@ -94,7 +94,7 @@ impl Producer {
 
     /// Queues a record. Waits while the topic's metadata is missing or the producer's memory is
     /// full, but not for the acknowledgement. For that, await the [`Delivery`] or call
-    /// [`Producer::flush_checked`].
+    /// [`Producer::flush`].
     ///
     /// # Errors
     /// When the topic does not appear or lacks the partition, the record is too large, or a
@@ -153,19 +153,13 @@ impl Producer {
     }
 
     /// Sends all queued records now, and waits until each record queued before this call is
-    /// acknowledged or given up. It does not report which: [`Producer::flush_checked`] does.
-    /// Dropping the future loses no records: batches linger again from then on.
-    pub async fn flush(&self) {
-        self.settle_queued().await;
-    }
-
-    /// As [`Producer::flush`], and checks that no record has failed. Cancel-safe.
+    /// acknowledged or given up. Dropping the future loses no records: batches linger again.
     ///
     /// # Errors
-    /// The error of a record that was given up since the last checked flush or the end of the last
+    /// The error of a record that was given up since the last flush or the end of the last
     /// transaction, whether or not its delivery was awaited. Later calls do not repeat it, so tasks
     /// that share a producer should await their own deliveries instead.
-    pub async fn flush_checked(&self) -> Result<(), ClientError> {
+    pub async fn flush(&self) -> Result<(), ClientError> {
         let earlier_reports = lane::lock(&self.shared.lanes).reports();
         // The queues do not learn of a batch whose task was cancelled with its runtime.
         let awaited = self.settle_queued().await;
@@ -174,7 +168,7 @@ impl Producer {
     }
 
     /// Flushes, and returns the error of a record that failed meanwhile.
-    async fn settle_queued(&self) -> Option<ClientError> {
+    pub(super) async fn settle_queued(&self) -> Option<ClientError> {
         let waiting = lane::lock(&self.shared.lanes).begin_flush();
         let _flushing = FlushGuard(&self.shared);
         self.shared.wake.notify_one();
@@ -185,19 +179,13 @@ impl Producer {
         failure
     }
 
-    /// Flushes and closes the producer, without reporting failed records:
-    /// [`Producer::close_checked`] does.
-    pub async fn close(self) {
-        self.flush().await;
-    }
-
     /// Flushes and closes the producer, and checks that no record has failed. It does not commit an
     /// open transaction.
     ///
     /// # Errors
-    /// As [`Producer::flush_checked`].
-    pub async fn close_checked(self) -> Result<(), ClientError> {
-        self.flush_checked().await
+    /// As [`Producer::flush`].
+    pub async fn close(self) -> Result<(), ClientError> {
+        self.flush().await
     }
 
     /// Returns the counters of this producer.
@@ -248,7 +236,7 @@ mod tests {
             .unwrap();
         tokio::select! {
             biased;
-            () = producer.flush() => panic!("no broker can have acknowledged the record"),
+            _ = producer.flush() => panic!("no broker can have acknowledged the record"),
             () = std::future::ready(()) => {}
         }
         assert!(!lane::lock(&shared.lanes).is_flushing());

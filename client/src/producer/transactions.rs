@@ -84,7 +84,7 @@ impl Producer {
     pub async fn commit_transaction(&self) -> Result<(), ClientError> {
         let coordinator = self.coordinator()?;
         self.shared.discard_if_failed();
-        self.flush().await;
+        self.settle_queued().await;
         self.shared.discard_if_failed();
         self.end(&coordinator, TransactionResult::Commit).await
     }
@@ -99,7 +99,7 @@ impl Producer {
         let coordinator = self.coordinator()?;
         self.shared.fail_transaction(&ClientError::Aborted);
         // Requests in flight must return before the transaction ends.
-        self.flush().await;
+        self.settle_queued().await;
         let _nothing_is_added = self.shared.adding.lock().await;
         self.end(&coordinator, TransactionResult::Abort).await
     }

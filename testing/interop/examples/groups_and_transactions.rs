@@ -132,7 +132,7 @@ impl ExampleCluster {
             let record = NewRecord::new(topic).partition(PartitionIndex(number % 4));
             producer.send(record.value(number.to_string())).await?;
         }
-        producer.close().await;
+        producer.close().await?;
         Ok(())
     }
 
@@ -270,7 +270,7 @@ impl ExampleCluster {
                 }
             }
             if round == 2 {
-                producer.flush().await;
+                producer.flush().await?;
                 let open =
                     TransactionFilter { states: vec!["Ongoing".into()], ..Default::default() };
                 let listed = self.admin.list_transactions(&open).await?;

@@ -33,7 +33,7 @@ async fn start(count: usize) -> (Broker, Client) {
             .header("__connect.errors.exception.message", format!("reason {}", number % 2));
         drop(producer.send(letter).await.unwrap());
     }
-    producer.flush().await;
+    producer.flush().await.unwrap();
     (broker, client)
 }
 

@@ -36,7 +36,7 @@ async fn start() -> (TempDir, Process, Producer) {
 async fn begin(producer: &Producer, value: &str) {
     producer.begin_transaction().unwrap();
     producer.send(NewRecord::new("t").value(value.to_owned())).await.unwrap();
-    producer.flush().await;
+    producer.flush().await.unwrap();
 }
 
 /// Copies the directory of an idle node.

@@ -62,23 +62,23 @@ async fn an_awaited_delivery_follows_its_record_through_a_split() {
     let first = producer.send(small()).await.unwrap();
     let rejected = producer.send(large()).await.unwrap();
     let last = producer.send(small()).await.unwrap();
-    let (first, rejected, last, ()) = tokio::join!(first, rejected, last, producer.flush());
+    let (first, rejected, last, flushed) = tokio::join!(first, rejected, last, producer.flush());
+    assert_eq!(flushed.unwrap_err().code(), TOO_LARGE);
     assert_eq!((first.unwrap().offset, last.unwrap().offset), (Offset(0), Offset(1)));
     assert_eq!(rejected.unwrap_err().code(), TOO_LARGE);
 }
 
 #[tokio::test]
-async fn a_checked_flush_reports_an_earlier_failure_once() {
+async fn a_flush_reports_an_earlier_failure_once() {
     let (_broker, _, producer) = start().await;
-    producer.send(large()).await.unwrap();
-    producer.flush().await;
+    producer.send(large()).await.unwrap().await.unwrap_err();
     producer.send(small()).await.unwrap();
-    let (one, other) = tokio::join!(producer.flush_checked(), producer.flush_checked());
+    let (one, other) = tokio::join!(producer.flush(), producer.flush());
     assert_eq!((one.unwrap_err().code(), other.unwrap_err().code()), (TOO_LARGE, TOO_LARGE));
     producer.send(small()).await.unwrap();
-    producer.flush_checked().await.unwrap();
+    producer.flush().await.unwrap();
     producer.send(large()).await.unwrap();
-    assert_eq!(producer.close_checked().await.unwrap_err().code(), TOO_LARGE);
+    assert_eq!(producer.close().await.unwrap_err().code(), TOO_LARGE);
 }
 
 #[tokio::test]
@@ -86,11 +86,11 @@ async fn only_a_failure_that_nobody_awaited_is_logged() {
     let log = ErrorLog::capture();
     let (_broker, _, producer) = start().await;
     let awaited = producer.send(large()).await.unwrap();
-    producer.flush().await;
+    producer.flush().await.unwrap_err();
     awaited.await.unwrap_err();
     assert_eq!(log.text(), "");
     producer.send(large()).await.unwrap();
-    producer.flush().await;
+    producer.flush().await.unwrap_err();
     assert_contains(&log.text(), &["topic=t partition=0 records=1", "MESSAGE_TOO_LARGE"]);
     for _ in 0..3 {
         producer.send(small()).await.unwrap();
@@ -108,7 +108,7 @@ async fn an_abort_settles_the_failures_of_its_transaction() {
     producer.send(large()).await.unwrap();
     assert_eq!(producer.commit_transaction().await.unwrap_err().code(), TOO_LARGE);
     producer.abort_transaction().await.unwrap();
-    producer.close_checked().await.unwrap();
+    producer.close().await.unwrap();
     assert_eq!(log.text(), "");
 }
 
@@ -120,7 +120,7 @@ async fn statistics_account_for_every_record() {
     }
     let before = producer.statistics();
     assert!(before.pending_records == 3 && before.buffered_bytes > 2000, "{before:?}");
-    producer.flush().await;
+    producer.flush().await.unwrap_err();
     let after = producer.statistics();
     assert_eq!((after.acknowledged_records, after.failed_records), (2, 1));
     assert_eq!((after.pending_records, after.buffered_bytes), (0, 0));

@@ -57,7 +57,7 @@ impl GroupFixture {
                 producer.send(record.value(format!("{partition}-{number}"))).await.unwrap();
             }
         }
-        producer.close().await;
+        producer.close().await.unwrap();
     }
 
     fn member(&self, options: GroupOptions, wanted: Subscription) -> GroupReader {

@@ -116,7 +116,7 @@ async fn what_is_committed_is_read() {
                 }
                 all.push(value);
             }
-            producer.flush().await;
+            producer.flush().await.unwrap();
             let before = world.read(Isolation::ReadCommitted).await;
             assert!(!before.contains(&format!("{round}-0")), "it is open");
             match round % 3 {
@@ -186,7 +186,7 @@ async fn a_later_producer_fences_an_earlier_one() {
         let first = world.producer("id").await;
         first.begin_transaction().unwrap();
         write(&first, "old").await;
-        first.flush().await;
+        first.flush().await.unwrap();
         let second = world.producer("id").await;
         write(&first, "late").await;
         let fenced = first.commit_transaction().await.unwrap_err();
@@ -272,7 +272,7 @@ async fn transactions_live_through_kill_9() {
     // next transaction waits for them.
     producer.begin_transaction().unwrap();
     write(&producer, "later").await;
-    producer.flush().await;
+    producer.flush().await.unwrap();
     producer.abort_transaction().await.unwrap();
     assert_eq!(world.read(Isolation::ReadCommitted).await, expected);
 }
@@ -284,7 +284,7 @@ async fn administrators_see_and_end_transactions() {
     let producer = world.producer("id").await;
     producer.begin_transaction().unwrap();
     write(&producer, "a").await;
-    producer.flush().await;
+    producer.flush().await.unwrap();
     let filter = TransactionFilter { states: vec!["Ongoing".to_owned()], ..Default::default() };
     let listed = world.admin.list_transactions(&filter).await.unwrap();
     assert_eq!(listed[0].transactional_id, "id");

@@ -154,7 +154,8 @@ impl Copier {
         let copier = self.copier;
         if self.transactions.is_multiple_of(ABORTED_OF) {
             // Flush first, so that consumers have aborted records to filter out.
-            producer.flush().await;
+            // The abort settles a failure too.
+            _ = producer.flush().await;
             producer.abort_transaction().await?;
             self.history.note(None, format_args!("copier {copier} aborts {begins:?}"));
             for ((topic, partition), offset) in begins {

@@ -61,7 +61,7 @@ impl CopyFixture {
                 self.producer.send(record).await.unwrap();
             }
         }
-        self.producer.flush_checked().await.unwrap();
+        self.producer.flush().await.unwrap();
         self.written += count;
     }
 
