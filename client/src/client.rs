@@ -58,6 +58,7 @@ impl ClientOptions {
 
 /// The topics to include in a metadata request.
 #[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
 pub enum Topics<'a> {
     /// No topics, only the brokers.
     None,
@@ -71,6 +72,7 @@ pub enum Topics<'a> {
 
 /// The leader of a partition, with an open connection.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Leader {
     /// The leader's node id.
     pub node_id: NodeId,

@@ -78,6 +78,7 @@ fn size_receive_buffer(stream: &TcpStream, bytes: Option<usize>) {
 
 /// A feature of the cluster: the versions that the broker supports and the finalized level.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Feature {
     /// The feature name, such as `metadata.version`.
     pub name: String,

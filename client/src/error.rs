@@ -25,6 +25,7 @@ pub(crate) type BoxedResult<'a, T> = BoxedFuture<'a, Result<T, ClientError>>;
 
 /// An error from a client operation.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum ClientError {
     /// An address that is not `HOST:PORT`.
     BadAddress {

@@ -51,6 +51,7 @@ pub struct Topic {
 
 /// A snapshot of a cluster's metadata.
 #[derive(Clone, Debug, Default)]
+#[non_exhaustive]
 pub struct Metadata {
     /// The cluster's id.
     pub cluster_id: Option<String>,

@@ -36,6 +36,7 @@ impl Isolation {
 
 /// Which offset to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum OffsetSpec {
     /// The first available record.
     Earliest,
@@ -67,6 +68,7 @@ impl OffsetSpec {
 
 /// The result of an offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct FoundOffset {
     /// The offset; −1 if there is no such record.
     pub offset: Offset,

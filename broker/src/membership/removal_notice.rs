@@ -138,7 +138,6 @@ fn newest_end(quorum: &QuorumStatus) -> Option<Offset> {
 #[cfg(test)]
 mod tests {
     use milena_client::admin::QuorumReplica;
-    use milena_protocol::ids::{LeaderEpoch, Timestamp, Uuid};
 
     use super::*;
 
@@ -146,21 +145,15 @@ mod tests {
     /// that it was removed.
     #[test]
     fn a_new_leader_that_knows_no_commit_yet_does_not_hide_a_registration() {
-        let replica = |node, end| QuorumReplica {
-            node_id: NodeId(node),
-            directory_id: Uuid::ZERO,
-            log_end_offset: Offset(end),
-            last_fetch: Timestamp::NONE,
-            last_caught_up: Timestamp::NONE,
+        let replica = |node, end| {
+            let mut replica = QuorumReplica::default();
+            (replica.node_id, replica.log_end_offset) = (NodeId(node), Offset(end));
+            replica
         };
-        let quorum = QuorumStatus {
-            leader_id: NodeId(2),
-            leader_epoch: LeaderEpoch(5),
-            high_watermark: Offset::NONE,
-            voters: vec![replica(1, -1), replica(2, 40)],
-            observers: vec![replica(3, 50)],
-            listeners: Default::default(),
-        };
+        let mut quorum = QuorumStatus::default();
+        (quorum.leader_id, quorum.high_watermark) = (NodeId(2), Offset::NONE);
+        quorum.voters = vec![replica(1, -1), replica(2, 40)];
+        quorum.observers = vec![replica(3, 50)];
         assert_eq!(newest_end(&quorum), Some(Offset(40)));
     }
 

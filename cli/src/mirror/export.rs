@@ -307,17 +307,14 @@ fn decode(truncation: &Truncation, batch: &Batch<'_>) -> io::Result<Vec<Consumed
             TimestampType::CreateTime => (created, TimestampKind::Created),
             TimestampType::LogAppendTime => (batch.max_timestamp(), TimestampKind::Appended),
         };
-        records.push(ConsumedRecord {
-            topic: Arc::clone(&truncation.topic),
-            partition: truncation.partition,
-            offset: batch.base_offset().plus(i64::from(record.offset_delta)),
-            leader_epoch: batch.leader_epoch(),
-            timestamp,
-            timestamp_kind,
-            key: share(record.key),
-            value: share(record.value),
-            headers: headers.collect::<Result<_, _>>().map_err(io::Error::other)?,
-        });
+        let offset = batch.base_offset().plus(i64::from(record.offset_delta));
+        let mut read =
+            ConsumedRecord::new(Arc::clone(&truncation.topic), truncation.partition, offset);
+        read.leader_epoch = batch.leader_epoch();
+        (read.timestamp, read.timestamp_kind) = (timestamp, timestamp_kind);
+        (read.key, read.value) = (share(record.key), share(record.value));
+        read.headers = headers.collect::<Result<_, _>>().map_err(io::Error::other)?;
+        records.push(read);
     }
     Ok(records)
 }

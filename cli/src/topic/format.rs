@@ -172,17 +172,11 @@ mod tests {
     use super::*;
 
     fn display(format: &str) -> Vec<u8> {
-        let record = ConsumedRecord {
-            topic: "orders".into(),
-            partition: PartitionIndex(3),
-            offset: Offset(42),
-            leader_epoch: LeaderEpoch(0),
-            timestamp: Timestamp(1_700_000_000_000),
-            timestamp_kind: TimestampKind::Created,
-            key: Some(Bytes::from_static(b"k")),
-            value: None,
-            headers: vec![("a".to_owned(), Some(Bytes::from_static(b"1"))), ("b".to_owned(), None)],
-        };
+        let mut record = ConsumedRecord::new("orders", PartitionIndex(3), Offset(42));
+        (record.leader_epoch, record.timestamp) = (LeaderEpoch(0), Timestamp(1_700_000_000_000));
+        record.key = Some(Bytes::from_static(b"k"));
+        record.headers =
+            vec![("a".to_owned(), Some(Bytes::from_static(b"1"))), ("b".to_owned(), None)];
         let mut out = Vec::new();
         format.parse::<RecordFormat>().unwrap().write(&record, None, b"NULL", &mut out).unwrap();
         out

@@ -339,7 +339,10 @@ async fn read_batch(
                     arguments.unit(encoder)
                 ))
             })?;
-            records.extend(record.map(|record| NewRecord { partition: None, ..record }));
+            records.extend(record.map(|mut record| {
+                record.partition = None;
+                record
+            }));
         }
     }
     Ok(records)
@@ -430,7 +433,7 @@ impl<W: Write> RecordWriter<'_, W> {
             let mut partitions = self.tombstone_partitions(&record).await?;
             record.partition = partitions.pop_last().or(record.partition);
             for partition in partitions {
-                self.submit(NewRecord { partition: Some(partition), ..record.clone() }).await?;
+                self.submit(record.clone().partition(partition)).await?;
             }
             self.submit(record).await?;
             if self.deliveries.len() >= MAX_PENDING {

@@ -68,11 +68,9 @@ impl RecordStyle {
         if decoded.key.is_none() && decoded.value.is_none() {
             return Ok(self.write_text(record, out)?);
         }
-        let record = ConsumedRecord {
-            key: decoded.key.map(Bytes::from).or_else(|| record.key.clone()),
-            value: decoded.value.map(Bytes::from).or_else(|| record.value.clone()),
-            ..record.clone()
-        };
+        let mut record = record.clone();
+        record.key = decoded.key.map(Bytes::from).or(record.key);
+        record.value = decoded.value.map(Bytes::from).or(record.value);
         Ok(self.write_text(&record, out)?)
     }
 

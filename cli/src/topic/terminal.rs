@@ -21,13 +21,11 @@ pub fn readable(record: &ConsumedRecord, was_decoded: bool) -> ConsumedRecord {
         }
         format!("<{} bytes with a schema; add --decode>", bytes.len()).into()
     };
-    let headers = record.headers.iter();
-    ConsumedRecord {
-        key: record.key.as_ref().map(|key| part(key, KEY_HEADER)),
-        value: record.value.as_ref().map(|value| part(value, VALUE_HEADER)),
-        headers: headers.map(|(name, value)| (name.clone(), value.as_ref().map(escape))).collect(),
-        ..record.clone()
-    }
+    let mut readable = record.clone();
+    readable.key = record.key.as_ref().map(|key| part(key, KEY_HEADER));
+    readable.value = record.value.as_ref().map(|value| part(value, VALUE_HEADER));
+    readable.headers.iter_mut().for_each(|(_, value)| *value = value.as_ref().map(escape));
+    readable
 }
 
 /// Writes control characters and invalid UTF-8 as `\xHH`.

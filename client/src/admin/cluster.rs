@@ -21,6 +21,7 @@ const CONTROLLERS: i8 = 2;
 
 /// A description of a cluster: its brokers and feature levels.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ClusterDescription {
     /// The cluster id.
     pub cluster_id: String,
@@ -33,7 +34,8 @@ pub struct ClusterDescription {
 }
 
 /// A broker in a [`ClusterDescription`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct DescribedBroker {
     /// The broker's node id.
     pub node_id: NodeId,
@@ -46,7 +48,8 @@ pub struct DescribedBroker {
 }
 
 /// The metadata quorum as its leader reports it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct QuorumStatus {
     /// The node id of the leader, which is the active controller.
     pub leader_id: NodeId,
@@ -64,6 +67,7 @@ pub struct QuorumStatus {
 
 /// The voters of the metadata quorum, as one node knows them.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct KnownVoters {
     /// The leader, if the node knows it.
     pub leader_id: Option<NodeId>,
@@ -90,7 +94,8 @@ impl Listener {
 }
 
 /// A replica of the metadata log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct QuorumReplica {
     /// The id of the node that hosts the replica.
     pub node_id: NodeId,

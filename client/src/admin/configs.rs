@@ -25,6 +25,7 @@ const GROUP: i8 = 32;
 
 /// A resource that has a configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Resource {
     /// A topic, by name.
     Topic(String),
@@ -177,6 +178,7 @@ impl ConfigSource {
 
 /// One setting and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ConfigEntry {
     /// The name of the setting.
     pub name: String,

@@ -22,6 +22,7 @@ pub(super) fn by_topic(partitions: &[TopicPartition]) -> Vec<(Text, Vec<Partitio
 
 /// A group with its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct DescribedGroup {
     /// The group id.
     pub group: String,
@@ -58,6 +59,7 @@ impl From<DescribedGroup> for GroupDetails {
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct GroupMember {
     /// The member id.
     pub member_id: String,

@@ -17,6 +17,7 @@ use crate::error::{ClientError, Refused};
 
 /// A log directory of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct LogDir {
     /// The directory's path on the broker.
     pub path: String,
@@ -30,6 +31,7 @@ pub struct LogDir {
 
 /// A log directory of a broker, with its state and the replicas that are moving to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct LogDirStatus {
     /// The directory's path on the broker.
     pub path: String,
@@ -49,6 +51,7 @@ pub struct LogDirStatus {
 
 /// The size of one replica in a log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ReplicaSize {
     /// The topic name.
     pub topic: String,

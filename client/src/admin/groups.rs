@@ -27,6 +27,7 @@ const CLASSIC_MEMBER: i8 = 0;
 
 /// An entry in the list of groups.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub struct ListedGroup {
     /// The group id.
     pub group: String,

@@ -11,6 +11,7 @@ const BROKER_LOGGER: i8 = 8;
 
 /// A logger of a broker, with its level.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Logger {
     /// The logger name; `root` covers everything without a level of its own.
     pub name: String,

@@ -18,6 +18,7 @@ use crate::error::{ClientError, Refused};
 
 /// The progress of a share group in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct SharePosition {
     /// The start offset: that of the first unprocessed record.
     pub start: Offset,

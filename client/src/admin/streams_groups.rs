@@ -16,6 +16,7 @@ use crate::error::ClientError;
 
 /// A streams group: the instances of a Kafka Streams application.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct StreamsGroup {
     /// The group id.
     pub group: String,
@@ -35,6 +36,7 @@ pub struct StreamsGroup {
 
 /// A part of a topology. It runs as one task for each partition that it reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Subtopology {
     /// The subtopology id.
     pub id: String,
@@ -48,6 +50,7 @@ pub struct Subtopology {
 
 /// A source, a processor or a sink.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct TopologyNode {
     /// The name of the node in the topology.
     pub name: String,
@@ -61,6 +64,7 @@ pub struct TopologyNode {
 
 /// A task: a subtopology applied to one partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub struct StreamsTask {
     /// The id of the subtopology.
     pub subtopology: String,
@@ -70,6 +74,7 @@ pub struct StreamsTask {
 
 /// A member of a streams group.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct StreamsMember {
     /// The member id.
     pub member_id: String,

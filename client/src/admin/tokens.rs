@@ -33,6 +33,7 @@ impl fmt::Debug for TokenSecret {
 
 /// A delegation token. Principals are written as `User:alice`.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct DelegationToken {
     /// The token id, which serves as the user name for authentication.
     pub id: String,

@@ -67,6 +67,7 @@ impl NewTopic {
 
 /// A created topic, as far as the broker reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct CreatedTopic {
     /// The topic id; zero if the broker does not report it.
     pub id: Uuid,

@@ -44,6 +44,7 @@ pub struct TransactionFilter {
 
 /// An entry in the list of transactional ids.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub struct ListedTransaction {
     /// The transactional id.
     pub transactional_id: String,
@@ -55,6 +56,7 @@ pub struct ListedTransaction {
 
 /// A transactional id and the state of its transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct DescribedTransaction {
     /// The transactional id.
     pub transactional_id: String,

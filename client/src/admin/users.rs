@@ -17,6 +17,7 @@ use crate::error::{ClientError, Refused};
 
 /// A credential of a user, without its secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct UserCredential {
     /// The mechanism: `SCRAM-SHA-256` or `SCRAM-SHA-512`.
     pub mechanism: String,

@@ -8,6 +8,7 @@ use crate::offsets::Isolation;
 
 /// Where to start reading a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Start {
     /// At the first available record.
     Beginning,
@@ -23,6 +24,7 @@ pub enum Start {
 
 /// What to do if the position is outside of the log, or its topic has been recreated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Reset {
     /// Continue at the first available record.
     Beginning,

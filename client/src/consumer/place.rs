@@ -9,6 +9,7 @@ pub type Key = (Arc<str>, PartitionIndex);
 
 /// The offsets that bound a partition's log, as of the leader's last response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Ends {
     /// The first available offset.
     pub log_start_offset: Offset,

@@ -29,6 +29,7 @@ pub enum TimestampKind {
 
 /// A consumed record.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ConsumedRecord {
     /// The topic name.
     pub topic: Arc<str>,
@@ -51,6 +52,21 @@ pub struct ConsumedRecord {
 }
 
 impl ConsumedRecord {
+    /// Creates a record without key, value, headers, timestamp or leader epoch, as for a test.
+    pub fn new(topic: impl Into<Arc<str>>, partition: PartitionIndex, offset: Offset) -> Self {
+        Self {
+            topic: topic.into(),
+            partition,
+            offset,
+            leader_epoch: LeaderEpoch::NONE,
+            timestamp: Timestamp::NONE,
+            timestamp_kind: TimestampKind::Created,
+            key: None,
+            value: None,
+            headers: Vec::new(),
+        }
+    }
+
     pub(super) fn is_of(&self, key: &Key) -> bool {
         self.topic == key.0 && self.partition == key.1
     }

@@ -13,6 +13,7 @@ pub const SENT_BACK: &str = milena_protocol::record::sent_back::SENT_BACK_HEADER
 
 /// A record that an application wrote to a dead-letter topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct DeadLetter {
     /// The record as stored in the dead-letter topic.
     pub record: ConsumedRecord,

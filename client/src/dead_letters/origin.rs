@@ -47,6 +47,7 @@ pub(super) fn original_header_name(name: &str) -> Option<&str> {
 
 /// The original location of a dead letter, and why it failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Origin {
     /// The original topic.
     pub topic: String,

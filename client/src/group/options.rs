@@ -6,6 +6,7 @@ use std::time::Duration;
 
 /// The topics that a member subscribes to.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Subscription {
     /// Topics by name, including ones that do not exist yet.
     Topics(BTreeSet<Arc<str>>),
@@ -28,6 +29,7 @@ impl Subscription {
 
 /// The protocol that assigns partitions to members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum GroupProtocol {
     /// The consumer protocol if the broker supports it, otherwise the classic one.
     #[default]
@@ -40,6 +42,7 @@ pub enum GroupProtocol {
 
 /// The assignor of a classic group, run by its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum ClassicAssignor {
     /// Kafka's `range`: a range of each topic per member. Members give up all partitions before
     /// each rebalance.

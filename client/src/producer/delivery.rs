@@ -14,6 +14,7 @@ use crate::error::{BoxedFuture, ClientError};
 
 /// An acknowledged record.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Delivered {
     /// The topic name.
     pub topic: Arc<str>,

@@ -7,6 +7,7 @@ use milena_protocol::ids::{PartitionIndex, Timestamp};
 
 /// A record to produce.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct NewRecord {
     /// The topic to produce to.
     pub topic: Arc<str>,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 /// The result of processing a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Acknowledgement {
     /// The record was processed successfully.
     Accept,

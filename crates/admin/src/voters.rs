@@ -159,13 +159,11 @@ mod tests {
     use super::*;
 
     fn replica(id: i32, directory: u128) -> QuorumReplica {
-        QuorumReplica {
-            node_id: NodeId(id),
-            directory_id: Uuid::from_u128(directory),
-            log_end_offset: Offset(7),
-            last_fetch: Timestamp(1),
-            last_caught_up: Timestamp(1),
-        }
+        let mut replica = QuorumReplica::default();
+        (replica.node_id, replica.directory_id) = (NodeId(id), Uuid::from_u128(directory));
+        replica.log_end_offset = Offset(7);
+        (replica.last_fetch, replica.last_caught_up) = (Timestamp(1), Timestamp(1));
+        replica
     }
 
     fn add(id: i32, directory: u128) -> VoterChange {
@@ -174,14 +172,12 @@ mod tests {
     }
 
     fn quorum() -> QuorumStatus {
-        QuorumStatus {
-            leader_id: NodeId(1),
-            leader_epoch: LeaderEpoch(1),
-            high_watermark: Offset(7),
-            voters: vec![replica(1, 10), replica(3, 30)],
-            observers: vec![replica(2, 20)],
-            listeners: Default::default(),
-        }
+        let mut quorum = QuorumStatus::default();
+        (quorum.leader_id, quorum.leader_epoch) = (NodeId(1), LeaderEpoch(1));
+        quorum.high_watermark = Offset(7);
+        quorum.voters = vec![replica(1, 10), replica(3, 30)];
+        quorum.observers = vec![replica(2, 20)];
+        quorum
     }
 
     #[test]

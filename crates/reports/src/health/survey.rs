@@ -149,11 +149,10 @@ mod tests {
 
     #[test]
     fn a_broker_is_fenced_if_another_one_says_so() {
-        let brokers = [1, 2].map(|id| DescribedBroker {
-            node_id: NodeId(id),
-            address: String::new(),
-            rack: None,
-            is_fenced: false,
+        let brokers = [1, 2].map(|id| {
+            let mut broker = DescribedBroker::default();
+            broker.node_id = NodeId(id);
+            broker
         });
         let query = |node: NodeId| {
             let fenced_brokers = if node == NodeId(1) { vec![2] } else { Vec::new() };

@@ -2,10 +2,10 @@
 //! an OpenTelemetry collector.
 
 use bytes::Bytes;
-use milena_client::consumer::{ConsumedRecord, TimestampKind};
+use milena_client::consumer::ConsumedRecord;
 use milena_client::dead_letters::{Origin, SentRanges};
 use milena_client::settings::{ClientSettings, PropertiesFile};
-use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
+use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_runtime::telemetry::otlp::response::{error_message, partial_success};
 
 use super::batches::NOW;
@@ -40,17 +40,8 @@ static DEAD_LETTERS: &[TextParser] = &[
             let (name, value) = line.split_once('=')?;
             Some((name.to_owned(), Some(Bytes::from(value.to_owned()))))
         };
-        let record = ConsumedRecord {
-            topic: "t-dlq".into(),
-            partition: PartitionIndex(0),
-            offset: Offset(0),
-            leader_epoch: LeaderEpoch(0),
-            timestamp: NOW,
-            timestamp_kind: TimestampKind::Created,
-            key: None,
-            value: None,
-            headers: text.lines().filter_map(header).collect(),
-        };
+        let mut record = ConsumedRecord::new("t-dlq", PartitionIndex(0), Offset(0));
+        (record.timestamp, record.headers) = (NOW, text.lines().filter_map(header).collect());
         Ok(Origin::of(&record).is_some())
     }),
 ];

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_client::admin::{Listener, QuorumReplica};
-use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp};
 
 use super::*;
 use crate::format::names::{Name, NameKind};
@@ -35,21 +35,17 @@ impl Cluster {
 
     /// Sets how many milliseconds ago each voter last fetched, and was last caught up.
     fn with_voters(mut self, fetched: [i64; 3], caught_up: [i64; 3]) -> Self {
-        let voter = |(id, (fetched, caught_up)): (i32, (i64, i64))| QuorumReplica {
-            node_id: NodeId(id),
-            directory_id: Uuid::ZERO,
-            log_end_offset: Offset(10),
-            last_fetch: Timestamp(1_000_000 - fetched),
-            last_caught_up: Timestamp(1_000_000 - caught_up),
+        let voter = |(id, (fetched, caught_up)): (i32, (i64, i64))| {
+            let mut voter = QuorumReplica::default();
+            (voter.node_id, voter.log_end_offset) = (NodeId(id), Offset(10));
+            voter.last_fetch = Timestamp(1_000_000 - fetched);
+            voter.last_caught_up = Timestamp(1_000_000 - caught_up);
+            voter
         };
-        self.quorum = Some(QuorumStatus {
-            leader_id: NodeId(1),
-            leader_epoch: LeaderEpoch(4),
-            high_watermark: Offset(10),
-            voters: (1..).zip(fetched.into_iter().zip(caught_up)).map(voter).collect(),
-            observers: Vec::new(),
-            listeners: Default::default(),
-        });
+        let quorum = self.quorum.insert(QuorumStatus::default());
+        (quorum.leader_id, quorum.leader_epoch) = (NodeId(1), LeaderEpoch(4));
+        quorum.high_watermark = Offset(10);
+        quorum.voters = (1..).zip(fetched.into_iter().zip(caught_up)).map(voter).collect();
         self
     }
 
