@@ -1,6 +1,7 @@
 //! `cargo xtask tidy`: checks a few rules of the source tree. Crates depend on each other only as
 //! allowed, files and folders do not import each other, unsafe code is in one module, nothing is
-//! unwrapped or unimplemented outside of tests, no line takes a lock twice, and lines are short.
+//! unwrapped or unimplemented outside of tests, no line takes a lock twice, only migrations name a
+//! release, and lines are short.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -28,6 +29,9 @@ const UNSAFE_FILES: [&str; 9] = [
 ];
 /// The only code of the product that names Linux's own files. `milena debug` runs only there.
 const LINUX_FOLDERS: [&str; 2] = ["/platform/linux", "cli/src/debug/"];
+
+/// The file with the number of this release.
+const RELEASE_FILE: &str = "protocol/src/release.rs";
 
 /// The only places in `broker/src` that name a service from outside its folder.
 const SERVICE_REGISTRATIONS: [&str; 11] = [
@@ -120,6 +124,7 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
     });
     let is_portable = arrows::LAYERS.iter().any(|layer| source.name.starts_with(layer))
         && !LINUX_FOLDERS.iter().any(|folder| source.name.contains(folder));
+    let may_name_releases = source.name.contains("migration") || source.name == RELEASE_FILE;
     let mut tests = TestRegion::Outside;
     let mut is_clock_paused = false;
     let mut blocking_calls = BlockingCallRule::for_file(&source.name);
@@ -132,6 +137,9 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
         let is_table = line.trim_start().starts_with(['/', '|']) && line.trim_end().ends_with('|');
         if line.chars().count() > MAX_COLUMNS && !line.contains("doc: \"") && !is_table {
             fault("the line is wider than 100 columns");
+        }
+        if !in_tests && !may_name_releases && names_release(line) {
+            fault("only migrations and tests name a release: say what the code does now");
         }
         let is_unsafe =
             ["unsafe {", "unsafe fn ", "unsafe impl ", "unsafe extern "].iter().any(|start| {
@@ -165,6 +173,14 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
             fault("a test must not sleep: poll for the condition, with `sleep(POLL_PAUSE)`");
         }
     }
+}
+
+/// Returns whether a line has the number of one of our releases, such as `0.4.0`.
+fn names_release(line: &str) -> bool {
+    let numbers = line.split(|it: char| !it.is_ascii_digit() && it != '.');
+    numbers
+        .map(|number| number.trim_matches('.').split('.').collect::<Vec<_>>())
+        .any(|parts| matches!(parts[..], ["0", minor, "0"] if minor.len() == 1 && minor != "0"))
 }
 
 /// Returns whether the code borrows the same watch channel, or reads the same `RwLock`, twice. The
@@ -241,6 +257,15 @@ mod tests {
         assert_eq!(found("broker/tests/a.rs", "fell_asleep(log); fn sleep() {}"), 0);
         assert_eq!(found("broker/tests/a.rs", "std::thread::sleep(POLL_PAUSE);"), 0);
         assert_eq!(found("broker/src/a.rs", &"x".repeat(101)), 1);
+    }
+
+    #[test]
+    fn only_migrations_and_tests_name_a_release() {
+        let comment = "// Release 0.4.0 omits it, as does 0.3.0.";
+        assert_eq!(found("broker/src/a.rs", comment), 1);
+        assert_eq!(found("storage/src/migrations/a.rs", comment), 0);
+        assert_eq!(found("broker/tests/a.rs", comment), 0);
+        assert_eq!(found("broker/src/a.rs", "// 0.0.0.0, 10.0.1.0/24 and Kafka 0.11.0"), 0);
     }
 
     #[test]
