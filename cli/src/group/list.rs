@@ -4,9 +4,9 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
+use futures_util::future::join_all;
 use milena_admin::groups::lag;
 use milena_admin::groups::{self, GroupListing, list_all};
-use milena_admin::join::join_all;
 use milena_client::admin::{Admin, ListedGroup};
 use milena_client::consumer::Isolation;
 use milena_reports::lag::PartitionLag;

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_client::client::Topics;
 use milena_protocol::ids::NodeId;
 use tokio::time::{Instant, sleep, timeout};
-
-use crate::join::join_all;
 
 /// The default timeout for each broker's response.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);

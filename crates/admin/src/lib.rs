@@ -11,7 +11,6 @@ pub mod balance;
 pub mod brokers;
 mod error;
 pub mod groups;
-pub mod join;
 pub mod key_hash;
 pub mod mirror;
 pub mod offsets;

@@ -5,6 +5,7 @@ use std::fmt;
 use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, QuorumStatus};
 use milena_client::connection::Connection;
@@ -15,7 +16,6 @@ use milena_reports::health::LAGGING_VOTER_AFTER;
 use tokio::time::{sleep, timeout};
 
 use crate::error::OperationError;
-use crate::join::join_all;
 
 /// How long to wait for a controller's decision before checking whether one is active.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(2);

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use maud::{Markup, html};
-use milena_admin::join::join_all;
 use milena_admin::transactions::{self, CoordinatedTransactions, is_open};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::DescribedTransaction;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use milena_admin::join::join_all;
+use futures_util::future::join_all;
 use milena_admin::reassignment::{PartitionWait, reassignment};
 use milena_client::admin::Reassignment;
 use milena_protocol::ids::NodeId;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use milena_admin::join::join_all;
+use futures_util::future::join_all;
 use milena_broker::access::AclResource;
 use milena_broker::monitoring::query_status;
 use milena_protocol::ids::NodeId;

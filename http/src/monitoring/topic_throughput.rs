@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_admin::join::join_all;
+use futures_util::future::join_all;
 use milena_broker::access::AclResource;
 use milena_broker::api::Broker;
 use milena_broker::monitoring::{TopicRate, TopicRatesQuery, TopicSizesQuery, query_status};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_admin::join::join_all;
+use futures_util::future::join_all;
 use milena_client::admin::{FoundOffset, OffsetSpec, TopicPartition};
 use milena_client::consumer::Isolation;
 use milena_protocol::ids::{NodeId, PartitionIndex};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::Json;
-use milena_admin::join::join_all;
+use futures_util::future::join_all;
 use milena_broker::access::{AclOperation, AclResource, RequestedApi};
 use milena_broker::api::Broker;
 use milena_broker::monitoring::{

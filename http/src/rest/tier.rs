@@ -1,7 +1,7 @@
 //! The route for the state of tiered storage.
 
 use axum::Json;
-use milena_admin::join::join_all;
+use futures_util::future::join_all;
 use milena_broker::access::{AclResource, RequestedApi};
 use milena_broker::monitoring::query_status;
 use milena_reports::health::RESPONSE_TIMEOUT;

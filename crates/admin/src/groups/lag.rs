@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, DescribedGroup, TopicPartition};
 use milena_client::client::{Client, Topics};
@@ -13,7 +14,6 @@ use milena_reports::lag::PartitionLag;
 use milena_reports::queue::QueueStatus;
 
 use super::description::SHARE;
-use crate::join::join_all;
 use crate::offsets::offset_ranges;
 
 /// The maximum number of concurrent fetches for the oldest unread records.

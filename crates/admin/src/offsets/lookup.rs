@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::join_all;
 use milena_client::admin::{Admin, OffsetSpec, TopicPartition};
 use milena_client::client::Topics;
 use milena_client::consumer::Isolation;
@@ -15,7 +16,6 @@ use milena_reports::lag::OffsetRange;
 use tokio::time::{Instant, sleep};
 
 use crate::brokers::{FAILOVER_TIMEOUT, RETRY_INTERVAL};
-use crate::join::join_all;
 
 /// A value for each partition, or why it is unknown.
 pub type PerPartition<T> = BTreeMap<TopicPartition, Result<T, ClientError>>;

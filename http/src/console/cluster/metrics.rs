@@ -1,7 +1,7 @@
 //! Charts of the last hour, for the whole cluster or broker by broker.
 
+use futures_util::future::join_all;
 use maud::{Markup, html};
-use milena_admin::join::join_all;
 use milena_broker::access::RequestedApi;
 use milena_protocol::ids::NodeId;
 use milena_reports::history::{Metric, TimeSeries};
@@ -88,7 +88,7 @@ fn compare(chart: Chart, metric: Metric, brokers: &[NodeId], histories: &[TimeSe
         brokers.iter().zip(histories.iter().map(|it| it.points(metric))).collect();
     lines.sort_by(|(_, left), (_, right)| peak(right).total_cmp(&peak(left)));
     lines.truncate(MAX_LINES);
-    lines.sort_by(|(left, _), (right, _)| left.cmp(right));
+    lines.sort_by_key(|(key, _)| *key);
     // Brokers sample at different moments. Sharing the time axis shows all values in one tooltip.
     let longest = histories.iter().map(|series| &series.timestamps_ms).max_by_key(|it| it.len());
     let times = longest.map_or(&[][..], Vec::as_slice);

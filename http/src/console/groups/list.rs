@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use maud::{Markup, html};
 use milena_admin::groups::GroupListing;
 use milena_admin::groups::lag::LagTotal;
-use milena_admin::join::join_all;
 use milena_broker::access::AclResource;
 use milena_broker::monitoring::OffsetRanges;
 use milena_client::admin::ListedGroup;

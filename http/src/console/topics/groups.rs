@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use maud::{Markup, html};
 use milena_admin::groups::lag::LagTotal;
-use milena_admin::join::join_all;
 use milena_broker::access::AclResource;
 use milena_client::admin::{Admin, ListedGroup};
 use tokio::time::{Instant, timeout_at};

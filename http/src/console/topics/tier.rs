@@ -1,7 +1,7 @@
 //! The numbers on a tiered topic's overview: what is in the bucket, and what is not yet.
 
+use futures_util::future::join_all;
 use maud::{Markup, html};
-use milena_admin::join::join_all;
 use milena_broker::access::AclResource;
 use milena_broker::monitoring::query_status;
 use milena_cluster::configs::TopicTiering;
