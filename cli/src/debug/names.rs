@@ -1,8 +1,7 @@
 //! How user-defined names appear in a report: unchanged for the operator, as pseudonyms for anyone
 //! else.
 
-use std::fmt::Write as _;
-
+use data_encoding::HEXLOWER;
 use milena_reports::format::names::{NameKind, rewrite_names};
 use ring::hmac;
 use ring::rand::{SecureRandom as _, SystemRandom};
@@ -53,12 +52,8 @@ impl NameStyle {
 }
 
 fn pseudonym(key: &hmac::Key, kind: NameKind, name: &str) -> String {
-    let mut out = format!("{}-", kind.word());
-    for byte in hmac::sign(key, name.as_bytes()).as_ref().iter().take(NUMBER_BYTES) {
-        // Writing to a string does not fail.
-        let _ = write!(out, "{byte:02x}");
-    }
-    out
+    let signature = hmac::sign(key, name.as_bytes());
+    format!("{}-{}", kind.word(), HEXLOWER.encode(&signature.as_ref()[..NUMBER_BYTES]))
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use std::io::{self, Write};
 use std::str::FromStr;
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER_PERMISSIVE;
 use milena_client::consumer::ConsumedRecord;
 
 /// A parsed format.
@@ -96,11 +97,10 @@ fn escape(characters: &mut std::str::Chars<'_>) -> Result<Vec<u8>, String> {
         Some('\\') => b"\\".to_vec(),
         Some('x') => {
             let digits: String = characters.take(2).collect();
-            let are_digits = digits.len() == 2 && digits.bytes().all(|one| one.is_ascii_hexdigit());
-            let byte = u8::from_str_radix(&digits, 16).ok().filter(|_| are_digits);
-            vec![byte.ok_or(format!(
+            let byte = HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok();
+            byte.filter(|byte| byte.len() == 1).ok_or(format!(
                 "\\x{digits} is not a byte; use two hexadecimal digits, such as \\x0a"
-            ))?]
+            ))?
         }
         Some(other) => {
             return Err(format!("unknown escape \\{other}; use one of \\n \\r \\t \\\\ \\xHH"));
@@ -166,7 +166,6 @@ fn write_headers(record: &ConsumedRecord, null: &[u8], out: &mut impl Write) -> 
 
 #[cfg(test)]
 mod tests {
-    use milena_client::consumer::TimestampKind;
     use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
     use super::*;

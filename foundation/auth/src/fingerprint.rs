@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use data_encoding::{HEXLOWER, HEXUPPER};
 use ring::digest;
 
 /// The SHA-256 of a certificate, as `openssl x509 -fingerprint -sha256` shows it.
@@ -18,13 +19,13 @@ impl Fingerprint {
 
     /// The fingerprint in lowercase hexadecimal, without separators.
     pub fn to_hex(self) -> String {
-        self.0.iter().map(|byte| format!("{byte:02x}")).collect()
+        HEXLOWER.encode(&self.0)
     }
 }
 
 impl fmt::Display for Fingerprint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let bytes: Vec<String> = self.0.iter().map(|byte| format!("{byte:02X}")).collect();
+        let bytes: Vec<String> = self.0.chunks(1).map(|byte| HEXUPPER.encode(byte)).collect();
         f.write_str(&bytes.join(":"))
     }
 }

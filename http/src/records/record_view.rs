@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use data_encoding::HEXLOWER;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::record::Batch;
 use milena_protocol::record::batch::TimestampType;
@@ -232,7 +233,7 @@ impl ShownData {
                 let bytes = BASE64.decode(self.string()).unwrap_or_default();
                 Cow::Owned(match std::str::from_utf8(&bytes) {
                     Ok(text) => escape_controls(text, "\t\n\r").into_owned(),
-                    Err(_) => bytes.iter().map(|byte| format!("{byte:02x}")).collect(),
+                    Err(_) => HEXLOWER.encode(&bytes),
                 })
             }
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use data_encoding::HEXLOWER;
 use milena_client::admin::{Admin, TopicPartition};
 use milena_protocol::ids::Offset;
 use milena_reports::lag::PartitionLag;
@@ -48,8 +49,8 @@ pub async fn add_keys(
 
 fn format_key(key: Vec<u8>) -> String {
     let mut text = String::from_utf8(key).unwrap_or_else(|error| {
-        let bytes = error.as_bytes().iter().take(KEY_CHARACTERS);
-        bytes.fold("0x".to_owned(), |text, byte| format!("{text}{byte:02x}"))
+        let bytes = error.as_bytes();
+        format!("0x{}", HEXLOWER.encode(&bytes[..bytes.len().min(KEY_CHARACTERS)]))
     });
     if let Some((end, _)) = text.char_indices().nth(KEY_CHARACTERS) {
         text.replace_range(end.., "…");

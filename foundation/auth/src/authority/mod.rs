@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use data_encoding::HEXLOWER;
 use openssl::nid::Nid;
 use openssl::x509::{X509, X509Req};
 use rcgen::{
@@ -237,7 +238,7 @@ pub fn common_secret(key_pem: &str, purpose: &str) -> String {
 /// The name follows from the key, so that no other cluster's CA has it.
 fn ca_parameters(key: &KeyPair) -> CertificateParams {
     let hash = digest::digest(&digest::SHA256, key.public_key_raw());
-    let hash: String = hash.as_ref().iter().take(4).map(|byte| format!("{byte:02x}")).collect();
+    let hash = HEXLOWER.encode(&hash.as_ref()[..4]);
     let mut parameters = CertificateParams::default();
     parameters.distinguished_name = common_name(&format!("Milena authority {hash}"));
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -1,7 +1,7 @@
 //! Formats the subject of a certificate as Java does (RFC 2253): `CN=alice,OU=dev,O=Acme,C=DE`.
 //! ACLs identify the certificate's owner by this string.
 
-use std::fmt::Write as _;
+use data_encoding::HEXLOWER;
 
 use super::asn1::{Asn1, Tag};
 use super::certificate;
@@ -51,8 +51,8 @@ fn relative_name(part: &Asn1) -> Option<String> {
             Some((_, name)) if TEXT_TAGS.contains(&value.tag()) => {
                 format!("{name}={}", escaped(&String::from_utf8_lossy(&value.octets())))
             }
-            Some((_, name)) => format!("{name}=#{}", hex(&value.encode())),
-            None => format!("{}=#{}", dotted(kind)?, hex(&value.encode())),
+            Some((_, name)) => format!("{name}=#{}", HEXLOWER.encode(&value.encode())),
+            None => format!("{}=#{}", dotted(kind)?, HEXLOWER.encode(&value.encode())),
         })
     });
     let attributes: Option<Vec<String>> = attributes.collect();
@@ -75,14 +75,6 @@ fn escaped(text: &str) -> String {
         out.push(sign);
     }
     out
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut out, byte| {
-        // Writing into a string cannot fail.
-        let _ = write!(out, "{byte:02x}");
-        out
-    })
 }
 
 /// An object identifier as text, such as `2.5.4.3`; `None` if an arc is longer than a UUID.
@@ -109,7 +101,7 @@ mod tests {
     use super::*;
 
     fn name(tag: &str, text: &[u8]) -> Option<String> {
-        let text = hex(text);
+        let text = HEXLOWER.encode(text);
         let length = |of: &str, more: usize| format!("{:02x}", of.len() / 2 + more);
         let (inner, value) = (length(&text, 7), format!("{tag}{}{text}", length(&text, 0)));
         let name = format!("31{}30{inner}0603550403{value}", length(&text, 9));
@@ -121,9 +113,7 @@ mod tests {
     }
 
     fn bytes(hex: &str) -> Vec<u8> {
-        let digits = hex.as_bytes().chunks(2);
-        let digits = digits.map(|pair| std::str::from_utf8(pair).unwrap());
-        digits.map(|pair| u8::from_str_radix(pair, 16).unwrap()).collect()
+        data_encoding::HEXLOWER_PERMISSIVE.decode(hex.as_bytes()).unwrap()
     }
 
     /// The owner of a certificate would have another name than in Kafka, and other permissions. The

@@ -2,6 +2,7 @@
 //! form unchanged keeps its bytes.
 
 use bytes::Bytes;
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use milena_schemas::json_tokens::compact;
 use serde::de::IgnoredAny;
 
@@ -61,16 +62,7 @@ fn read_data(input: &FormInput, field: &str) -> Result<Bytes, FormError> {
 /// Parses hexadecimal digits, which may be separated by whitespace.
 pub fn parse_hex(text: &str) -> Option<Vec<u8>> {
     let digits: Vec<u8> = text.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
-    digits.chunks(2).map(hex_byte).collect()
-}
-
-pub fn format_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn hex_byte(digits: &[u8]) -> Option<u8> {
-    let [high, low] = digits else { return None };
-    u8::try_from(char::from(*high).to_digit(16)? * 16 + char::from(*low).to_digit(16)?).ok()
+    HEXLOWER_PERMISSIVE.decode(&digits).ok()
 }
 
 /// Replaces each `\xNN` with its byte. Other backslashes stay.
@@ -78,7 +70,8 @@ fn unescape(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let Some(&first) = rest.first() {
-        let escaped = rest.strip_prefix(b"\\x").and_then(|after| hex_byte(after.get(..2)?));
+        let digits = rest.strip_prefix(b"\\x").and_then(|after| after.get(..2));
+        let escaped = digits.and_then(|digits| HEXLOWER_PERMISSIVE.decode(digits).ok()?.pop());
         bytes.push(escaped.unwrap_or(first));
         rest = &rest[if escaped.is_some() { 4 } else { 1 }..];
     }
@@ -146,7 +139,7 @@ fn editable(data: &ShownData, is_value: bool) -> (&'static str, String) {
             return ("crlf", lines);
         }
     }
-    ("hex", format_hex(&bytes))
+    ("hex", HEXLOWER.encode(&bytes))
 }
 
 #[cfg(test)]

@@ -9,12 +9,13 @@
 
 use std::collections::BTreeMap;
 
+use data_encoding::HEXLOWER;
 use maud::html;
 use milena_schemas::decoder::{Decoded, Encoded};
 use milena_schemas::json_tokens::indent;
 use milena_schemas::payload::{KEY_HEADER, VALUE_HEADER, schema_id};
 
-use super::draft::{Draft, SCHEMA_FORMAT, format_hex, parse_hex};
+use super::draft::{Draft, SCHEMA_FORMAT, parse_hex};
 use crate::console::ui::{Form, FormError, FormInput, MAX_FORM_BYTES, Tone, alert, escape};
 use crate::context::request_context::HttpRequestContext;
 
@@ -55,7 +56,7 @@ pub async fn decode(
         if again.bytes != stored.bytes {
             set("_notice", INEXACT.to_owned());
         }
-        set("_prefix", format_hex(&again.bytes[..again.prefix_bytes]));
+        set("_prefix", HEXLOWER.encode(&again.bytes[..again.prefix_bytes]));
         set("_format", SCHEMA_FORMAT.to_owned());
         // A browser submits most punctuation as three bytes.
         let is_indented = part == "value" && json.len() < MAX_FORM_BYTES / 32;

@@ -1,6 +1,7 @@
 //! Converts an export request from OTLP's JSON form to Protobuf. The tables have the fields of
 //! opentelemetry-proto 1.x that Milena sends.
 
+use data_encoding::HEXLOWER;
 use milena_protocol::otlp::{put_bytes, put_varint};
 use serde_json::Value;
 
@@ -138,10 +139,7 @@ fn put_field(out: &mut Vec<u8>, number: u64, field_type: FieldType, value: &Valu
         (Message(schema), _) => put_bytes(out, number, &encode_message(value, schema)),
         (Text, _) => put_bytes(out, number, text.as_bytes()),
         (Hex, _) if text.is_empty() => {}
-        (Hex, _) => {
-            let byte = |at: usize| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
-            put_bytes(out, number, &(0..).step_by(2).map_while(byte).collect::<Vec<u8>>());
-        }
+        (Hex, _) => put_bytes(out, number, &HEXLOWER.decode(text.as_bytes()).unwrap_or_default()),
         (Varint, _) => {
             put_varint(out, number << 3);
             put_varint(out, integer(value));
@@ -174,7 +172,7 @@ mod tests {
     use super::*;
 
     fn hex(request: &Value) -> String {
-        encode_request(request).iter().map(|byte| format!("{byte:02x}")).collect()
+        HEXLOWER.encode(&encode_request(request))
     }
 
     // The expected bytes are those of the same messages, built with the classes that protoc
