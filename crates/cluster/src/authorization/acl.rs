@@ -16,7 +16,7 @@ use milena_protocol::acl::{AclOperation, AclPatternType, AclPermission, AclResou
 use milena_protocol::ids::Uuid;
 use milena_protocol::metadata_record::AccessControlEntryRecord;
 
-use super::host::{AclHost, Network};
+use super::host::{AclHost, read_network};
 
 const ID_BYTES: usize = 16;
 const CODE_BYTES: usize = 4;
@@ -63,7 +63,7 @@ impl Acl {
 
     /// Returns whether the host is non-empty and, if in CIDR notation, a valid network.
     pub fn has_valid_host(&self) -> bool {
-        !self.host().is_empty() && (!self.is_for_network() || Network::read(self.host()).is_some())
+        !self.host().is_empty() && (!self.is_for_network() || read_network(self.host()).is_some())
     }
 
     pub fn operation(&self) -> i8 {

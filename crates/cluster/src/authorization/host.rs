@@ -1,7 +1,8 @@
 //! Matching of client addresses against the host of an ACL.
 
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 
+use ipnet::IpNet;
 use milena_protocol::acl::WILDCARD;
 
 /// The prefix length of an IPv4-mapped IPv6 address, in bits.
@@ -11,19 +12,12 @@ const MAPPED_BITS: u8 = 96;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum AclHost {
     Any,
-    /// Any address in this network (KIP-1276).
-    Network(Network),
+    /// Any address in this network (KIP-1276). Its host bits are zero.
+    Network(IpNet),
     Address(IpAddr),
     /// No address: the host is not `*`, an address or a network. Apache Kafka does not support host
     /// names either.
     None,
-}
-
-/// A CIDR network. The host bits of `first` are zero.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Network {
-    first: IpAddr,
-    prefix_bits: u8,
 }
 
 impl AclHost {
@@ -34,69 +28,36 @@ impl AclHost {
             return Self::Any;
         }
         if host.contains('/') {
-            return Network::read(host).map_or(Self::None, Self::Network);
+            return read_network(host).map_or(Self::None, Self::Network);
         }
         host.parse().map_or(Self::None, Self::of)
     }
 
     pub(super) fn of(address: IpAddr) -> Self {
-        Self::Address(canonical(address))
+        Self::Address(address.to_canonical())
     }
 
     pub(super) fn includes(self, client: Self) -> bool {
         match (self, client) {
             (Self::Any, _) => true,
-            (Self::Network(network), Self::Address(address)) => network.includes(address),
+            (Self::Network(network), Self::Address(address)) => network.contains(&address),
             _ => self == client,
         }
     }
 }
 
-impl Network {
-    /// Reads `ADDRESS/BITS`, such as `10.0.0.0/8` or `2001:db8::/32`.
-    pub(super) fn read(text: &str) -> Option<Self> {
-        let (address, bits) = text.split_once('/')?;
-        let is_number = !bits.is_empty() && bits.bytes().all(|byte| byte.is_ascii_digit());
-        let bits: u8 = bits.parse().ok().filter(|_| is_number)?;
-        let address: IpAddr = address.parse().ok()?;
-        let most = if address.is_ipv4() { 32 } else { 128 };
-        if bits > most {
-            return None;
+/// Reads `ADDRESS/BITS`, such as `10.0.0.0/8` or `2001:db8::/32`. The parser of [`IpNet`] would
+/// reject `/008`, and a stored DENY with such a host would stop matching.
+pub(super) fn read_network(text: &str) -> Option<IpNet> {
+    let (address, bits) = text.split_once('/').filter(|(_, bits)| !bits.starts_with('+'))?;
+    let (address, bits): (IpAddr, u8) = (address.parse().ok()?, bits.parse().ok()?);
+    let network = match address.to_canonical() {
+        short @ IpAddr::V4(_) if address.is_ipv6() && bits >= MAPPED_BITS => {
+            IpNet::new(short, bits - MAPPED_BITS)
         }
-        let (address, bits) = match canonical(address) {
-            short @ IpAddr::V4(_) if address.is_ipv6() && bits >= MAPPED_BITS => {
-                (short, bits - MAPPED_BITS)
-            }
-            _ => (address, bits),
-        };
-        Some(Self { first: cut(address, bits), prefix_bits: bits })
-    }
-
-    fn includes(self, address: IpAddr) -> bool {
-        address.is_ipv4() == self.first.is_ipv4() && cut(address, self.prefix_bits) == self.first
-    }
-}
-
-/// Converts an IPv4-mapped IPv6 address to IPv4.
-fn canonical(address: IpAddr) -> IpAddr {
-    match address {
-        IpAddr::V4(_) => address,
-        IpAddr::V6(long) => Ipv6Addr::to_ipv4_mapped(&long).map_or(address, IpAddr::V4),
-    }
-}
-
-/// Masks an address to its first `bits` bits.
-fn cut(address: IpAddr, bits: u8) -> IpAddr {
-    match address {
-        IpAddr::V4(address) => {
-            let mask = u32::MAX.checked_shl(32 - u32::from(bits)).unwrap_or(0);
-            IpAddr::V4((address.to_bits() & mask).into())
-        }
-        IpAddr::V6(address) => {
-            let mask = u128::MAX.checked_shl(128 - u32::from(bits)).unwrap_or(0);
-            IpAddr::V6((address.to_bits() & mask).into())
-        }
-    }
+        _ => IpNet::new(address, bits),
+    };
+    Some(network.ok()?.trunc())
 }
 
 #[cfg(test)]
@@ -142,8 +103,9 @@ mod tests {
         for text in
             ["10.0.0.0/33", "2001:db8::/129", "10.0.0/8", "10.0.0.0/ 8", "10.0.0.0/+8", "/8", "a/b"]
         {
-            assert_eq!(Network::read(text), None, "{text}");
+            assert_eq!(read_network(text), None, "{text}");
         }
-        assert!(Network::read("10.0.0.0/08").is_some());
+        assert!(read_network("10.0.0.0/08").is_some() && read_network("10.0.0.0/008").is_some());
+        assert_eq!(read_network("::ffff:10.0.0.0/129"), None);
     }
 }
