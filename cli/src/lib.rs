@@ -109,7 +109,7 @@ pub mod parsers {
     pub use crate::manifest::file::parse as parse_manifest;
     pub use crate::topic::json_record::parse as parse_json_record;
     pub use crate::topic::lines::{InputLine, LineReader, detect_line_end};
-    pub use crate::topic::text_input::TextInput;
+    pub use crate::topic::text_input::open_text;
 
     /// Returns the definition of the command line.
     pub fn command() -> clap::Command {

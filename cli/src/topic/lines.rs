@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use super::text_input::TextInput;
+use super::text_input::open_text;
 
 /// Available records are passed on together, up to this many bytes.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -65,7 +65,7 @@ pub fn read(
     let reader = std::thread::spawn(move || {
         let stdin = io::stdin().lock();
         let mut input: Box<dyn Read> = match text {
-            Some(text) => Box::new(TextInput::new(stdin, !text.expects_zero_bytes)),
+            Some(text) => open_text(stdin, text.expects_zero_bytes)?,
             None => Box::new(stdin),
         };
         if text.is_some() && delimiter == b"\n" {

@@ -2,90 +2,49 @@
 //! [`milena_auth::text`], it does not wait for the end, and passes on bytes that are not text.
 
 use std::collections::VecDeque;
-use std::io::{self, Read};
+use std::io::{self, Cursor, Read};
 
-/// The most bytes that are read at a time to detect or to convert UTF-16.
+use encoding_rs::{Decoder, Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use milena_auth::text::decode_part;
+
+/// The most bytes that are read at a time to find a byte-order mark or to convert UTF-16.
 const READ_BYTES: usize = 8192;
-/// The byte-order marks.
-const MARKS: [(&[u8], Encoding); 3] = [
-    (b"\xef\xbb\xbf", Encoding::Utf8),
-    (b"\xff\xfe", Encoding::Utf16(u16::from_le_bytes)),
-    (b"\xfe\xff", Encoding::Utf16(u16::from_be_bytes)),
-];
-/// The first of these begins like a mark of UTF-16.
+const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 const UTF32_MARKS: [&[u8]; 2] = [b"\xff\xfe\0\0", b"\0\0\xfe\xff"];
+/// A shorter start of one of these is not yet known to be a mark, or which one.
+const MARKS: [&[u8]; 4] = [UTF8_MARK, b"\xfe\xff", UTF32_MARKS[0], UTF32_MARKS[1]];
 
-#[derive(Clone, Copy)]
-enum Encoding {
-    Utf8,
-    /// With the function that reads a code unit.
-    Utf16(fn([u8; 2]) -> u16),
-}
-
-/// Removes a byte-order mark, and converts UTF-16 to UTF-8.
-pub struct TextInput<R> {
-    input: R,
-    /// `None` before the first read.
-    encoding: Option<Encoding>,
-    /// The start of a UTF-16 character whose end has not been read.
-    incomplete: Vec<u8>,
-    decoded: VecDeque<u8>,
-    /// Whether the input ended before its first byte.
-    is_empty: bool,
-    /// Whether input without a mark may be UTF-16.
-    detects_unmarked: bool,
-}
-
-impl<R: Read> TextInput<R> {
-    pub fn new(input: R, detects_unmarked: bool) -> Self {
-        let (incomplete, decoded) = (Vec::new(), VecDeque::new());
-        Self { input, encoding: None, incomplete, decoded, is_empty: false, detects_unmarked }
+/// Returns the input without its byte-order mark, converted to UTF-8 if that is the mark of UTF-16.
+///
+/// # Errors
+/// For UTF-32, and for UTF-16 without a mark unless `expects_zero_bytes`.
+pub fn open_text<'a>(
+    mut input: impl Read + 'a,
+    expects_zero_bytes: bool,
+) -> io::Result<Box<dyn Read + 'a>> {
+    // Waits only for the rest of a mark, so that a short line on a terminal is not delayed.
+    let (mut start, mut has_more) = (Vec::new(), true);
+    while has_more && MARKS.iter().any(|it| it.len() > start.len() && it.starts_with(&start)) {
+        has_more = read_available(&mut input, &mut start)?;
     }
-
-    /// Waits only for the rest of a mark, so that a short line on a terminal is not delayed.
-    fn detect_encoding(&mut self) -> io::Result<Encoding> {
-        let mut start = Vec::new();
-        let marks = || MARKS.iter().map(|(mark, _)| *mark).chain(UTF32_MARKS);
-        while marks().any(|mark| mark.len() > start.len() && mark.starts_with(&start)) {
-            if !read_available(&mut self.input, &mut start)? {
-                self.is_empty = start.is_empty();
-                break;
-            }
-        }
-        if UTF32_MARKS.iter().any(|mark| start.starts_with(mark)) {
-            let message = "the input is UTF-32; save it as UTF-8, or store it with --input raw";
-            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
-        }
-        let (mark_bytes, encoding) = match MARKS.iter().find(|(mark, _)| start.starts_with(mark)) {
-            Some((mark, encoding)) => (mark.len(), *encoding),
-            None if self.detects_unmarked => (0, unmarked_encoding(&start)?),
-            None => (0, Encoding::Utf8),
-        };
-        start.drain(..mark_bytes);
-        match encoding {
-            Encoding::Utf8 => self.decoded.extend(start),
-            Encoding::Utf16(code_unit) => {
-                self.incomplete = start;
-                self.decode_complete(code_unit)?;
-            }
-        }
-        Ok(encoding)
+    if UTF32_MARKS.iter().any(|mark| start.starts_with(mark)) {
+        return Err(invalid("the input is UTF-32; save it as UTF-8, or store it with --input raw"));
     }
-
-    /// Decodes the available input. Returns `false` at its end.
-    fn decode_utf16(&mut self, code_unit: fn([u8; 2]) -> u16) -> io::Result<bool> {
-        if !read_available(&mut self.input, &mut self.incomplete)? {
-            return if self.incomplete.is_empty() { Ok(false) } else { Err(invalid_utf16()) };
-        }
-        self.decode_complete(code_unit).map(|()| true)
+    let (encoding, mark_bytes) = Encoding::for_bom(&start).unwrap_or((UTF_8, 0));
+    if mark_bytes == 0 && !expects_zero_bytes && looks_like_utf16(&start) {
+        return Err(invalid(
+            "the input looks like UTF-16 without a byte-order mark; convert it to UTF-8, for \
+             example with `iconv -f UTF-16LE -t UTF-8`, or store its bytes with --input raw",
+        ));
     }
-
-    fn decode_complete(&mut self, code_unit: fn([u8; 2]) -> u16) -> io::Result<()> {
-        let units = complete_units(&self.incomplete, code_unit);
-        self.decoded.extend(String::from_utf16(&units).map_err(|_| invalid_utf16())?.bytes());
-        self.incomplete.drain(..2 * units.len());
-        Ok(())
+    // On a terminal, a read after the end would wait for a second Ctrl-D.
+    let rest = input.take(if has_more { u64::MAX } else { 0 });
+    let input = Cursor::new(start.split_off(mark_bytes)).chain(rest);
+    if encoding == UTF_8 {
+        return Ok(Box::new(input));
     }
+    let decoder = Some(encoding.new_decoder_without_bom_handling());
+    Ok(Box::new(Utf16Input { input, decoder, decoded: VecDeque::new() }))
 }
 
 /// Appends the result of one read. Returns `false` at the end of the input.
@@ -96,74 +55,42 @@ fn read_available(input: &mut impl Read, bytes: &mut Vec<u8>) -> io::Result<bool
     Ok(count > 0)
 }
 
-fn complete_units(bytes: &[u8], code_unit: fn([u8; 2]) -> u16) -> Vec<u16> {
-    let (pairs, _) = bytes.as_chunks::<2>();
-    let mut units: Vec<u16> = pairs.iter().copied().map(code_unit).collect();
-    // The first half of a surrogate pair waits for the second.
-    units.pop_if(|unit| (0xd800..0xdc00).contains(&*unit));
-    units
-}
-
-/// Recognizes UTF-16 by its ASCII characters, each of which has a zero byte.
-///
-/// # Errors
-/// If the input has the line ends of UTF-16, but too few such characters to be sure.
-fn unmarked_encoding(start: &[u8]) -> io::Result<Encoding> {
-    let is_text = |character: char| !character.is_control() || "\t\r\n".contains(character);
-    let mut is_ambiguous = false;
-    // A whole input in UTF-16 has an even length, and so has a full read.
-    let orders: &[fn([u8; 2]) -> u16] = match start.len() % 2 {
-        0 => &[u16::from_le_bytes, u16::from_be_bytes],
-        _ => &[],
-    };
-    for &code_unit in orders {
-        let Ok(text) = String::from_utf16(&complete_units(start, code_unit)) else { continue };
-        if !text.chars().all(is_text) {
-            continue;
-        }
+/// Zero bytes alone prove nothing, because binary records have them too. As UTF-16, the bytes must
+/// be printable, and have a line end or be mostly ASCII.
+fn looks_like_utf16(start: &[u8]) -> bool {
+    let is_text = |text: String| {
         let ascii = text.chars().filter(char::is_ascii).count();
-        if ascii >= 2 && 2 * ascii > text.chars().count() {
-            return Ok(Encoding::Utf16(code_unit));
-        }
-        is_ambiguous |= text.contains('\n');
-    }
-    if is_ambiguous {
-        let message = "the input looks like UTF-16 without a byte-order mark; save it as UTF-8, \
-                       or store its bytes with --input raw";
-        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
-    }
-    Ok(Encoding::Utf8)
+        text.chars().all(|character| !character.is_control() || "\t\r\n".contains(character))
+            && (text.contains('\n') || ascii >= 2 && 2 * ascii > text.chars().count())
+    };
+    let decoders = [UTF_16LE, UTF_16BE].map(Encoding::new_decoder_without_bom_handling);
+    start.len().is_multiple_of(2)
+        && decoders.into_iter().any(|mut it| decode_part(&mut it, start, false).is_ok_and(is_text))
 }
 
-fn invalid_utf16() -> io::Error {
-    let message = "the input starts as UTF-16 but is not valid UTF-16; to store its bytes, use \
-                   --input raw";
+fn invalid(message: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
-impl<R: Read> Read for TextInput<R> {
+struct Utf16Input<R> {
+    input: R,
+    /// `None` after the end of the input.
+    decoder: Option<Decoder>,
+    decoded: VecDeque<u8>,
+}
+
+impl<R: Read> Read for Utf16Input<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let encoding = match self.encoding {
-            Some(encoding) => encoding,
-            None => {
-                let encoding = self.detect_encoding()?;
-                self.encoding = Some(encoding);
-                // On a terminal, a second read would wait for a second Ctrl-D.
-                if self.is_empty {
-                    return Ok(0);
-                }
-                encoding
-            }
-        };
-        while self.decoded.is_empty() {
-            match encoding {
-                Encoding::Utf8 => return self.input.read(buffer),
-                Encoding::Utf16(code_unit) => {
-                    if !self.decode_utf16(code_unit)? {
-                        return Ok(0);
-                    }
-                }
-            }
+        const INVALID: &str = "the input starts as UTF-16 but is not valid UTF-16; to store its \
+                               bytes, use --input raw";
+        while self.decoded.is_empty()
+            && let Some(decoder) = &mut self.decoder
+        {
+            let mut bytes = Vec::new();
+            let is_last = !read_available(&mut self.input, &mut bytes)?;
+            let text = decode_part(decoder, &bytes, is_last);
+            self.decoder.take_if(|_| is_last);
+            self.decoded = text.map_err(|_| invalid(INVALID))?.into_bytes().into();
         }
         self.decoded.read(buffer)
     }
@@ -177,7 +104,7 @@ mod tests {
     fn read_split(bytes: &[u8], at: usize) -> io::Result<Vec<u8>> {
         let (first, second) = bytes.split_at(at);
         let mut text = Vec::new();
-        TextInput::new(Read::chain(first, second), true).read_to_end(&mut text)?;
+        open_text(Read::chain(first, second), false)?.read_to_end(&mut text)?;
         Ok(text)
     }
 
@@ -196,6 +123,26 @@ mod tests {
     #[test]
     fn input_without_a_whole_mark_is_unchanged() {
         let inputs: [&[u8]; 5] = [b"", b"a", b"\xff", b"\xef\xbb", b"\xef\xbbx\xff\xfe"];
+        for bytes in inputs {
+            assert_eq!(read_split(bytes, 0).unwrap(), bytes);
+        }
+    }
+
+    #[test]
+    fn utf16_without_a_mark_is_an_error_that_names_it() {
+        for text in ["k:grün 🦀", "日本語の文\n"] {
+            for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+                let bytes: Vec<u8> = text.encode_utf16().flat_map(to_bytes).collect();
+                let error = read_split(&bytes, 0).unwrap_err().to_string();
+                assert!(error.contains("byte-order mark") && error.contains("iconv"), "{error}");
+            }
+        }
+    }
+
+    #[test]
+    fn binary_records_with_zero_bytes_are_unchanged() {
+        let inputs: [&[u8]; 4] =
+            [b"\0\0\0\0\x01\x06ab", b"\x08\0\x12\x01a\n", b"a\0", b"key\0value\n\n"];
         for bytes in inputs {
             assert_eq!(read_split(bytes, 0).unwrap(), bytes);
         }

@@ -8,6 +8,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
+
 /// The maximum size of a file that is read, in bytes.
 pub const MAX_BYTES: u64 = 16 << 20;
 
@@ -69,8 +71,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
 /// Like [`decode`], but content that has no byte-order mark and is not UTF-8 is ISO 8859-1, the
 /// encoding of Java's properties files.
 pub fn decode_or_latin1(bytes: &[u8]) -> Result<String, EncodingError> {
-    let has_mark = matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0xef, 0xbb, 0xbf, ..]);
-    if has_mark || str::from_utf8(bytes).is_ok() {
+    if Encoding::for_bom(bytes).is_some() || str::from_utf8(bytes).is_ok() {
         return decode(bytes);
     }
     let text = reject_nul(bytes.iter().copied().map(char::from).collect())?;
@@ -79,31 +80,23 @@ pub fn decode_or_latin1(bytes: &[u8]) -> Result<String, EncodingError> {
 
 /// Like [`decode`], for a file that is one value whose line ends are significant.
 pub fn decode_keeping_line_ends(bytes: &[u8]) -> Result<String, EncodingError> {
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes)?,
-        _ => decode_utf8(bytes)?,
-    };
+    // This decoder switches to the encoding of a byte-order mark.
+    let text = decode_part(&mut UTF_8.new_decoder(), bytes, true)?;
     reject_nul(text.trim_start_matches(BYTE_ORDER_MARK).to_owned())
 }
 
-fn decode_utf8(bytes: &[u8]) -> Result<String, EncodingError> {
-    let Some(chunk) = bytes.utf8_chunks().next() else { return Ok(String::new()) };
-    if chunk.invalid().is_empty() {
-        Ok(chunk.valid().to_owned())
-    } else {
-        Err(error_after(chunk.valid()))
+/// Decodes the next part of a stream, and replaces nothing. An error's line is within this part.
+pub fn decode_part(
+    decoder: &mut Decoder,
+    bytes: &[u8],
+    is_last: bool,
+) -> Result<String, EncodingError> {
+    let capacity = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
+    let mut text = String::with_capacity(capacity.expect("the bytes fit in memory"));
+    match decoder.decode_to_string_without_replacement(bytes, &mut text, is_last) {
+        (DecoderResult::InputEmpty, _) => Ok(text),
+        _ => Err(error_after(&text)),
     }
-}
-
-fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
-    let (pairs, odd_byte) = bytes.as_chunks::<2>();
-    let mut text = String::with_capacity(pairs.len());
-    for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
-        let Ok(character) = character else { return Err(error_after(&text)) };
-        text.push(character);
-    }
-    if odd_byte.is_empty() { Ok(text) } else { Err(error_after(&text)) }
 }
 
 /// Rejects NUL characters, which indicate UTF-16 without a byte-order mark, UTF-32, or binary data.

@@ -177,15 +177,16 @@ fn the_topic_decides_how_large_a_record_may_be() {
 }
 
 #[test]
-fn carriage_returns_and_unmarked_utf16_give_the_same_records() {
+fn carriage_returns_end_records_and_unmarked_utf16_is_rejected() {
     let shell = Shell::with_topic("t");
+    shell.run_with_input("topic produce t -K :", "k:grün 🦀\rk:b\r");
     let [_, little, big] = windows_files("k:grün 🦀\nk:b\n");
-    for file in ["k:grün 🦀\rk:b\r".as_bytes(), &little[2..], &big[2..]] {
-        shell.run_with_input("topic produce t -K :", file);
+    let [_, japanese, _] = windows_files("日本語の文\n");
+    for file in [little, big, japanese] {
+        let output = shell.output_with_input("topic produce t", &file[2..]);
+        assert_exit(&output, 1, &["UTF-16 without a byte-order mark", "iconv"]);
     }
-    assert_eq!(shell.run("topic consume t -e -f %k=%s;"), "k=grün 🦀;k=b;".repeat(3));
-    let [_, unclear, _] = windows_files("日本語の文\n");
-    assert_exit(&shell.output_with_input("topic produce t", &unclear[2..]), 1, &["UTF-16"]);
+    assert_eq!(shell.run("topic consume t -e -f %k=%s;"), "k=grün 🦀;k=b;");
     shell.run_with_input("topic produce t -K \\x00", "k1\0\n");
 }
 

@@ -5,7 +5,7 @@ use std::io::{self, Read as _};
 
 use clap::{Arg, Command, FromArgMatches as _, Subcommand as _};
 use milena::parsers::{
-    InputLine, LineReader, LogCommand, TextInput, command, detect_line_end, parse_json_record,
+    InputLine, LineReader, LogCommand, command, detect_line_end, open_text, parse_json_record,
     parse_manifest, run_log_command,
 };
 use milena_client::producer::NewRecord;
@@ -88,13 +88,13 @@ pub fn lines() -> Harness {
     let encodings: [Vec<u8>; 3] = [
         text.into(),
         marked().flat_map(u16::to_le_bytes).collect(),
-        marked().skip(1).flat_map(u16::to_be_bytes).collect(),
+        marked().flat_map(u16::to_be_bytes).collect(),
     ];
     let seeds = (0..DELIMITERS.len()).flat_map(|index| encodings.clone().map(|it| (index, it)));
     Harness::indexed(seeds, |index, bytes| {
         let _ = detect_line_end(Box::new(io::Cursor::new(bytes.to_vec())), MAX_LINE_BYTES);
         let (delimiter, mut text) = (DELIMITERS[index % DELIMITERS.len()], String::new());
-        if TextInput::new(bytes, true).read_to_string(&mut text).is_err() {
+        if open_text(bytes, false).and_then(|mut input| input.read_to_string(&mut text)).is_err() {
             return Ok(false);
         }
         let mut reader = LineReader::new(text.as_bytes(), delimiter.as_bytes(), MAX_LINE_BYTES);
