@@ -2,46 +2,38 @@
 
 use std::io::{self, Write};
 
+use comfy_table::CellAlignment;
+use comfy_table::presets::NOTHING;
 use milena_reports::format::controls::escape_controls;
 
 /// A text table for terminal output.
 #[derive(Debug)]
-pub struct Table {
-    rows: Vec<Vec<String>>,
-    /// Which columns are right-aligned.
-    right: Vec<bool>,
-}
+pub struct Table(comfy_table::Table);
 
 impl Table {
     /// Creates a table from its column titles. A title that starts with `>` belongs to a column of
     /// numbers.
     pub fn new(titles: &[&str]) -> Self {
-        let right = titles.iter().map(|title| title.starts_with('>')).collect();
-        let head = titles.iter().map(|title| title.trim_start_matches('>').to_owned());
-        Self { rows: vec![head.collect()], right }
+        let mut table = comfy_table::Table::new();
+        table.load_style(NOTHING).set_header(titles.iter().map(|it| it.trim_start_matches('>')));
+        for (column, title) in table.column_iter_mut().zip(titles) {
+            column.set_padding((0, 2));
+            if title.starts_with('>') {
+                column.set_cell_alignment(CellAlignment::Right);
+            }
+        }
+        Self(table)
     }
 
     /// Adds a row. Control characters are escaped, so that untrusted text cannot control the
     /// terminal.
     pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
-        self.rows.push(cells.into_iter().map(printable).collect());
+        self.0.add_row(cells.into_iter().map(printable));
     }
 
     /// Prints the table, with an indent before every line.
     pub fn write(&self, indent: &str, out: &mut impl Write) -> io::Result<()> {
-        let width = |column: usize| {
-            let cells = self.rows.iter().filter_map(|row| row.get(column));
-            cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
-        };
-        let widths: Vec<usize> = (0..self.right.len()).map(width).collect();
-        for row in &self.rows {
-            let cells = row.iter().zip(&widths).zip(&self.right).map(|((cell, width), right)| {
-                if *right { format!("{cell:>width$}") } else { format!("{cell:<width$}") }
-            });
-            let line = cells.collect::<Vec<_>>().join("  ");
-            writeln!(out, "{indent}{}", line.trim_end())?;
-        }
-        Ok(())
+        self.0.lines().try_for_each(|line| writeln!(out, "{indent}{}", line.trim_end()))
     }
 }
 
@@ -62,6 +54,15 @@ mod tests {
         let mut out = Vec::new();
         table.write("", &mut out).unwrap();
         assert_eq!(String::from_utf8(out).unwrap(), "NAME\na\\u{1b}[2J\\nb\n");
+    }
+
+    #[test]
+    fn a_wide_character_takes_two_columns() {
+        let mut table = Table::new(&["NAME", "NOTE"]);
+        table.row(["日本語".to_owned(), "x".to_owned()]);
+        let mut out = Vec::new();
+        table.write("", &mut out).unwrap();
+        assert_eq!(String::from_utf8(out).unwrap(), "NAME    NOTE\n日本語  x\n");
     }
 
     #[test]
