@@ -35,6 +35,8 @@ install_tools() {
   # The build of the long tests, which .ci/search leaves behind.
   cargo build --workspace --profile simulation --features long,librdkafka --test golden \
     --bin={group,growth,nemesis,unusual}
+  # That build leaves the load generator unoptimized.
+  cargo build --release --workspace --features milena-benches/long --bin compare
   sync
 }
 

@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Starts Milena and Apache Kafka, and compares them with `milena bench compare` in about 65 minutes:
+# Starts Milena and Apache Kafka, and compares them with src/compare in about 65 minutes:
 # 12 for one node, about 19 for each cluster and 15 for the workloads, on two cores.
 #   benches/compare.sh [OUTPUT_DIRECTORY]
 # It writes each table as .md, .svg and .json, by default to target/bench.
 #   TABLES               comparison (one node), cluster and cluster-tls (three nodes), and
 #                        workloads (rows A, C, D and G, without a chart); default: all
+#   COMPARE              the program of src/compare; by default, Cargo builds it
 #   WITHOUT_KAFKA        if set, only Milena is measured
 #   LOADS, TIME_LIMIT    as --only and --time-limit, for comparison (default: 13m)
 #   CLUSTER_LOADS        LOAD:RECORDS_PER_SECOND for each table of a cluster, with commas
@@ -56,7 +57,7 @@ start_brokers() {
 
 # compare NAME OPTION...: compares the running brokers
 compare() {
-    "$milena" bench compare "${addresses[@]}" --names "$broker_names" \
+    "$COMPARE" "${addresses[@]}" --names "$broker_names" \
         --rounds "${ROUNDS:-3}" --seconds "${RUN_SECONDS:-2}" --warm-up "${WARM_UP:-15}" \
         --replicas "$nodes" "${@:2}" --column "Goal=$root/benches/goals.csv" \
         --progress --markdown "$out/$1.md" --chart "$out/$1.svg" --json >"$out/$1.json" || status=$?
@@ -149,6 +150,11 @@ compare_workloads() {
 }
 
 IFS=, read -ra tables <<<"${TABLES:-comparison,cluster,cluster-tls,workloads}"
+if [[ -z ${COMPARE:-} && ${tables[*]} != workloads ]]; then
+    # With --workspace, it reuses the crates of `cargo build --release`.
+    (cd "$root" && cargo build --release --workspace --features milena-benches/long --bin compare)
+    COMPARE=$(cd "$root" && realpath "${CARGO_TARGET_DIR:-target}/release/compare")
+fi
 for table in "${tables[@]}"; do
     case $table in
     comparison) compare_nodes ;;

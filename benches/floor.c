@@ -1,5 +1,5 @@
 // Measures what the kernel alone needs for each workload of compare.sh, on the cheapest path that
-// keeps a broker's promises. It prints lines for `milena bench compare --column`.
+// keeps a broker's promises. It prints lines for `compare --column`.
 //
 //   cc -O2 -march=native -pthread -o floor floor.c
 //   ./floor DIRECTORY SECONDS [LOAD...]

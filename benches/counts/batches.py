@@ -56,6 +56,6 @@ def record(index: int, value: bytes) -> bytes:
 
 
 def event(generator: random.Random, size: int) -> bytes:
-    """Returns JSON like that of `milena bench compare`."""
+    """Returns JSON like that of benches/src/compare."""
     ids = (generator.getrandbits(bits) for bits in (64, 16, 20, 64, 128, 16))
     return (EVENT % tuple(ids)).ljust(size, b"-")[: size - 2] + b'"}'

@@ -102,6 +102,27 @@ use crate::user::UserCommand;
 use crate::watch::Watch;
 use crate::zookeeper::ZooKeeperCommand;
 
+/// What the programs of `benches` share with `milena bench`. This is not a stable API.
+#[doc(hidden)]
+pub mod bench_parts {
+    pub use crate::address::bootstrap;
+    pub use crate::bench::meter::{latency_histogram, wait_until};
+    pub use crate::bench::payloads::{MIN_PERIOD_BYTES, Payloads};
+    pub use crate::bench::prepared::{
+        BatchShape, PreparedProduce, check_partition, check_produced,
+    };
+    pub use crate::bench::target::{count, seconds};
+    pub use crate::bench::usage::{ProcessUsage, bytes_field};
+    pub use crate::bench::warn_if_unoptimized;
+    pub use crate::connect::{Connect, run_on};
+    pub use crate::exit_code_of;
+    pub use crate::outage::await_controller;
+    pub use crate::output::{
+        CliError, CliResult, format_count, json_object, print_failure, print_stderr, write_json,
+    };
+    pub use crate::table::{Table, printable};
+}
+
 /// Private parsers, for the fuzzer.
 #[doc(hidden)]
 pub mod parsers {
@@ -514,7 +535,8 @@ fn has_broker_option_before(command: &str) -> bool {
 }
 
 /// Returns the exit code of a client command. A closed pipe, as after `head`, is not a failure.
-fn exit_code_of(result: CliResult) -> ExitCode {
+#[doc(hidden)]
+pub fn exit_code_of(result: CliResult) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.is_closed_pipe() => ExitCode::SUCCESS,

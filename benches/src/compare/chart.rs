@@ -1,10 +1,11 @@
 //! Draws the main metric of each workload as an SVG bar chart.
 
+use milena::bench_parts::printable;
+
 use super::columns::ExtraColumn;
 use super::load::LoadSource;
 use super::report::{Comparison, format_value};
 use super::results::{END_TO_END_P99, LoadResults, Measure};
-use crate::table::printable;
 
 const WIDTH: usize = 880;
 /// Where the bars start, and the length of a workload's longest one.

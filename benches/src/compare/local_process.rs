@@ -4,10 +4,9 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use milena::bench_parts::{ProcessUsage, bytes_field};
 use milena_runtime::system::platform::{list_proc, read_proc, read_proc_link};
 use nix::time::ClockId;
-
-use crate::bench::usage::{ProcessUsage, bytes_field};
 
 /// The amount of unwritten data that is too small to affect the next run.
 const FEW_BYTES: u64 = 64 << 20;

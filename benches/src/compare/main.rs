@@ -1,4 +1,4 @@
-//! `milena bench compare`: runs the same workloads against several brokers in turn.
+//! Runs the same workloads against several brokers in turn.
 
 mod chart;
 mod columns;
@@ -17,10 +17,15 @@ mod worker;
 
 use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
+use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use clap::Args;
+use clap::Parser;
 use clap::builder::PossibleValuesParser;
+use milena::bench_parts::{
+    CliError, CliResult, Connect, bootstrap, exit_code_of, print_failure, run_on, seconds,
+    warn_if_unoptimized,
+};
 
 use self::columns::ExtraColumn;
 use self::load::{FIRST_WARM_UP, LOADS, Load, LoadSource};
@@ -29,14 +34,13 @@ use self::report::Comparison;
 use self::runner::{Runner, Schedule};
 use self::stage::Stage;
 use self::tool::ToolPrograms;
-use super::target::seconds;
-use crate::address::bootstrap;
-use crate::connect::{Connect, run_on};
-use crate::output::{CliError, CliResult, print_failure};
 
-/// The arguments of `milena bench compare`.
-#[derive(Args, Clone, Debug)]
-pub struct Compare {
+/// Runs the same workloads against several brokers in turn, and compares the results.
+///
+/// It creates topics named milena-bench-… and deletes all such topics afterwards.
+#[derive(Clone, Debug, Parser)]
+#[command(name = "compare", after_help = "Example:\n  compare localhost:9092 localhost:19092")]
+struct Compare {
     /// The brokers to compare, one address per cluster. Ratios are relative to the last one.
     #[arg(required = true, num_args = 1.., value_name = "HOST:PORT", value_parser = bootstrap)]
     brokers: Vec<String>,
@@ -136,12 +140,18 @@ impl Compare {
     }
 }
 
+fn main() -> ExitCode {
+    let arguments = Compare::parse();
+    warn_if_unoptimized();
+    exit_code_of(run(&arguments, &mut std::io::stdout().lock()))
+}
+
 /// Runs the comparison and prints its results.
 ///
 /// # Errors
 /// When a broker is unreachable at the start, or a file cannot be written. A workload that fails
 /// is reported with the results of the others, as [`CliError::PartialFailure`].
-pub fn run(arguments: &Compare, out: &mut impl Write) -> CliResult {
+fn run(arguments: &Compare, out: &mut impl Write) -> CliResult {
     let (loads, names) = (arguments.loads()?, arguments.names()?);
     if ![0, names.len()].contains(&arguments.min_warm_up.len()) {
         return Err(CliError::Usage("--min-warm-up needs one number for each broker".to_owned()));
@@ -228,14 +238,10 @@ fn of_one_cluster(stages: &[Stage]) -> Option<(&Stage, &Stage)> {
 
 #[cfg(test)]
 mod tests {
-    use clap::{Command, FromArgMatches};
-
     use super::*;
 
     fn pipelines(line: &str) -> Vec<&'static str> {
-        let command = Compare::augment_args(Command::new("compare"));
-        let matches = command.try_get_matches_from(line.split(' ')).unwrap();
-        let loads = Compare::from_arg_matches(&matches).unwrap().loads().unwrap();
+        let loads = Compare::try_parse_from(line.split(' ')).unwrap().loads().unwrap();
         loads.iter().map(|load| load.name).filter(|name| name.starts_with("pipeline")).collect()
     }
 

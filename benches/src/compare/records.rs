@@ -1,9 +1,8 @@
 //! The records of the workloads that use the client library's producer.
 
+use milena::bench_parts::{MIN_PERIOD_BYTES, Payloads};
 use milena_client::producer::NewRecord;
 use milena_protocol::ids::PartitionIndex;
-
-use crate::bench::payloads::{MIN_PERIOD_BYTES, Payloads};
 
 /// Records for the first partition of a topic. Taking one neither allocates nor copies.
 pub struct RecordSource {

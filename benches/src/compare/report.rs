@@ -2,14 +2,13 @@
 
 use std::io::{self, Write};
 
+use milena::bench_parts::{Table, format_count, json_object, printable, write_json};
 use serde_json::{Value, json};
 
 use super::columns::ExtraColumn;
 use super::results::{BrokerRuns, LoadResults, Measure, Summary};
 use super::stage::Outcome;
 use super::timeline::LEGEND;
-use crate::output::{format_count, json_object, write_json};
-use crate::table::{Table, printable};
 
 /// The results of the workloads that have finished.
 pub struct Comparison<'a> {

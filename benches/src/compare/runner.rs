@@ -6,6 +6,7 @@
 
 use std::time::{Duration, Instant};
 
+use milena::bench_parts::print_stderr;
 use tokio::runtime::Runtime;
 
 use super::load::{Load, LoadSource};
@@ -14,7 +15,6 @@ use super::report::format_value;
 use super::results::{BrokerRuns, LoadResults};
 use super::stage::{Outcome, RunPlan, Stage};
 use super::tool::ToolPrograms;
-use crate::output::print_stderr;
 
 /// The longest wait for idle brokers before a run, as a multiple of the run's duration.
 const IDLE_WAIT_FACTOR: u32 = 2;

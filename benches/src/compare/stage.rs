@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use milena::bench_parts::{CliError, CliResult, Connect, ProcessUsage, await_controller, run_on};
 use milena_client::ClientError;
 use milena_client::admin::{Admin, NewTopic, OffsetSpec};
 use milena_client::client::{Client, Topics};
@@ -17,10 +18,6 @@ use super::pipeline::{Backlog, Pipeline, PipelineOptions, PipelineTraffic, disk_
 use super::tool::{ToolProcess, ToolPrograms};
 use super::worker::{LoadWorker, StartingLine, WorkerResult};
 use super::{local_process, worker};
-use crate::bench::usage::ProcessUsage;
-use crate::connect::{Connect, run_on};
-use crate::outage::await_controller;
-use crate::output::{CliError, CliResult};
 
 /// How long another client's program may take to write its first record.
 const TOOL_START_TIMEOUT: Duration = Duration::from_secs(45);

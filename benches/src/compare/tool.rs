@@ -6,12 +6,11 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use clap::Args;
+use milena::bench_parts::{CliError, CliResult, printable};
 use milena_runtime::system::entropy::new_uuid;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::load::{RECORD_BYTES, ToolKind};
-use crate::output::{CliError, CliResult};
-use crate::table::printable;
 
 /// The size of the JSON records, and the number of different ones.
 const JSON_BYTES: usize = 460;

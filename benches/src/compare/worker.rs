@@ -6,6 +6,10 @@ use std::sync::{Barrier, OnceLock};
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use milena::bench_parts::{
+    BatchShape, CliError, CliResult, PreparedProduce, check_partition, check_produced,
+    latency_histogram, run_on, wait_until,
+};
 use milena_client::ClientError;
 use milena_client::client::{Client, Leader};
 use milena_client::connection::Answer;
@@ -22,10 +26,6 @@ use super::load::{RECORD_BYTES, TrafficKind};
 use super::queue::{PreparedQueue, QUEUED_RECORD_BYTES};
 use super::records::RecordSource;
 use super::timeline::Timeline;
-use crate::bench::meter::{latency_histogram, wait_until};
-use crate::bench::prepared::{BatchShape, PreparedProduce, check_partition, check_produced};
-use crate::connect::run_on;
-use crate::output::{CliError, CliResult};
 
 const PARTITION: PartitionIndex = PartitionIndex(0);
 /// The amount of data that the fetch workload writes and then reads repeatedly, in bytes.

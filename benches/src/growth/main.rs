@@ -1,16 +1,13 @@
 //! Measures a broker's resource use as it grows to ten times the usual size. Each step runs in ten
 //! equal parts. If the last takes more CPU time than the first, some cost grows superlinearly.
 
-#[path = "../../../cli/src/platform/linux/usage.rs"]
-mod platform;
 mod requests;
 mod transactions;
-#[path = "../../../cli/src/bench/usage.rs"]
-mod usage;
 
 use std::time::Instant;
 
 use clap::Parser;
+use milena::bench_parts::ProcessUsage;
 use milena_client::connection::{Connection, ConnectionOptions};
 use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatTopicPartitions,
@@ -27,7 +24,6 @@ use milena_protocol::record::BatchOptions;
 
 use crate::requests::{BenchResult, TOPIC, call, check, create_topic, produce, retry};
 use crate::transactions::TransactionalProducer;
-use crate::usage::ProcessUsage;
 
 /// The number of parts per step.
 const PARTS: usize = 10;

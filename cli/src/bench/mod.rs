@@ -6,18 +6,17 @@
 //! time and memory are measured too; on a shared machine they are more meaningful than elapsed
 //! time.
 
-mod compare;
 mod consume;
 mod latency;
-mod meter;
-mod payloads;
+pub mod meter;
+pub mod payloads;
 mod plan;
-mod prepared;
+pub mod prepared;
 mod produce;
 mod report;
-mod target;
+pub mod target;
 mod topic;
-mod usage;
+pub mod usage;
 mod workload;
 
 use std::io::{IsTerminal as _, Write};
@@ -40,22 +39,23 @@ pub enum BenchCommand {
     /// Measure end-to-end latency from producer to consumer.
     #[command(after_help = "Example:\n  milena bench latency --rate 1000")]
     Latency(latency::Latency),
-    /// Run the same workloads against several brokers in turn and compare the results.
-    #[command(after_help = "Example:\n  milena bench compare localhost:9092 localhost:19092")]
-    Compare(compare::Compare),
     /// Measure how long the balancer takes to plan for a generated cluster; needs no broker.
     #[command(after_help = "Example:\n  milena bench plan --brokers 100 --replicas 100000")]
     Plan(plan::Plan),
 }
 
-/// Runs a benchmark.
-pub fn run(command: BenchCommand, out: &mut impl Write) -> CliResult {
+pub fn warn_if_unoptimized() {
     if cfg!(debug_assertions) && std::io::stderr().is_terminal() {
         print_stderr(
             "warning: this build is unoptimized, so it understates every result; use `cargo build \
              --release`",
         );
     }
+}
+
+/// Runs a benchmark.
+pub fn run(command: BenchCommand, out: &mut impl Write) -> CliResult {
+    warn_if_unoptimized();
     // Several threads, so that the load generator is not the bottleneck.
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     // After an error, a shutdown would wait for threads whose tasks it has cancelled.
@@ -64,7 +64,6 @@ pub fn run(command: BenchCommand, out: &mut impl Write) -> CliResult {
         BenchCommand::Produce(arguments) => run_on(&runtime, produce::run(arguments))?,
         BenchCommand::Consume(arguments) => run_on(&runtime, consume::run(arguments))?,
         BenchCommand::Latency(arguments) => run_on(&runtime, latency::run(arguments))?,
-        BenchCommand::Compare(arguments) => return compare::run(arguments, out),
         BenchCommand::Plan(arguments) => return plan::run(arguments, out),
     };
     if json { report.write_json(out) } else { report.write(out) }

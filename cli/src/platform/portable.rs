@@ -1,6 +1,5 @@
 //! Other processes without Linux.
 
-use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -46,10 +45,6 @@ pub fn cpu_time_of(_pid: u32) -> Option<Duration> {
 
 pub fn status_of(_pid: u32) -> Option<String> {
     None
-}
-
-pub fn evict(_file: &File) -> io::Result<()> {
-    Err(io::Error::new(io::ErrorKind::Unsupported, "this needs Linux"))
 }
 
 /// A command, and its process group if it leads one. Other descendants cannot be found once their

@@ -7,18 +7,17 @@ use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
+use milena::bench_parts::{BatchShape, CliError, CliResult, PreparedProduce};
 use milena_client::admin::Admin;
 use milena_client::client::Client;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::record::Compression;
 use milena_runtime::system::platform::read_proc;
+use rustix::fs::{Advice, fadvise};
 use tokio::time::Instant;
 
-use crate::bench::compare::load::RECORD_BYTES;
-use crate::bench::compare::worker::{PreparedFetch, until_ready};
-use crate::bench::prepared::{BatchShape, PreparedProduce};
-use crate::output::{CliError, CliResult};
-use crate::platform;
+use crate::load::RECORD_BYTES;
+use crate::worker::{PreparedFetch, until_ready};
 
 /// The consumer's rate. It is fixed, so that it puts the same load on every broker.
 const BYTES_PER_SECOND: f64 = 100e6;
@@ -82,7 +81,7 @@ fn evict_segments(directory: &Path) -> std::io::Result<()> {
         if path.extension().is_some_and(|extension| extension == "log") {
             let file = File::open(path)?;
             file.sync_data()?;
-            platform::evict(&file)?;
+            fadvise(&file, 0, None, Advice::DontNeed)?;
         }
     }
     Ok(())

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use clap::Args;
+use milena::bench_parts::{CliError, CliResult, count, seconds};
 use milena_client::client::Client;
 use milena_client::consumer::Key;
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
@@ -18,8 +19,6 @@ use tokio::time::Instant;
 use super::fetch_session::Positions;
 use super::member::GroupMember;
 use super::tally::{PipelineTraffic, Tally};
-use crate::bench::target::{count, seconds};
-use crate::output::{CliError, CliResult};
 
 const PRODUCERS: usize = 2;
 const MEMBERS: usize = 2;

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use milena::bench_parts::check_partition;
 use milena_client::ClientError;
 use milena_client::client::Client;
 use milena_client::consumer::Key;
@@ -15,7 +16,6 @@ use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
 
 use super::tally::Tally;
-use crate::bench::prepared::check_partition;
 
 /// The defaults of Kafka's consumer.
 const MAX_WAIT_MS: i32 = 500;

@@ -5,12 +5,10 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use hdrhistogram::Histogram;
+use milena::bench_parts::{CliError, CliResult, MIN_PERIOD_BYTES, Payloads, latency_histogram};
 use tokio::time::Instant;
 
-use crate::bench::compare::worker::WorkerResult;
-use crate::bench::meter::latency_histogram;
-use crate::bench::payloads::{MIN_PERIOD_BYTES, Payloads};
-use crate::output::{CliError, CliResult};
+use crate::worker::WorkerResult;
 
 /// The size of a record's value, in bytes.
 const VALUE_BYTES: usize = 1024;

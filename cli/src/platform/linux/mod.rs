@@ -4,13 +4,11 @@ mod descendants;
 mod stopped_thread;
 mod usage;
 
-use std::fs::{self, File};
-use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
+use std::{fs, io};
 
 use nix::time::ClockId;
-use rustix::fs::{Advice, fadvise};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::net::TcpSocket;
 
@@ -47,9 +45,4 @@ pub fn resume_on_parent_exit() -> io::Result<()> {
 /// Reads a clock that all processes share, and that advances while the machine is suspended.
 pub fn since_boot() -> Duration {
     ClockId::CLOCK_BOOTTIME.now().expect("Linux has this clock").into()
-}
-
-/// Drops the clean, unmapped pages of a file from the page cache.
-pub fn evict(file: &File) -> io::Result<()> {
-    Ok(fadvise(file, 0, None, Advice::DontNeed)?)
 }

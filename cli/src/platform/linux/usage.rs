@@ -1,4 +1,4 @@
-//! Measures another process. The benchmarks include this file too.
+//! Measures another process.
 
 use std::time::Duration;
 
