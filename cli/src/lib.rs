@@ -112,7 +112,7 @@ pub mod bench_parts {
         BatchShape, PreparedProduce, check_partition, check_produced,
     };
     pub use crate::bench::target::{count, seconds};
-    pub use crate::bench::usage::{ProcessUsage, bytes_field};
+    pub use crate::bench::usage::ProcessUsage;
     pub use crate::bench::warn_if_unoptimized;
     pub use crate::connect::{Connect, run_on};
     pub use crate::exit_code_of;

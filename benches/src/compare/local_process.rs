@@ -1,12 +1,14 @@
 //! Information about this machine and its broker processes, from `/proc`.
 
-use std::net::{SocketAddr, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use milena::bench_parts::{ProcessUsage, bytes_field};
+use milena::bench_parts::ProcessUsage;
 use milena_runtime::system::platform::{list_proc, read_proc, read_proc_link};
+use milena_runtime::system::proc_files::{proc_field, tcp_sockets};
 use nix::time::ClockId;
+use procfs_core::net::TcpState;
 
 /// The amount of unwritten data that is too small to affect the next run.
 const FEW_BYTES: u64 = 64 << 20;
@@ -21,20 +23,9 @@ pub fn listening_at(address: &str) -> Option<u32> {
     if here.ip() != there.ip() {
         return None;
     }
-    let tables = ["net/tcp", "net/tcp6"].map(read_proc);
-    let inode = tables.iter().flatten().find_map(|table| listening_socket(table, there))?;
-    owner_of(&format!("socket:[{inode}]"))
-}
-
-/// Finds the inode of the socket that listens on a port in a kernel socket table.
-fn listening_socket(table: &str, address: SocketAddr) -> Option<u64> {
-    const LISTENING: &str = "0A";
-    let port = format!(":{:04X}", address.port());
-    table.lines().skip(1).find_map(|line| {
-        let fields: Vec<&str> = line.split_whitespace().collect();
-        let is_it = fields.get(1)?.ends_with(&port) && *fields.get(3)? == LISTENING;
-        is_it.then(|| fields.get(9)?.parse().ok())?
-    })
+    let socket = tcp_sockets(std::process::id())
+        .find(|it| it.state == TcpState::Listen && it.local_address.port() == there.port())?;
+    owner_of(&format!("socket:[{}]", socket.inode))
 }
 
 /// Returns the process that has a socket open.
@@ -84,7 +75,7 @@ pub fn machine_cpu_seconds() -> Option<f64> {
 
 fn unwritten_bytes() -> Option<u64> {
     let text = read_proc("meminfo")?;
-    Some(bytes_field(&text, "Dirty:")? + bytes_field(&text, "Writeback:")?)
+    Some(proc_field(&text, "Dirty")? + proc_field(&text, "Writeback")?)
 }
 
 #[cfg(test)]

@@ -1,5 +1,8 @@
 //! CPU time and memory of other processes.
 
+use milena_runtime::system::platform::read_proc;
+use milena_runtime::system::proc_files::proc_field;
+
 use crate::platform;
 
 /// The resources that one or more processes have used so far.
@@ -14,10 +17,10 @@ pub struct ProcessUsage {
 impl ProcessUsage {
     /// Reads the resource usage of a process; `None` if it has exited.
     pub fn read(pid: u32) -> Option<Self> {
-        let status = platform::status_of(pid)?;
+        let status = read_proc(&format!("{pid}/status"))?;
         Some(Self {
             cpu_seconds: platform::cpu_time_of(pid)?.as_secs_f64(),
-            rss_bytes: bytes_field(&status, "VmRSS:")?,
+            rss_bytes: proc_field(&status, "VmRSS")?,
         })
     }
 
@@ -31,10 +34,4 @@ impl ProcessUsage {
             })
         })?
     }
-}
-
-/// Parses a line such as `VmRSS: 12 kB` of a file in `/proc`.
-pub fn bytes_field(text: &str, name: &str) -> Option<u64> {
-    let value = text.lines().find_map(|line| line.strip_prefix(name))?;
-    Some(value.split_whitespace().next()?.parse::<u64>().ok()? * 1024)
 }

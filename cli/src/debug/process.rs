@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use milena_cluster::configs;
 use milena_reports::format::names::{Name, NameKind};
+use milena_runtime::system::platform::list_proc;
+use milena_runtime::system::proc_files::{parse_proc, proc_field, tcp_sockets};
 use milena_storage::disk::{Disk, RealDisk};
+use procfs_core::net::TcpState;
+use procfs_core::process::{LimitValue, Limits};
 
-/// The state of a listening socket in `/proc/net/tcp`.
-const LISTENING: &str = "0A";
-/// The state of an established connection in `/proc/net/tcp`.
-const ESTABLISHED: &str = "01";
 /// Words in the names of settings whose values are secret.
 const SECRET_WORDS: [&str; 5] = ["password", "secret", "jaas", "token", "key"];
 
@@ -79,8 +79,7 @@ pub struct Connection {
 
 /// Returns the ids of all processes that have locked a data directory.
 pub fn find_brokers() -> Vec<u32> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    let ids = list_proc("").into_iter().flatten();
     ids.filter(|id| !locked_directories(*id, &open_files(*id)).is_empty()).collect()
 }
 
@@ -110,16 +109,14 @@ impl ProcessReport {
     pub fn read(pid: u32) -> Option<Self> {
         let file = |name: &str| fs::read_to_string(format!("/proc/{pid}/{name}"));
         let status = file("status").ok()?;
-        let memory = |name: &str| {
-            let mut lines = status.lines().filter_map(|line| line.split_once(':'));
-            let (_, value) = lines.find(|(key, _)| *key == name)?;
-            value.trim().strip_suffix(" kB")?.parse::<i64>().ok().map(|kib| kib * 1024)
-        };
+        let memory = |name: &str| i64::try_from(proc_field(&status, name)?).ok();
         let kinds = [("memory", "VmRSS"), ("anonymous", "RssAnon"), ("swapped out", "VmSwap")];
         let files = open_files(pid);
-        let limits = file("limits").unwrap_or_default();
-        let limit = limits.lines().find_map(|line| line.strip_prefix("Max open files"));
-        let limit = limit.and_then(|rest| rest.split_whitespace().next()?.parse().ok());
+        let limits = parse_proc::<Limits>(&format!("{pid}/limits"));
+        let limit = match limits.map(|limits| limits.max_open_files.soft_limit) {
+            Some(LimitValue::Value(limit)) => limit as usize,
+            Some(LimitValue::Unlimited) | None => usize::MAX,
+        };
         let (listening, connections) = sockets(pid, &files);
         let pressure = ["cpu", "io", "memory"].into_iter().filter_map(|name| {
             let text = fs::read_to_string(format!("/proc/pressure/{name}")).ok()?;
@@ -136,7 +133,7 @@ impl ProcessReport {
                 .into_iter()
                 .filter_map(|(name, key)| Some((name, memory(key)?)))
                 .collect(),
-            files: (files.len(), limit.unwrap_or(usize::MAX)),
+            files: (files.len(), limit),
             directories: directories.into_iter().map(|it| DataDirectory::of(pid, it)).collect(),
             listening,
             connections,
@@ -177,54 +174,23 @@ fn requests_under_way(directory: &Path) -> Option<u64> {
 
 /// Returns the listening sockets and the connections of a process.
 fn sockets(pid: u32, files: &[PathBuf]) -> (Vec<ListeningSocket>, Vec<Connection>) {
-    let own: BTreeSet<&str> = files
+    let own: BTreeSet<u64> = files
         .iter()
-        .filter_map(|file| file.to_str()?.strip_prefix("socket:[")?.strip_suffix(']'))
+        .filter_map(|file| file.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok())
         .collect();
     let mut listening = Vec::new();
     let mut connections = Vec::new();
-    for name in ["tcp", "tcp6"] {
-        let text = fs::read_to_string(format!("/proc/{pid}/net/{name}")).unwrap_or_default();
-        for line in text.lines().skip(1) {
-            let fields: Vec<&str> = line.split_whitespace().collect();
-            let [_, local, remote, state, queues, _, _, _, _, inode, ..] = fields.as_slice() else {
-                continue;
-            };
-            let number = |text: &str| u64::from_str_radix(text, 16).ok();
-            let port = local.rsplit_once(':').and_then(|(_, it)| u16::from_str_radix(it, 16).ok());
-            let queues = queues.split_once(':');
-            let queues = queues.and_then(|(sent, read)| Some((number(sent)?, number(read)?)));
-            let (true, Some(port), Some((unsent, unread))) = (own.contains(inode), port, queues)
-            else {
-                continue;
-            };
-            match *state {
-                LISTENING => listening.push(ListeningSocket { port, waiting: unread }),
-                ESTABLISHED => {
-                    let remote = remote.split_once(':').and_then(|(address, _)| ip(address));
-                    let remote = remote.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-                    connections.push(Connection { port, remote, unsent, unread });
-                }
-                _ => {}
-            }
+    for socket in tcp_sockets(pid).filter(|socket| own.contains(&socket.inode)) {
+        let (port, remote) =
+            (socket.local_address.port(), socket.remote_address.ip().to_canonical());
+        let (unsent, unread) = (socket.tx_queue.into(), socket.rx_queue.into());
+        match socket.state {
+            TcpState::Listen => listening.push(ListeningSocket { port, waiting: unread }),
+            TcpState::Established => connections.push(Connection { port, remote, unsent, unread }),
+            _ => {}
         }
     }
     (listening, connections)
-}
-
-/// Parses an address from `/proc/net`: four-byte words, each in native byte order.
-fn ip(digits: &str) -> Option<IpAddr> {
-    if !digits.len().is_multiple_of(8) {
-        return None;
-    }
-    let words = digits.as_bytes().chunks(8).map(|word| {
-        u32::from_str_radix(std::str::from_utf8(word).ok()?, 16).ok().map(u32::to_ne_bytes)
-    });
-    let bytes = words.collect::<Option<Vec<_>>>()?.concat();
-    if let Ok(four) = <[u8; 4]>::try_from(&*bytes) {
-        return Some(Ipv4Addr::from(four).into());
-    }
-    Some(Ipv6Addr::from(<[u8; 16]>::try_from(&*bytes).ok()?).to_canonical())
 }
 
 /// Formats a NUL-separated command line without the values of secret settings. Anything that may
@@ -318,12 +284,15 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_read() {
-        if cfg!(target_endian = "little") {
-            assert_eq!(ip("0100007F"), Some("127.0.0.1".parse().unwrap()));
-            let mapped = "0000000000000000FFFF00000100007F";
-            assert_eq!(ip(mapped), Some("127.0.0.1".parse().unwrap()));
-        }
-        assert_eq!(ip("00"), None);
+    #[cfg(all(target_os = "linux", not(feature = "portable")))]
+    fn own_sockets_are_found_with_their_addresses() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let _ends = (std::net::TcpStream::connect(address).unwrap(), listener.accept().unwrap());
+        let report = ProcessReport::read(std::process::id()).unwrap();
+        let (port, remote) = (address.port(), address.ip());
+        assert!(report.listening.iter().any(|socket| socket.port == port));
+        assert!(report.connections.contains(&Connection { port, remote, unsent: 0, unread: 0 }));
+        assert!(report.files.0 < report.files.1 && !report.memory.is_empty(), "{report:?}");
     }
 }

@@ -43,10 +43,6 @@ pub fn cpu_time_of(_pid: u32) -> Option<Duration> {
     None
 }
 
-pub fn status_of(_pid: u32) -> Option<String> {
-    None
-}
-
 /// A command, and its process group if it leads one. Other descendants cannot be found once their
 /// parent has exited, which is why `milena lock` needs Linux.
 #[derive(Default)]

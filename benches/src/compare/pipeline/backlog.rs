@@ -13,6 +13,7 @@ use milena_client::client::Client;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::record::Compression;
 use milena_runtime::system::platform::read_proc;
+use milena_runtime::system::proc_files::proc_field;
 use rustix::fs::{Advice, fadvise};
 use tokio::time::Instant;
 
@@ -89,9 +90,6 @@ fn evict_segments(directory: &Path) -> std::io::Result<()> {
 
 /// Returns how many bytes the processes have read from disk so far.
 pub fn disk_read_bytes(pids: &[u32]) -> Option<u64> {
-    let of_process = |pid: &u32| {
-        let text = read_proc(&format!("{pid}/io"))?;
-        text.lines().find_map(|line| line.strip_prefix("read_bytes: "))?.parse::<u64>().ok()
-    };
+    let of_process = |pid: &u32| proc_field(&read_proc(&format!("{pid}/io"))?, "read_bytes");
     pids.iter().map(of_process).sum()
 }

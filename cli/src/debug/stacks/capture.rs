@@ -8,6 +8,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt as _;
 
+use milena_runtime::system::proc_files::proc_field;
 use milena_runtime::system::threads::{ThreadState, UNINTERRUPTIBLE};
 use nix::errno::Errno;
 
@@ -38,8 +39,7 @@ impl fmt::Display for NoStacks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { process, error } = self;
         let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
-        let tracer = status.lines().find_map(|line| line.strip_prefix("TracerPid:"));
-        if let Some(tracer) = tracer.map(str::trim).filter(|tracer| *tracer != "0") {
+        if let Some(tracer @ 1..) = proc_field(&status, "TracerPid") {
             return write!(f, "process {tracer}, such as a debugger, is already tracing it");
         }
         write!(f, "the kernel does not permit it (ptrace: {error}). ")?;

@@ -3,15 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::ops::Range;
+use std::path::PathBuf;
 
 use framehop::{
     CacheNative, ExplicitModuleSectionInfo, FrameAddress, MayAllocateDuringUnwind, Module,
     Unwinder as _, UnwinderNative,
 };
+use milena_runtime::system::proc_files::parse_proc;
 use object::elf::PF_X;
 use object::{
     Object as _, ObjectSection as _, ObjectSegment as _, ObjectSymbol as _, ReadCache, SegmentFlags,
 };
+use procfs_core::process::{MMPermissions, MMapPath, MemoryMap, MemoryMaps};
 
 use super::capture::Snapshot;
 use crate::platform::Registers;
@@ -35,16 +38,15 @@ struct MappedFile {
 impl Program {
     /// Reads the files mapped into a process, skipping those that cannot be read.
     pub fn read(process: u32) -> Self {
-        let maps = fs::read_to_string(format!("/proc/{process}/maps")).unwrap_or_default();
         let program = fs::read_link(format!("/proc/{process}/exe")).unwrap_or_default();
         let mut unwinder = UnwinderNative::new();
         let mut files = Vec::new();
-        for (path, mapped) in mapped_files(&maps) {
-            let path = if program.as_os_str() == path {
+        for (path, mapped) in mapped_files(process) {
+            let path = if program == path {
                 // This path works even if the binary was replaced by a newer version.
                 format!("/proc/{process}/exe")
             } else {
-                format!("/proc/{process}/root{path}")
+                format!("/proc/{process}/root{}", path.display())
             };
             if let Some((file, module)) = open(path, &mapped) {
                 unwinder.add_module(module);
@@ -122,52 +124,29 @@ fn native(registers: &Registers, frame: u64) -> framehop::UnwindRegsNative {
     framehop::UnwindRegsNative::new_with_ptr_auth_mask(mask, link, stack, frame)
 }
 
-/// A region of a file that is mapped into memory.
-struct Mapping {
-    memory: Range<u64>,
-    /// The offset in the file.
-    position: u64,
-    is_code: bool,
-}
-
-/// Parses `/proc/PID/maps` and returns the files that contain code.
-fn mapped_files(maps: &str) -> BTreeMap<&str, Vec<Mapping>> {
-    let mut files: BTreeMap<&str, Vec<Mapping>> = BTreeMap::new();
-    for line in maps.lines() {
-        // Address, permissions, offset, device, inode, path: see proc_pid_maps(5).
-        let mut fields = line.splitn(6, ' ');
-        let (Some(addresses), Some(rights), Some(position)) =
-            (fields.next(), fields.next(), fields.next())
-        else {
-            continue;
-        };
-        let path = fields.nth(2).unwrap_or_default().trim_start();
-        let number = |text: &str| u64::from_str_radix(text, 16).ok();
-        let Some((start, end)) = addresses.split_once('-') else { continue };
-        if let (Some(start), Some(end), Some(position)) =
-            (number(start), number(end), number(position))
-            && path.starts_with('/')
-        {
-            let is_code = rights.contains('x');
-            files.entry(path).or_default().push(Mapping { memory: start..end, position, is_code });
+/// Returns the regions of each file that is mapped into a process.
+fn mapped_files(process: u32) -> BTreeMap<PathBuf, Vec<MemoryMap>> {
+    let mut files: BTreeMap<PathBuf, Vec<MemoryMap>> = BTreeMap::new();
+    for part in parse_proc::<MemoryMaps>(&format!("{process}/maps")).into_iter().flatten() {
+        if let MMapPath::Path(path) = &part.pathname {
+            files.entry(path.clone()).or_default().push(part);
         }
     }
-    files.retain(|_, parts| parts.iter().any(|part| part.is_code));
     files
 }
 
-fn open(path: String, parts: &[Mapping]) -> Option<(MappedFile, Module<Vec<u8>>)> {
+fn open(path: String, parts: &[MemoryMap]) -> Option<(MappedFile, Module<Vec<u8>>)> {
+    let code = parts.iter().find(|part| part.perms.contains(MMPermissions::EXECUTE))?;
     let bytes = ReadCache::new(File::open(&path).ok()?);
     let object = object::File::parse(&bytes).ok()?;
-    let code = parts.iter().find(|part| part.is_code)?;
     // An executable has one code segment. Its mapping starts at the page that contains its first
     // byte.
     let segment = object.segments().find(
         |segment| matches!(segment.flags(), SegmentFlags::Elf { p_flags } if p_flags & PF_X != 0),
     )?;
     let (position, _) = segment.file_range();
-    let stated = segment.address().wrapping_add(code.position).wrapping_sub(position);
-    let bias = code.memory.start.wrapping_sub(stated);
+    let stated = segment.address().wrapping_add(code.offset).wrapping_sub(position);
+    let bias = code.address.0.wrapping_sub(stated);
     let section = |name: &str| {
         let section = object.section_by_name(name)?;
         Some((section.address()..section.address() + section.size(), section))
@@ -184,8 +163,8 @@ fn open(path: String, parts: &[Mapping]) -> Option<(MappedFile, Module<Vec<u8>>)
         eh_frame_hdr: data(".eh_frame_hdr"),
         ..ExplicitModuleSectionInfo::default()
     };
-    let start = parts.iter().map(|part| part.memory.start).min()?;
-    let end = parts.iter().map(|part| part.memory.end).max()?;
+    let start = parts.iter().map(|part| part.address.0).min()?;
+    let end = parts.iter().map(|part| part.address.1).max()?;
     let module = Module::new(path.clone(), start..end, bias, sections);
     Some((MappedFile { path, memory: start..end, bias }, module))
 }

@@ -4,9 +4,12 @@
 //! starting a session or a process group.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::time::Duration;
-use std::{fs, io};
 
+use milena_runtime::system::platform::list_proc;
+use milena_runtime::system::proc_files::parse_proc;
+use procfs_core::process::Stat;
 use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, waitpid,
 };
@@ -54,12 +57,10 @@ impl Descendants {
 /// Lists the descendants of a process, parents first, without the `spared` ones and theirs.
 pub fn descendants_of(root: Pid, spared: &[Pid]) -> Vec<Pid> {
     let mut children: BTreeMap<i32, Vec<Pid>> = BTreeMap::new();
-    for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
-        let pid = entry.file_name().to_str().and_then(|name| Pid::from_raw(name.parse().ok()?));
-        if let Some(pid) = pid.filter(|pid| !spared.contains(pid))
-            && let Some(parent) = parent_of(pid)
-        {
-            children.entry(parent).or_default().push(pid);
+    let pids = list_proc("").into_iter().flatten().filter_map(|id| Pid::from_raw(id as i32));
+    for pid in pids.filter(|pid| !spared.contains(pid)) {
+        if let Some(stat) = parse_proc::<Stat>(&format!("{}/stat", pid.as_raw_nonzero())) {
+            children.entry(stat.ppid).or_default().push(pid);
         }
     }
     let (mut found, mut visited) = (vec![root], 0);
@@ -68,10 +69,4 @@ pub fn descendants_of(root: Pid, spared: &[Pid]) -> Vec<Pid> {
         visited += 1;
     }
     found.split_off(1)
-}
-
-fn parent_of(pid: Pid) -> Option<i32> {
-    let stat = fs::read(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
-    // The format is `PID (NAME) STATE PARENT`, and a name can contain any byte.
-    String::from_utf8_lossy(&stat).rsplit_once(") ")?.1.split(' ').nth(1)?.parse().ok()
 }

@@ -14,7 +14,7 @@ use tokio::net::TcpSocket;
 
 pub use self::descendants::{Descendants, descendants_of};
 pub use self::stopped_thread::StoppedThread;
-pub use self::usage::{cpu_time_of, status_of};
+pub use self::usage::cpu_time_of;
 use crate::output::CliResult;
 
 /// Fails on other systems, with a message that names the `command`.

@@ -9,8 +9,3 @@ use nix::unistd::Pid;
 pub fn cpu_time_of(pid: u32) -> Option<Duration> {
     Some(clock_getcpuclockid(Pid::from_raw(i32::try_from(pid).ok()?)).ok()?.now().ok()?.into())
 }
-
-/// Reads proc_pid_status(5).
-pub fn status_of(pid: u32) -> Option<String> {
-    std::fs::read_to_string(format!("/proc/{pid}/status")).ok()
-}

@@ -17,6 +17,7 @@ mod long_polls;
 pub mod named_task;
 pub mod platform;
 pub mod private_file;
+pub mod proc_files;
 pub mod retries;
 pub mod service_manager;
 pub mod simulated_waits;

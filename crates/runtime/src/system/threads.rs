@@ -1,6 +1,9 @@
 //! Reads the thread states of a process from `/proc`. This also works for unresponsive processes.
 
+use procfs_core::process::Stat;
+
 use super::platform::{list_proc, read_proc};
+use super::proc_files::{parse_proc, proc_field};
 
 /// The state of a thread that waits for a disk or another device, and cannot be interrupted.
 pub const UNINTERRUPTIBLE: char = 'D';
@@ -24,20 +27,14 @@ impl ThreadState {
     fn read(process: &str, id: u32) -> Option<Self> {
         let file = |name: &str| read_proc(&format!("{process}/task/{id}/{name}"));
         let status = file("status")?;
-        let field = |name: &str| {
-            let mut lines = status.lines().filter_map(|line| line.split_once(':'));
-            lines.find(|(key, _)| *key == name).map(|(_, value)| value.trim())
-        };
+        let stat: Stat = parse_proc(&format!("{process}/task/{id}/stat"))?;
         let switches = ["voluntary_ctxt_switches", "nonvoluntary_ctxt_switches"];
-        let stat = file("stat").unwrap_or_default();
-        // The name in parentheses may contain spaces.
-        let times = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split(' ').skip(12).take(2);
         Some(Self {
             id,
-            name: field("Name")?.to_owned(),
-            state: field("State")?.chars().next()?,
-            switches: switches.iter().filter_map(|name| field(name)?.parse::<u64>().ok()).sum(),
-            cpu_ticks: times.filter_map(|time| time.parse::<u64>().ok()).sum(),
+            name: stat.comm,
+            state: stat.state,
+            switches: switches.iter().filter_map(|name| proc_field(&status, name)).sum(),
+            cpu_ticks: stat.utime + stat.stime,
             waits_in: file("wchan").filter(|it| it != "0").unwrap_or_default(),
         })
     }
@@ -58,8 +55,8 @@ pub fn waiting_for_devices() -> Vec<ThreadState> {
 
 /// Whether a thread of this process waits for a device.
 pub fn waits_for_device(id: u32) -> bool {
-    let stat = read_proc(&format!("self/task/{id}/stat")).unwrap_or_default();
-    stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(UNINTERRUPTIBLE))
+    parse_proc::<Stat>(&format!("self/task/{id}/stat"))
+        .is_some_and(|it| it.state == UNINTERRUPTIBLE)
 }
 
 fn ids(process: &str) -> impl Iterator<Item = u32> + use<> {

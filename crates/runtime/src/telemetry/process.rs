@@ -7,6 +7,7 @@ use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::system::platform::{list_proc, read_proc};
+use crate::system::proc_files::proc_field;
 
 /// The metrics that Prometheus calls `process_…`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -37,26 +38,21 @@ impl ProcessMetrics {
         let status = read_proc("self/status").unwrap_or_default();
         let io = read_proc("self/io").unwrap_or_default();
         let machine = read_proc("meminfo").unwrap_or_default();
-        let find = |text: &str, name: &str| -> Option<u64> {
-            let line = text.lines().find_map(|line| line.strip_prefix(name))?;
-            line.split_whitespace().next()?.parse().ok()
-        };
-        let field = |name: &str| find(&status, name);
         Self {
             cpu: cpu_time(),
-            resident_bytes: field("VmRSS:").map(|kib| kib * 1024),
-            virtual_bytes: field("VmSize:").map(|kib| kib * 1024),
+            resident_bytes: proc_field(&status, "VmRSS"),
+            virtual_bytes: proc_field(&status, "VmSize"),
             // One descriptor is that of the directory itself.
             open_descriptors: list_proc("self/fd")
                 .map(|open| (open.len() as u64).saturating_sub(1)),
             max_descriptors: getrlimit(Resource::Nofile).current,
-            threads: field("Threads:"),
-            disk_read_bytes: find(&io, "read_bytes:"),
-            disk_written_bytes: find(&io, "write_bytes:"),
-            reads: find(&io, "syscr:"),
-            writes: find(&io, "syscw:"),
-            available_bytes: find(&machine, "MemAvailable:").map(|kib| kib * 1024),
-            free_bytes: find(&machine, "MemFree:").map(|kib| kib * 1024),
+            threads: proc_field(&status, "Threads"),
+            disk_read_bytes: proc_field(&io, "read_bytes"),
+            disk_written_bytes: proc_field(&io, "write_bytes"),
+            reads: proc_field(&io, "syscr"),
+            writes: proc_field(&io, "syscw"),
+            available_bytes: proc_field(&machine, "MemAvailable"),
+            free_bytes: proc_field(&machine, "MemFree"),
         }
     }
 }
