@@ -49,7 +49,7 @@ pub fn instant(text: &str) -> Result<Timestamp, String> {
         ));
     }
     let found = millis
-        .or_else(|| timestamp::read(&to_rfc3339(text)?))
+        .or_else(|| timestamp::read(text))
         .or_else(|| timestamp::read(&format!("{text}T00:00:00Z")))
         .or_else(ago);
     found.ok_or_else(|| {
@@ -78,29 +78,17 @@ fn without_separators(digits: &str) -> Option<String> {
     timestamp::read(&time).is_some().then_some(time)
 }
 
-/// Completes an ISO 8601 time without seconds, or with a zone such as `+0100` or `+01`.
-fn to_rfc3339(text: &str) -> Option<String> {
-    let (date, rest) = text.split_at_checked("2026-02-05T".len())?;
-    let (time, zone) = rest.split_at(rest.find(['Z', 'z', '+', '-'])?);
-    let seconds = if time.len() == "19:14".len() { ":00" } else { "" };
-    Some(match zone.split_at_checked("+01".len()) {
-        Some((hours, minutes)) if matches!(minutes.len(), 0 | 2) => {
-            format!("{date}{time}{seconds}{hours}:{minutes:0<2}")
-        }
-        _ => format!("{date}{time}{seconds}{zone}"),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn durations_are_read() {
-        for text in ["90m", "90min", "1h30m", "5400000ms", "PT1H30M", "P0DT90M"] {
+        for text in ["90m", "90min", "1h30m", "5400000ms", "PT1H30M", "P0DT90M", "1.5h", "90 min"] {
             assert_eq!(span(text), Ok(Duration::from_secs(5_400)), "{text}");
         }
-        for bad in ["", "h", "1", "-1h", "1.5h", "2 h", "99999999999999999999d", "5ü", "1h3", "P1M"]
+        for bad in
+            ["", "h", "1", "-1h", "1us", "1M", "1mo", "99999999999999999999d", "5ü", "1h3", "P1M"]
         {
             assert!(span(bad).is_err(), "{bad}");
         }

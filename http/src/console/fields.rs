@@ -51,7 +51,7 @@ pub fn read_offset(text: &str) -> Result<i64, Failure> {
 /// default zone is UTC.
 pub fn read_time(text: &str) -> Result<Timestamp, Failure> {
     let full = text.trim().replace(' ', "T");
-    let omitted = ["", "Z", ":00Z", "T00:00:00Z"];
+    let omitted = ["", "Z", "T00:00:00Z"];
     let found = omitted.iter().find_map(|rest| timestamp::read(&format!("{full}{rest}")));
     found.ok_or_else(|| {
         Failure::bad_request(format!("{text:?} is not a time like 2026-05-04T13:30"))

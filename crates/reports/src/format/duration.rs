@@ -2,42 +2,16 @@
 
 use std::time::Duration;
 
+use jiff::{Span, SpanRelativeTo};
 use milena_protocol::ids::Timestamp;
 
-/// Parses a duration such as `15m` or `1h30m`, or in ISO 8601, such as `PT1H30M`.
+/// Parses a duration such as `15m` or `1h30m`, or in ISO 8601, such as `PT1H30M`. It must be whole
+/// milliseconds, not negative, and without months or years, whose length varies.
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    match text.strip_prefix('P') {
-        Some(iso) => {
-            let (days, time) = iso.split_once('T').unwrap_or((iso, ""));
-            // Before the T, M means months, whose length varies.
-            let parts = Some(format!("{days}{time}")).filter(|_| !days.contains(['M', 'm']));
-            parts.and_then(|parts| sum_of_parts(&parts.to_ascii_lowercase()))
-        }
-        None => sum_of_parts(text.strip_prefix('+').unwrap_or(text)),
-    }
-}
-
-fn sum_of_parts(mut text: &str) -> Option<Duration> {
-    let mut total_ms = 0_u64;
-    loop {
-        let (count, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
-        let (unit, rest) =
-            rest.split_at(rest.find(|c: char| c.is_ascii_digit()).unwrap_or(rest.len()));
-        let unit_ms = match unit {
-            "ms" => 1,
-            "s" => 1_000,
-            "m" | "min" => 60_000,
-            "h" => 3_600_000,
-            "d" => 86_400_000,
-            "w" => 604_800_000,
-            _ => return None,
-        };
-        total_ms = total_ms.checked_add(count.parse::<u64>().ok()?.checked_mul(unit_ms)?)?;
-        if rest.is_empty() {
-            return Some(Duration::from_millis(total_ms));
-        }
-        text = rest;
-    }
+    // To `jiff`, 09:30:00 is a duration too. People mean a time of day.
+    let span: Span = Some(text).filter(|it| !it.contains(':'))?.parse().ok()?;
+    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+    Duration::try_from(duration).ok().filter(|it| it.subsec_nanos().is_multiple_of(1_000_000))
 }
 
 /// Formats a duration in its two largest units, rounded down: `12 ms`, `1.2 s`, `45 s`, `3 min`,
@@ -91,6 +65,13 @@ mod tests {
             (442_800_000, "5 d 3 h"),
         ] {
             assert_eq!(format_duration(Duration::from_millis(millis)), expected);
+        }
+    }
+
+    #[test]
+    fn a_time_of_day_is_no_duration() {
+        for text in ["00:00:00", "09:30:00", "1d 09:30:00"] {
+            assert_eq!(parse_duration(text), None, "{text}");
         }
     }
 

@@ -1,27 +1,26 @@
 //! Timestamps as text: RFC 3339 with milliseconds, as in `2021-02-05T19:14:42.5Z`.
 
+use jiff::SignedDuration;
+use jiff::civil::{DateTime, datetime};
+use jiff::fmt::temporal::Pieces;
 use milena_protocol::ids::Timestamp;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
-/// Nanoseconds in a millisecond.
-const NANOS: i128 = 1_000_000;
+/// [`jiff::Timestamp`] lacks the last day of 9999, which applications use for "never".
+const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
 
-/// Reads a timestamp to the millisecond. None if it is before 1970, or the text has another form.
+/// Reads an ISO 8601 time with its zone, to the millisecond. None if it is before 1970, or the text
+/// has another form.
 pub fn read(text: &str) -> Option<Timestamp> {
-    let instant = OffsetDateTime::parse(text, &Rfc3339).ok()?;
-    let milliseconds = instant.unix_timestamp_nanos().div_euclid(NANOS);
-    let milliseconds = i64::try_from(milliseconds).ok()?;
-    (milliseconds >= 0).then_some(Timestamp(milliseconds))
+    let pieces = Pieces::parse(text).ok()?;
+    let offset = SignedDuration::from_secs(pieces.to_numeric_offset()?.seconds().into());
+    let since = pieces.date().to_datetime(pieces.time()?).duration_since(EPOCH) - offset;
+    i64::try_from(since.as_millis()).ok().filter(|_| !since.is_negative()).map(Timestamp)
 }
 
 /// Writes a timestamp. None if a record has no timestamp, or one that RFC 3339 cannot express.
 pub fn write(timestamp: Timestamp) -> Option<String> {
-    if timestamp == Timestamp::NONE {
-        return None;
-    }
-    let instant = OffsetDateTime::from_unix_timestamp_nanos(i128::from(timestamp.0) * NANOS);
-    instant.ok()?.format(&Rfc3339).ok()
+    let time = EPOCH.checked_add(SignedDuration::from_millis(timestamp.0)).ok()?;
+    (timestamp != Timestamp::NONE && time.year() >= 0).then(|| format!("{time}Z"))
 }
 
 /// Returns the time that a number stands for, if it looks like seconds, milliseconds, microseconds
@@ -61,6 +60,9 @@ mod tests {
             let text = write(Timestamp(milliseconds)).expect("a timestamp in the calendar");
             assert_eq!(read(&text), Some(Timestamp(milliseconds)), "{text}");
         }
+        assert_eq!(write(Timestamp(1_612_552_482_500)).unwrap(), "2021-02-05T19:14:42.5Z");
+        assert_eq!(write(Timestamp(-2_000)).unwrap(), "1969-12-31T23:59:58Z");
+        assert_eq!(write(Timestamp(i64::MIN)), None);
         assert_eq!(write(Timestamp::NONE), None);
         assert_eq!(write(Timestamp(i64::MAX)), None);
     }

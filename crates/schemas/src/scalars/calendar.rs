@@ -1,21 +1,21 @@
 //! Formats and parses the numeric dates and times in records.
 
-use time::Date;
+use jiff::SignedDuration;
+use jiff::civil::Date;
 
 pub const SECONDS_A_DAY: i64 = 86_400;
 /// The calendar repeats after an era of 400 years. [`Date`] ends in 9999, and records do not.
 const DAYS_AN_ERA: i64 = 146_097;
-const JULIAN_1970: i32 = 2_440_588;
+const EPOCH: Date = Date::constant(1970, 1, 1);
 
 /// Formats a date given as days since 1970.
 pub fn date(days: i64) -> String {
-    let in_era = Date::from_julian_day(JULIAN_1970 + days.rem_euclid(DAYS_AN_ERA) as i32);
-    let (year, month, day) = in_era.expect("a day before 2370").to_calendar_date();
-    let (year, month) = (i64::from(year) + days.div_euclid(DAYS_AN_ERA) * 400, u8::from(month));
+    let in_era = EPOCH + SignedDuration::from_hours(24 * days.rem_euclid(DAYS_AN_ERA));
+    let year = i64::from(in_era.year()) + days.div_euclid(DAYS_AN_ERA) * 400;
     // ISO 8601 requires a sign for the other years.
     let year =
         if (0..=9999).contains(&year) { format!("{year:04}") } else { format!("{year:+05}") };
-    format!("{year}-{month:02}-{day:02}")
+    format!("{year}-{:02}-{:02}", in_era.month(), in_era.day())
 }
 
 /// Formats a time of day given as units since midnight, with as many digits as the units need.
@@ -39,11 +39,10 @@ pub fn timestamp(units: i64, units_a_second: i64) -> String {
 /// Parses the result of [`date`].
 pub fn parse_date(text: &str) -> Option<i64> {
     let mut parts = text.rsplitn(3, '-');
-    let (day, month) = (parts.next()?.parse().ok()?, parts.next()?.parse::<u8>().ok()?);
+    let (day, month) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
     let year: i32 = parts.next()?.parse().ok()?;
-    let in_era = Date::from_calendar_date(year % 400, month.try_into().ok()?, day).ok()?;
-    let days =
-        i64::from(in_era.to_julian_day() - JULIAN_1970) + i64::from(year / 400) * DAYS_AN_ERA;
+    let in_era = Date::new((year % 400) as i16, month, day).ok()?;
+    let days = in_era.duration_since(EPOCH).as_hours() / 24 + i64::from(year / 400) * DAYS_AN_ERA;
     // Each day has only one spelling.
     (date(days) == text).then_some(days)
 }
