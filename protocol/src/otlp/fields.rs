@@ -1,7 +1,7 @@
 //! Reads the fields of an untrusted Protobuf message.
 
 use milena_base::protobuf::Input;
-pub use milena_base::protobuf::{FieldValue, put_bytes, put_varint};
+pub use milena_base::protobuf::{FieldValue, put_bytes};
 
 /// An error from processing an OTLP message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -5,6 +5,6 @@ mod fields;
 mod points;
 mod resource;
 
-pub use fields::{Field, FieldValue, Fields, OtlpError, put_bytes, put_varint};
+pub use fields::{Field, FieldValue, Fields, OtlpError};
 pub use points::{Attributes, MetricPoint, PointKind, read_points};
 pub use resource::with_attributes;

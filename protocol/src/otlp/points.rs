@@ -144,8 +144,8 @@ fn value(point: &[u8]) -> Result<Option<f64>, OtlpError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::otlp::fields::{put_bytes, put_varint};
     use crate::otlp::with_attributes;
+    use milena_base::protobuf::{put_bytes, put_varint};
 
     fn message(parts: &[(u64, &[u8])]) -> Vec<u8> {
         let mut out = Vec::new();

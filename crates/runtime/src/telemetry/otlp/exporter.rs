@@ -91,8 +91,8 @@ impl OtlpExporter {
     pub async fn export_with(&self, build: impl FnOnce() -> Value + Send + 'static) -> Option<u64> {
         let protocol = self.target.protocol;
         let encode = move || match protocol {
-            Protocol::Json => build().to_string().into_bytes(),
-            Protocol::Protobuf => encode_request(&build()),
+            Protocol::Json => serde_json::to_vec(&build()),
+            Protocol::Protobuf => encode_request(build()),
         };
         self.export_as(protocol, encode).await
     }
@@ -100,21 +100,26 @@ impl OtlpExporter {
     /// Exports a request that is already Protobuf, whatever the configured protocol is. Returns
     /// whether the collector accepted it.
     pub async fn export_protobuf(&self, request: Vec<u8>) -> bool {
-        self.export_as(Protocol::Protobuf, move || request).await.is_some()
+        self.export_as(Protocol::Protobuf, move || Ok(request)).await.is_some()
     }
 
     async fn export_as(
         &self,
         protocol: Protocol,
-        encode: impl FnOnce() -> Vec<u8> + Send + 'static,
+        encode: impl FnOnce() -> serde_json::Result<Vec<u8>> + Send + 'static,
     ) -> Option<u64> {
         let is_compressed = self.target.is_compressed;
-        let encoded =
-            blocking::spawn(move || if is_compressed { gzip(&encode()) } else { Ok(encode()) });
-        // The task fails only when the runtime stops, and writing to memory never does.
-        let Ok(Ok(body)) = encoded.await else { return None };
+        let encoded = blocking::spawn(move || {
+            let body = encode()?;
+            if is_compressed { gzip(&body) } else { Ok(body) }
+        });
+        // The task fails only when the runtime stops.
+        let sent = match encoded.await.ok()? {
+            Ok(body) => self.send(self.request(protocol, body)).await,
+            Err(error) => Err(format!("cannot encode the request: {error}")),
+        };
         let url = &self.target.url;
-        match self.send(self.request(protocol, body)).await {
+        match sent {
             Ok(partial) => {
                 if partial != PartialSuccess::default() && may_log(&self.partial_success_logged_at)
                 {
