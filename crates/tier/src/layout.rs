@@ -6,7 +6,7 @@
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>` | records, or a page of the manifest |
 //! | `topics/<topic id>/<partition>/manifest.until.<time>` | a manifest from before a cut |
 //! | `topics/<topic id>/<partition>/manifest.outdated.<sequence>` | marks an earlier version |
-//! | `topics/<topic id>/<partition>/<generation>-<nonce>.kept` | a copy of what a cut dropped |
+//! | `topics/<topic id>/<partition>/<generation>-<nonce>.kept` | marks an object that a cut dropped |
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>.unused` | set aside by a command |
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>.until.<time>` | an unlisted last upload |
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>.damaged` | marks a damaged object |
@@ -31,15 +31,14 @@ pub(crate) const MANIFEST: &str = "manifest";
 const KEPT_MANIFEST: &str = "manifest.until.";
 const UNLISTED_COPY: &str = ".until.";
 const OUTDATED_MANIFEST: &str = "manifest.outdated.";
-/// Ends the name of an object's copy. Release 0.3.0 deletes every unlisted object without it.
-pub(crate) const KEPT_COPY: &str = ".kept";
+/// Ends the name of the mark that a cut has dropped an object. Its content means nothing.
+pub(crate) const CUT_MARK: &str = ".kept";
 /// Ends the name of the mark that an audit has found an object damaged.
 pub(crate) const DAMAGE_MARK: &str = ".damaged";
 /// Ends the name of a copy that only the deletion of its topic deletes.
 pub(crate) const UNUSED_COPY: &str = ".unused";
 
-/// The groups whose offsets are saved together. Release 0.3.0 would restore anything in the
-/// folder of consumer groups as theirs.
+/// The groups whose offsets are saved together, in a folder of their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupKind {
     /// Also streams groups.

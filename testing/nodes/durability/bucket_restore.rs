@@ -341,24 +341,13 @@ fn remote_storage_is_ignored_with_a_warning_until_the_cluster_has_a_bucket() {
     assert_eq!(records(&node), "0=a,1=b,2=c,");
 }
 
-/// Users who have rolled back must restore with this release.
 #[test]
-fn a_restored_cluster_starts_at_a_level_that_the_previous_release_supports() {
-    let site = Site::filled("old", &["milena.initial.version=4"]).0;
-    assert!(fs::read(site.path("bucket/cluster/metadata")).unwrap().starts_with(b"MLTC\0\x01"));
-    site.restore("new");
-    let output = site.start("new", &[]).run("cluster features upgrade milena.version=1");
-    assert_eq!(output, "milena.version is already at level 3\n");
-}
-
-/// HTTP workers need the level, and no setting shows that there are any.
-#[test]
-fn a_backup_keeps_its_level_in_a_version_that_earlier_releases_reject() {
+fn a_restored_cluster_starts_at_the_newest_level() {
     let site = Site::filled("old", &[]).0;
     assert!(fs::read(site.path("bucket/cluster/metadata")).unwrap().starts_with(b"MLTC\0\x02"));
     site.restore("new");
-    let output = site.start("new", &[]).run("cluster features upgrade milena.version=1");
-    assert_eq!(output, "milena.version is already at level 6\n");
+    let output = site.start("new", &[]).run("cluster features upgrade milena.version=6");
+    assert_eq!(output, "milena.version is already at level 7\n");
 }
 
 #[test]

@@ -11,7 +11,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
 use crate::error::{StoreErrorKind, TierError};
 use crate::format::{found_object, manifest};
-use crate::layout::{self, KEPT_COPY, UNUSED_COPY};
+use crate::layout::{self, CUT_MARK, UNUSED_COPY};
 use crate::manifests::load_manifest;
 use crate::outdated::is_outdated;
 use crate::presence::object_sizes;
@@ -67,8 +67,8 @@ impl ManifestRebuilder<'_> {
             }
         }
         let (mut found, mut unused) = (Vec::new(), Vec::new());
-        let copies = listing.objects.iter().filter_map(|(name, _)| name.strip_suffix(KEPT_COPY));
-        let cut: Vec<_> = copies.filter_map(layout::parse_object_name).collect();
+        let marks = listing.objects.iter().filter_map(|(name, _)| name.strip_suffix(CUT_MARK));
+        let cut: Vec<_> = marks.filter_map(layout::parse_object_name).collect();
         for &id in &ids {
             let key = layout::object_key(partition, id);
             match found_object::decode(&key, id, &self.store.get(&key).await?.0) {

@@ -6,7 +6,6 @@ use std::ops::Range;
 use bytes::{BufMut as _, Bytes};
 use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::batch::encode_records_at;
-use milena_cluster::metadata::image::OWN_FORMATS_LEVEL;
 use milena_cluster::tier::{
     BucketOwner, Checkpoint, SavedCluster, SavedMetadata, SavedOffset, SavedTopic, TierPartition,
 };
@@ -54,9 +53,7 @@ pub(crate) fn encode_cluster(cluster: &SavedCluster) -> Result<Bytes, TierError>
     let SavedMetadata { topics, records, omitted_settings, omitted_topics } = &cluster.metadata;
     let records = encode_records_at(records, i16::MAX)
         .map_err(|error| TierError::BadRecords(error.to_string()))?;
-    let has_queues = cluster.metadata.required_level() >= OWN_FORMATS_LEVEL;
-    let version = if has_queues { envelope::QUEUES_VERSION } else { envelope::VERSION };
-    Ok(envelope::seal_as(CLUSTER, version, |out| {
+    Ok(envelope::seal(CLUSTER, |out| {
         out.put_slice(&encode_owner(cluster.owner));
         put_text(out, &cluster.cluster_id);
         out.put_i64(cluster.metadata_offset.0);
@@ -98,7 +95,7 @@ pub(crate) fn encode_offsets(epoch: LeaderEpoch, offsets: &[SavedOffset]) -> Byt
             out.put_i64(saved.offset.0);
             put_text(out, &saved.metadata);
         });
-        // Release 0.4.0 takes an object with this part for a damaged one.
+        // Most objects have no finished ranges, and end here.
         if offsets.iter().any(|saved| !saved.finished.packed.is_empty()) {
             offsets.iter().for_each(|saved| put_bytes(out, &saved.finished.packed));
         }

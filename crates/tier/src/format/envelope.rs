@@ -3,7 +3,7 @@
 //! | bytes | field |
 //! |---|---|
 //! | 4 | magic, which names the structure |
-//! | 2 | format version: 1, or 2 for metadata that was saved from `milena.version` 5 on |
+//! | 2 | format version: 1, or 2 for the saved metadata |
 //! | n | body |
 //! | 4 | CRC-32C of everything before |
 //!
@@ -15,22 +15,20 @@ use milena_protocol::record::batch::crc32c;
 
 use crate::error::TierError;
 
-pub(crate) const VERSION: u16 = 1;
-/// The same fields, but releases up to 0.4.0 reject it instead of restoring queues wrongly.
-pub(crate) const QUEUES_VERSION: u16 = 2;
 pub(crate) const CLUSTER: Magic = *b"MLTC";
 pub(crate) const HEAD_BYTES: usize = 6;
 
 pub(crate) type Magic = [u8; 4];
 
-/// Frames the body that `write` appends.
-pub(crate) fn seal(magic: Magic, write: impl FnOnce(&mut Vec<u8>)) -> Bytes {
-    seal_as(magic, VERSION, write)
+/// The version that is written. Saved metadata of version 1 has the same fields.
+fn newest_version(magic: Magic) -> u16 {
+    if magic == CLUSTER { 2 } else { 1 }
 }
 
-pub(crate) fn seal_as(magic: Magic, version: u16, write: impl FnOnce(&mut Vec<u8>)) -> Bytes {
+/// Frames the body that `write` appends.
+pub(crate) fn seal(magic: Magic, write: impl FnOnce(&mut Vec<u8>)) -> Bytes {
     let mut bytes = magic.to_vec();
-    bytes.put_u16(version);
+    bytes.put_u16(newest_version(magic));
     write(&mut bytes);
     bytes.put_u32(crc32c(&bytes));
     bytes.into()
@@ -46,11 +44,11 @@ pub(crate) fn unseal(magic: Magic, key: &str, bytes: &Bytes) -> Result<Bytes, Ti
     if !checked.starts_with(&magic) {
         return Err(TierError::damaged(key, "it holds another kind of object"));
     }
-    match u16::from_be_bytes([checked[4], checked[5]]) {
-        VERSION => Ok(bytes.slice(HEAD_BYTES..checked.len())),
-        QUEUES_VERSION if magic == CLUSTER => Ok(bytes.slice(HEAD_BYTES..checked.len())),
-        version => Err(TierError::NewerFormat { key: key.to_owned(), version }),
+    let version = u16::from_be_bytes([checked[4], checked[5]]);
+    if !(1..=newest_version(magic)).contains(&version) {
+        return Err(TierError::NewerFormat { key: key.to_owned(), version });
     }
+    Ok(bytes.slice(HEAD_BYTES..checked.len()))
 }
 
 /// Verifies the frame, and decodes the whole body with `read`.
@@ -120,5 +118,20 @@ impl<'a> Fields<'a> {
     /// Memory grows with the items that are present, not with the declared count.
     pub(crate) fn list<T>(&mut self, read: fn(&mut Fields<'_>) -> Option<T>) -> Option<Vec<T>> {
         (0..self.u32()?).map(|_| read(self)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn saved_metadata_is_written_in_version_2_and_read_in_both() {
+        assert!(seal(CLUSTER, |_| {}).starts_with(b"MLTC\0\x02"));
+        for (version, is_known) in [(0, false), (1, true), (2, true), (3, false)] {
+            let mut bytes = [&CLUSTER[..], &[0, version], b"body"].concat();
+            bytes.put_u32(crc32c(&bytes));
+            assert_eq!(unseal(CLUSTER, "key", &bytes.into()).is_ok(), is_known, "{version}");
+        }
     }
 }

@@ -103,6 +103,10 @@ async fn no_writer_deletes_what_a_cut_has_dropped_before_its_time() {
         writer.delete_removed().await.unwrap();
     }
     assert!(before.iter().all(|key| store.objects().contains_key(key)));
+    // The previous release rebuilds a manifest by these names too.
+    let objects = store.objects();
+    let marked: Vec<&str> = objects.keys().filter_map(|key| key.strip_suffix(".kept")).collect();
+    assert!(marked.len() >= 5 && marked.iter().all(|key| objects.contains_key(*key)));
     assert!(!next.needs_sweep(Timestamp(99)) && next.needs_sweep(Timestamp(100)));
     next.sweep(Timestamp(100)).await.unwrap();
     assert_eq!(store.objects().len(), 2);

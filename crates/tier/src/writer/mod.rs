@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use crate::error::{StoreError, StoreErrorKind, TierError};
 use crate::format::object::ObjectContent;
 use crate::format::{manifest, object};
-use crate::layout::{self, KEPT_COPY};
+use crate::layout::{self, CUT_MARK};
 use crate::manifests::{load_from, load_versioned};
 use crate::store::{Condition, Listing, Store, Unpaced, UploadPacer};
 
@@ -157,7 +157,7 @@ impl TierWriter {
     }
 
     /// Commits [`Change::Cut`]. A copy of the manifest keeps its objects until `keep_until`. Those
-    /// that it drops are copied too, because a writer of release 0.3.0 would delete them.
+    /// that it drops are marked, so that a rebuilt manifest does not list them again.
     ///
     /// # Errors
     /// As [`Self::commit`].
@@ -175,18 +175,10 @@ impl TierWriter {
         let objects = self.manifest.objects_from(end_offset).iter().map(|object| object.id);
         let pages = self.manifest.pages.iter().filter(|page| page.end_offset > end_offset);
         let dropped: Vec<ObjectId> = objects.chain(pages.map(|page| page.id)).collect();
-        let listing = self.list().await?;
-        let copied: BTreeSet<ObjectId> = kept_copies(&listing).collect();
-        for id in dropped.into_iter().filter(|id| !copied.contains(id)) {
-            let key = self.key(id);
-            match self.store.get(&key).await {
-                Ok((bytes, _)) => {
-                    self.store.put(&(key + KEPT_COPY), vec![bytes], Condition::Always).await?;
-                }
-                // A lost or archived object must not prevent its replacement.
-                Err(error) if error.kind != StoreErrorKind::Unavailable => {}
-                Err(error) => return Err(error.into()),
-            }
+        let marked: BTreeSet<ObjectId> = cut_marks(&self.list().await?).collect();
+        for id in dropped.into_iter().filter(|id| !marked.contains(id)) {
+            let (key, mark) = (self.key(id) + CUT_MARK, Bytes::from_static(b"\n"));
+            self.store.put(&key, vec![mark], Condition::Always).await?;
         }
         self.commit(&Change::Cut { end_offset }).await
     }
@@ -241,8 +233,8 @@ impl TierWriter {
             assert!(id.generation < self.manifest.generation, "garbage could still be committed");
             keys.push(self.key(id));
         }
-        let expired = kept_copies(&listing).filter(|id| !kept.ids.contains(id));
-        keys.extend(expired.map(|id| self.key(id) + KEPT_COPY));
+        let expired = cut_marks(&listing).filter(|id| !kept.ids.contains(id));
+        keys.extend(expired.map(|id| self.key(id) + CUT_MARK));
         let marks = listing.objects.iter().filter_map(|it| layout::parse_outdated_name(&it.0));
         let void = marks.filter(|sequence| *sequence < self.manifest.sequence);
         keys.extend(void.map(|sequence| layout::outdated_manifest_key(partition, sequence)));
@@ -374,7 +366,7 @@ fn object_ids(listing: &Listing) -> impl Iterator<Item = ObjectId> {
     listing.objects.iter().filter_map(|(name, _)| layout::parse_object_name(name))
 }
 
-fn kept_copies(listing: &Listing) -> impl Iterator<Item = ObjectId> {
-    let names = listing.objects.iter().filter_map(|(name, _)| name.strip_suffix(KEPT_COPY));
+fn cut_marks(listing: &Listing) -> impl Iterator<Item = ObjectId> {
+    let names = listing.objects.iter().filter_map(|(name, _)| name.strip_suffix(CUT_MARK));
     names.filter_map(layout::parse_object_name)
 }

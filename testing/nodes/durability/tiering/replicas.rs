@@ -198,9 +198,8 @@ fn the_objects_that_a_leader_replaces_stay_for_the_grace_period() {
     tiered.set_store_away(false);
     tiered.until_offloaded();
     assert_eq!(tiered.objects().len(), 3);
-    // Release 0.3.0 deletes every unlisted object whose name it can parse.
-    let copies = tiered.objects().into_iter().map(|object| object.with_extension("kept"));
-    assert_eq!(copies.filter(|copy| copy.exists()).count(), 1);
+    let marks = tiered.objects().into_iter().map(|object| object.with_extension("kept"));
+    assert_eq!(marks.filter(|mark| mark.exists()).count(), 1);
 }
 
 #[test]
