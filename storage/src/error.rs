@@ -215,6 +215,12 @@ pub enum OpenDirectoryError {
         found: String,
         expected: String,
     },
+    /// A later release has migrated it.
+    #[error(
+        "{path} has format {found}, and this release reads formats up to {supported}; start a \
+         later release"
+    )]
+    LaterFormat { path: PathBuf, found: u32, supported: u32 },
     /// `meta.properties` exists but cannot be parsed.
     #[error("{path}: {reason}")]
     Malformed {

@@ -13,6 +13,8 @@
 //! | `work_queue` | threads that start on demand |
 //! | `disk` | system calls, mapped files (the only unsafe code), small files |
 //! | `state_files` | the table of Milena's own files |
+//! | `meta_guards` | the lines in `meta.properties` that keep other programs out |
+//! | `migrations` | converts the files of older formats |
 //! | `failure`, `health`, `space` | the failures and the free space of a data directory |
 //! | `marks` | how far each log is durable |
 //! | `fast_writes` | the write buffer and the sync journal |
@@ -45,6 +47,8 @@ mod index;
 pub mod inspect;
 mod log;
 mod marks;
+mod meta_guards;
+mod migrations;
 mod mirrored;
 mod planted;
 mod recovery;

@@ -1,7 +1,7 @@
 //! Finds the directory that holds the metadata log and the node's identity.
 //!
-//! It is `metadata.log.dir`. Earlier releases used the first of `log.dirs` instead unless the
-//! setting named one of them, and such a node keeps its metadata there.
+//! It is `metadata.log.dir`, unless the node has created its metadata log in one of `log.dirs`. The
+//! log then stays there.
 
 use std::path::{Path, PathBuf};
 

@@ -1,6 +1,6 @@
 //! Which tombstones and transaction markers a pass may remove once their delete horizon has passed.
 //!
-//! A horizon alone proves nothing: another replica or an earlier release may have set it, and the
+//! A horizon alone proves nothing: another replica or Apache Kafka may have set it, and the
 //! cleaner's checkpoint may be wrong. A tombstone is removed only if
 //!
 //! * every replica has it, and no copy of the log is being made in another directory,

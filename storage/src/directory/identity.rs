@@ -14,10 +14,9 @@ use crate::disk::Disk;
 use crate::disk::checkpoint::{DurabilityLevel, replace_atomically};
 use crate::disk::state_file::{is_same_id, keep_damaged};
 use crate::error::OpenDirectoryError;
-use crate::fast_writes::file_witness::{is_guard_version, update_guards, without_guard};
+use crate::meta_guards::{META, is_guard_version, update_guards, with_lock, without_guards};
 use crate::state_files::{self, StateFile};
 
-const META: &str = "meta.properties";
 /// The ids again, with a checksum. `meta.properties` is Kafka's and has none.
 const COPY: StateFile = state_files::IDENTITY;
 const ID_KEYS: [&str; 3] = ["node.id", "directory.id", "cluster.id"];
@@ -89,13 +88,13 @@ impl MetaProperties {
 }
 
 fn parse(text: &str) -> BTreeMap<&str, &str> {
-    let lines = without_guard(text).lines().filter(|line| !line.starts_with('#'));
+    let lines = without_guards(text).lines().filter(|line| !line.starts_with('#'));
     let pairs = lines.filter_map(|line| line.split_once('='));
     pairs.map(|(key, value)| (key.trim(), value.trim())).collect()
 }
 
 fn write(disk: &dyn Disk, root: &Path, ids: &str) -> io::Result<()> {
-    let text = format!("version=1\n{ids}");
+    let text = with_lock(&format!("version=1\n{ids}"));
     replace_atomically(disk, &root.join(META), text.as_bytes(), DurabilityLevel::PowerLoss)
 }
 

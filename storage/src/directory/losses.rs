@@ -69,15 +69,15 @@ impl LogDirectory {
     /// Returns whether the previous process ended without an orderly stop, so that its write
     /// buffers and sync journals may have held the only copy of records.
     pub fn follows_crash(&self) -> bool {
-        let previous = self.previous.as_ref().filter(|it| !it.is_of_earlier_release());
+        let previous = self.previous.as_ref().filter(|it| it.keeps_marks);
         self.had_fast_writes || previous.is_some_and(|it| !it.is_synced)
     }
 
     /// Returns whether the directory had no complete marks when it was opened, so that a log
-    /// without any may have had records. Earlier releases have checkpoints instead.
+    /// without any may have had records. A process without marks has left checkpoints instead.
     pub fn lacks_marks(&self) -> bool {
-        let is_earlier = self.previous.as_ref().is_some_and(|it| it.is_of_earlier_release());
-        !is_earlier && !self.registry.environment.marks.was_sealed
+        self.previous.as_ref().is_none_or(|it| it.keeps_marks)
+            && !self.registry.environment.marks.was_sealed
     }
 
     /// Records for the next process that a log without marks has had no records. Call it once every

@@ -13,12 +13,12 @@ use crate::disk::verified_writes::is_full;
 use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore};
 use crate::marks::{LogMark, MarkStore};
 
-/// Whether Apache Kafka or an earlier release was the last to use the directory.
+/// Whether a program that keeps no marks, such as Apache Kafka, was the last to use the directory.
 pub(super) fn follows_other_program(
     previous: Option<&LossWitness>,
     checkpoints: &CheckpointStore,
 ) -> bool {
-    checkpoints.outdates_marks || previous.is_some_and(LossWitness::is_of_earlier_release)
+    checkpoints.outdates_marks || previous.is_some_and(|it| !it.keeps_marks)
 }
 
 /// Reads the written marks of the previous process. If its page cache is lost, they are as
@@ -36,8 +36,8 @@ pub(super) fn previous_written_marks(
 
 /// Call it before the witness of the previous process is replaced.
 ///
-/// Apache Kafka and earlier releases truncate logs without lowering their marks. Earlier releases
-/// replace the witness before they do, and Kafka rewrites the recovery points right afterwards.
+/// Apache Kafka truncates logs without lowering their marks, and rewrites the recovery points right
+/// afterwards.
 pub(super) fn open_marks(
     disk: &dyn Disk,
     root: &Path,

@@ -4,7 +4,8 @@
 //! | name | what |
 //! |---|---|
 //! | `.lock` | held with `flock` and `fcntl` while the process lives; disk checks write a byte |
-//! | `meta.properties` | `version=1`, `cluster.id`, `node.id`, `directory.id` |
+//! | `meta.properties` | `version=1`, `cluster.id`, `node.id`, `directory.id`, and guards |
+//! | `milena-format` | the format of the files: see `migrations` |
 //! | `milena-identity` | a copy of those ids, from which the file is restored |
 //! | `reserve`, `reserve-*` | space to fall back on: see `environment/space` |
 //! | `loss-witness` | the page cache, directory id, broker epoch: see [`LossWitness`] |
@@ -49,10 +50,11 @@ use crate::environment::background::BackgroundPacer;
 use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore};
 use crate::error::{OpenDirectoryError, StorageError};
 use crate::failure::StorageFailure;
-use crate::fast_writes::file_witness::{add_level_guard, add_mirror_guard};
 use crate::fast_writes::write_buffer::WriteBuffer;
 use crate::fast_writes::write_options::WriteOptions;
 use crate::marks::LogMark;
+use crate::meta_guards::{FormatLock, raise_lock};
+use crate::migrations::Migration;
 use crate::space::{DirectorySpace, MetadataReserve, SpaceMonitor};
 use crate::state_files;
 use crate::wait_timer::WaitTimer;
@@ -177,16 +179,9 @@ impl LogDirectory {
         if !coherence::has_unified_cache(&*disk, &lock) {
             coherence::probe(&lock).map_err(at(path))?;
         }
+        let migration = Migration::plan(&*disk, path)?;
         let meta =
             MetaProperties::open(path, options.node_id, options.cluster_id.as_deref(), &*disk)?;
-        let mount = disk.mount_identity(path);
-        let is_kernel_known =
-            mount.as_ref().is_some_and(|mount| mount.shares_page_cache_with(mount));
-        let found = LossWitness::read(&*disk, &path.join(WITNESS));
-        // A damaged witness vouches for nothing.
-        let (has_damaged_witness, mut previous) = (found.is_err(), found.ok().flatten());
-        let mut witness = LossWitness::new(mount, meta.directory_id, previous.as_ref());
-        let kernel = witness.kernel();
         // A checkpoint that cannot be read would count as empty: deleted records would return.
         for file in CheckpointFile::ALL.map(|file| path.join(file.name())) {
             match File::open(&file) {
@@ -199,12 +194,23 @@ impl LogDirectory {
         disk.space(path).map_err(at(path))?;
         let space = Arc::new(SpaceMonitor::new(Arc::clone(&disk), path.to_owned()));
         start_space::make_room(&*disk, path, &space, options.runs_threads);
+        migration.run(&*disk, path).map_err(at(path))?;
+        let mount = disk.mount_identity(path);
+        let is_kernel_known =
+            mount.as_ref().is_some_and(|mount| mount.shares_page_cache_with(mount));
+        let found = LossWitness::read(&*disk, &path.join(WITNESS));
+        // A damaged witness vouches for nothing.
+        let (has_damaged_witness, mut previous) = (found.is_err(), found.ok().flatten());
+        let mut witness = LossWitness::new(mount, meta.directory_id, previous.as_ref());
+        let kernel = witness.kernel();
         let mut ledger = CheckpointStore::load(path.to_owned(), kernel.clone());
         if marks::follows_other_program(previous.as_ref(), &ledger) {
             adoption::adopt(&*disk, path, &ledger).map_err(at(path))?;
         }
-        if !previous.as_ref().is_some_and(|it| it.keeps_synced_marks) {
-            adoption::remove_synced_marks(&*disk, path).map_err(at(path))?;
+        if previous.is_none() {
+            // Nothing shows that the last program has kept them up to date.
+            state_files::remove_from_logs(&*disk, path, |log| state_files::SYNCED.path(log))
+                .map_err(at(path))?;
         }
         let last = previous.clone();
         let before_reboot = last.as_ref().filter(|it| it.has_lost_page_cache(&witness));
@@ -504,31 +510,21 @@ impl LogDirectory {
     }
 
     /// Allows or forbids the write buffer and the sync journal. Their files mean nothing to Apache
-    /// Kafka and to earlier releases, which would miss the newest records after a crash. Once they
-    /// are forbidden, the directory's threads remove the files within a second or two.
+    /// Kafka, which would miss the newest records after a crash. Once they are forbidden, the
+    /// directory's threads remove the files within a second or two.
     pub fn set_fast_writes(&self, is_allowed: bool) {
         self.registry.environment.write_buffer.set_allowed(is_allowed);
         self.registry.environment.sync_journal.set_allowed(is_allowed);
     }
 
-    /// Makes releases without mirroring reject the directory for good. Blocks.
+    /// Makes the previous release reject the directory for good. Blocks.
     ///
     /// # Errors
     /// Fails on a disk error.
-    pub fn guard_mirrors(&self) -> Result<(), StorageError> {
+    pub fn finish_upgrade(&self) -> Result<(), StorageError> {
         let environment = &self.registry.environment;
-        let guarded = add_mirror_guard(&*environment.disk, &environment.root);
-        environment.check_io("write meta.properties", guarded)
-    }
-
-    /// Makes releases that lack level 5 of `milena.version` reject the directory for good. Blocks.
-    ///
-    /// # Errors
-    /// Fails on a disk error.
-    pub fn guard_level(&self) -> Result<(), StorageError> {
-        let environment = &self.registry.environment;
-        let guarded = add_level_guard(&*environment.disk, &environment.root);
-        environment.check_io("write meta.properties", guarded)
+        let lock = || raise_lock(&*environment.disk, self.path(), FormatLock::UpgradeFinished);
+        environment.with_reserve(|| environment.check_io("write meta.properties", lock()))
     }
 
     /// Forbids the write buffer and the sync journal, and returns once all records are in their

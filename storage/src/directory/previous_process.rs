@@ -23,9 +23,9 @@ pub struct LossWitness {
     pub(crate) mount: MountIdentity,
     /// Names the page cache in other files, in every mount that shares it.
     cache_id: u64,
-    is_of_earlier_release: bool,
-    /// Whether its process has kept the files `milena-synced` up to date, which 0.4.0 does not.
-    pub(super) keeps_synced_marks: bool,
+    /// Whether its process has kept marks, and recorded an orderly stop. False only in a witness
+    /// that a migration has converted.
+    pub(super) keeps_marks: bool,
     /// Whether all records of topics are durable, and no log of one has been opened since.
     pub(super) is_synced: bool,
     pub directory_id: Uuid,
@@ -53,8 +53,7 @@ impl LossWitness {
         Self {
             mount,
             cache_id: cache_id.unwrap_or_else(|| random() as u64 | 1 << 63),
-            is_of_earlier_release: false,
-            keeps_synced_marks: true,
+            keeps_marks: true,
             is_synced: false,
             directory_id,
             broker_epoch: BrokerEpoch(-1),
@@ -119,12 +118,6 @@ impl LossWitness {
         }
     }
 
-    /// Returns whether an earlier release has opened the directory since this one did. Files that
-    /// it does not know may then be outdated: discard them before the witness is replaced.
-    pub fn is_of_earlier_release(&self) -> bool {
-        self.is_of_earlier_release
-    }
-
     /// Replaces the file durably.
     pub(super) fn write(&self, disk: &dyn Disk, path: &Path) -> io::Result<()> {
         LOSS_WITNESS.frame.replace(disk, path, &self.render(), LOSS_WITNESS.survives)
@@ -135,19 +128,17 @@ impl LossWitness {
     }
 
     fn render(&self) -> String {
-        // No mount has the id 0, so an earlier release replaces the file before it opens a log.
-        let mount_id = if self.is_of_earlier_release { self.cache_id } else { 0 };
+        // Without `synced.marks`, the previous release would remove the files `milena-synced`.
         let mut body = format!(
-            "boot.id={}\nmount.id={mount_id}\ndirectory.id={}\nbroker.epoch={}\n",
-            self.mount.boot_id, self.directory_id, self.broker_epoch,
+            "boot.id={}\ndirectory.id={}\nbroker.epoch={}\ncache.id={}\nsynced.marks=true\n",
+            self.mount.boot_id, self.directory_id, self.broker_epoch, self.cache_id,
         );
         let optional = [
             ("incarnation.id", self.incarnation_id.map(|id| id.to_string())),
-            ("cache.id", (!self.is_of_earlier_release).then(|| self.cache_id.to_string())),
             ("cache.mount", self.mount.mount_id.map(|id| id.to_string())),
             ("cache.file.system", self.mount.file_system_id.clone()),
             ("synced", self.is_synced.then(|| true.to_string())),
-            ("synced.marks", self.keeps_synced_marks.then(|| true.to_string())),
+            ("marks", (!self.keeps_marks).then(|| false.to_string())),
         ];
         for (name, value) in optional {
             if let Some(value) = value {
@@ -160,17 +151,14 @@ impl LossWitness {
     fn parse(body: &str) -> Option<Self> {
         let field =
             |name: &str| body.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
-        let is_of_earlier_release = field("cache.id").is_none();
-        let mount_id = field(if is_of_earlier_release { "mount.id" } else { "cache.mount" });
         Some(Self {
             mount: MountIdentity {
                 boot_id: field("boot.id")?.to_owned(),
-                mount_id: mount_id.and_then(|id| id.parse().ok()),
+                mount_id: field("cache.mount").and_then(|id| id.parse().ok()),
                 file_system_id: field("cache.file.system").map(str::to_owned),
             },
-            cache_id: field("cache.id").or(mount_id)?.parse().ok()?,
-            is_of_earlier_release,
-            keeps_synced_marks: field("synced.marks") == Some("true"),
+            cache_id: field("cache.id")?.parse().ok()?,
+            keeps_marks: field("marks") != Some("false"),
             is_synced: field("synced") == Some("true"),
             directory_id: Uuid::parse(field("directory.id")?)?,
             broker_epoch: BrokerEpoch(field("broker.epoch")?.parse().ok()?),

@@ -1,7 +1,6 @@
 //! The codec of Milena's own small state files, and the rule for one that is damaged.
 //!
-//! A file has text, a format version, and the CRC-32 of both in eight hexadecimal digits. Earlier
-//! releases must be able to read it after a rollback, which decides where those two stand:
+//! A file has text, a format version, and the CRC-32 of both in eight hexadecimal digits:
 //!
 //! | [`Frame`] | bytes |
 //! |---|---|
@@ -25,8 +24,8 @@ use super::paths::with_suffix;
 
 const LINE_VERSION: &str = "1 ";
 const VERSION_KEY: &str = "format=";
-const VERSION_LINE: &str = "format=1\n";
-const CHECKSUM_KEY: &str = "crc=";
+pub(crate) const VERSION_LINE: &str = "format=1\n";
+pub(crate) const CHECKSUM_KEY: &str = "crc=";
 
 /// Where a file has its version and its checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,18 +34,16 @@ pub enum Frame {
     Line,
     /// In its last two lines.
     Trailer,
-    /// The same, unless an earlier release wrote the file.
+    /// The same, unless the file is plain text. For files that are read before their directory is
+    /// migrated, or that an operator may write.
     OptionalTrailer,
-    /// In a second file, unless an earlier release wrote the first or a crash came between them.
+    /// In a second file, unless the first needs none or a crash came between them.
     Detached,
     /// Nowhere, or in a format of the file's own.
     Unframed,
 }
 
 impl Frame {
-    /// The number of lines that a trailer adds.
-    pub const TRAILER_LINES: usize = 2;
-
     /// Reads a file, or returns `None` if it is missing.
     ///
     /// # Errors
@@ -102,16 +99,12 @@ impl Frame {
         if self == Self::Line {
             return without_checksum(file, " ")?.strip_prefix(LINE_VERSION);
         }
-        let has_line = |text: &str, key| text.lines().any(|line| line.starts_with(key));
         let text = match without_checksum(file, CHECKSUM_KEY) {
-            // Earlier releases have a checksum but no version in their loss witness.
-            Some(checked) => checked.strip_suffix(VERSION_LINE).unwrap_or(checked),
+            Some(checked) => checked.strip_suffix(VERSION_LINE)?,
             None if self == Self::Trailer => return None,
             None => file,
         };
-        // A damaged trailer must not pass for the text of an earlier release.
-        let is_whole = (text.is_empty() || text.ends_with('\n')) && !text.contains('\0');
-        (is_whole && !has_line(text, VERSION_KEY) && !has_line(text, CHECKSUM_KEY)).then_some(text)
+        is_plain_text(text).then_some(text)
     }
 
     fn read_bytes(self, disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, DamagedFile> {
@@ -121,6 +114,14 @@ impl Frame {
         }
         Ok(Some(bytes))
     }
+}
+
+/// Whether a text has whole lines, and no remains of a trailer.
+pub(crate) fn is_plain_text(text: &str) -> bool {
+    let is_of_trailer =
+        |line: &str| line.starts_with(VERSION_KEY) || line.starts_with(CHECKSUM_KEY);
+    let is_whole = (text.is_empty() || text.ends_with('\n')) && !text.contains('\0');
+    is_whole && !text.lines().any(is_of_trailer)
 }
 
 /// Whether two random ids differ in so few bytes that one must be a damaged copy of the other.
@@ -143,7 +144,7 @@ fn with_checksum(checked: &str, separator: &str) -> String {
     format!("{checked}{separator}{:08x}\n", crc32fast::hash(checked.as_bytes()))
 }
 
-fn without_checksum<'a>(file: &'a str, separator: &str) -> Option<&'a str> {
+pub(crate) fn without_checksum<'a>(file: &'a str, separator: &str) -> Option<&'a str> {
     let (checked, _) = file.rsplit_once(separator)?;
     (with_checksum(checked, separator) == file).then_some(checked)
 }
@@ -209,7 +210,7 @@ mod tests {
         }
     }
 
-    /// A file that is cut at the end of a line of its text looks like one of an earlier release.
+    /// A file that is cut at the end of a line of its text looks like one without a trailer.
     #[test]
     fn a_zeroed_or_truncated_end_is_damage() {
         for (frame, text) in FRAMES {

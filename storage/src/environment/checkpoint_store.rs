@@ -19,7 +19,7 @@
 //! second line `topic partition epochs CRC` has the checksum of the leader epochs below `offset`.
 //!
 //! The first three end with the line `__milena_checksum 0 -N`, where N - 1 is the CRC-32 of the
-//! other lines. Kafka and earlier releases accept that line, and drop it when they write the file,
+//! other lines. Kafka accepts that line, and drops it when it writes the file,
 //! so it is never stale. For the same reason the recovery points have the line
 //! `__milena_marks 0 -1`: a valid file without it shows that the logs' marks are outdated.
 //!
@@ -43,7 +43,7 @@ use crate::state_files;
 
 /// The pseudo topic name of the line that holds a file's checksum.
 const CHECKSUM_TOPIC: &str = "__milena_checksum";
-/// The line that only releases which maintain the logs' marks write.
+/// The line that shows that the writer of the recovery points has maintained the logs' marks.
 const MARKS_LINE: &str = "__milena_marks 0 -1";
 /// The rate at which periodic writes render a file, up to Kafka's interval for recovery points.
 const LINES_PER_SECOND: usize = 500;
@@ -152,7 +152,7 @@ pub(crate) struct CheckpointStore {
     has_progress: AtomicBool,
     /// Whether the files have lines of deleted or truncated logs, which would count as losses.
     is_outdated: AtomicBool,
-    /// Whether Kafka or an earlier release was the last to write the recovery points.
+    /// Whether the recovery points have no checksum, as when Kafka was the last to write them.
     pub(crate) is_inherited: bool,
     /// Whether a program that does not maintain the logs' marks was the last to write them.
     pub(crate) outdates_marks: bool,

@@ -69,7 +69,7 @@ impl IncompleteLog {
         let Some(end) = self.expected_end else {
             return write_mark_in_place(disk, directory, tail).map(drop);
         };
-        // Earlier releases read only one of the two, and a lost tail implies more.
+        // The file holds only one of the two, and a lost tail implies more.
         let text = if self.is_tail_lost { tail.to_owned() } else { format!("{end}\n") };
         INCOMPLETE.replace(disk, directory, &text)
     }

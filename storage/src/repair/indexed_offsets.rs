@@ -1,6 +1,6 @@
 //! Checks the first gap witnesses of a segment against its indexes.
 //!
-//! In a segment of Apache Kafka or an earlier release, only the indexes repeat the offset of a
+//! In a segment without witnesses, as Apache Kafka's, only the indexes repeat the offset of a
 //! batch beside a gap. They have no checksums, and may belong to another version of the segment.
 //! So they overrule a batch only if both agree, the offset fits between the batch's neighbours and
 //! differs in one bit, and the offset index contradicts no other witness.

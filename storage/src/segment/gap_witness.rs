@@ -14,8 +14,7 @@
 //! | 4 | CRC-32 of the version (1 byte), the segment's base offset and the fields above |
 //!
 //! A witness counts only for a batch with its CRC-32C, so it says nothing about what Apache Kafka
-//! or an earlier release has since written at its position. A damaged or missing one says nothing
-//! either.
+//! has since written at its position. A damaged or missing one says nothing either.
 
 use std::fs::File;
 use std::io::{self, Read};

@@ -7,9 +7,9 @@
 //! A line is appended, without a sync, when a segment is sealed. It is removed durably before its
 //! batch is. So after a crash lines may be missing, but none is wrong.
 //!
-//! Earlier releases and Apache Kafka change segments without updating the file. When they open a
-//! log they remove leftover `.deleted` files, so the manifest counts only while an empty file with
-//! such a name, [`GUARD_NAME`], is still there.
+//! Apache Kafka changes segments without updating the file. When it opens a log it removes leftover
+//! `.deleted` files, so the manifest counts only while an empty file with such a name,
+//! [`GUARD_NAME`], is still there.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,7 +25,7 @@ use crate::error::StorageError;
 use crate::state_files;
 
 pub(crate) const FILE_NAME: &str = state_files::SEGMENT_MANIFEST.name;
-/// The only name without an offset that every earlier release removes.
+/// A name without an offset that Apache Kafka removes.
 pub(crate) const GUARD_NAME: &str = state_files::MANIFEST_GUARD.name;
 const TEMPORARY_NAME: &str = "milena-segments.tmp";
 /// Lines have one length, so that a damaged one does not affect the others.

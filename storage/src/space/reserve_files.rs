@@ -29,7 +29,6 @@ pub(crate) enum ReserveFile {
 }
 
 impl ReserveFile {
-    /// The last is the only one that earlier releases keep.
     const ALL: [Self; 4] = [Self::Start, Self::Metadata, Self::Coordinators, Self::Deletion];
 
     fn path(self, root: &Path) -> PathBuf {

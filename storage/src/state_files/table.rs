@@ -30,6 +30,9 @@ macro_rules! declare {
 }
 
 declare! {
+    FORMAT_STAMP = "milena-format", DataDirectory, Line, PowerLoss,
+        missing: "all migrations run",
+        damaged: "the same";
     LOSS_WITNESS = "loss-witness", DataDirectory, Trailer, PowerLoss,
         missing: "a lossy start",
         damaged: "the same, and a missing metadata log counts as lost";
@@ -60,10 +63,10 @@ declare! {
     JOURNAL_WITNESS = "loss-witness-syncs", DataDirectory, Unframed, PowerLoss,
         missing: "no sync journal is expected",
         damaged: "a sync journal with any id is expected";
-    WISHED_DIRECTORIES = "wished-directories", DataDirectory, OptionalTrailer, PowerLoss,
+    WISHED_DIRECTORIES = "wished-directories", DataDirectory, Trailer, PowerLoss,
         missing: "no directory is requested for a new replica",
         damaged: "the same";
-    DIRECTORY_MOVES = "directory-moves", DataDirectory, OptionalTrailer, PowerLoss,
+    DIRECTORY_MOVES = "directory-moves", DataDirectory, Trailer, PowerLoss,
         missing: "no move is requested",
         damaged: "the same: replicas stay where they are";
     REMOVED_LOGS = "removed-logs", DataDirectory, Trailer, ProcessCrash,
@@ -94,7 +97,7 @@ declare! {
         missing: "no marks of dead letters are left to restore",
         damaged: "the node does not start";
 
-    REACHED_OFFSET = "reached-offset", Log(Dropped), OptionalTrailer, ProcessCrash,
+    REACHED_OFFSET = "reached-offset", Log(Dropped), Trailer, ProcessCrash,
         missing: "no evidence",
         damaged: "the log is incomplete, unless other files prove its end";
     INCOMPLETE = "incomplete", Log(Rewritten), Detached, PowerLoss,
@@ -133,10 +136,10 @@ declare! {
     MANIFEST_GUARD = "leader-epoch-checkpoint.deleted", Log(Rewritten), Unframed, ProcessCrash,
         missing: "`milena-segments` is rebuilt",
         damaged: "only its name counts";
-    MOVING_FROM = "moving-from", Log(Dropped), OptionalTrailer, PowerLoss,
+    MOVING_FROM = "moving-from", Log(Dropped), Trailer, PowerLoss,
         missing: "not a copy",
         damaged: "a copy that starts again";
-    MOVED_FROM = "moved-from", Log(Dropped), OptionalTrailer, PowerLoss,
+    MOVED_FROM = "moved-from", Log(Dropped), Trailer, PowerLoss,
         missing: "not a moved log",
         damaged: "it is the log; those in other directories are renamed to `-stray`, not deleted";
 }

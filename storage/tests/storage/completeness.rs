@@ -10,8 +10,6 @@ use crate::support::{
 };
 use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::record::run::Batches;
-use milena_storage::checkpoint::DurabilityLevel;
-use milena_storage::disk::state_file::Frame;
 use milena_storage::{IncompleteLog, Log, LogConfig, LogDirectory, RealDisk};
 
 struct Fixture(tempfile::TempDir);
@@ -308,7 +306,7 @@ fn retention_by_an_earlier_release_leaves_a_log_complete() {
             fs::remove_file(path).unwrap();
         }
     }
-    // An earlier release removes this file when it opens the log.
+    // Apache Kafka removes this file when it opens the log.
     fs::remove_file(fixture.log().join("leader-epoch-checkpoint.deleted")).unwrap();
     let recovery_points = fixture.root().join("recovery-point-offset-checkpoint");
     fs::write(recovery_points, "0\n1\norders 0 30\n").unwrap();
@@ -444,21 +442,4 @@ fn a_damaged_reservation_covers_a_tail_of_unknown_length() {
     fs::write(log.path().join("reserved-offsets"), "1 41 00000000\n").unwrap();
     drop((log, directory));
     assert_eq!(fixture.open().1.reserved_end(), Some(Offset(30 + Log::UNKNOWN_TAIL_OFFSETS)));
-}
-
-#[test]
-fn files_that_an_earlier_release_has_rewritten_are_not_checked_against_old_trailers() {
-    let fixture = Fixture::killed(true);
-    let (root, level) = (fixture.root(), DurabilityLevel::ProcessCrash);
-    let paths = [root.join("quorum-voters"), root.join("orders-0/incomplete")];
-    for path in &paths {
-        Frame::Detached.replace(&RealDisk, path, "40\n", level).unwrap();
-        fs::write(path, "50\n").unwrap();
-    }
-    fs::write(root.join("recovery-point-offset-checkpoint"), "0\n1\norders 0 30\n").unwrap();
-
-    let (_directory, log) = fixture.open();
-    let expected = IncompleteLog { expected_end: Some(Offset(50)), ..IncompleteLog::default() };
-    assert_eq!(log.incomplete(), Some(expected));
-    assert!(Frame::Detached.read(&RealDisk, &paths[0], |_| Some(())).is_ok());
 }

@@ -224,7 +224,7 @@ fn check_each_file(seed: u64) {
             let is_checked = seen.insert(format!("{damage:?} {kind:?}")) || is_long_run();
             let copied = if is_checked { files(original.path()) } else { vec![file.clone()] };
             let root = copy_files(original.path(), copied);
-            // As it was left, after a reboot, or as Kafka and earlier releases leave it.
+            // As it was left, after a reboot, or as Kafka leaves it.
             let absent = &[TAIL_CHECKPOINT, "txncheck", "producers"][..random.below(4) as usize];
             remove(root.path(), absent);
             damage.apply(&root.path().join(file), &mut random);
@@ -356,7 +356,7 @@ fn a_transaction_index_that_cannot_be_rebuilt_fails_the_read() {
     assert!(matches!(aborted_at_start(root.path()), Err(ReadError::Corrupt { .. })));
 }
 
-/// After a rollback an earlier release may truncate a segment and leave its check file.
+/// Apache Kafka may truncate a segment and leave its check file.
 #[test]
 fn a_check_file_of_other_batches_is_not_trusted() {
     let [committed, aborted] = [ControlType::Commit, ControlType::Abort].map(|marker| {

@@ -23,6 +23,7 @@ mod holes;
 mod identity;
 mod log;
 mod mapping_faults;
+mod migrations;
 mod mirrored;
 mod model;
 mod producers;

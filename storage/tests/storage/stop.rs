@@ -155,31 +155,3 @@ fn the_page_cache_is_known_by_its_mount_or_its_file_system() {
         assert_eq!(directory.has_kept_records(), is_same, "{fields:?}");
     }
 }
-
-#[test]
-fn a_witness_shows_that_an_earlier_release_has_run() {
-    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
-    drop(start_with_record(root.path(), &disk));
-    let is_earlier =
-        || start(root.path(), &disk).previous_witness().unwrap().is_of_earlier_release();
-    assert!(!is_earlier());
-    // An earlier release replaces a witness of another mount, and drops the lines it does not know.
-    let text = std::fs::read_to_string(root.path().join("loss-witness")).unwrap();
-    assert!(text.contains("\nmount.id=0\n"));
-    edit_witness(root.path(), |line| (!line.starts_with("cache.")).then(|| line.to_owned()));
-    assert!(is_earlier());
-    assert!(!is_earlier());
-}
-
-/// That release does not remove the mark when the topic stops syncing its records.
-#[test]
-fn a_synced_mark_does_not_outlast_a_rollback_to_0_4() {
-    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
-    let (directory, log) = start_with_record(root.path(), &disk);
-    log.set_synced_mark(true).unwrap();
-    drop((log, directory));
-    let has_mark = || open_log(&start(root.path(), &disk), LogConfig::default()).has_synced_mark();
-    assert!(has_mark());
-    edit_witness(root.path(), |line| (!line.starts_with("synced.")).then(|| line.to_owned()));
-    assert!(!has_mark());
-}

@@ -97,6 +97,26 @@ fn a_lock_above_a_minute_needs_level_6_or_an_explicit_maximum() {
 }
 
 #[test]
+fn finishing_the_upgrade_locks_the_previous_release_out_of_every_directory() {
+    let root = tempfile::tempdir().unwrap();
+    let (data, metadata) = (root.path().join("data"), root.path().join("metadata"));
+    let have_version = |version: &str| {
+        [&data, &metadata].iter().all(|directory| {
+            let text = std::fs::read_to_string(directory.join("meta.properties")).unwrap();
+            text.contains(&format!("\nversion={version}\n"))
+        })
+    };
+    let location = format!("metadata.log.dir={}", metadata.display());
+    let node = Process::start(&data, &["milena.initial.version=6", &location]);
+    assert!(have_version("01"));
+    node.run("cluster features upgrade milena.version=7");
+    until("the directories are locked", || have_version("001"));
+    node.kill();
+    Process::start(&data, &[&location]).stop();
+    assert!(have_version("001"));
+}
+
+#[test]
 fn a_single_node_does_not_start_at_the_level_of_a_later_release() {
     let image = snapshot::read(FORMATTED_BY_KAFKA, Offset::ZERO, LeaderEpoch(0)).unwrap().image;
     let mut delta = MetadataDelta::new(&image);

@@ -319,11 +319,6 @@ impl LedgerRevision {
     }
 }
 
-/// Whether the cluster has links or fences.
-pub fn restricts_writes(image: &MetadataImage) -> bool {
-    has_links(image) || FENCES.stored(image).is_some()
-}
-
 pub fn has_links(image: &MetadataImage) -> bool {
     LINKS.stored(image).is_some()
 }

@@ -12,7 +12,7 @@
 //! | `votedId`, `votedDirectoryId` | the candidate voted for in the epoch, −1 none |
 //! | `data_version` | 1; version 0, without directory ids, is read too |
 //! | `crc32` | the checksum; files written by Kafka have none and are accepted |
-//! | `catchingUp` | only while true; outside the checksum, which earlier releases verify |
+//! | `catchingUp` | only while true; not covered by the checksum |
 
 use milena_protocol::ids::{LeaderEpoch, NodeId, Uuid};
 use serde::{Deserialize, Serialize};
@@ -136,8 +136,9 @@ mod tests {
         assert_eq!(QuorumState::parse("{}"), Err(BadQuorumState));
     }
 
+    /// Stored files and the previous release compute it that way.
     #[test]
-    fn the_checksum_holds_for_a_reader_that_ignores_the_catch_up() {
+    fn the_checksum_does_not_cover_the_catch_up() {
         let text = QuorumState { is_catching_up: true, ..Default::default() }.to_text();
         assert_eq!(text.replace(r#","catchingUp":true"#, ""), QuorumState::default().to_text());
     }

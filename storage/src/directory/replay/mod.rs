@@ -25,13 +25,13 @@ use super::previous_process::LossWitness;
 use super::topic_id::{id_of, read_topic_id};
 use crate::disk::{Disk, is_unsupported};
 use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore};
-use crate::fast_writes::file_witness::has_fast_writes_guard;
 use crate::fast_writes::segment_address::SegmentAddress;
 use crate::fast_writes::sync_journal::file::{self as journal, JournalContent};
 use crate::fast_writes::sync_journal::progress::JournalProgress;
 use crate::fast_writes::write_buffer::files::{self as buffer, BufferDamage};
 use crate::log::evidence::IncompleteLog;
 use crate::marks::{MarkStore, PageCache};
+use crate::meta_guards::Guards;
 use crate::segment::SegmentFileKind;
 
 mod damaged_chunks;
@@ -105,7 +105,7 @@ pub(super) fn replay(
     // The directory was copied without them. A guard that is only left over has marks beside it.
     replayed.has_lost_buffer |= !replayed.had_fast_writes
         && previous.is_none()
-        && has_fast_writes_guard(root)
+        && Guards::read(root).has_fast_writes
         && MarkStore::read_durable(root, own.directory_id).is_empty();
     // Otherwise the page cache still has the records, although the journal no longer says where.
     let has_lost_journal = replayed.has_damaged_journal && !is_cache_intact;

@@ -20,9 +20,9 @@ use crate::directory::names::parse_log_name;
 use crate::disk::Disk;
 use crate::disk::checkpoint::{DurabilityLevel, replace_atomically};
 use crate::disk::paths::with_suffix;
-use crate::fast_writes::file_witness::update_guards;
 use crate::health::as_data_loss;
 use crate::log::evidence::IncompleteLog;
+use crate::meta_guards::update_guards;
 use crate::state_files::{INCOMPLETE, LOST_RECORDS};
 
 const SUFFIX: &str = ".undelivered";

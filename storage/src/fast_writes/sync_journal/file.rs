@@ -3,8 +3,8 @@
 //! Between two copies of a header block it has two halves, which successive generations use in
 //! turn. A group of entries begins at a new block, so a torn write never damages an earlier one.
 //! Each group is written twice, so that one damaged block loses nothing.
-//! Earlier releases wrote one header and one copy of each group. A background journal also has one
-//! copy, because the durable marks show exactly what its damage has taken.
+//! A background journal has one copy, because the durable marks show exactly what its damage has
+//! taken. A file that does not end with the header's copy is read in the same way.
 
 use std::borrow::Cow;
 use std::fs::File;

@@ -17,7 +17,7 @@ use crate::fast_writes::segment_address::SegmentAddress;
 pub(super) const SECTOR_BYTES: usize = 512;
 /// The content of unused sectors. With zeros, a zeroed write would seem to have never happened.
 pub(super) const FILLER: u8 = 0xe5;
-/// The directory of the entry with the fingerprints. No log has it, so release 0.3.0 skips it.
+/// The directory of the entry with the fingerprints. No log has it.
 pub(super) const ENTRY_NAME: &str = "#";
 /// The size of that entry's address and length.
 pub(super) const ENTRY_HEAD_BYTES: usize = 37 + ENTRY_NAME.len();

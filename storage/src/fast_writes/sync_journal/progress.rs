@@ -19,7 +19,7 @@ pub(crate) struct JournalProgress {
     pub(super) generation: u64,
     /// Where the group begins in its half.
     pub(super) position: u64,
-    /// The number of segments in each generation, added up; 0 if an earlier release has stored it.
+    /// The number of segments in each generation, added up; 0 if it is unknown.
     pub(crate) segment_count: usize,
 }
 

@@ -2,8 +2,8 @@
 //!
 //! A batch's checksum does not cover its leader epoch, so where the two disagree, only this file
 //! shows which is damaged. It has one framed line, the CRC-32 of the entries in hexadecimal. A log
-//! with one epoch needs none, because its marks confirm that. Apache Kafka and earlier releases do
-//! not update the file, so one that does not match is no damage and proves nothing.
+//! with one epoch needs none, because its marks confirm that. Apache Kafka does not update the
+//! file, so one that does not match is no damage and proves nothing.
 
 use std::io;
 use std::path::Path;

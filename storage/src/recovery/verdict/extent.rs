@@ -29,7 +29,7 @@ pub(crate) struct ScanFindings {
     /// Whether compaction may have left gaps.
     pub(crate) is_compacted: bool,
     pub(crate) was_manifest_intact: bool,
-    /// Whether another program or an earlier release wrote the checkpoint of log start offsets.
+    /// Whether another program, such as Apache Kafka, wrote the checkpoint of log start offsets.
     pub(crate) is_start_inherited: bool,
 }
 

@@ -56,7 +56,7 @@ fn a_buffered_log_is_saved_at_the_next_tick() {
     assert!(is_saved);
 }
 
-/// Apache Kafka and earlier releases read only the segments.
+/// Apache Kafka reads only the segments.
 #[test]
 fn ending_fast_writes_leaves_everything_in_the_segments() {
     let (root, _disk, directory, mut log) = new_fast_log(LogConfig::default());
@@ -69,9 +69,9 @@ fn ending_fast_writes_leaves_everything_in_the_segments() {
     assert_eq!(values(&log), expected);
 }
 
-/// Both reject every version but 1, and the last line with a key counts.
+/// Its server needs version 1, and the last line with a key counts.
 #[test]
-fn kafka_and_earlier_releases_cannot_open_a_directory_until_it_is_replayed() {
+fn kafka_cannot_open_a_directory_until_it_is_replayed() {
     let root = tempfile::tempdir().unwrap();
     let meta = || fs::read_to_string(root.path().join("meta.properties")).unwrap();
     let directory = open(root.path(), Arc::new(FaultDisk::new()));

@@ -83,7 +83,7 @@ fn records_that_are_lost_with_the_buffer_are_reported() {
         ("stale files", |root| replace_by_stale(root, &[CHUNKS, TABLE])),
         ("garbage in a new container", |root| {
             garble_chunks(root);
-            change_witness(root, "mount.id=");
+            change_witness(root, "cache.mount=");
         }),
         ("garbage after a disk failure", |root| {
             garble_chunks(root);
@@ -428,9 +428,9 @@ fn a_loss_of_unsynced_records_aborts_no_transaction_also_after_another_start() {
     assert_eq!((log.log_end_offset(), log.first_open_transaction_offset()), (end, Some(Offset(0))));
 }
 
-/// A journal without the header's copy is that of an earlier release, which has each group once.
+/// A journal without the header's copy is read as one of format 3, which has each group once.
 #[test]
-fn a_gap_in_the_journal_of_an_earlier_release_is_reported() {
+fn a_gap_in_a_journal_of_format_3_is_reported() {
     let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
     crash_with(Holder::Journal, root.path(), &disk);
     edit(root.path(), JOURNAL, |it| {

@@ -63,12 +63,11 @@ impl Node {
         files_ending_in(&self.path("first"), ".undelivered")
     }
 
-    /// Whether every earlier release rejects the directory. The last one reads `meta.properties`
-    /// only up to the guard of fast writes.
+    /// Whether Apache Kafka rejects the directory, even without the guard of fast writes.
     fn is_guarded(&self) -> bool {
         let meta = fs::read_to_string(self.path("first/meta.properties")).unwrap();
         let read = meta.split("\n# Fast writes").next().unwrap();
-        read.lines().rfind(|line| line.starts_with("version=")) != Some("version=1")
+        read.lines().rfind(|line| line.starts_with("version=")) == Some("version=00")
     }
 
     fn assert_delivered(&self) {

@@ -23,7 +23,7 @@ fn remove_with_indexes(segment: &Path) {
     }
 }
 
-/// Does to the log's directory what an earlier release or Apache Kafka does when it opens the log.
+/// Does to the log's directory what Apache Kafka does when it opens the log.
 fn remove_deleted_files(replica: &Replica) {
     replica.files("deleted").iter().for_each(|file| std::fs::remove_file(file).unwrap());
 }

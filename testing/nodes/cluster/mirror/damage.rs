@@ -1,10 +1,10 @@
-//! A destination whose files are damaged, or opened by another release.
+//! A destination whose files are damaged.
 
 use std::fs;
 
 use milena_harness::files::files_ending;
 
-use super::fixture::{mirrored, start, write};
+use super::fixture::{start, write};
 use super::link::{Link, from};
 
 #[test]
@@ -22,14 +22,4 @@ fn an_unreadable_mirror_is_reported_as_stopped() {
     fs::write(&segment, bytes).unwrap();
     destination.nodes[0].start();
     Link::at(destination.address()).until_stopped("t", "damaged");
-}
-
-#[test]
-fn a_directory_with_mirrors_has_a_version_that_earlier_releases_reject() {
-    let (source, mut destination, _link) = mirrored(&[]);
-    destination.nodes[0].stop();
-    let meta = fs::read_to_string(destination.nodes[0].directory().join("meta.properties"));
-    assert!(meta.unwrap().ends_with("read-only topics.\nversion=00\n"));
-    destination.nodes[0].start();
-    Link::at(destination.address()).until_copied("t", write(&source, "t", "b=1") + 1);
 }

@@ -44,8 +44,8 @@ pub(crate) struct DirectoryChanges {
     /// Whether they are those of the first image, whose replicas are older than this process.
     pub(crate) is_first: bool,
     pub(crate) has_new_image: bool,
-    pub(crate) needs_mirror_guard: bool,
-    pub(crate) needs_level_guard: bool,
+    /// Whether the directory has to lock the previous release out.
+    pub(crate) finishes_upgrade: bool,
     /// Whether the directory has to show that it accepts writes.
     pub(crate) needs_probe: bool,
 }

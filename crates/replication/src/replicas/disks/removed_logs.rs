@@ -210,7 +210,7 @@ impl RemovedLogs {
         let listed = REMOVED_LOGS.read(&**self.directory.disk(), self.directory.path(), parse);
         // A damaged file is no evidence for a deletion.
         let Some(listed) = listed.unwrap_or(Some(BTreeSet::new())) else { return };
-        // Earlier releases list the logs of all directories in the first.
+        // A log that was not open is listed in one directory, and may be in any.
         for directory in directories.all() {
             for log in directory.partitions() {
                 let key = log.topic_id.map(|id| TopicIdPartition::new(id, log.partition));

@@ -10,6 +10,7 @@ use milena_cluster::replica::PartitionEpochState;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
+use milena_storage::LogDirectory;
 
 use super::ReplicaManager;
 use crate::replicas::disks::opening_queue::UnopenedLogs;
@@ -85,12 +86,10 @@ impl ReplicaManager {
             // Only its duration matters.
             let _ = storage.disk().remove_file(&storage.path().join(PROBE_FILE));
         }
-        let guards = [
-            changes.needs_level_guard.then(|| storage.guard_level()),
-            changes.needs_mirror_guard.then(|| storage.guard_mirrors()),
-        ];
-        if let Some(error) = guards.into_iter().flatten().find_map(Result::err) {
-            warn!(%error, "cannot keep earlier releases from opening a data directory");
+        if changes.finishes_upgrade {
+            // A separate directory of the metadata log has no queue of its own.
+            let of_metadata = self.metadata_directory().filter(|_| directory == 0);
+            of_metadata.into_iter().chain([storage]).for_each(|it| finish_upgrade(it));
         }
         if !changes.removed_topics.is_empty() {
             self.remove_topics(directory, unopened, image, changes);
@@ -197,6 +196,14 @@ impl ReplicaManager {
     /// queued. Blocks.
     pub fn delete_next(&self, directory: usize) -> bool {
         self.queues[directory].removed.delete_next(&self.directories, DELETED_TOGETHER)
+    }
+}
+
+/// Locks the previous release out of a directory. After a failure, the next start does. Blocks.
+fn finish_upgrade(directory: &LogDirectory) {
+    if let Err(error) = directory.finish_upgrade() {
+        let path = directory.path().display();
+        warn!(%path, %error, "cannot keep the previous release from opening a data directory");
     }
 }
 

@@ -11,7 +11,6 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::directories::DirectoryAssignment;
 use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage, STORAGE_VERSION, TopicImage};
-use milena_cluster::mirror::ledger::restricts_writes;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::Uuid;
 use milena_protocol::partition::TopicIdPartition;
@@ -115,8 +114,8 @@ impl ReplicaManager {
         self.assigned_count.store(assigned, Ordering::Relaxed);
         let stores_leader_acks = !image.admits_kafka();
         self.shared.stores_leader_acks.store(stores_leader_acks, Ordering::Relaxed);
-        let needs_guard = restricts_writes(image) && (is_first || !restricts_writes(&previous));
-        let needs_level_guard = !image.admits_kafka() && (is_first || previous.admits_kafka());
+        let finishes_upgrade =
+            image.is_upgrade_finished() && (is_first || !previous.is_upgrade_finished());
         let directories = self.directories().iter().zip(&self.queues);
         let mut log_counts: Vec<usize> =
             directories.map(|(it, own)| it.log_count() + own.unopened.waiting_count()).collect();
@@ -126,8 +125,7 @@ impl ReplicaManager {
         for directory in &mut pending.directories {
             directory.has_new_image = true;
             directory.is_first |= is_first;
-            directory.needs_mirror_guard |= needs_guard;
-            directory.needs_level_guard |= needs_level_guard;
+            directory.finishes_upgrade |= finishes_upgrade;
             directory.removed_topics.extend(changes.removed_topics.keys());
         }
         for (topic, key, outdated) in outdated {

@@ -15,10 +15,10 @@ use crate::parser::{Harness, Outcome, unchanged};
 const OCCASIONAL_FILES: [(&str, &str); 6] = [
     ("incomplete", "20\n"),
     ("lost-records", "offsets 1..2\n"),
-    ("moved-from", "version: 0\ndirectory_id: ID\nwhole_until: 4\n"),
+    ("moved-from", "version: 0\ndirectory_id: ID\nwhole_until: 4\nformat=1\ncrc=\n"),
     ("milena-tier-start", "1 ID 0 crc\n"),
     ("reserved-offsets", "1 20 crc\n"),
-    ("reached-offset", "12\nID\n"),
+    ("reached-offset", "12\nID\nformat=1\ncrc=\n"),
 ];
 /// The names of folders, of files beside the logs, and of files in a log.
 const NAMES: [(usize, &str); 7] = [

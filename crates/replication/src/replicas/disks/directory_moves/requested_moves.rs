@@ -13,9 +13,8 @@ use std::sync::Arc;
 
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
-use milena_storage::LogDirectory;
-use milena_storage::disk::state_file::Frame;
 use milena_storage::state_files::{DIRECTORY_MOVES, StateFile, WISHED_DIRECTORIES};
+use milena_storage::{LogDirectory, checkpoint};
 use parking_lot::Mutex;
 
 /// The requested directory of each replica.
@@ -76,11 +75,9 @@ impl RequestedDirectories {
         let _alone = self.writing.lock();
         let requests = self.requests.lock().clone();
         let lines = requests.iter().map(|(TopicIdPartition { topic_id, partition }, directory)| {
-            format!("{topic_id} {partition} {directory}\n")
+            format!("{topic_id} {partition} {directory}")
         });
-        // Earlier releases count the lines of the trailer, and ignore them.
-        let count = requests.len() + Frame::TRAILER_LINES;
-        let text = format!("0\n{count}\n{}", lines.collect::<String>());
+        let text = checkpoint::render(lines);
         let disk = &**directory.disk();
         if let Err(error) = file.replace(disk, directory.path(), &text) {
             warn!(
@@ -94,6 +91,7 @@ impl RequestedDirectories {
 /// Reads the text of the file; `None` if a line is malformed.
 pub fn parse(text: &str) -> Option<BTreeMap<TopicIdPartition, Uuid>> {
     let mut requests = BTreeMap::new();
+    // Stored files may have a count that includes the trailer.
     for line in text.strip_prefix("0\n")?.lines().skip(1) {
         let mut fields = line.split(' ');
         let topic_id = Uuid::parse(fields.next()?)?;
