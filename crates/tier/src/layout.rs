@@ -6,7 +6,7 @@
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>` | records, or a page of the manifest |
 //! | `topics/<topic id>/<partition>/manifest.until.<time>` | a manifest from before a cut |
 //! | `topics/<topic id>/<partition>/manifest.outdated.<sequence>` | marks an earlier version |
-//! | `topics/<topic id>/<partition>/<generation>-<nonce>.kept` | marks an object that a cut dropped |
+//! | `topics/<topic id>/<partition>/<generation>-<nonce>.kept` | marks what a cut dropped |
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>.unused` | set aside by a command |
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>.until.<time>` | an unlisted last upload |
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>.damaged` | marks a damaged object |

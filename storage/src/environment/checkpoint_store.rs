@@ -19,9 +19,9 @@
 //! second line `topic partition epochs CRC` has the checksum of the leader epochs below `offset`.
 //!
 //! The first three end with the line `__milena_checksum 0 -N`, where N - 1 is the CRC-32 of the
-//! other lines. Kafka accepts that line, and drops it when it writes the file,
-//! so it is never stale. For the same reason the recovery points have the line
-//! `__milena_marks 0 -1`: a valid file without it shows that the logs' marks are outdated.
+//! other lines. Kafka accepts that line, and drops it when it writes the file, so it is never
+//! stale. For the same reason the recovery points have the line `__milena_marks 0 -1`: a valid
+//! file without it shows that the logs' marks are outdated.
 //!
 //! Lines of the first three do not include the topic id. So a log that reuses an earlier log's name
 //! may accept records only after the earlier log's lines are gone from the files: see

@@ -1,8 +1,8 @@
 //! Compares the base offsets of batches beside gaps with the other replicas.
 //!
 //! A batch that had no gap witness, as in a segment of Apache Kafka, may have moved before it got
-//! one. Its log then has the empty file `unconfirmed-offsets`. Each replica that
-//! has the same batch between its neighbours here votes for an offset, and a majority decides.
+//! one. Its log then has the empty file `unconfirmed-offsets`. Each replica that has the same batch
+//! between its neighbours here votes for an offset, and a majority decides.
 
 use std::ops::Range;
 use std::path::Path;
