@@ -8,7 +8,8 @@ use crate::error::RunResult;
 use crate::tool;
 
 /// The commits that were released, oldest first.
-pub const RELEASES: [&str; 5] = ["132bc03", "48073fed", "9afe7236", "e879711d", "fcfde497"];
+pub const RELEASES: [&str; 6] =
+    ["132bc03", "48073fed", "9afe7236", "e879711d", "fcfde497", "b9232a9a"];
 
 /// Returns the given file, or `target/upgrade/COMMIT/milena`, which is built unless it exists.
 pub fn binary(root: &Path, commit_or_file: &str) -> RunResult<PathBuf> {

@@ -22,9 +22,6 @@ use crate::deployment::{Deployment, DeploymentPlan, enter_namespaces};
 use crate::error::RunResult;
 use crate::spec::Spec;
 
-/// The level of `milena.version` at which every service works.
-const SERVICES_LEVEL: i16 = 5;
-
 #[derive(Args, Debug)]
 pub struct UpArguments {
     /// `production`, `combined` or `plain`, with options such as `production:slow-volumes`.
@@ -113,7 +110,6 @@ impl UpArguments {
     fn needs(&self) -> ClusterNeeds {
         ClusterNeeds {
             settings: self.set.clone(),
-            milena_version: if self.with.is_empty() { 0 } else { SERVICES_LEVEL },
             store: self.with.contains(&Service::Store),
             registry: self.with.contains(&Service::Registry),
             zookeeper: self.with.contains(&Service::Zookeeper),

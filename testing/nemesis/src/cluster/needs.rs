@@ -4,8 +4,6 @@
 pub struct ClusterNeeds {
     /// Settings of every node, as `KEY=VALUE`. The last one of a key applies.
     pub settings: Vec<String>,
-    /// The lowest level of the feature `milena.version`.
-    pub milena_version: i16,
     /// An object store with a bucket for the first cluster.
     pub store: bool,
     /// A schema registry listener on each broker.

@@ -31,8 +31,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 const START_POLL: Duration = Duration::from_millis(200);
 
 impl Deployment {
-    /// Starts everything, and returns when all brokers serve at the needed feature level. The
-    /// caller must have called [`enter_namespaces`](super::enter_namespaces).
+    /// Starts everything, and returns when all brokers serve. The caller must have called
+    /// [`enter_namespaces`](super::enter_namespaces).
     ///
     /// # Errors
     /// When a cluster does not start, or this machine lacks one of the plan's needs.
@@ -48,7 +48,6 @@ impl Deployment {
             if members.options().previous.is_none() {
                 await_step(members, |members| Ok(check_health(members, access)?))?;
             }
-            await_step(members, |it| raise_level(it, access, plan.needs.milena_version, runtime))?;
         }
         Ok(deployment)
     }
@@ -212,25 +211,6 @@ impl<'a> DeploymentSetup<'a> {
         }
         Ok(())
     }
-}
-
-/// Succeeds once every broker has at least this level of `milena.version`, and raises it otherwise.
-fn raise_level(
-    members: &NodeProcesses,
-    access: &ClusterAccess,
-    level: i16,
-    runtime: &Handle,
-) -> RunResult {
-    for node in members.nodes().iter().filter(|node| node.is_broker && level > 0) {
-        let connection = runtime.block_on(access.open(&node.client_address().to_string()))?;
-        let feature = connection.features().iter().find(|it| it.name == "milena.version");
-        if feature.and_then(|feature| feature.finalized) < Some(level) {
-            let wanted = format!("milena.version={level}");
-            access.administer(&["cluster", "features", "upgrade", &wanted])?;
-            return Err(format!("node {} is below {wanted}", node.id.0).into());
-        }
-    }
-    Ok(())
 }
 
 async fn check_brokers(access: &ClusterAccess) -> RunResult {

@@ -45,7 +45,6 @@ struct Moves {
 
 impl Workload for Balancing {
     fn declare(&self, needs: &mut ClusterNeeds) {
-        needs.milena_version = 5;
         let settings = ["milena.balance.mode=on", "milena.balance.restart.wait.ms=5000"];
         needs.settings.extend(settings.map(String::from));
     }

@@ -38,11 +38,8 @@ impl Workloads {
         let mut entries = Vec::new();
         for mut spec in specs {
             let (name, after) = (spec.to_string(), spec.take("after", String::new())?);
-            let (workload, level) = (catalog::create(spec)?, needs.milena_version);
+            let workload = catalog::create(spec)?;
             workload.declare(needs);
-            // The fault that a workload waits for raises the level.
-            needs.milena_version =
-                level.max(if after.is_empty() { needs.milena_version } else { 0 });
             entries.push(Entry { name, workload, after, progress: None });
         }
         Ok(Self(entries))

@@ -45,7 +45,7 @@ struct Tiering {
 
 impl Workload for Tiering {
     fn declare(&self, needs: &mut ClusterNeeds) {
-        (needs.store, needs.milena_version) = (true, needs.milena_version.max(3));
+        needs.store = true;
     }
 
     fn start(&mut self, context: &WorkloadContext) -> RunResult {

@@ -53,7 +53,6 @@ pub fn create(spec: &mut Spec) -> RunResult<Box<dyn Workload>> {
 impl Workload for ZnodeWorkload {
     fn declare(&self, needs: &mut ClusterNeeds) {
         needs.zookeeper = true;
-        needs.milena_version = needs.milena_version.max(3);
         // Faults must also hit snapshots.
         needs.settings.push("milena.zookeeper.snapshot.threshold.bytes=16384".to_owned());
     }

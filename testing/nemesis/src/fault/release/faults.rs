@@ -1,16 +1,15 @@
 //! The faults that change the release of nodes, or the feature levels.
 //!
-//! `upgrade` and `rolling-rollback` have these options:
+//! `upgrade`, `rolling-rollback` and `full-stop` have these options:
 //! - `stops=term+kill`: the signals that stop the nodes, in turn. The default is `term`.
-//! - `all-features`, from 0.3.0 on: the previous release gets its highest levels and must report
-//!   health, and each broker stops during fast writes.
+//! - `fast-writes`: each broker stops during fast writes. In a full stop, one does.
 //! - `tiered=PREFIX`: before and after, all segments of these topics must leave the disks.
 
 use std::fs;
 use std::process::Command;
 
-use super::fast_writes;
-use super::restart::restart;
+use super::restart::{await_in_sync, end, restart};
+use super::{fast_writes, rejection};
 use crate::cluster::plan::{ClusterNode, NodeId};
 use crate::deployment::Deployment;
 use crate::error::RunResult;
@@ -20,20 +19,24 @@ use crate::tool;
 
 const RAISE_LEVELS: &str = "cluster features upgrade --all";
 
-pub const FAULTS: &[Fault] = &[
-    Fault::new("rollback", "One node runs the previous release for a while.", roll_back_one)
-        .with(&[Effect::Restarts, Effect::Weakens]),
-    procedure("upgrade", "Each node in turn restarts on this release.", |deployment, hit| {
-        roll(deployment, hit, false)
-    }),
-    procedure("rolling-rollback", "The same on the previous release.", |deployment, hit| {
-        roll(deployment, hit, true)
-    }),
-    procedure("raise-levels", "All feature levels are raised.", |deployment, _| {
-        run_installed(deployment, RAISE_LEVELS).map(|()| ActiveFault::default())
-    }),
-    procedure("storage-level", "Fast writes begin, survive a kill, and end.", try_fast_writes),
-];
+pub const FAULTS: &[Fault] =
+    &[
+        Fault::new("rollback", "One node runs the previous release for a while.", roll_back_one)
+            .with(&[Effect::Restarts, Effect::Weakens]),
+        procedure("upgrade", "Each node in turn restarts on this release.", |deployment, hit| {
+            roll(deployment, hit, false)
+        }),
+        procedure("rolling-rollback", "The same on the previous release.", |deployment, hit| {
+            roll(deployment, hit, true)
+        }),
+        procedure("full-stop", "All nodes stop, and start on this release.", stop_and_upgrade)
+            .with(&[Effect::Exclusive, Effect::Restarts, Effect::StopsService]),
+        procedure("rejected-upgrade", "This release exits beside older nodes.", upgrade_too_early),
+        procedure("raise-levels", "All feature levels are raised.", |deployment, _| {
+            run_installed(deployment, RAISE_LEVELS).map(|()| ActiveFault::default())
+        }),
+        procedure("storage-level", "Fast writes begin, survive a kill, and end.", try_fast_writes),
+    ];
 
 const fn procedure(name: &'static str, about: &'static str, inject: Inject) -> Fault {
     let effects = &[Effect::Exclusive, Effect::Restarts];
@@ -60,33 +63,76 @@ fn roll_back_one(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<Active
 }
 
 fn roll(deployment: &mut Deployment, hit: &mut Hit, is_rollback: bool) -> RunResult<ActiveFault> {
-    let stops = hit.options.take("stops", "term".to_owned())?;
-    let has_all_features = hit.options.take("all-features", false)?;
-    let tiered = hit.options.take("tiered", String::new())?;
-    if stops.split('+').any(|stop| stop != "term" && stop != "kill") {
-        return Err(format!("`{stops}` is not valid for stops").into());
-    }
-    if has_all_features && is_rolled_back(deployment) {
-        run_installed(deployment, RAISE_LEVELS)?;
-    }
-    await_local_retention(deployment, &tiered)?;
-    for (node, stop) in voters_first(deployment).into_iter().zip(stops.split('+').cycle()) {
-        install(deployment, node, is_rollback)?;
-        let step = |deployment: &mut Deployment| restart(deployment, node, stop == "kill");
-        match has_all_features && deployment.node(node)?.is_broker {
-            true => fast_writes::during(deployment, node, step)?,
-            false => step(deployment)?,
+    change_release(deployment, hit, |deployment, stops, has_fast_writes| {
+        for &(node, is_killed) in stops {
+            install(deployment, node, is_rollback)?;
+            let step = |deployment: &mut Deployment| restart(deployment, node, is_killed);
+            match has_fast_writes && deployment.node(node)?.is_broker {
+                true => fast_writes::during(deployment, node, step)?,
+                false => step(deployment)?,
+            }
         }
+        Ok(())
+    })
+}
+
+fn stop_and_upgrade(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
+    let victim = hit.victim;
+    change_release(deployment, hit, |deployment, stops, has_fast_writes| {
+        let step = |deployment: &mut Deployment| {
+            // The voters stop last, so that the other nodes can hand over their partitions.
+            for &(node, is_killed) in stops.iter().rev() {
+                end(deployment, node, is_killed)?;
+                install(deployment, node, false)?;
+            }
+            deployment.start_missing()?;
+            await_in_sync(deployment, victim)
+        };
+        if has_fast_writes {
+            fast_writes::during(deployment, victim, step)
+        } else {
+            step(deployment)
+        }
+    })
+}
+
+/// Takes the options, and checks the cluster after `change`. That gets each node with whether it is
+/// to be killed, and the option `fast-writes`.
+fn change_release(
+    deployment: &mut Deployment,
+    hit: &mut Hit,
+    change: impl FnOnce(&mut Deployment, &[(NodeId, bool)], bool) -> RunResult,
+) -> RunResult<ActiveFault> {
+    let signals = hit.options.take("stops", "term".to_owned())?;
+    let has_fast_writes = hit.options.take("fast-writes", false)?;
+    let tiered = hit.options.take("tiered", String::new())?;
+    if signals.split('+').any(|signal| signal != "term" && signal != "kill") {
+        return Err(format!("`{signals}` is not valid for stops").into());
     }
+    let kills = signals.split('+').map(|signal| signal == "kill").cycle();
+    let stops: Vec<_> = voters_first(deployment).into_iter().zip(kills).collect();
+    await_local_retention(deployment, &tiered)?;
+    change(deployment, &stops, has_fast_writes)?;
     hit.detail = format!("{} fast writes checked", fast_writes::verify(deployment)?);
     await_local_retention(deployment, &tiered)?;
-    if has_all_features || !is_rollback {
-        run_installed(deployment, "cluster health")?;
+    run_installed(deployment, "cluster health")?;
+    Ok(ActiveFault::default())
+}
+
+/// Tries a rolling upgrade from a release that needs a full stop, on a voter and on another node.
+fn upgrade_too_early(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
+    let nodes = voters_first(deployment);
+    for (node, is_killed) in [(nodes[0], true), (nodes[nodes.len() - 1], false)] {
+        end(deployment, node, is_killed)?;
+        install(deployment, node, false)?;
+        hit.detail = rejection::check_start(deployment, node)?;
+        install(deployment, node, true)?;
+        restart(deployment, node, false)?;
     }
     Ok(ActiveFault::default())
 }
 
-/// Leaves the cluster as a rollback to 0.2.0 or earlier needs it.
+/// Leaves the directories as Apache Kafka needs them.
 fn try_fast_writes(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
     run_installed(deployment, "cluster features upgrade milena.storage.version=1")?;
     fast_writes::during(deployment, hit.victim, |deployment| {

@@ -2,6 +2,7 @@
 
 mod fast_writes;
 mod faults;
+mod rejection;
 mod restart;
 
 pub use faults::{FAULTS, upgrade_all};

@@ -13,9 +13,18 @@ use crate::retry::retry;
 
 /// Returns when every replica of every topic is in sync again.
 pub(super) fn restart(deployment: &mut Deployment, node: NodeId, is_killed: bool) -> RunResult {
-    if is_killed { deployment.kill(node) } else { deployment.stop(&[node]) }?;
-    let stopped_ms = UNIX_EPOCH.elapsed()?.as_millis() as i64;
+    end(deployment, node, is_killed)?;
     deployment.restart(node)?;
+    await_in_sync(deployment, node)
+}
+
+pub(super) fn end(deployment: &mut Deployment, node: NodeId, is_killed: bool) -> RunResult {
+    Ok(if is_killed { deployment.kill(node) } else { deployment.stop(&[node]) }?)
+}
+
+/// Waits for a node that has just been started, and for every replica of every topic.
+pub(super) fn await_in_sync(deployment: &mut Deployment, node: NodeId) -> RunResult {
+    let started_ms = UNIX_EPOCH.elapsed()?.as_millis() as i64;
     let (access, is_broker) = (deployment.access(), deployment.node(node)?.is_broker);
     let exit = retry(&format!("see node {} in sync", node.0), || {
         if let Some((id, status)) = deployment.members.take_exited()?.pop() {
@@ -27,7 +36,7 @@ pub(super) fn restart(deployment: &mut Deployment, node: NodeId, is_killed: bool
             block_on(async {
                 let connection = access.open(&broker.client_address().to_string()).await?;
                 check_replicas(&connection, access.broker_count()).await?;
-                if is_broker { Ok(()) } else { check_voter(&connection, node, stopped_ms).await }
+                if is_broker { Ok(()) } else { check_voter(&connection, node, started_ms).await }
             })?;
         }
         Ok(None)
@@ -54,12 +63,12 @@ async fn check_replicas(connection: &Connection, brokers: usize) -> RunResult {
     Ok(())
 }
 
-async fn check_voter(connection: &Connection, node: NodeId, stopped_ms: i64) -> RunResult {
+async fn check_voter(connection: &Connection, node: NodeId, started_ms: i64) -> RunResult {
     let response = connection.ask(&quorum_request()).await?;
     let quorums = response.topics.iter().flat_map(|topic| &topic.partitions);
     let mut voters = quorums.flat_map(|quorum| &quorum.current_voters);
     match voters.find(|voter| voter.replica_id.0 == node.0) {
-        Some(voter) if voter.last_caught_up_timestamp.0 > stopped_ms => Ok(()),
+        Some(voter) if voter.last_caught_up_timestamp.0 > started_ms => Ok(()),
         voter => Err(format!("the voter has not caught up: {voter:?}").into()),
     }
 }

@@ -56,7 +56,6 @@ struct Mirroring {
 impl Workload for Mirroring {
     fn declare(&self, needs: &mut ClusterNeeds) {
         needs.mirror_nodes = needs.mirror_nodes.max(self.nodes);
-        needs.milena_version = needs.milena_version.max(4);
         needs
             .settings
             .push("transaction.abort.timed.out.transaction.cleanup.interval.ms=1000".into());

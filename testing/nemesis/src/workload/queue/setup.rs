@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use milena_client::admin::Admin;
-use milena_cluster::metadata::image::OWN_FORMATS_LEVEL;
 
-use super::options::{QueueOptions, WorkerKind};
+use super::options::QueueOptions;
 use crate::cluster::access::ClusterAccess;
 use crate::cluster::needs::ClusterNeeds;
 use crate::error::RunResult;
-use crate::history::queue::{DELIVERY_LIMIT, GroupKind};
+use crate::history::queue::DELIVERY_LIMIT;
 use crate::queue_clients::create_groups;
 use crate::retry::retry;
 use crate::workload::contract::WorkloadContext;
@@ -30,24 +29,12 @@ pub(super) fn declare(options: &QueueOptions, needs: &mut ClusterNeeds) {
     needs.settings.push(format!("group.share.max.delivery.count.limit={DELIVERY_LIMIT}"));
     if options.is_tiered {
         needs.store = true;
-        needs.milena_version = needs.milena_version.max(OWN_FORMATS_LEVEL);
     }
     if options.plan.is_trimmed {
         needs.settings.push("log.retention.check.interval.ms=1000".to_owned());
     }
     if options.roaming.is_some() {
         needs.mirror_nodes = needs.mirror_nodes.max(1);
-    }
-    let is_extended = options.plan.has_delivery_times
-        || options.plan.groups.contains(&GroupKind::Ordered)
-        || options.workers.contains(&WorkerKind::Http)
-        || options.is_restored
-        || options.roaming.is_some();
-    if is_extended && !options.is_control {
-        needs.milena_version = needs.milena_version.max(OWN_FORMATS_LEVEL);
-    }
-    if options.plan.rules.has_drop_counts {
-        needs.milena_version = needs.milena_version.max(OWN_FORMATS_LEVEL);
     }
 }
 

@@ -28,7 +28,7 @@ pub fn end_one(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFa
     if is_killed { deployment.kill(hit.victim) } else { deployment.stop(&[hit.victim]) }?;
     hit.detail += if is_killed { "SIGKILL, " } else { "SIGTERM, " };
     let data = deployment.node(hit.victim)?.data_directories();
-    damage_node(&data, deployment, hit)
+    damage_node(&data, hit)
 }
 
 pub fn kill_all(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
@@ -44,7 +44,7 @@ pub fn stop_all(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveF
 /// Damages one node, or another batch on each replica of a partition.
 fn damage_any(deployment: &Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
     if hit.random.one_in(3) {
-        let kinds = take_kinds(deployment, hit)?;
+        let kinds = take_kinds(hit)?;
         let damaged = files::inject_everywhere(&directories(deployment), &kinds, &mut hit.random)?;
         return Ok(await_repair(damaged, hit));
     }
@@ -53,11 +53,11 @@ fn damage_any(deployment: &Deployment, hit: &mut Hit) -> RunResult<ActiveFault> 
     let controller = hit.random.pick(&dedicated).filter(|_| hit.random.one_in(4));
     let victim = *controller.unwrap_or(&hit.victim);
     hit.detail = format!("node {}, ", victim.0);
-    damage_node(&deployment.node(victim)?.data_directories(), deployment, hit)
+    damage_node(&deployment.node(victim)?.data_directories(), hit)
 }
 
-fn damage_node(data: &[PathBuf], deployment: &Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
-    let kinds = take_kinds(deployment, hit)?;
+fn damage_node(data: &[PathBuf], hit: &mut Hit) -> RunResult<ActiveFault> {
+    let kinds = take_kinds(hit)?;
     let damaged = files::inject(data, &kinds, hit.claimed, &mut hit.random)?;
     Ok(await_repair(Vec::from_iter(damaged), hit))
 }
@@ -71,15 +71,12 @@ fn await_repair(damaged: Vec<DamagedFiles>, hit: &mut Hit) -> ActiveFault {
     })
 }
 
-fn take_kinds(deployment: &Deployment, hit: &mut Hit) -> RunResult<Vec<Damage>> {
+fn take_kinds(hit: &mut Hit) -> RunResult<Vec<Damage>> {
     let names = hit.options.take("kinds", String::new())?;
     if !names.is_empty() {
         return names.split('+').map(|name| Ok(Damage::from_str(name, false)?)).collect();
     }
-    // Earlier releases do not follow symbolic links.
-    let has_previous = deployment.members.options().previous.is_some();
-    let all = Damage::value_variants().iter().copied();
-    Ok(all.filter(|kind| !has_previous || *kind != Damage::LinkDirectory).collect())
+    Ok(Damage::value_variants().to_vec())
 }
 
 fn directories(deployment: &Deployment) -> Vec<PathBuf> {

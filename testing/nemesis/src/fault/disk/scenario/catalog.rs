@@ -56,8 +56,6 @@ pub const SCENARIOS: &[Fault] = scenarios! {
         "Replication fills the smallest of three disks, and a deletion heals it.";
     "full-leader": full_cluster::fill_leader, CLUSTER,
         "A leader's disk fills up, and all partitions keep taking writes.";
-    "full-before-upgrade": full_cluster::fill_with_earlier_release, CLUSTER,
-        "A `--previous` release up to e879711d uses up the reserve, and an upgrade heals it.";
     "thin-volume": devices::reject_write_back, THIN,
         "A thin volume runs out of blocks, which leaves clean pages that the disk lacks.";
     "thin-volume-shared": devices::see_error_elsewhere, THIN_SECOND,

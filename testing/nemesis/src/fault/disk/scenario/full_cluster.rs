@@ -1,7 +1,5 @@
 //! One of three brokers runs out of space.
 
-use std::fs;
-
 use milena_client::client::Client;
 
 use super::setup::{VALUE_BYTES, produce_bulk, produce_until};
@@ -11,8 +9,6 @@ use crate::fault::disk::victim::{FULL, VictimDisk, file_name, list, require, unt
 use crate::volume::FileSystem;
 
 const RESERVE_FILES: usize = 4;
-/// XFS creates no file with less free space, and a start may find nothing that it can free.
-const XFS_CREATE_BYTES: usize = 256 << 10;
 
 pub fn fill_follower(disk: &mut VictimDisk, load: &mut DiskLoad) -> RunResult {
     produce_until(load, || disk.reports(FULL))?;
@@ -41,38 +37,6 @@ pub fn fill_leader(disk: &mut VictimDisk, load: &mut DiskLoad) -> RunResult {
     disk.space.free()?;
     disk.await_health()?;
     load.check_nothing_is_lost()
-}
-
-pub fn fill_with_earlier_release(disk: &mut VictimDisk, load: &mut DiskLoad) -> RunResult {
-    require(disk.deployment.members.options().previous.is_some(), "this needs --previous")?;
-    let spare = disk.space.root()?.join("spare");
-    let is_xfs = disk.volume().file_system() == FileSystem::Xfs;
-    fs::write(&spare, vec![0; if is_xfs { XFS_CREATE_BYTES } else { 0 }])?;
-    // The ballast file cannot be created later.
-    disk.space.leave(1.0)?;
-    // As the node leads nothing, only replication fills its disk.
-    disk.end()?;
-    until("the others lead", || Ok(produce_bulk(load)))?;
-    switch_release(disk, true)?;
-    produce_until(load, || Ok(!disk.data.join("reserve").exists()))?;
-    for value_bytes in [VALUE_BYTES, 5000, 500] {
-        // The full follower may hold back the acknowledgements.
-        let _ = load.spread("TOPIC --timeout 3", 200, value_bytes);
-    }
-    disk.end()?;
-    disk.space.fill()?;
-    fs::remove_file(spare)?;
-    disk.space.sync()?;
-    switch_release(disk, false)?;
-    delete_topic_and_heal(disk, load)?;
-    switch_release(disk, true)?;
-    disk.await_health()
-}
-
-fn switch_release(disk: &mut VictimDisk, is_previous: bool) -> RunResult {
-    disk.end()?;
-    disk.deployment.members.set_rolled_back(disk.node.id, is_previous);
-    disk.start()
 }
 
 /// The node has just been started on its full disk.
