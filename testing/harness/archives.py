@@ -9,6 +9,11 @@ LOCAL_FILES = ["loss-witness", "milena-tail-checkpoint"]
 
 
 def pack(archive: str | Path, root: Path, members: Iterable[str], *left_out: str) -> None:
+    pack_whole(archive, root, members, *LOCAL_FILES, *left_out)
+
+
+def pack_whole(archive: str | Path, root: Path, members: Iterable[str], *left_out: str) -> None:
+    """As `pack`, for nodes that have run with a made-up boot id."""
     options = ["--create", "--gzip", "--sparse", "--hole-detection=raw", "--sort=name"]
-    options += ["--owner=0", "--group=0", *(f"--exclude={it}" for it in [*LOCAL_FILES, *left_out])]
+    options += ["--owner=0", "--group=0", *(f"--exclude={it}" for it in left_out)]
     subprocess.check_call(["tar", *options, "-f", archive, "-C", root, *members])

@@ -15,6 +15,7 @@ mod metadata_directory;
 mod overlay;
 mod queue_restore;
 mod released_formats;
+mod released_nodes;
 mod repair;
 mod resurrection;
 mod schema_restore;

@@ -1,7 +1,8 @@
-//! Upgrades of clusters left behind by killed brokers of earlier releases.
+//! Coordinators migrate the groups and transactions of 0.1.0 when they load.
 //!
-//! `testing/upgrade/make_fixtures.py` made the archives of five brokers. Release 0.1.0 keeps
-//! group `billing` in partition 39 of `__consumer_offsets`, and Kafka in partition 9.
+//! `make_fixtures.py` and `record_open_transactions.py` in `testing/upgrade` made the archives.
+//! Release 0.1.0 keeps group `billing` in partition 39 of `__consumer_offsets`, and Kafka in
+//! partition 9.
 
 use milena_harness::process::broker::{in_parallel, until};
 use milena_protocol::error_code::ErrorCode;
@@ -21,12 +22,12 @@ fn assert_groups_have_their_offsets(cluster: &Fixture) {
 #[test]
 fn commits_after_the_upgrade_replace_those_of_132bc03() {
     let mut cluster = Fixture::cluster("cluster-132bc03");
+    // The kill interrupts the migration, at another step in each partition.
+    cluster.restart();
     assert_groups_have_their_offsets(&cluster);
     assert_eq!(cluster.committed("billing"), 300);
     (901..=1000).for_each(|offset| cluster.commit("billing", offset));
     assert_eq!(cluster.committed("billing"), 1000);
-    cluster.raise_level();
-    // The kill interrupts the migration, at another step in each partition.
     cluster.restart();
     assert_groups_have_their_offsets(&cluster);
     assert_eq!(cluster.committed("billing"), 1000);
@@ -35,40 +36,30 @@ fn commits_after_the_upgrade_replace_those_of_132bc03() {
 }
 
 #[test]
-fn groups_stay_where_132bc03_reads_them_until_the_level_is_raised() {
+fn groups_of_132bc03_move_at_the_first_start_also_at_level_0() {
     let mut node = Fixture::single_node();
-    // No registration of 0.1.0 is left at the second start.
-    node.restart();
+    assert_eq!(node.committed("billing"), 2);
+    assert_eq!(node.is_stored("billing", 9), Some(true));
     node.commit("billing", 7);
-    assert_eq!(node.is_stored("billing", 9), None);
-    node.raise_level();
-    until("the group has moved", || node.is_stored("billing", 9) == Some(true));
+    until("the old partition is cleaned up", || node.is_stored("billing", 39) == Some(false));
+    node.restart();
     assert_eq!(node.committed("billing"), 7);
+    let features = node.run("cluster features");
+    let level = features.lines().find_map(|it| it.strip_prefix("milena.version"));
+    assert_eq!(level.unwrap().split_whitespace().next(), Some("–"), "{features}");
 }
 
 #[test]
 fn transactions_that_are_open_across_the_migration_decide_their_offsets() {
-    let cluster = Fixture::cluster("cluster-132bc03");
-    let mut open = Vec::new();
-    for (number, (group, before)) in groups().enumerate().skip(16) {
-        let producer = cluster.init_producer(&format!("{group}-copier"));
-        // This leaves a marker with the epoch of the old coordinator.
-        cluster.add_offsets(&producer, &group);
-        cluster.commit_in_transaction(&producer, &group, before + 1);
-        assert_eq!(cluster.end_transaction(&producer, true), ErrorCode::NONE);
-        cluster.add_offsets(&producer, &group);
-        let is_late = number % 3 == 0;
-        if !is_late {
-            cluster.commit_in_transaction(&producer, &group, before + 2);
-        }
-        open.push((producer, group, before, is_late, number % 4 != 0));
-    }
-    cluster.raise_level();
+    let cluster = Fixture::cluster("open-transactions-132bc03");
     until("the groups have moved", || cluster.is_stored("billing", 9) == Some(true));
-    for (producer, group, before, is_late, is_commit) in open {
-        if is_late {
+    for (number, (group, before)) in groups().enumerate().skip(16) {
+        let producer = cluster.recorded_producers(&format!("{group}-copier")).remove(0);
+        // Its transaction has the group's old partition, and no offset yet.
+        if number % 3 == 0 {
             cluster.commit_in_transaction(&producer, &group, before + 2);
         }
+        let is_commit = number % 4 != 0;
         assert_eq!(cluster.end_transaction(&producer, is_commit), ErrorCode::NONE);
         assert_eq!(cluster.committed(&group), before + 1 + i64::from(is_commit), "{group}");
     }
@@ -78,16 +69,11 @@ fn transactions_that_are_open_across_the_migration_decide_their_offsets() {
 #[test]
 fn a_transaction_that_is_open_in_the_new_partition_decides_its_offset() {
     in_parallel([true, false], |is_commit| {
-        let node = Fixture::single_node();
-        let (before, producer) = (node.committed("billing"), node.init_producer("payments"));
-        // A group of partition 9 in every release.
-        node.add_offsets(&producer, "g19");
-        node.commit_in_transaction(&producer, "g19", 1);
-        node.write_pending(&producer, "billing", 9, before + 1);
-        node.raise_level();
+        let node = Fixture::node_with_open_transaction();
+        let producer = node.recorded_producers("payments").remove(0);
         until("the old partition is cleaned up", || node.is_stored("billing", 39) == Some(false));
         assert_eq!(node.end_transaction(&producer, is_commit), ErrorCode::NONE);
-        assert_eq!(node.committed("billing"), before + i64::from(is_commit));
+        assert_eq!(node.committed("billing"), 1 + i64::from(is_commit));
         let stable =
             || node.run("topic consume __consumer_offsets -e -p 9 --committed -f %S,%k\\n");
         until("the completion record is stable", || {
@@ -101,11 +87,10 @@ fn a_transaction_that_is_open_in_the_new_partition_decides_its_offset() {
 
 #[test]
 fn a_fenced_producer_stays_fenced_after_the_migration() {
-    let node = Fixture::single_node();
-    let (fenced, current) = (node.init_producer("teller"), node.init_producer("teller"));
-    node.raise_level();
+    let node = Fixture::node_with_open_transaction();
+    let [fenced, current] = &node.recorded_producers("teller")[..] else { panic!("no producers") };
     until("the groups have moved", || node.is_stored("billing", 9) == Some(true));
-    assert_eq!(node.end_transaction(&fenced, true), ErrorCode::PRODUCER_FENCED);
+    assert_eq!(node.end_transaction(fenced, true), ErrorCode::PRODUCER_FENCED);
     let next = node.init_producer("teller");
     assert_eq!((next.id, next.epoch.0), (current.id, current.epoch.0 + 1));
 }
@@ -113,7 +98,6 @@ fn a_fenced_producer_stays_fenced_after_the_migration() {
 #[test]
 fn a_deleted_group_does_not_return_when_its_tombstone_is_compacted() {
     let mut node = Fixture::single_node();
-    node.raise_level();
     until("the group has moved", || node.is_stored("billing", 9) == Some(true));
     node.delete_group("billing");
     let eager = "-s segment.ms=100 -s delete.retention.ms=0 -s min.cleanable.dirty.ratio=0";
@@ -146,7 +130,6 @@ fn a_cluster_that_48073fed_took_over_gets_back_what_it_missed() {
 fn a_cluster_of_48073fed_opens_whole() {
     let cluster = Fixture::cluster("cluster-48073fed");
     assert_groups_have_their_offsets(&cluster);
-    cluster.raise_level();
     assert_eq!(cluster.committed("billing"), 300);
     assert_eq!(cluster.run("topic consume input --share jobs -c 1"), "4\n");
     cluster.init_producer("payments");

@@ -1,13 +1,11 @@
 //! A cluster that is unpacked from a fixture, and requests to its coordinators.
 
-use milena_coordinators::group::record;
 use milena_harness::command::CommandLine;
 use milena_harness::files::unpack;
 use milena_harness::group_client::commit_request;
-use milena_harness::process::broker::{now_ms, produce_request, transactional_options, until_some};
+use milena_harness::process::broker::until_some;
 use milena_harness::process::cluster::{FindBy, NodeLayout};
 use milena_harness::process::{Connection, Process};
-use milena_protocol::api::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use milena_protocol::api::delete_groups::DeleteGroupsRequest;
 use milena_protocol::api::end_txn::EndTxnRequest;
 use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
@@ -16,10 +14,8 @@ use milena_protocol::api::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestT
 use milena_protocol::api::txn_offset_commit::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
-use milena_protocol::coordinator_record::offset::{OffsetCommitKey, OffsetCommitValue};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
-use milena_protocol::record::BatchBuilder;
+use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -61,6 +57,12 @@ impl Fixture {
         Self::open("format-1", "orders", vec![(String::new(), Vec::new())])
     }
 
+    /// Starts the single node that 0.1.0 and then 0.2.0 left.
+    pub fn node_with_open_transaction() -> Self {
+        let nodes = vec![("1".to_owned(), Vec::new())];
+        Self::open("open-transactions-132bc03-then-48073fed", "input", nodes)
+    }
+
     /// Starts five brokers, of which the first three are voters.
     pub fn cluster(archive: &str) -> Self {
         let layouts = NodeLayout::on_loopback(1..=5, 1..=3).unwrap();
@@ -96,9 +98,15 @@ impl Fixture {
         self.processes[0].until_outcome(line, |output| output.status.success())
     }
 
-    /// Raises `milena.version` to 1.
-    pub fn raise_level(&self) {
-        self.run("cluster features upgrade milena.version=1");
+    /// Returns the producers that had a transactional id before the upgrade, oldest first.
+    pub fn recorded_producers(&self, name: &str) -> Vec<Producer> {
+        let parse = |line: &str| {
+            let (id, epoch) = line.strip_prefix(name)?.strip_prefix(' ')?.split_once(' ')?;
+            let (id, epoch) = (ProducerId(id.parse().ok()?), ProducerEpoch(epoch.parse().ok()?));
+            Some(Producer { name: name.to_owned(), id, epoch })
+        };
+        let lines = std::fs::read_to_string(self.root.path().join("producers")).unwrap();
+        lines.lines().filter_map(parse).collect()
     }
 
     /// Returns whether a group's last record in a partition of `__consumer_offsets` has a value, or
@@ -183,16 +191,6 @@ impl Fixture {
         Producer { name: name.to_owned(), id: response.producer_id, epoch: response.producer_epoch }
     }
 
-    pub fn add_offsets(&self, producer: &Producer, group: &str) {
-        let request = AddOffsetsToTxnRequest {
-            transactional_id: producer.name.as_str().into(),
-            producer_id: producer.id,
-            producer_epoch: producer.epoch,
-            group_id: group.into(),
-        };
-        self.expect(TRANSACTION, &producer.name, |it| (it.ask(&request, 3).error_code, ()));
-    }
-
     pub fn commit_in_transaction(&self, producer: &Producer, group: &str, offset: i64) {
         let committed_offset = Offset(offset);
         let partition = TxnOffsetCommitRequestPartition { committed_offset, ..Default::default() };
@@ -208,28 +206,6 @@ impl Fixture {
         self.expect(GROUP, group, |it| {
             (it.ask(&request, 3).topics[0].partitions[0].error_code, ())
         });
-    }
-
-    /// Writes a commit to a partition of a single node's `__consumer_offsets` in which the
-    /// producer's transaction is open, as a coordinator with another placement does.
-    pub fn write_pending(&self, producer: &Producer, group: &str, partition: i32, offset: i64) {
-        let (group, topic) = (group.into(), self.topic.into());
-        let key = OffsetCommitKey { group, topic, partition: PartitionIndex(0) };
-        let now = Timestamp(now_ms());
-        let value = OffsetCommitValue {
-            offset: Offset(offset),
-            commit_timestamp: now,
-            ..Default::default()
-        };
-        let commit = record::offset(key, &value).unwrap();
-        let options = transactional_options(producer.id.0, producer.epoch.0, 0);
-        let mut batch = BatchBuilder::new(options);
-        batch.append(now, Some(&commit.key), commit.value.as_deref(), &[]);
-        let mut request = produce_request("__consumer_offsets", batch.build().unwrap(), -1);
-        request.transactional_id = Some(producer.name.as_str().into());
-        request.topic_data[0].partition_data[0].index = PartitionIndex(partition);
-        let response = self.processes[0].connect().ask_as("__admin_client", &request, 11);
-        assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
     }
 
     pub fn end_transaction(&self, producer: &Producer, committed: bool) -> ErrorCode {
