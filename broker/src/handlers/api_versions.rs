@@ -64,6 +64,11 @@ pub fn handle(
         let _ = context.peer.named_software.set(software);
     }
     let mut response = advertised(broker, context.peer.scope, context.version);
+    // Even a request for an empty subscription can hold up the close of such a client.
+    if context.peer.software().library().is_spared_from_metrics() {
+        let keys = [ApiKey::GetTelemetrySubscriptions.number(), ApiKey::PushTelemetry.number()];
+        response.api_keys.retain(|api| !keys.contains(&api.api_key));
+    }
     // Tools would show it as a feature that can be upgraded.
     if PeerPurpose::is_fetcher_client_id(&context.client_id) {
         let name = FETCH_INTERRUPTION.into();

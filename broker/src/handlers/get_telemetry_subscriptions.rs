@@ -2,9 +2,7 @@
 //! (KIP-714).
 //!
 //! Apache Kafka offers this API only with a plug-in that receives the metrics. Milena receives them
-//! itself.
-
-use std::time::Duration;
+//! itself. Like Kafka, it requests none until an operator subscribes.
 
 use milena_cluster::client_metrics::{ClientAttributes, RequestedMetrics};
 use milena_cluster::configs::broker_keys;
@@ -18,9 +16,10 @@ use milena_runtime::system::entropy::new_uuid;
 
 use crate::broker::Broker;
 
-/// The codecs for metrics, the preferred one first.
+/// The codecs for metrics, the preferred one first. Java clients take the first, and before 4.1
+/// throw from `poll` if they cannot load its library. Only gzip needs none.
 const CODECS: [Compression; 4] =
-    [Compression::Zstd, Compression::Lz4, Compression::Gzip, Compression::Snappy];
+    [Compression::Gzip, Compression::Zstd, Compression::Lz4, Compression::Snappy];
 
 /// Returns a client's subscription, and assigns it an instance id if it has none.
 pub fn handle(
@@ -54,6 +53,9 @@ pub(super) fn wanted_metrics(
 ) -> RequestedMetrics {
     let remote = context.peer.remote;
     let software = context.peer.software();
+    if software.library().is_spared_from_metrics() {
+        return RequestedMetrics::default();
+    }
     let attributes = ClientAttributes {
         client_id: &context.client_id,
         instance_id: &client.to_string(),
@@ -62,9 +64,5 @@ pub(super) fn wanted_metrics(
         address: &remote.ip().to_canonical().to_string(),
         port: &remote.port().to_string(),
     };
-    let image = broker.metadata.image();
-    let interval: Duration =
-        broker.resolver(&image).broker(broker_keys::MILENA_CLIENT_METRICS_INTERVAL_MS);
-    let interval = (!interval.is_zero()).then_some(interval);
-    broker.metrics.observed.clients.wanted_of(&attributes, interval)
+    broker.metrics.observed.clients.wanted_of(&attributes)
 }

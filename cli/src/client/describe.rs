@@ -30,7 +30,8 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
     let clients = merge_details(parts.responses.into_iter().map(|(_, clients)| clients));
     if clients.is_empty() && whole.is_ok() {
         return Err(CliError::Cannot(format!(
-            "no client {client} has sent metrics; `milena client list` shows the clients"
+            "no client {client} has sent metrics; `milena client metrics enable` requests them, \
+             and `milena client list` shows the clients"
         )));
     }
     if arguments.json {

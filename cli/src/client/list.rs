@@ -56,6 +56,12 @@ pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
         ]);
     }
     table.write("", out)?;
+    if clients.iter().all(|client| client.age_ms.is_none()) {
+        writeln!(
+            out,
+            "\nno client has sent metrics; `milena client metrics enable` requests them"
+        )?;
+    }
     whole
 }
 

@@ -5,6 +5,7 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 use milena_client::admin::{Admin, ConfigChange};
+use milena_cluster::client_metrics::BASIC_METRICS;
 use serde_json::json;
 
 use crate::confirmation::Confirmation;
@@ -14,9 +15,21 @@ use crate::output::{CliError, CliResult, counted, write_json};
 use crate::setting::setting_with_unit;
 use crate::table::Table;
 
+/// The subscription that `enable` creates.
+const DEFAULT_SUBSCRIPTION: &str = "default";
+const DEFAULT_INTERVAL_MS: &str = "60000";
+
 /// The subcommands for client metrics subscriptions.
 #[derive(Clone, Debug, Subcommand)]
 pub enum MetricsCommand {
+    /// Request the basic metrics from all clients: latencies and throttle times, once a minute.
+    #[command(after_help = "\
+This creates the subscription `default`. Connected clients follow it within five minutes.
+Releases that a request would harm are never asked: librdkafka before 2.10.1, Java before 3.7.2.
+
+Example:
+  milena client metrics enable")]
+    Enable(Shared),
     /// List the subscriptions.
     #[command(after_help = "Example:\n  milena client metrics list")]
     List(Shared),
@@ -72,6 +85,13 @@ pub struct Shared {
 pub fn run(command: &MetricsCommand, out: &mut impl Write) -> CliResult {
     block_on(async {
         match command {
+            MetricsCommand::Enable(shared) => {
+                let changes = vec![
+                    ConfigChange::Set("metrics".to_owned(), BASIC_METRICS.join(",")),
+                    ConfigChange::Set("interval.ms".to_owned(), DEFAULT_INTERVAL_MS.to_owned()),
+                ];
+                shared.alter(DEFAULT_SUBSCRIPTION, changes, out).await
+            }
             MetricsCommand::List(shared) => list(shared, out).await,
             MetricsCommand::Set(Set { name, settings, shared }) => {
                 let set = settings.iter().cloned();
@@ -104,10 +124,7 @@ async fn list(shared: &Shared, out: &mut impl Write) -> CliResult {
         return Ok(write_json(&subscriptions, out)?);
     }
     if subscriptions.is_empty() {
-        writeln!(
-            out,
-            "there are no subscriptions; `milena client metrics set --help` shows how to create one"
-        )?;
+        writeln!(out, "there are no subscriptions; `milena client metrics enable` creates one")?;
         return Ok(());
     }
     let mut table = Table::new(&["NAME", "METRICS", ">INTERVAL", "CLIENTS"]);
@@ -115,7 +132,9 @@ async fn list(shared: &Shared, out: &mut impl Write) -> CliResult {
         let value = |key: &str| settings.get(key).cloned().unwrap_or_default();
         let clients = Some(value("match")).filter(|clients| !clients.is_empty());
         let interval = format!("{} ms", value("interval.ms"));
-        table.row([name, value("metrics"), interval, clients.unwrap_or("all".to_owned())]);
+        // Written out, the metrics of `enable` would fill several lines.
+        let metrics = value("metrics").replace(&BASIC_METRICS.join(","), "(basic)");
+        table.row([name, metrics, interval, clients.unwrap_or("all".to_owned())]);
     }
     Ok(table.write("", out)?)
 }

@@ -20,7 +20,7 @@ pub enum ClientCommand {
     /// Show all metrics that clients have sent.
     #[command(after_help = "Example:\n  milena client describe orders-service")]
     Describe(describe::Describe),
-    /// Manage which metrics clients send, and how often: list, set, remove.
+    /// Manage which metrics clients send, and how often: enable, list, set, remove.
     #[command(subcommand)]
     Metrics(metrics::MetricsCommand),
 }

@@ -12,7 +12,7 @@ use super::security::ClientSecurity;
 use crate::output::{CliError, CliResult};
 
 /// The settings that differ from those of `serve`, unless `--set` overrides them.
-const DEFAULTS: [&str; 13] = [
+const DEFAULTS: [&str; 12] = [
     "group.initial.rebalance.delay.ms=0",
     "group.streams.initial.rebalance.delay.ms=0",
     "group.consumer.assignment.interval.ms=0",
@@ -23,8 +23,6 @@ const DEFAULTS: [&str; 13] = [
     "share.coordinator.state.topic.num.partitions=1",
     "milena.log.fast.writes.enable=false",
     "milena.log.write.buffer.bytes=0",
-    // A librdkafka consumer that closes would send its last metrics behind a waiting fetch.
-    "milena.client.metrics.interval.ms=0",
     // All nodes stop together, so none could take over.
     "controlled.shutdown.enable=false",
     // A restarted node waits until the user has restored the quorum.

@@ -25,9 +25,16 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
     let connections: usize = known.clients.iter().map(|client| client.connections).sum();
     let summary =
         format!("{}, {}", count(known.clients.len(), "client"), count(connections, "connection"));
+    let has_metrics = known.clients.iter().any(|client| client.age_ms.is_some());
     let content = html! {
         (unresponsive_alert(&known.silent, "Its clients are missing from this list."))
         (clients(&query, known.clients))
+        @if !has_metrics {
+            p.quiet {
+                "No client has sent metrics. To request them, run "
+                code { "milena client metrics enable" } "."
+            }
+        }
         @if !throttled.is_empty() {
             (section("Throttled by this node in the last minute", &html! {},
                 &throttled_clients(&query.prefixed("throttled."), throttled)))

@@ -76,8 +76,8 @@ fn metrics_of_clients_arrive_and_are_displayed() {
 
     let first = subscription(&mut connection, Uuid::ZERO);
     let (client, old_id) = (first.client_instance_id, first.subscription_id);
-    assert!(client != Uuid::ZERO && first.requested_metrics.len() > 5 && first.delta_temporality);
-    assert_eq!(first.accepted_compression_types, [4, 3, 1, 2]);
+    assert!(client != Uuid::ZERO && first.requested_metrics.is_empty() && first.delta_temporality);
+    assert_eq!(first.accepted_compression_types, [1, 4, 3, 2]);
     assert_eq!(subscription(&mut connection, client).error_code.0, 89, "it has just asked");
     let wanted =
         [("metrics", "*"), INTERVAL, ("match", "client_id=te.t,client_software_name=probe")];
@@ -119,6 +119,25 @@ fn metrics_of_clients_arrive_and_are_displayed() {
         let records = rest.process.run(&format!("topic consume {topic} --exit"));
         records.matches(LATENCY).count() == 4 && records.contains("client_software_version")
     });
+}
+
+#[test]
+fn metrics_are_requested_after_one_command_but_not_from_releases_that_it_harms() {
+    let broker = Broker::start(&[]);
+    let ask = |name, version| {
+        let mut connection = broker.process.connect();
+        let served = connection.ask(&software(name, version), 3).api_keys;
+        let is_offered = served.iter().any(|api| api.api_key == 71);
+        (is_offered, subscription(&mut connection, Uuid::ZERO).requested_metrics.len())
+    };
+    assert_eq!(ask("apache-kafka-java", "4.0.0"), (true, 0));
+    broker.process.assert_prints("client list", &["`milena client metrics enable`"]);
+    broker.process.run("client metrics enable");
+    until("metrics are requested", || ask("apache-kafka-java", "4.0.0") == (true, 12));
+    assert_eq!(ask("librdkafka", "2.10.1"), (true, 12));
+    assert_eq!(ask("confluent-kafka-python", "2.5.0-rdkafka-2.5.0"), (false, 0));
+    assert_eq!(ask("librdkafka", "2.8.0"), (false, 0));
+    assert_eq!(ask("apache-kafka-java", "3.7.1"), (false, 0));
 }
 
 /// A client that switches brokers need not request its subscription again, and is listed only once.
@@ -163,7 +182,7 @@ fn a_collector_gets_what_clients_send() {
 
 #[test]
 fn subscriptions_are_checked_and_deleted() {
-    let broker = Broker::start(&["milena.client.metrics.interval.ms=0"]);
+    let broker = Broker::start(&[]);
     let mut connection = broker.process.connect();
     for (configs, error) in [
         (("match", "client_id=("), ErrorCode::INVALID_CONFIG),

@@ -4,11 +4,13 @@
 mod pace;
 mod pattern;
 mod report;
+mod spared;
 mod subscription;
 mod table;
 
 pub use pace::{AnnouncedPush, ClientPace};
 pub use pattern::{ClientAttributes, ClientPatterns};
 pub use report::{ClientDataPoint, ClientIdentity, ClientReport};
-pub use subscription::{RequestedMetrics, Subscriptions};
+pub use spared::ClientLibrary;
+pub use subscription::{BASIC_METRICS, RequestedMetrics, Subscriptions};
 pub use table::{ClientTable, MAX_CLIENTS};

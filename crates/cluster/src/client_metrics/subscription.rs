@@ -1,6 +1,5 @@
 //! Subscriptions: which metrics a client should push, and how often.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -14,9 +13,9 @@ use crate::metadata::image::{ConfigOverrides, ConfigResource, MetadataImage};
 
 /// In a subscription this means all metrics.
 const ALL: &str = "*";
-/// The metrics requested from clients that match no subscription. They show whether the client is
-/// waiting, for which broker, and whether it is throttled.
-const DEFAULT_METRICS: [&str; 12] = [
+/// The metrics behind `milena client list`. They show whether a client is waiting, for which
+/// broker, and whether it is throttled.
+pub const BASIC_METRICS: [&str; 12] = [
     "org.apache.kafka.consumer.coordinator.assigned.partitions",
     "org.apache.kafka.consumer.coordinator.commit.latency",
     "org.apache.kafka.consumer.coordinator.rebalance.latency",
@@ -44,7 +43,7 @@ struct Subscription {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestedMetrics {
     /// Sorted metric name prefixes. A single empty prefix matches all metrics.
-    prefixes: BTreeSet<Cow<'static, str>>,
+    prefixes: BTreeSet<String>,
     pub interval: Duration,
 }
 
@@ -58,31 +57,16 @@ impl Subscriptions {
     }
 
     /// Returns the union of the metrics of all matching subscriptions, with the shortest of their
-    /// intervals. If none matches, returns the default metrics with the interval `otherwise`, or no
-    /// metrics if that is `None`.
-    pub fn of_client(
-        &self,
-        client: &ClientAttributes<'_>,
-        otherwise: Option<Duration>,
-    ) -> RequestedMetrics {
-        let mut matching = self.0.iter().filter(|one| one.clients.fit(client)).peekable();
-        if matching.peek().is_none()
-            && let Some(interval) = otherwise
-        {
-            let prefixes = DEFAULT_METRICS.into_iter().map(Cow::Borrowed).collect();
-            return RequestedMetrics { prefixes, interval };
-        }
-        let mut requested = RequestedMetrics {
-            prefixes: BTreeSet::new(),
-            interval: client_metrics_keys::INTERVAL_MS.read(|_| None),
-        };
-        for one in matching {
+    /// intervals. If none matches, no metrics are requested.
+    pub fn of_client(&self, client: &ClientAttributes<'_>) -> RequestedMetrics {
+        let mut requested = RequestedMetrics::default();
+        for one in self.0.iter().filter(|one| one.clients.fit(client)) {
             requested.interval = requested.interval.min(one.interval);
-            requested.prefixes.extend(one.metrics.iter().cloned().map(Cow::Owned));
+            requested.prefixes.extend(one.metrics.iter().cloned());
         }
         if requested.prefixes.contains(ALL) {
             // Some clients treat `*` as a literal prefix, but all of them support the empty prefix.
-            requested.prefixes = BTreeSet::from([Cow::Borrowed("")]);
+            requested.prefixes = BTreeSet::from([String::new()]);
         }
         requested
     }
@@ -102,10 +86,18 @@ fn setting<T: ConfigValue>(overrides: &ConfigOverrides, key: ConfigKey<T>) -> T 
     key.read(|declaration| declaration.normalised(overrides.get(declaration.name)?.as_str()))
 }
 
+impl Default for RequestedMetrics {
+    /// No metrics. The client asks again after the default interval.
+    fn default() -> Self {
+        let interval = client_metrics_keys::INTERVAL_MS.read(|_| None);
+        Self { prefixes: BTreeSet::new(), interval }
+    }
+}
+
 impl RequestedMetrics {
     /// Returns the metric name prefixes. A single empty prefix matches all metrics.
     pub fn prefixes(&self) -> impl Iterator<Item = &str> {
-        self.prefixes.iter().map(|prefix| &**prefix)
+        self.prefixes.iter().map(String::as_str)
     }
 
     /// Returns the subscription id for a client. It depends only on what is requested from that

@@ -169,18 +169,12 @@ mod tests {
     use milena_protocol::otlp::PointKind;
 
     use super::*;
-    use crate::client_metrics::{ClientDataPoint, Subscriptions};
+    use crate::client_metrics::ClientDataPoint;
 
     fn wanted() -> RequestedMetrics {
-        let nobody = crate::client_metrics::ClientAttributes {
-            client_id: "",
-            instance_id: "",
-            software_name: "",
-            software_version: "",
-            address: "",
-            port: "",
-        };
-        Subscriptions::default().of_client(&nobody, Some(Duration::from_secs(60)))
+        let mut wanted = RequestedMetrics::default();
+        wanted.interval = Duration::from_secs(60);
+        wanted
     }
 
     fn report(name: &str, kind: PointKind, value: f64) -> ClientReport {

@@ -8,6 +8,7 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use milena_cluster::client_metrics::ClientLibrary;
 use milena_protocol::api::header::ResponseHeader;
 use milena_protocol::api::{ApiKey, Request, response_header_version};
 use milena_protocol::codec::{DecodeError, EncodeError, Reader, Records, Text, Writer};
@@ -71,6 +72,17 @@ impl ClientSoftware {
         self.name.contains("rdkafka")
             || self.name.starts_with("confluent-kafka")
             || self.version.contains("rdkafka")
+    }
+
+    /// Returns the library with its version, if a rule depends on that.
+    pub fn library(&self) -> ClientLibrary<'_> {
+        if self.is_librdkafka() {
+            ClientLibrary::Librdkafka(&self.version)
+        } else if self.name == "apache-kafka-java" {
+            ClientLibrary::Java(&self.version)
+        } else {
+            ClientLibrary::Other
+        }
     }
 
     pub fn is_franz_go(&self) -> bool {

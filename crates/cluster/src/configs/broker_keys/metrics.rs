@@ -32,10 +32,6 @@ keys! { METRICS_KEYS =>
     /// The length of each metrics sample window.
     METRICS_SAMPLE_WINDOW_MS: Duration = long("metrics.sample.window.ms").default("30000")
         .at_least(1).without_effect(METRICS);
-    /// The push interval for clients that match no subscription. They push a few default metrics:
-    /// how long they wait, and for which broker. 0 disables these metrics.
-    MILENA_CLIENT_METRICS_INTERVAL_MS: Duration = int("milena.client.metrics.interval.ms")
-        .default("60000").between(0, 3_600_000).at_run_time().unlisted();
     /// The maximum number of client metric series exposed at /metrics; 0 exposes none.
     MILENA_CLIENT_METRICS_SERIES: usize = int("milena.client.metrics.series").default("1000")
         .at_least(0).at_run_time().unlisted();

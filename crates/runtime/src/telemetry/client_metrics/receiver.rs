@@ -37,14 +37,9 @@ impl ClientMetrics {
         self.subscriptions.store(Arc::new(Subscriptions::of(image)));
     }
 
-    /// Returns the metrics requested from a client; `otherwise` is the interval if no subscription
-    /// matches.
-    pub fn wanted_of(
-        &self,
-        client: &ClientAttributes<'_>,
-        otherwise: Option<Duration>,
-    ) -> RequestedMetrics {
-        self.subscriptions.load().of_client(client, otherwise)
+    /// Returns the metrics that the subscriptions request from a client.
+    pub fn wanted_of(&self, client: &ClientAttributes<'_>) -> RequestedMetrics {
+        self.subscriptions.load().of_client(client)
     }
 
     /// Handles a client's request for its subscription.
