@@ -27,7 +27,7 @@ use crate::group::decision::{GroupDecision, GroupError, MAX_KEY_TEXT};
 use crate::group::membership::{
     GroupProtocol, LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH, MemberState,
     MetadataSize, check_epoch_fields, check_id_lengths, check_not_blank, invalid_request,
-    unknown_member, unreleased_instance, updated_text, updated_timeout,
+    to_millis, unknown_member, unreleased_instance, updated_text, updated_timeout,
 };
 use crate::group::request_context::GroupRequestContext;
 
@@ -280,7 +280,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         }
     }
 
-    /// librdkafka uses the interval as its request timeout, so a rebalance does not shorten it.
+    /// librdkafka uses the interval as its request timeout, so it always gets the configured one.
     fn heartbeat_interval_ms(
         &self,
         context: &GroupContext<'_>,
@@ -288,10 +288,13 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         members: usize,
         is_settled: bool,
     ) -> i32 {
+        if caller.is_librdkafka {
+            return to_millis(context.settings.membership.heartbeat_interval);
+        }
         self.volatile_state.pace.heartbeat_interval_ms(
             context.now.instant,
             members,
-            is_settled || caller.is_librdkafka,
+            is_settled,
             &context.settings.membership,
         )
     }

@@ -106,9 +106,9 @@ fn librdkafka_is_not_fenced_after_a_response_with_a_new_epoch_timed_out() {
 }
 
 #[test]
-fn librdkafka_gets_the_interval_of_a_stable_group_during_a_rebalance() {
+fn librdkafka_gets_the_configured_interval_even_during_a_rebalance() {
     for (is_librdkafka, is_set, expected) in
-        [(false, true, 20), (true, false, 300), (true, true, 5000)]
+        [(false, true, 20), (true, false, 5000), (true, true, 5000)]
     {
         let mut world = ConsumerGroupFixture::new(&[("t", 4)]);
         world.is_librdkafka = is_librdkafka;
