@@ -1,8 +1,10 @@
 //! Metadata requests, against a real broker process over a raw socket.
 
+use std::time::{Duration, Instant};
+
 use milena_harness::process::Connection;
 use milena_harness::process::broker::{Broker, until};
-use milena_harness::process::cluster::metadata_request;
+use milena_harness::process::cluster::{Cluster, FindBy, metadata_request};
 use milena_protocol::api::describe_cluster::DescribeClusterRequest;
 use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, MetadataTopic};
 use milena_protocol::error_code::ErrorCode;
@@ -104,6 +106,18 @@ fn topics_are_created_only_if_named_and_allowed() {
         topic.error_code.is_none() && topic.partitions.len() == 1
     });
     assert_eq!(topics(connection).len(), 1);
+}
+
+/// The other responses of the connection wait behind this one.
+#[test]
+fn a_topic_that_cannot_be_created_yet_does_not_hold_up_the_response() {
+    let mut cluster = Cluster::split(1, 1, FindBy::Voters, &[]);
+    let mut connection = cluster.brokers().next().unwrap().connect();
+    cluster.node(1).kill();
+    let began = Instant::now();
+    let response = connection.ask(&metadata_request(["t"], true), 12);
+    assert_eq!(response.topics[0].error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    assert!(began.elapsed() < Duration::from_secs(8), "{:?}", began.elapsed());
 }
 
 #[test]

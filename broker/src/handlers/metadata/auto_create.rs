@@ -2,17 +2,23 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use milena_cluster::metadata::image::INTERNAL_TOPICS;
 use milena_protocol::api::create_topics::CreateTopicsTopic;
 use milena_protocol::codec::Text;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
+use tokio::time::timeout;
 
 use crate::broker::Broker;
 use crate::handlers::create_topics;
+use crate::request_steps::client_change;
 
-/// How long a Metadata request waits for the topics that it creates, in milliseconds.
+/// How long a Metadata request waits for the topics that it creates. The connection's other
+/// responses wait behind it. After that the client gets Kafka's response, and asks again.
+const MAX_WAIT: Duration = Duration::from_secs(2);
+/// The timeout of the creation, which goes on after the response.
 const TIMEOUT_MS: i32 = 30_000;
 
 /// Creates the named topics that are missing, with the cluster's defaults. Returns those that the
@@ -38,11 +44,16 @@ pub async fn create_missing(
     let (missing, denied): (BTreeSet<&Text>, BTreeSet<&Text>) = missing
         .into_iter()
         .partition(|name| may_create_all || allows(AclOperation::Create, AclResource::Topic(name)));
-    create(broker, context, missing).await;
+    if !missing.is_empty() {
+        let (broker, context) = (Arc::clone(broker), context.clone());
+        let missing: BTreeSet<Text> = missing.into_iter().map(Text::detach).collect();
+        let creation = async move { create(&broker, &context, missing).await };
+        let _ = timeout(MAX_WAIT, client_change::to_its_end(creation)).await;
+    }
     denied.into_iter().cloned().collect()
 }
 
-async fn create(broker: &Arc<Broker>, context: &RequestContext, missing: BTreeSet<&Text>) {
+async fn create(broker: &Arc<Broker>, context: &RequestContext, missing: BTreeSet<Text>) {
     // The coordinators create their topics with settings of their own.
     let is_missing = |name: &'static str| missing.contains(&Text::from_static(name));
     let (groups, transactions) = (&broker.coordinators.groups, &broker.coordinators.transactions);
@@ -66,7 +77,7 @@ async fn create(broker: &Arc<Broker>, context: &RequestContext, missing: BTreeSe
         .into_iter()
         .filter(|name| !INTERNAL_TOPICS.contains(&name.as_str()))
         .map(|name| CreateTopicsTopic {
-            name: name.detach(),
+            name,
             num_partitions: -1,
             replication_factor: -1,
             ..Default::default()
