@@ -23,6 +23,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("{}", String::from_utf8_lossy(&record.value.unwrap_or_default()));
     }
     drop(records);
-    // Closing commits the offsets and leaves the group.
+    // The last record is processed too.
+    consumer.commit().await?;
     Ok(consumer.close().await?)
 }

@@ -18,9 +18,9 @@ use crate::error::{ClientError, Refused};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
     /// All records up to the high watermark.
-    #[default]
     ReadUncommitted,
     /// Only records that are non-transactional or belong to a committed transaction.
+    #[default]
     ReadCommitted,
 }
 

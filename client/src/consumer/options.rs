@@ -1,4 +1,5 @@
-//! Options of a consumer. Names and defaults follow Kafka's consumer where it has them.
+//! Options of a consumer. Names and defaults follow Kafka's consumer where it has them, except
+//! that only committed records are read.
 
 use std::time::Duration;
 
@@ -22,13 +23,15 @@ pub enum Start {
     Time(Timestamp),
 }
 
-/// What to do if the position is outside of the log, or its topic has been recreated.
+/// What to do if a group has no offset, the position is outside of the log, or its topic has been
+/// recreated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Reset {
     /// Continue at the first available record.
     Beginning,
-    /// Continue after the last record.
+    /// Continue after the last record, if the group has no offset or the position is beyond the
+    /// end. If the record at the position is deleted, continue at the first one that remains.
     #[default]
     End,
     /// Return an error.
@@ -40,7 +43,7 @@ pub enum Reset {
 pub struct ConsumerOptions {
     /// Which records are returned.
     pub isolation: Isolation,
-    /// What to do if the position is outside of the log, or its topic has been recreated.
+    /// What to do without a valid position.
     pub reset: Reset,
     /// How long the broker may delay a fetch response to collect more records.
     pub max_wait: Duration,

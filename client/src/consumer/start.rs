@@ -65,7 +65,8 @@ fn first(start: Start) -> OffsetSpec {
 /// Returns the second lookup, if the start needs one.
 fn second(start: Start) -> Option<OffsetSpec> {
     match start {
-        Start::Beginning | Start::End | Start::Offset(_) => None,
+        Start::Beginning | Start::End => None,
+        Start::Offset(_) => Some(OffsetSpec::Latest),
         Start::BeforeEnd(_) => Some(OffsetSpec::Earliest),
         Start::Time(timestamp) => Some(OffsetSpec::Time(timestamp)),
     }
@@ -74,7 +75,8 @@ fn second(start: Start) -> Option<OffsetSpec> {
 /// Computes the starting offset from the results of both lookups.
 fn place(start: Start, first: Offset, second: Option<Offset>) -> Offset {
     match (start, second) {
-        (Start::Offset(offset), _) => offset,
+        // An offset is looked up only if it was outside of the log. The nearest one skips nothing.
+        (Start::Offset(offset), Some(latest)) => offset.min(latest).max(first),
         (Start::BeforeEnd(count), Some(earliest)) => {
             Offset(first.0.saturating_sub_unsigned(count)).max(earliest)
         }
@@ -163,5 +165,7 @@ mod tests {
             "the end offset looked up first"
         );
         assert_eq!(place(Start::End, 10, None), 10);
+        assert_eq!(place(Start::Offset(Offset(1)), 2, Some(10)), 2);
+        assert_eq!(place(Start::Offset(Offset(30)), 2, Some(10)), 10);
     }
 }

@@ -55,7 +55,8 @@ pub struct GroupMetadata {
 ///
 /// It joins on creation; a background task keeps the membership alive. Records returned by one poll
 /// count as processed at the next one, which commits them if commits are automatic. Dropping the
-/// consumer leaves the group without a commit; [`GroupConsumer::close`] commits first and waits.
+/// consumer leaves the group without a commit; [`GroupConsumer::close`] first commits the processed
+/// records.
 ///
 /// # Examples
 ///
@@ -76,6 +77,7 @@ pub struct GroupMetadata {
 ///         GroupEvent::Assigned(_) | GroupEvent::Lost(_) | GroupEvent::Nothing => {}
 ///     }
 /// }
+/// consumer.commit().await?;
 /// consumer.close().await?;
 /// # Ok(())
 /// # }
@@ -105,6 +107,8 @@ pub struct GroupConsumer {
     tasks: JoinSet<OffsetTaskResult>,
     /// The offsets that the group has committed, as far as known.
     committed: Offsets,
+    /// The first offset of the last poll in each partition. Those records may be unprocessed.
+    unprocessed: Vec<(Key, Offset)>,
     is_committing: bool,
     commit_at: Instant,
     polled_at: Option<Instant>,
@@ -150,6 +154,7 @@ impl GroupConsumer {
             events: VecDeque::new(),
             tasks: JoinSet::new(),
             committed: Offsets::new(),
+            unprocessed: Vec::new(),
             is_committing: false,
             polled_at: None,
         }
@@ -162,8 +167,14 @@ impl GroupConsumer {
     /// When a partition cannot be read, a partition has no committed offset and there is no reset
     /// policy, or the group rejects the member. After the first two, the next poll continues.
     pub async fn poll(&mut self, limit: Duration) -> Result<GroupEvent, ClientError> {
-        let event = self.wait_for_event(limit).await?;
-        Ok(event.unwrap_or_else(|| GroupEvent::Records(self.consumer.drain_ready())))
+        self.unprocessed.clear();
+        if let Some(event) = self.wait_for_event(limit).await? {
+            return Ok(event);
+        }
+        let records = self.consumer.drain_ready();
+        let runs = records.chunk_by(|a, b| a.partition == b.partition && a.topic == b.topic);
+        self.unprocessed.extend(runs.filter_map(<[_]>::first).map(place_of));
+        Ok(GroupEvent::Records(records))
     }
 
     /// Waits for the next record. It counts as a poll that returns one record, so a commit covers
@@ -175,6 +186,7 @@ impl GroupConsumer {
     /// # Errors
     /// As [`GroupConsumer::poll`].
     pub async fn recv(&mut self) -> Result<ConsumedRecord, ClientError> {
+        self.unprocessed.clear();
         loop {
             self.confirm_revocation();
             while let Some(done) = self.tasks.try_join_next() {
@@ -186,6 +198,7 @@ impl GroupConsumer {
                 self.commit_when_due();
                 self.report_poll();
                 if let Some(record) = self.consumer.take_ready() {
+                    self.unprocessed.push(place_of(&record));
                     return Ok(record);
                 }
             }
@@ -350,8 +363,11 @@ impl GroupConsumer {
         self.consumer.resume(topic, partition);
     }
 
-    /// Commits if auto-commit is enabled, leaves the group and waits for the coordinator's
-    /// acknowledgement. A static member's partitions are kept for it until its session expires.
+    /// Leaves the group and waits for the coordinator's acknowledgement. A static member's
+    /// partitions are kept for it until its session expires.
+    ///
+    /// With automatic commits, it first commits the records before those of the last poll, whose
+    /// processing may have failed. To commit those too, call [`GroupConsumer::commit`] first.
     ///
     /// # Errors
     /// When the last commit fails; the member leaves nevertheless.
@@ -359,7 +375,7 @@ impl GroupConsumer {
         // Their work is done below, or not needed any more.
         self.tasks.shutdown().await;
         let outcome = match self.options.auto_commit {
-            Some(_) => self.commit().await,
+            Some(_) => self.commit_offsets(self.processed_offsets()).await,
             None => Ok(()),
         };
         let outcome = outcome.or_else(|error| match error.is_of_the_past() {
@@ -414,6 +430,19 @@ impl GroupConsumer {
         };
         open.retain(|key, position| is_new(key, position));
         open
+    }
+
+    /// As [`Self::uncommitted_offsets`], without the records of the last poll.
+    fn processed_offsets(&self) -> Offsets {
+        let mut offsets = self.uncommitted_offsets();
+        for (key, first) in &self.unprocessed {
+            // The application may have committed some of them itself.
+            let end = self.committed.get(key).map_or(*first, |it| it.offset.max(*first));
+            if let Some(position) = offsets.get_mut(key).filter(|it| it.offset > end) {
+                *position = CommittedOffset::at(end);
+            }
+        }
+        offsets
     }
 
     /// Returns how often the background task must be notified that the application is polling.
@@ -595,4 +624,8 @@ impl GroupConsumer {
             self.events.push_back(Ok(GroupEvent::Assigned(reported)));
         }
     }
+}
+
+fn place_of(record: &ConsumedRecord) -> (Key, Offset) {
+    ((Arc::clone(&record.topic), record.partition), record.offset)
 }

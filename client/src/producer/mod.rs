@@ -19,6 +19,7 @@
 
 mod conditional;
 mod delivery;
+mod failures;
 mod lane;
 mod options;
 mod partitioner;

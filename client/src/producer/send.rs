@@ -157,8 +157,8 @@ impl Producer {
     ///
     /// # Errors
     /// The error of a record that was given up since the last flush or the end of the last
-    /// transaction, whether or not its delivery was awaited. Later calls do not repeat it, so tasks
-    /// that share a producer should await their own deliveries instead.
+    /// transaction, whether or not its delivery was awaited. If tasks share the producer, the
+    /// next flush of the task that sent the record returns it too.
     pub async fn flush(&self) -> Result<(), ClientError> {
         let earlier_reports = lane::lock(&self.shared.lanes).reports();
         // The queues do not learn of a batch whose task was cancelled with its runtime.

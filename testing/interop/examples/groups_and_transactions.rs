@@ -169,6 +169,7 @@ impl ExampleCluster {
         one.consumer.close().await?;
         let owns_all = |all: &[&mut GroupReader]| all[0].share().len() == 4;
         until(&says("the remaining member takes over"), &mut [&mut two], owns_all).await?;
+        two.consumer.commit().await?;
         two.consumer.close().await?;
         let all = one.values.len() + two.values.len();
         same(&says("no record is delivered twice"), &80, &all)?;

@@ -135,7 +135,7 @@ async fn unacknowledged_records_arrive() {
     assert_eq!(values(&client, "t", 1).await, ["v"]);
 }
 
-/// A consumer whose position was deleted must not hang or silently continue elsewhere.
+/// A consumer whose position was deleted must not hang or skip the records that remain.
 #[tokio::test]
 async fn a_position_that_is_gone_is_reset_or_reported() {
     let (_broker, client) = start().await;
@@ -154,7 +154,7 @@ async fn a_position_that_is_gone_is_reset_or_reported() {
         Ok::<_, ClientError>(records.first().map(|record| record.offset))
     };
     assert_eq!(read(Reset::Beginning, TIMEOUT).await.unwrap(), Some(Offset(7)));
-    assert_eq!(read(Reset::End, Duration::from_secs(2)).await.unwrap(), None);
+    assert_eq!(read(Reset::default(), TIMEOUT).await.unwrap(), Some(Offset(7)));
     let reported = read(Reset::Fail, TIMEOUT).await.unwrap_err();
     assert_eq!(reported.code(), Some(ErrorCode::OFFSET_OUT_OF_RANGE));
 }
@@ -251,7 +251,7 @@ fn clients_are_unwind_safe() {
 }
 
 #[tokio::test]
-async fn a_consumer_of_a_recreated_topic_applies_its_reset_policy() {
+async fn a_consumer_of_a_recreated_topic_starts_over_or_fails() {
     let directory = tempfile::tempdir().unwrap();
     let broker = Process::start(directory.path(), &[]);
     let create = async |values: &[&'static str]| {
@@ -262,7 +262,7 @@ async fn a_consumer_of_a_recreated_topic_applies_its_reset_policy() {
     };
     create(&["old"]).await;
     let mut consumers = Vec::new();
-    for reset in [Reset::Beginning, Reset::Fail] {
+    for reset in [Reset::default(), Reset::Fail] {
         let options = ConsumerOptions { reset, ..ConsumerOptions::default() };
         let mut consumer = Consumer::new(&connect(&broker.address).await, options);
         consumer.assign("t", P0, Start::Beginning);

@@ -71,7 +71,9 @@ async fn an_awaited_delivery_follows_its_record_through_a_split() {
 #[tokio::test]
 async fn a_flush_reports_an_earlier_failure_once() {
     let (_broker, _, producer) = start().await;
-    producer.send(large()).await.unwrap().await.unwrap_err();
+    // It fills its batch, which then does not linger.
+    let full = NewRecord::new("t").value(vec![0; ProducerOptions::default().batch_bytes]);
+    producer.send(full).await.unwrap().await.unwrap_err();
     producer.send(small()).await.unwrap();
     let (one, other) = tokio::join!(producer.flush(), producer.flush());
     assert_eq!((one.unwrap_err().code(), other.unwrap_err().code()), (TOO_LARGE, TOO_LARGE));
@@ -79,6 +81,21 @@ async fn a_flush_reports_an_earlier_failure_once() {
     producer.flush().await.unwrap();
     producer.send(large()).await.unwrap();
     assert_eq!(producer.close().await.unwrap_err().code(), TOO_LARGE);
+}
+
+#[tokio::test]
+async fn a_task_learns_of_its_failed_record_although_another_task_has_flushed() {
+    let (_broker, _, producer) = start().await;
+    let producer = Arc::new(producer);
+    producer.send(large()).await.unwrap();
+    let flush_elsewhere = || {
+        let producer = Arc::clone(&producer);
+        tokio::spawn(async move { producer.flush().await })
+    };
+    assert_eq!(flush_elsewhere().await.unwrap().unwrap_err().code(), TOO_LARGE);
+    flush_elsewhere().await.unwrap().unwrap();
+    assert_eq!(producer.flush().await.unwrap_err().code(), TOO_LARGE);
+    producer.flush().await.unwrap();
 }
 
 #[tokio::test]

@@ -163,10 +163,12 @@ async fn members_share_and_take_over() {
         world.write("t", 4).await;
         let all = |all: &[&mut GroupReader]| all[0].values.len() + all[1].values.len() >= 80;
         until(&mut [&mut first, &mut second], name, all).await;
+        first.consumer.commit().await.unwrap();
         first.consumer.close().await.unwrap();
         until(&mut [&mut second], name, |all| all[0].share() == 4).await;
         world.write("t", 4).await;
         until(&mut [&mut second], name, |all| all[0].values.len() >= 60).await;
+        second.consumer.commit().await.unwrap();
         second.consumer.close().await.unwrap();
         assert_eq!(first.values.len() + second.values.len(), 120, "{name}: no record came twice");
         let values: BTreeSet<String> = first.values.into_iter().chain(second.values).collect();

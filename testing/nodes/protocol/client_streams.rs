@@ -5,11 +5,11 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt, TryStreamExt};
 use milena_client::client::Client;
 use milena_client::consumer::{ConsumedRecord, Consumer, ConsumerOptions, Reset, Start};
-use milena_client::group::{GroupConsumer, GroupOptions, GroupProtocol, Subscription};
+use milena_client::group::{GroupConsumer, GroupEvent, GroupOptions, GroupProtocol, Subscription};
 use milena_client::producer::NewRecord;
-use milena_client::{ClientError, PartitionIndex};
+use milena_client::{ClientError, Offset, PartitionIndex};
 use milena_harness::TIMEOUT;
-use milena_harness::client::{connect, write_each};
+use milena_harness::client::{connect, transactional_producer, write_each};
 use milena_harness::group_client::NO_DELAY;
 use milena_harness::process::broker::Broker;
 use tokio::time::timeout;
@@ -55,8 +55,36 @@ async fn a_member_commits_only_what_its_stream_has_yielded() {
     for expected in [[0, 1, 2], [3, 4, 5]] {
         let mut consumer = join(&client, GroupOptions::new("g"));
         assert_eq!(offsets(consumer.stream(), 3).await, expected);
+        consumer.commit().await.unwrap();
         consumer.close().await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_close_does_not_commit_the_records_whose_processing_may_have_failed() {
+    let (_broker, client) = start().await;
+    let mut first = join(&client, GroupOptions::new("g"));
+    assert_eq!(offsets(first.stream(), 3).await, [0, 1, 2]);
+    first.close().await.unwrap();
+    let mut second = join(&client, GroupOptions::new("g"));
+    while !matches!(second.poll(TIMEOUT).await.unwrap(), GroupEvent::Records(_)) {}
+    second.close().await.unwrap();
+    assert_eq!(offsets(join(&client, GroupOptions::new("g")).stream(), 1).await, [2]);
+}
+
+#[tokio::test]
+async fn aborted_records_are_not_read_by_default() {
+    let (_broker, client) = start().await;
+    let producer = transactional_producer(&client, "id").await;
+    producer.begin_transaction().unwrap();
+    producer.send(NewRecord::new("t").partition(P0)).await.unwrap();
+    producer.flush().await.unwrap();
+    producer.abort_transaction().await.unwrap();
+    write_each(&client, [NewRecord::new("t").partition(P0).value("after")]).await;
+    let mut consumer = Consumer::new(&client, ConsumerOptions::default());
+    consumer.assign("t", P0, Start::Offset(Offset(10)));
+    let record = timeout(TIMEOUT, consumer.recv()).await.expect("a record comes").unwrap();
+    assert_eq!(record.value.as_deref(), Some(b"after".as_slice()));
 }
 
 #[tokio::test]

@@ -672,7 +672,7 @@ impl Consumer {
         assigned.catch_up();
         let message = Some(format!("the log was truncated at offset {end}, where reading resumes"));
         let rejected = Refused { code: ErrorCode::OFFSET_OUT_OF_RANGE, message };
-        (is_past_end && self.reset_start().is_none())
+        (is_past_end && self.options.reset == Reset::Fail)
             .then(|| rejected.of(format!("reading {} {}", key.0, key.1)))
     }
 
@@ -703,7 +703,11 @@ impl Consumer {
                 None
             }
             Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
-                let Some(start) = self.reset_start() else { return Some(error) };
+                let start = match self.options.reset {
+                    Reset::Beginning => Start::Beginning,
+                    Reset::End => Start::Offset(wanted.offset),
+                    Reset::Fail => return Some(error),
+                };
                 tracing::warn!(offset = %wanted.offset, ?start, %error, "resetting the position");
                 if let Some(assigned) = self.partitions.get_mut(&wanted.key) {
                     assigned.reset_to(start);
@@ -720,15 +724,6 @@ impl Consumer {
         }
     }
 
-    /// Returns where the reset policy continues; `None` if it fails instead.
-    fn reset_start(&self) -> Option<Start> {
-        match self.options.reset {
-            Reset::Beginning => Some(Start::Beginning),
-            Reset::End => Some(Start::End),
-            Reset::Fail => None,
-        }
-    }
-
     /// Returns whether the topic now has another id than the one that a partition was read from.
     fn is_recreated(&self, key: &Key) -> bool {
         let read = self.partitions.get(key).map_or(Uuid::ZERO, |assigned| assigned.topic_id);
@@ -736,17 +731,17 @@ impl Consumer {
         read != Uuid::ZERO && current != Uuid::ZERO && read != current
     }
 
-    /// Applies the reset policy, because the position means nothing in the new topic.
+    /// Starts over, because no record of the new topic has been read.
     fn restart_in_recreated_topic(&mut self, wanted: &FetchTarget) -> Option<ClientError> {
         let (topic, partition) = &wanted.key;
-        let Some(start) = self.reset_start() else {
+        if self.options.reset == Reset::Fail {
             let message = Some("the topic was deleted and recreated".to_owned());
             let rejected = Refused { code: ErrorCode::OFFSET_OUT_OF_RANGE, message };
             return Some(rejected.of(format!("reading {topic} {partition}")));
-        };
-        tracing::warn!(%topic, %partition, ?start, "the topic was recreated");
+        }
+        tracing::warn!(%topic, %partition, "the topic was recreated");
         let is_paused = self.partitions.get(&wanted.key).is_some_and(|it| it.is_paused);
-        self.seek(topic, *partition, start);
+        self.seek(topic, *partition, Start::Beginning);
         self.set_paused(topic, *partition, is_paused);
         None
     }

@@ -33,6 +33,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::delivery::{BatchOutcome, Delivered, Delivery};
+use super::failures::{Caller, CallerFailures};
 use super::options::ProducerOptions;
 use super::record::NewRecord;
 use super::statistics::ProducerStatistics;
@@ -91,6 +92,7 @@ pub struct PartitionQueue {
     lost: Option<ClientError>,
     /// The same since the last transaction or checked flush.
     unreported: Option<ClientError>,
+    caller_failures: CallerFailures,
     counters: ProducerStatistics,
 }
 
@@ -110,6 +112,8 @@ pub struct ProducerBatch {
     began: Instant,
     last: Option<ClientError>,
     outcome: Arc<BatchOutcome>,
+    /// Who has sent its records.
+    callers: Vec<Caller>,
     memory: Option<OwnedSemaphorePermit>,
 }
 
@@ -194,13 +198,18 @@ impl RecordAccumulator {
     }
 
     /// Takes the failures that no flush has reported, and returns one. A flush that began after
-    /// `earlier_reports` also gets one that a concurrent flush has taken.
+    /// `earlier_reports` also gets one that a concurrent flush has taken, and the caller gets a
+    /// failure of its own records even if another task's flush has reported it.
     pub fn report_failure(&mut self, earlier_reports: u64) -> Option<ClientError> {
         for error in self.lanes.values_mut().filter_map(|lane| lane.unreported.take()) {
             self.reports += 1;
             self.last_report = Some(error);
         }
-        self.last_report.clone().filter(|_| self.reports > earlier_reports)
+        let (caller, mut own) = (Caller::current(), None);
+        for lane in self.lanes.values_mut() {
+            own = own.or(lane.caller_failures.take(caller));
+        }
+        own.or_else(|| self.last_report.clone().filter(|_| self.reports > earlier_reports))
     }
 
     /// Sums the counters of all partitions.
@@ -246,6 +255,7 @@ impl RecordAccumulator {
     pub fn reset_after_transaction(&mut self, is_renamed: bool) {
         for lane in self.lanes.values_mut() {
             (lane.lost, lane.unreported) = (None, None);
+            lane.caller_failures = CallerFailures::default();
             if is_renamed {
                 (lane.identity, lane.retired) = (None, None);
                 lane.needs_renewal = false;
@@ -364,6 +374,7 @@ impl PartitionQueue {
             began: Instant::now(),
             last: None,
             outcome,
+            callers: Vec::new(),
             memory: None,
         });
     }
@@ -548,6 +559,7 @@ impl PartitionQueue {
                 began: batch.began,
                 last: Some(error.clone()),
                 outcome,
+                callers: batch.callers.clone(),
                 memory,
             });
         }
@@ -573,6 +585,7 @@ impl PartitionQueue {
         self.unsettled.remove(&batch.order);
         self.lost.get_or_insert_with(|| error.clone());
         self.unreported.get_or_insert_with(|| error.clone());
+        self.caller_failures.add(&batch.callers, &error);
         self.counters.failed_records += batch.record_count();
         batch.outcome.fail(error, batch.builder.record_count());
     }
@@ -599,6 +612,10 @@ impl ProducerBatch {
     }
 
     fn append(&mut self, record: &NewRecord) -> i32 {
+        let caller = Caller::current();
+        if self.callers.last() != Some(&caller) {
+            self.callers.push(caller);
+        }
         let index = self.builder.record_count();
         let headers: Vec<NewHeader<'_>> =
             record.headers.iter().map(|(name, value)| (name.as_str(), value.as_deref())).collect();
