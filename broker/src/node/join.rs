@@ -90,6 +90,10 @@ pub(super) async fn join_cluster(
     if let Some(certified) = certified_node_id(config, &joining)? {
         joining.node_id = Some(certified);
     }
+    let has_joined = || BootstrapRecord::read(&directory).is_ok_and(|record| record.is_some());
+    if joining.cluster_id.is_none() && !has_joined() {
+        config.check_new_cluster().map_err(StartError::Unsupported)?;
+    }
     let is_new = config.node_id.or(joining.node_id).is_none();
     if config.join.is_some() && is_new && !config.quorum.voters.is_empty() {
         // Fail first, or the cluster would allocate a node id that is not among the configured

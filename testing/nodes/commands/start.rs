@@ -2,15 +2,17 @@
 
 use std::fs::File;
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::process::Command;
 
+use milena_harness::background::Background;
 use milena_harness::command::{assert_contains, milena_unprivileged, stderr, stdout};
 use milena_harness::files::{copy_directory, files_ending, simulate_reboot};
 use milena_harness::milena;
 use milena_harness::process::broker::{Broker, batch};
-use milena_harness::process::{NodeProcess, Process, add_serve_arguments, serve};
+use milena_harness::process::{NodeProcess, Process, add_serve_arguments, failed_start, serve};
 use rustix::fs::{FlockOperation, fcntl_lock};
 
 /// Tries to start a broker. Returns its one line of output.
@@ -106,7 +108,7 @@ fn a_directory_that_cannot_be_written_is_named() {
     assert_contains(&rejected(&below, &[]), &["data directory", below.to_str().unwrap()]);
     let closed = directory.path().join("closed");
     std::fs::create_dir(&closed).unwrap();
-    let mode = std::os::unix::fs::PermissionsExt::from_mode(0o555);
+    let mode = PermissionsExt::from_mode(0o555);
     std::fs::set_permissions(&closed, mode).unwrap();
     let said = rejection_reason(milena_unprivileged(), &closed, &[]);
     assert_contains(&said, &["data directory", closed.to_str().unwrap(), "ermission"]);
@@ -127,6 +129,43 @@ fn an_invalid_value_is_named_with_the_valid_ones() {
         assert_contains(&rejected(directory.path(), &[setting]), parts);
     }
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn a_misspelt_key_is_rejected() {
+    let directory = tempfile::tempdir().unwrap();
+    let said = failed_start(directory.path(), &["log.retention.hour=-1"]);
+    assert_contains(&said, &["did you mean log.retention.hours?"]);
+}
+
+#[test]
+fn one_of_several_brokers_with_zookeeper_does_not_create_a_cluster() {
+    let directory = tempfile::tempdir().unwrap();
+    let settings = ["broker.id=2", "zookeeper.connect=localhost:2181"];
+    let said = failed_start(directory.path(), &settings);
+    assert_contains(&said, &["broker.id", "controller.quorum.bootstrap.servers"]);
+    // A cluster that exists keeps starting.
+    Process::start(directory.path(), &settings[..1]).kill();
+    drop(Process::start(directory.path(), &settings));
+}
+
+#[test]
+fn a_file_of_kafka_does_not_create_a_cluster_in_place_of_its_data() {
+    let root = tempfile::tempdir().unwrap();
+    let file = root.path().join("server.properties");
+    let settings = "process.roles=broker,controller\nnum.network.threads=3\nnum.io.threads=8\n";
+    std::fs::write(&file, settings).unwrap();
+    let mut command = serve(&root.path().join("data"), &[]);
+    let said = Background::spawn(command.arg("--config").arg(file)).error();
+    assert_contains(&said, &["has none of its data", "cluster.id=NAME"]);
+}
+
+#[test]
+fn an_existing_data_directory_is_closed_to_other_users() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::set_permissions(directory.path(), PermissionsExt::from_mode(0o755)).unwrap();
+    let _node = Process::start(directory.path(), &[]);
+    assert_eq!(directory.path().metadata().unwrap().permissions().mode() & 0o777, 0o750);
 }
 
 /// After a kill, a log without a topic must not go unnoticed or be used for another topic.

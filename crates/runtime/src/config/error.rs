@@ -73,6 +73,14 @@ pub enum ConfigProblem {
         /// The existing key with the most similar name, if one is similar.
         similar: Option<&'static str>,
     },
+    /// An unknown key that is a misspelling of a known one, whose default would apply instead.
+    Misspelt {
+        key: String,
+        /// Where it was set.
+        source: SettingSource,
+        /// The known key.
+        meant: &'static str,
+    },
     /// A secure node whose CA key is missing. It would otherwise start unsecured.
     NoAuthority {
         /// The directory with the files of a secure node.
@@ -124,6 +132,11 @@ impl fmt::Display for ConfigProblem {
                     }
                 }
             }
+            Self::Misspelt { key, source, meant } => write!(
+                f,
+                "unknown setting {key} (from {source}) would be ignored; did you mean {meant}? \
+                 Correct or remove it"
+            ),
             Self::NoAuthority { directory } => write!(
                 f,
                 "this node was secure, but {0}/authority.key is missing: restore the file, start \

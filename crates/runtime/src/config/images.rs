@@ -9,7 +9,8 @@ use milena_auth::jaas::{self, JaasConfig, LoginModule};
 use milena_auth::text;
 use milena_cluster::configs::{Secret, broker_keys};
 
-use super::listeners::{self, listener_prefix};
+use super::error::ConfigProblem;
+use super::listeners::{self, SecurityProtocol, listener_prefix};
 use super::reading::ConfigReader;
 use super::sources::ConfigSources;
 use crate::security::initial_users::InitialUser;
@@ -65,6 +66,31 @@ pub(super) fn without_secret_files(sources: &ConfigSources) -> Option<ConfigSour
     let mut rest = sources.clone();
     rest.environment.retain(|(variable, _)| SECRET_FILES.iter().all(|(name, _)| *name != variable));
     (rest.environment.len() < sources.environment.len()).then_some(rest)
+}
+
+/// Bitnami's image requires client certificates unless told otherwise, and Kafka does not. With
+/// Bitnami's variables, an `SSL` listener therefore has to say which is meant.
+pub(super) fn check_client_certificates(
+    mut reading: ConfigReader<'_>,
+    sources: &ConfigSources,
+) -> Option<ConfigProblem> {
+    let key = broker_keys::SSL_CLIENT_AUTH.name();
+    let is_bitnami = sources.environment.iter().any(|(name, _)| name.starts_with("KAFKA_CFG_"));
+    if !is_bitnami || reading.is_set(key) {
+        return None;
+    }
+    let protocols =
+        reading.parsed(broker_keys::LISTENER_SECURITY_PROTOCOL_MAP, listeners::protocol_map);
+    let own = reading.parsed(broker_keys::LISTENERS, listeners::named_endpoints);
+    let (name, _) = own.into_iter().find(|(name, _)| {
+        protocols.get(name) == Some(&SecurityProtocol::Ssl)
+            && !reading.is_set(&format!("{}{key}", listener_prefix(name)))
+    })?;
+    let message = format!(
+        "the listener {name} would admit clients without a certificate, unlike in Bitnami's image; \
+         set KAFKA_CFG_SSL_CLIENT_AUTH to required, or to none"
+    );
+    Some(ConfigProblem::Variable { message })
 }
 
 /// What the variables mean.

@@ -19,7 +19,8 @@ use super::settings::{ExplicitSettings, Setting, SettingSource, SettingValue};
 use super::sources::ConfigSources;
 use super::typed::{Config, metadata_log_dir, static_values};
 use super::{
-    client_variables, environment, images, listeners, protection, providers, secure_clients,
+    client_variables, environment, images, listeners, misspelling, protection, providers,
+    secure_clients,
 };
 
 /// The default of `listeners` in Kafka.
@@ -156,6 +157,8 @@ impl ConfigLoader {
         });
         let reading = ConfigReader::new(&self.settings, Vec::new());
         let mut translation = images::translate(reading, sources);
+        let reading = ConfigReader::new(&self.settings, Vec::new());
+        self.problems.extend(images::check_client_certificates(reading, sources));
         for (key, value, variable) in std::mem::take(&mut translation.settings) {
             self.set(key, value, SettingSource::Environment { variable: variable.to_owned() });
         }
@@ -346,7 +349,13 @@ impl ConfigLoader {
                         let problem = ConfigProblem::UnknownSecurityKey { key, source, similar };
                         self.problems.push(problem);
                     }
-                    warning => self.warnings.push(warning),
+                    warning => match misspelling::meant_key(key) {
+                        Some(meant) if matches!(warning, ConfigWarning::Unknown { .. }) => {
+                            let (key, source) = (key.clone(), setting.source.clone());
+                            self.problems.push(ConfigProblem::Misspelt { key, source, meant });
+                        }
+                        _ => self.warnings.push(warning),
+                    },
                 }
                 continue;
             };

@@ -2,14 +2,15 @@
 //!
 //! Kafka's keys come from four sources, in increasing order of precedence: defaults, a properties
 //! file, the environment and `--set`. `milena_cluster::configs` declares the keys and explains how
-//! to add one. An unknown key causes a warning. An invalid value prevents the node from starting,
-//! and the error names the key, the value, its source and the valid values.
+//! to add one. A key of another program causes a warning. A misspelt key or an invalid value
+//! prevents the node from starting, and the error names the key, its source and what is valid.
 
 mod client_ca;
 mod client_variables;
 mod cordoned;
 mod environment;
 mod error;
+mod founding;
 mod groups;
 mod http;
 mod images;
@@ -17,6 +18,7 @@ mod listener_security;
 mod listeners;
 mod listening;
 mod load;
+mod misspelling;
 mod otlp;
 mod peer_security;
 mod protection;

@@ -23,7 +23,8 @@ ones before it:
 for `.`, `__` for `_` and `___` for `-`), and `CLUSTER_ID` sets `cluster.id`.
 4. `--set key=value`, which you can repeat. The last value for a key wins.
 
-Unknown keys, and keys that Kafka 4 removed, are ignored with a warning. An invalid value is an \
+A misspelt key is an error that names the key that you probably mean. Keys of other programs, and \
+keys that Kafka 4 removed, are ignored with a warning. An invalid value is an \
 error that names the key, the value, its source and the valid values. `milena config explain \
 [KEY]` prints the effective value and its source. Passwords never appear in its output or in logs.
 

@@ -4,6 +4,8 @@ use super::template::{KafkaConfiguration, NONE, SettingsTemplate};
 
 const COMMON: SettingsTemplate = &[
     ("log.dirs", "{data}"),
+    // Kafka takes this from the tool that formats its directories.
+    ("cluster.id", "4L6g3nShT-eMCtK--X86sw"),
     ("num.partitions", "1"),
     ("num.network.threads", "3"),
     ("num.io.threads", "8"),

@@ -69,6 +69,19 @@ fn variables_that_may_protect_the_broker_stop_the_start() {
 }
 
 #[test]
+fn an_ssl_listener_of_bitnami_must_say_whether_clients_need_certificates() {
+    let is_open = |name: &str, value: &str| {
+        let config = TestConfig::default().and_variable("KAFKA_CFG_LISTENERS", "SSL://:0");
+        // There is no keystore either.
+        let error = config.and_variable(name, value).load().err().unwrap();
+        error.to_string().contains("without a certificate")
+    };
+    assert!(is_open("KAFKA_CFG_NODE_ID", "0"));
+    assert!(!is_open("KAFKA_CFG_SSL_CLIENT_AUTH", "none"));
+    assert!(!is_open("KAFKA_TLS_SSL_CLIENT_AUTH", "required"));
+}
+
+#[test]
 fn a_credentials_file_supplies_a_password() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "\u{feff}hush\r\n").unwrap();

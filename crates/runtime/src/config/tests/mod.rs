@@ -1,5 +1,6 @@
 //! Tests of the whole configuration: precedence, errors, secrets.
 
+mod founding;
 mod images;
 mod security;
 
@@ -131,13 +132,13 @@ fn later_sources_win_and_are_remembered() {
 
 #[test]
 fn unknown_keys_warn() {
-    let config = loaded(&["num.partition=3", "zookeeper.connect=z:2181", "x.y=1"]);
+    let config = loaded(&["num.io.thread=3", "zookeeper.connect=z:2181", "x.y=1"]);
     let warnings = config.warnings();
     assert_eq!(warnings.len(), 3);
-    let nearest = Some("num.partitions");
+    let nearest = Some("num.io.threads");
     assert!(warnings.iter().any(|warning| matches!(warning,
         ConfigWarning::Unknown { key, nearest: found, .. }
-            if key == "num.partition" && *found == nearest)));
+            if key == "num.io.thread" && *found == nearest)));
     assert!(warnings.iter().any(|warning| matches!(warning,
         ConfigWarning::Removed { key, .. } if key == "zookeeper.connect")));
     assert!(warnings.iter().any(|warning| matches!(warning,
@@ -569,7 +570,9 @@ fn the_name_of_a_listener_in_a_key_may_be_in_upper_case() {
 fn open_http_must_be_enabled_explicitly() {
     for open in ["http://0.0.0.0:9644", "http://:9644", "http://10.1.1.1:9644"] {
         let set = format!("http.listeners={open}");
-        assert!(rejected(&[&set]).contains("http.allow.unauthenticated=true"), "{open}");
+        assert!(loaded(&[&set]).http_listeners[0].has_local_api, "{open}");
+        let registry = format!("milena.schema.registry.listeners={open}");
+        assert!(rejected(&[&registry]).contains("http.allow.unauthenticated=true"), "{open}");
         let config = loaded(&[&set, "http.allow.unauthenticated=true"]);
         assert!(!config.http_listeners[0].requires_login);
         assert!(loaded(&[&set, "http.authentication=required"]).http_listeners[0].requires_login);
