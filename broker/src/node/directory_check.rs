@@ -1,8 +1,9 @@
 //! Checks that a data directory can be used before anything is read from it. Otherwise a node
 //! that cannot read its identity would take itself for a new one.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use milena_runtime::system::platform::read_proc;
@@ -10,7 +11,8 @@ use milena_storage::OpenDirectoryError;
 use milena_storage::disk::create_data_directory;
 use rustix::fs::Access;
 
-/// Creates the directory if there is none, and checks that the node may read and write it.
+/// Creates the directory if there is none, checks that the node may read and write it, and closes
+/// it to other users.
 pub(super) fn check_directory(path: &Path) -> Result<(), OpenDirectoryError> {
     let failed = |path: &Path, error| OpenDirectoryError::Io { path: path.to_owned(), error };
     let meta = path.join("meta.properties");
@@ -26,9 +28,24 @@ pub(super) fn check_directory(path: &Path) -> Result<(), OpenDirectoryError> {
         }
         _ => {}
     }
+    close_to_others(path);
     match File::open(&meta) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(failed(&meta, error)),
         _ => Ok(()),
+    }
+}
+
+/// The directory holds records and password hashes. One with the sticky bit, such as `/tmp`, is
+/// shared on purpose, and only its owner can change a directory.
+fn close_to_others(path: &Path) {
+    const STICKY: u32 = 0o1000;
+    const OF_OTHERS: u32 = 0o007;
+    let Ok(mode) = fs::metadata(path).map(|it| it.permissions().mode() & 0o7777) else { return };
+    if mode & OF_OTHERS != 0
+        && mode & STICKY == 0
+        && fs::set_permissions(path, Permissions::from_mode(mode & !OF_OTHERS)).is_ok()
+    {
+        info!(path = %path.display(), "closed the data directory to other users");
     }
 }
 
