@@ -321,24 +321,12 @@ fn a_node_without_the_url_reports_its_tiered_partitions() {
     node.until_prints("cluster health", "set milena.tier.url on this node");
 }
 
-/// Earlier releases accepted the setting, and ignored it.
 #[test]
-fn remote_storage_is_ignored_with_a_warning_until_the_cluster_has_a_bucket() {
+fn remote_storage_is_rejected_without_a_bucket_despite_the_switch_of_kafka() {
     let site = Site::new();
-    fs::create_dir(site.path("node")).unwrap();
     let node = Process::start(&site.path("node"), &["remote.log.storage.system.enable=true"]);
-    let settings = "--config remote.storage.enable=true --config local.retention.bytes=0";
-    node.run(&format!("topic create orders --partitions 1 {settings}"));
-    node.run("cluster features upgrade milena.version=3");
-    node.run(&format!("topic create other --partitions 1 {settings}"));
-    node.run("topic alter other --set remote.storage.enable=false");
-    node.run_with_input("topic produce orders", "a\nb\nc\n");
-    node.assert_prints("cluster health", &["1 topic has remote.storage.enable=true, but is not"]);
-    assert_eq!(records(&node), "0=a,1=b,2=c,");
-    node.stop();
-    let node = site.start("node", &[]);
-    until("the records are uploaded", || site.saved()["topics"][0]["offsets"] == 3);
-    assert_eq!(records(&node), "0=a,1=b,2=c,");
+    let create = "topic create orders --config remote.storage.enable=true";
+    node.assert_fails(create, &["milena.tier.url"]);
 }
 
 #[test]

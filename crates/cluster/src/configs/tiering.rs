@@ -184,14 +184,13 @@ impl TopicTiering {
     ) -> Result<(), String> {
         let has_url = resolver.broker(broker_keys::MILENA_TIER_URL).is_some();
         let is_available = is_available(resolver);
-        let has_kafka_switch = resolver.broker(broker_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE);
         let values = TopicValues { resolver, overrides: after };
         let was_enabled =
             TopicValues { overrides: before, ..values }.get(keys::REMOTE_STORAGE_ENABLE);
         match (was_enabled, values.get(keys::REMOTE_STORAGE_ENABLE)) {
             (false, false) => Ok(()),
-            // With Kafka's switch, earlier releases accepted the key without tiering the topic.
-            _ if !is_available && (was_enabled || has_kafka_switch) => Ok(()),
+            // Earlier releases accepted the key without tiering the topic.
+            (true, _) if !is_available => Ok(()),
             (true, false) if values.get(keys::REMOTE_LOG_DELETE_ON_DISABLE) => Ok(()),
             (true, false) => Err("Disabling remote storage deletes the records that are only in \
                 the remote tier. To do that, also set remote.log.delete.on.disable=true. To keep \

@@ -52,6 +52,12 @@ final class Settings {
             properties.putIfAbsent("leader.imbalance.check.interval.seconds", "1");
             properties.putIfAbsent("auto.leader.rebalance.enable", "false");
         }
+        if (Boolean.parseBoolean(properties.getProperty("remote.log.storage.system.enable"))) {
+            // Milena's tiered storage is built in, and needs a bucket instead of a plug-in.
+            String name = "bucket-" + shared.clusterId();
+            Path bucket = Path.of(System.getProperty("java.io.tmpdir"), name);
+            properties.put("milena.tier.url", "file://" + Files.createDirectories(bucket));
+        }
         SignedTokens.install(properties);
         PrincipalRelay.install(properties, ports);
     }
