@@ -8,11 +8,12 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use milena_cluster::controller::missing_directory::is_directory_offline;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage, TopicImage};
 use milena_protocol::api::metadata::{MetadataPartition, MetadataResponse, MetadataTopic};
 use milena_protocol::codec::{Context, EncodeError, Text, Wire, Writer};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::message::Message;
 use parking_lot::Mutex;
 
@@ -44,11 +45,13 @@ struct ListedTopic {
     positions: Range<usize>,
 }
 
-/// What the description of a partition needs to know about brokers. Both lists are sorted.
+/// What the description of a partition needs to know about brokers. The lists of ids are sorted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct BrokerStates {
     live: Vec<NodeId>,
     available: Vec<NodeId>,
+    /// The online directories of all brokers.
+    directories: Vec<Uuid>,
 }
 
 /// Some topics of a listing.
@@ -82,7 +85,8 @@ impl TopicListings {
         let live = image.brokers().map(|broker| broker.id).filter(|id| image.is_live(*id));
         let live: Vec<NodeId> = live.collect();
         let available = live.iter().copied().filter(|id| is_available(*id)).collect();
-        let brokers = BrokerStates { live, available };
+        let directories = image.brokers().flat_map(|it| it.log_dirs.iter().copied()).collect();
+        let brokers = BrokerStates { live, available, directories };
         let previous = self.0.lock().iter().find(|it| it.version == version).cloned();
         let previous = previous.filter(|it| it.brokers == brokers);
         if let Some(current) = previous.as_ref().filter(|it| is_same(&it.image, image)) {
@@ -185,7 +189,10 @@ impl TopicFormat<'_> {
             true => (ErrorCode::NONE, partition.leader),
             false => (ErrorCode::LEADER_NOT_AVAILABLE, NodeId::NONE),
         };
-        let offline = partition.replicas.iter().copied().filter(|id| !self.image.is_live(*id));
+        let offline = partition.replicas.iter().copied().filter(|id| {
+            !self.image.is_live(*id)
+                || self.version > 0 && is_directory_offline(self.image, partition, *id)
+        });
         let described = MetadataPartition {
             error_code,
             partition_index: index,

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_cluster::configs::broker_keys;
+use milena_cluster::controller::missing_directory::is_directory_offline;
 use milena_cluster::controller::topics::is_valid_name;
 use milena_cluster::metadata::image::{MetadataImage, TopicImage};
 use milena_protocol::api::describe_topic_partitions::{
@@ -140,7 +141,7 @@ fn describe(
                     .replicas
                     .iter()
                     .copied()
-                    .filter(|node| !image.is_live(*node))
+                    .filter(|id| !image.is_live(*id) || is_directory_offline(image, partition, *id))
                     .collect(),
             }
         })

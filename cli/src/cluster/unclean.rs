@@ -127,7 +127,8 @@ fn confirmation_phrase(profile: Option<&ProfileName>) -> String {
 
 /// Returns the selected partitions that have no leader.
 fn lost(selected: &[SelectedTopic], seen: &ClusterSnapshot) -> CliResult<Vec<LeaderlessPartition>> {
-    let is_lost = |one: &&Partition| one.leader.is_none();
+    // A broker that restarts without the directory of an only replica remains its leader.
+    let is_lost = |one: &&Partition| one.leader.is_none_or(|id| one.offline.contains(&id));
     let live_of = |one: &Partition| one.replicas.iter().copied().find(|id| seen.is_live(*id));
     let mut found = Vec::new();
     for (topic, partitions) in selected {

@@ -365,6 +365,36 @@ fn a_node_starts_without_one_of_its_directories() {
 }
 
 #[test]
+fn the_only_replica_waits_for_its_missing_disk_until_an_unclean_election() {
+    let node = TwoDisks::new();
+    let [healthy, affected] = node.topics;
+    let start_without_disk = || {
+        fs::rename(node.path("second"), node.path("unmounted")).unwrap();
+        let process = node.start();
+        until_health_names(&process, "offline logs", &[affected, "mount its disk"]);
+        let connection = &mut process.connect();
+        assert_eq!(produce_one(connection, healthy), ErrorCode::NONE);
+        assert_ne!(produce_one(connection, affected), ErrorCode::NONE);
+        process
+    };
+    start_without_disk().kill();
+
+    fs::remove_dir_all(node.path("second")).unwrap();
+    fs::rename(node.path("unmounted"), node.path("second")).unwrap();
+    let process = node.start();
+    let connection = &mut process.connect();
+    until("the record is back", || fetch_count(connection, affected) == Ok(1));
+    process.until_success("cluster health");
+    process.kill();
+
+    let process = start_without_disk();
+    process.run("cluster leaders elect --unclean --i-accept-that-records-may-be-lost");
+    let connection = &mut process.connect();
+    until("it accepts records", || produce_one(connection, affected).is_none());
+    process.until_unhealthy("may be lost");
+}
+
+#[test]
 fn a_node_starts_although_a_segment_cannot_be_read() {
     let node = TwoDisks::new();
     let path = segment(&node.path("second"), node.topics[1]);

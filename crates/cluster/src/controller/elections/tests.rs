@@ -4,12 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, Uuid};
-use milena_protocol::metadata_record::{FeatureLevelRecord, TopicRecord};
+use milena_protocol::metadata_record::{
+    FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+};
 use milena_seeds::quick_or_long;
 
 use super::*;
 use crate::controller::fixture::{broker_record, healthy_partition};
 use crate::controller::isr::IsrChange;
+use crate::controller::missing_directory::awaits_directory;
 use crate::metadata::image::{ConfigResource, MetadataImage};
 
 const TOPIC: Uuid = Uuid::from_u128(4711);
@@ -277,4 +280,24 @@ fn only_a_brokers_own_flush_setting_keeps_it_eligible_after_a_power_cut() {
     assert!(!stays_eligible(false, Some("1")));
     assert!(stays_eligible(false, Some("2")));
     assert!(stays_eligible(false, Some("")));
+}
+
+#[test]
+fn only_an_unclean_election_gives_up_the_missing_directory_of_the_only_replica() {
+    let (node, log_dirs) = (NodeId(1), vec![Uuid::from_u128(1001)]);
+    let broker =
+        RegisterBrokerRecord { broker_id: node, log_dirs, fenced: false, ..Default::default() };
+    let directories = vec![Uuid::from_u128(1002)];
+    let partition = PartitionRecord { directories, ..healthy_partition(TOPIC, &[node]) };
+    let topic = TopicRecord { name: "t".into(), topic_id: TOPIC };
+    let mut controller = Controller::empty();
+    controller.replay_next(&[broker.into(), topic.into(), partition.into()]);
+    assert!(awaits_directory(controller.image(), node, TOPIC, ONLY));
+    assert!(controller.elect_leaders(None, false).records.is_empty());
+
+    let records = controller.elect_leaders(None, true).records;
+    controller.replay_next(&records);
+    let partition = controller.image().partition(TOPIC, ONLY).unwrap();
+    assert_eq!((partition.leader, partition.leader_recovery_state), (node, RECOVERING));
+    assert_eq!(partition.directories, [Uuid::UNASSIGNED_DIRECTORY]);
 }

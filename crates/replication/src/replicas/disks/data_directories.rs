@@ -1,10 +1,12 @@
 //! This broker's data directories, and operations on the logs in them.
 
 use std::collections::HashSet;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use milena_cluster::controller::missing_directory::awaits_directory;
 use milena_cluster::metadata::image::{BrokerImage, MetadataImage};
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
@@ -83,7 +85,7 @@ impl DataDirectories {
 
     /// Whether the metadata names a real directory that this process does not have. Apache Kafka
     /// names the zero id for replicas that predate directory ids.
-    fn is_gone(&self, named: Option<Uuid>) -> bool {
+    pub(crate) fn is_gone(&self, named: Option<Uuid>) -> bool {
         named.is_some_and(|id| id != Uuid::ZERO && self.is_missing(id))
     }
 
@@ -147,6 +149,12 @@ impl DataDirectories {
         let located = locate_log(&self.all, (topic, topic_id, index), named)?;
         if located.is_none() {
             self.check_not_on_unusable_disk(named)?;
+            if self.is_gone(named)
+                && self.has_run_before()
+                && broker.is_some_and(|it| awaits_directory(image, it.id, topic_id, index))
+            {
+                return Err(missing_disk(PartitionName(topic, index)));
+            }
         }
         let id = TopicIdPartition::new(topic_id, index);
         if let Some(located) = &located
@@ -248,6 +256,11 @@ impl DataDirectories {
         id != Uuid::UNASSIGNED_DIRECTORY && self.find(id).is_none()
     }
 
+    /// Whether a directory is left from an earlier run. Otherwise the whole node is a replacement.
+    fn has_run_before(&self) -> bool {
+        self.all.iter().chain(&self.of_metadata).any(|it| it.previous_witness().is_some())
+    }
+
     /// A log whose directory is unknown may be in one that could not be opened. An empty log must
     /// not take its place.
     fn check_not_on_unusable_disk(&self, named: Option<Uuid>) -> Result<(), StorageError> {
@@ -336,6 +349,14 @@ impl DataDirectories {
             }
         }
     }
+}
+
+fn missing_disk(partition: impl std::fmt::Display) -> OpenLogError {
+    let cause = "the only replica is in a data directory that is missing: mount its disk or \
+                 correct log.dirs, and restart the node; if the disk is lost, run `milena cluster \
+                 leaders elect --unclean`";
+    let error = io::Error::new(io::ErrorKind::NotFound, cause);
+    OpenLogError::Io { path: partition.to_string().into(), error }
 }
 
 #[cfg(test)]

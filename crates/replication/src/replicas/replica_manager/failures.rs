@@ -117,7 +117,8 @@ impl ReplicaManager {
         // The log is retried every second.
         let image = self.image.load();
         let partition = image.partition(replica.topic_id, replica.partition);
-        if partition.and_then(|it| it.directory_of(self.node)) != Some(Uuid::LOST_DIRECTORY) {
+        // The controller already counts a replica in a lost or missing directory as offline.
+        if !self.directories.is_gone(partition.and_then(|it| it.directory_of(self.node))) {
             self.report_lost(replica);
         }
     }
