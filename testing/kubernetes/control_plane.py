@@ -35,8 +35,9 @@ class Helm:
     def attempt(self, *words: str | Path, values: Json | None = None) -> tuple[int, str]:
         command = [self.program, *words, "--namespace", NAMESPACE]
         done = subprocess.run(
-            command + (["--values", "-"] if values else []),
-            input=json.dumps(values),
+            command + ([] if values is None else ["--values", "-"]),
+            # Most suites run without authentication.
+            input=json.dumps({"insecure": True} | (values or {})),
             env={"HOME": str(self.scratch), "KUBECONFIG": str(self.scratch / "kubeconfig")},
             capture_output=True,
             text=True,

@@ -25,6 +25,7 @@ SECURE = {"tls": {"secretName": "tls"}, "auth": {"nodeSecret": "node"}}
 REGISTRY: Json = {"schemaRegistry": {"enabled": True}}
 INVALID_VALUES: list[tuple[Json, str]] = [
     ({"replica": 3}, "'replica' not allowed"),
+    ({"insecure": False}, "or for a trial set insecure=true"),
     ({"replicas": 2}, "two nodes tolerate no failure"),
     ({"controllers": {"replicas": 2}}, "/controllers/replicas"),
     ({"balancer": {"mode": False}}, "/balancer/mode"),
@@ -50,7 +51,9 @@ def values(helm: Helm) -> None:
         helm.run("lint", "--strict", CHART, values=valid)
         first, second = (helm.run("template", NAME, CHART, values=valid) for _ in range(2))
         assert first == second, "the chart renders random values"
-        assert "podAntiAffinity" in first, "pods on machines without a zone are not spread"
+        assert "topologyKey: kubernetes.io/hostname" in first, "pods may share a machine"
+    helm.run("template", NAME, CHART, values=SECURE | {"insecure": False})
+    helm.run("template", NAME, CHART, "--is-upgrade", values={"insecure": False})
     manual = (REPOSITORY / "docs/reference/configuration.md").read_text()
     secrets = set(re.findall(r"^\| `(\S+)` \| password \|", manual, re.MULTILINE)) - CERTIFICATES
     assert secrets, "the manual lists no passwords"
@@ -102,7 +105,8 @@ def check_dependency(helm: Helm) -> None:
     chart = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [dependency]}
     (parent / "Chart.yaml").write_text(json.dumps(chart))
     for own, is_rendered in [({}, True), ({"enabled": True}, True), ({"enabled": False}, False)]:
-        rendered = helm.run("template", "shop", parent, values={"milena": own, "global": {"a": 1}})
+        given = {"milena": own | {"insecure": True}, "global": {"a": 1}}
+        rendered = helm.run("template", "shop", parent, values=given)
         assert ("kind: StatefulSet" in rendered) == is_rendered, own
     print("ok: a parent chart turns this one on and off with `enabled`")
 

@@ -61,6 +61,14 @@ racks:
   # Sets broker.rack to the pod's zone, and spreads the pods evenly. Needs Kubernetes 1.35.
   fromZone: false
 
+# The pods are spread evenly over the machines, and a pod waits if its machine has no capacity. With
+# true, they only prefer different machines, so one machine may hold all replicas of a partition.
+shareMachines: false
+
+# Allows an installation without `auth`, in which every pod that reaches the brokers can read and
+# delete everything. Authentication cannot be turned on later.
+insecure: false
+
 tls:
   # A Secret with tls.key, tls.crt and ca.crt. Whether there is one is fixed.
   secretName: ""
@@ -136,7 +144,7 @@ podAnnotations: {}
 podLabels: {}
 nodeSelector: {}
 tolerations: []
-# By default the pods prefer different machines. A preferred podAntiAffinity here replaces that.
+# A preferred podAntiAffinity here replaces the preference for different machines.
 affinity: {}
 priorityClassName: ""
 extraEnv: []

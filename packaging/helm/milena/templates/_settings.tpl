@@ -14,11 +14,12 @@
   "milena.balance.mode" .Values.balancer.mode
   "http.listeners" "http://:9644" }}
 {{- $defaults := dict }}
-{{- if ge (int .Values.replicas) 3 }}
+{{- if not (kindIs "invalid" .Values.featureLevel) }}
+{{- /* From level 7 on, the nodes' own defaults give the same. */}}
+{{- if and (ge (int .Values.replicas) 3) (lt (int .Values.featureLevel) 7) }}
 {{- $defaults = dict "default.replication.factor" 3 "min.insync.replicas" 2 }}
 {{- end }}
 {{- /* Only a new cluster reads milena.initial.version, so no upgrade raises a level through it. */}}
-{{- if not (kindIs "invalid" .Values.featureLevel) }}
 {{- $lowestLevel := ternary 6 0 (not (empty (get .Values.config "milena.zookeeper.listeners"))) }}
 {{- $_ := set $defaults "milena.initial.version" (max $lowestLevel (int .Values.featureLevel)) }}
 {{- end }}

@@ -32,7 +32,7 @@ spec:
     spec:
       {{- include "milena.podSettings" $ | nindent 6 }}
       terminationGracePeriodSeconds: {{ int $values.terminationGracePeriodSeconds }}
-      {{- /* Not a second spread constraint: machines without a zone label would disable both. */}}
+      {{- /* Not a second soft spread constraint: machines without a zone label would disable both. */}}
       {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" $selector) }}
       {{- $apart := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $term)) }}
       affinity: {{ merge ($values.affinity | default dict | deepCopy) (dict "podAntiAffinity" $apart) | toJson }}
@@ -41,6 +41,14 @@ spec:
           maxSkew: 1
           whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" $values.racks.fromZone }}
           labelSelector: {matchLabels: {{ toJson $selector }}}
+        {{- if not $values.shareMachines }}
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          # Otherwise a tainted machine, such as the control plane, would count as an empty one.
+          nodeTaintsPolicy: Honor
+          labelSelector: {matchLabels: {{ toJson $selector }}}
+        {{- end }}
       containers:
         - name: milena
           {{- include "milena.containerSettings" $ | nindent 10 }}

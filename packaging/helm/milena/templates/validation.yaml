@@ -38,6 +38,10 @@
 {{- if and $values.serviceMonitor.enabled $values.auth.nodeSecret (not $values.serviceMonitor.basicAuthSecret) }}
 {{- fail "with auth, Prometheus needs serviceMonitor.basicAuthSecret" }}
 {{- end }}
+{{- /* An existing installation has made this choice, and cannot change it. */}}
+{{- if and .Release.IsInstall (not $values.auth.nodeSecret) (not $values.insecure) }}
+{{- fail "without authentication, every pod that reaches the brokers can read and delete everything, and it cannot be turned on later; set tls.secretName and auth.nodeSecret (docs/start/kubernetes.md), or for a trial set insecure=true" }}
+{{- end }}
 {{- /* Where Helm cannot look this up, the API server rejects the changed selector instead. */}}
 {{- $layout := include "milena.layout" . }}
 {{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "selector" "matchLabels" "milena/layout" $layout }}
