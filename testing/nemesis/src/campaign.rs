@@ -18,7 +18,7 @@ const ROWS: &str = include_str!("../campaigns.toml");
 pub struct Campaign {
     /// A row of campaigns.toml. Options replace its values.
     pub row: Option<String>,
-    /// `production`, `combined` or `plain`, with options such as `plain:nodes=5`.
+    /// `production`, `combined`, `plain` or `manual`, with options such as `plain:nodes=5`.
     #[arg(long, default_value = "production")]
     pub topology: Spec,
     /// The workloads, such as `records:rate=200,queues`, or `none`.

@@ -12,7 +12,7 @@ use crate::campaign::{BrokerName, Campaign};
 use crate::cluster::broker::BrokerProgram;
 use crate::cluster::needs::ClusterNeeds;
 use crate::cluster::topology::Topology;
-use crate::cluster::{metrics, milena};
+use crate::cluster::{inspect, metrics, milena};
 use crate::deployment::{self, Deployment, DeploymentPlan};
 use crate::error::RunResult;
 use crate::fault::contract::Effect;
@@ -64,6 +64,10 @@ impl<'a> Run<'a> {
         }
         let workloads = Workloads::create(&campaign.workloads, &mut needs)?;
         needs.settings.extend_from_slice(&campaign.set);
+        topology.check_manual_setup(&needs)?;
+        if topology.follows_manual && campaign.durable {
+            return Err("the topology `manual` takes no settings, and --durable is one".into());
+        }
         let mut random = Rng::new(campaign.seed);
         let schedule = FaultSchedule::new(faults, campaign.in_order, random.fork());
         Ok(Self { campaign, topology, needs, workloads, schedule, random })
@@ -103,7 +107,11 @@ impl<'a> Run<'a> {
         plan.directory = directory()?;
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-        let outcome = Deployment::start(&plan, runtime.handle()).and_then(|deployment| {
+        let deployment = match self.topology.grows {
+            true => Deployment::start_first_node(&plan),
+            false => Deployment::start(&plan, runtime.handle()),
+        };
+        let outcome = deployment.and_then(|deployment| {
             let context = self.context(&deployment, runtime.handle(), plan.directory, tools);
             self.exercise(deployment, &context)
         });
@@ -125,6 +133,9 @@ impl<'a> Run<'a> {
             ("min.insync.replicas", in_sync.as_str()),
             ("message.timestamp.after.max.ms", TIMESTAMP_AFTER_MAX_MS),
         ];
+        if cluster.follows_manual() {
+            configs.clear();
+        }
         configs.extend(campaign.durable.then_some(("flush.messages", "1")));
         configs.extend(topics::TIER_CONFIGS.into_iter().filter(|_| is_tiered));
         WorkloadContext {
@@ -144,14 +155,21 @@ impl<'a> Run<'a> {
 
     fn exercise(
         mut self,
-        deployment: Deployment,
+        mut deployment: Deployment,
         context: &WorkloadContext,
     ) -> RunResult<RunOutcome> {
         let campaign = self.campaign;
         self.workloads.start(None, context)?;
         // Recovery is judged by this topic, also if no workload uses it.
         topics::create(context, &topics::describe(context, TOPIC, 6))?;
-        let probe = ControllerProbe::begin(context)?;
+        if self.topology.grows {
+            self.workloads.await_progress()?;
+            deployment.complete(&context.runtime)?;
+            inspect::await_growth(&context.cluster, TOPIC)?;
+        }
+        // The probe would give its topic a setting.
+        let probe = (!self.topology.follows_manual).then(|| ControllerProbe::begin(context));
+        let probe = probe.transpose()?.unwrap_or_default();
         let mut runner = FaultRunner {
             watch: deployment.watch(&context.runtime, TOPIC, context.slowdown),
             deployment,

@@ -126,6 +126,8 @@ impl FaultRunner {
             let leader =
                 if is_aimed { inspect::find_leader(&access, &topic, except)? } else { None };
             let aim = if options.take("at-controller", false)? { controller } else { leader };
+            let named = Some(NodeId(options.take("node", 0)?)).filter(|node| node.0 > 0);
+            let aim = named.or(aim);
             let Some(victim) = self.choose_victim(fault, taken, aim, &mut random) else {
                 continue;
             };

@@ -47,6 +47,7 @@ pub struct ClusterAccess {
     /// Every address that a broker can have, including an unused one.
     addresses: Vec<ClusterNode>,
     broker_count: usize,
+    follows_manual: bool,
     /// What the paths of the clients' files begin with.
     file_stem: PathBuf,
     credentials: Option<Credentials>,
@@ -62,6 +63,7 @@ impl ClusterAccess {
             program: members.options().broker.clone(),
             addresses: members.broker_addresses(),
             broker_count: members.nodes().iter().filter(|node| node.is_broker).count(),
+            follows_manual: members.options().follows_manual,
             file_stem: file_stem.to_owned(),
             credentials: None,
             zookeeper_identity: security.map(ClusterSecurity::zookeeper_identity),
@@ -154,8 +156,19 @@ impl ClusterAccess {
         self.broker_count
     }
 
+    /// Returns this access for a client that knows only the addresses of these brokers.
+    pub fn through(&self, brokers: Vec<ClusterNode>) -> Self {
+        Self { broker_count: brokers.len(), addresses: brokers, ..self.clone() }
+    }
+
+    /// Returns whether neither the nodes nor the topics may have settings.
+    pub fn follows_manual(&self) -> bool {
+        self.follows_manual
+    }
+
+    /// Returns the replication factor to request for a topic. With -1, the cluster decides.
     pub fn replication_factor(&self) -> i16 {
-        self.broker_count.min(3) as i16
+        if self.follows_manual { -1 } else { self.broker_count.min(3) as i16 }
     }
 
     pub fn min_in_sync(&self) -> usize {

@@ -10,6 +10,7 @@ use crate::error::RunResult;
 use crate::retry::retry_for;
 
 const FINDING_TIMEOUT: Duration = Duration::from_secs(15);
+const GROWTH_TIMEOUT: Duration = Duration::from_secs(60);
 const FINDING_PAUSE: Duration = Duration::from_secs(1);
 
 /// Returns the leader of a topic's first partition that `except` does not lead.
@@ -24,6 +25,18 @@ pub fn find_leader(
     })?;
     let mut leaders = topic.partitions.iter().filter_map(|it| it.leader).map(|id| NodeId(id.0));
     Ok(leaders.find(|leader| Some(*leader) != except))
+}
+
+/// Waits until each partition of a topic has three in-sync replicas, or one on every broker.
+pub fn await_growth(access: &ClusterAccess, name: &str) -> RunResult {
+    let wanted = access.broker_count().min(3);
+    retry_for(GROWTH_TIMEOUT, FINDING_PAUSE, || -> RunResult {
+        let topic = block_on(async { Ok(access.connect().await?.topic(name, false).await?) })?;
+        match topic.partitions.iter().find(|it| it.isr.len() < wanted) {
+            Some(it) => Err(format!("{name} has not grown with the cluster: {it:?}").into()),
+            None => Ok(()),
+        }
+    })
 }
 
 /// Waits until `milena cluster health` has a finding of a kind that names a subject, such as

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use super::broker::BrokerProgram;
+use super::manual;
 use super::plan::ClusterNode;
 use super::properties::{self, QuorumKind};
 use super::secure::ClusterSecurity;
@@ -23,6 +24,8 @@ pub struct LaunchOptions {
     pub has_zookeeper: bool,
     /// Whether each start gets a mount namespace of its own, as in a container.
     pub has_new_mounts: bool,
+    /// Whether the nodes have only the commands of the manual.
+    pub follows_manual: bool,
 }
 
 impl LaunchOptions {
@@ -37,6 +40,9 @@ impl LaunchOptions {
 
     /// Renders the settings file of one of `nodes`.
     pub fn settings_text(&self, node: &ClusterNode, nodes: &[ClusterNode]) -> String {
+        if self.follows_manual {
+            return manual::settings(node, nodes).join("\n");
+        }
         let services = self.broker.milena_binary().map(|_| self.service_settings(node));
         let more = [services.unwrap_or_default(), self.settings.clone()].concat();
         properties::text(node, nodes, self.quorum_of(node), self.security.as_ref(), &more)

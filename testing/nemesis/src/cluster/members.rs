@@ -13,7 +13,7 @@ use super::memory::MemoryLimit;
 use super::plan::{ClusterNode, NodeId};
 use super::process::ChildProcess;
 use super::properties::QuorumKind;
-use super::{clock, milena};
+use super::{clock, manual, milena};
 use crate::{namespace, tool};
 
 /// How long a node may take to exit after SIGTERM.
@@ -150,14 +150,23 @@ impl NodeProcesses {
 
     /// Starts a node unless it is running. The calling thread must outlive the node.
     pub fn start(&mut self, id: NodeId) -> io::Result<()> {
-        let node = self.node(id)?;
         if self.running.contains_key(&id) {
             return Ok(());
+        }
+        let arguments = self.join_arguments(self.node(id)?)?;
+        self.start_with(id, &arguments)
+    }
+
+    /// Starts a stopped node once with other arguments. Their settings override its own.
+    pub fn start_with(&mut self, id: NodeId, arguments: &[String]) -> io::Result<()> {
+        let node = self.node(id)?;
+        if self.running.contains_key(&id) {
+            return Err(io::Error::other(format!("node {} has not stopped cleanly", id.0)));
         }
         self.write_settings(node)?;
         let previous = self.options.previous.as_ref().filter(|_| self.rolled_back.contains(&id));
         let mut command = previous.unwrap_or(&self.options.broker).command(node);
-        command.args(self.join_arguments(node)?);
+        command.args(arguments);
         if let Some(count) = self.open_files {
             let mut limited = tool::find("prlimit");
             limited.arg(format!("--nofile={count}"));
@@ -189,6 +198,9 @@ impl NodeProcesses {
 
     /// Returns the arguments that make a node part of the cluster, if its settings do not.
     fn join_arguments(&self, node: &ClusterNode) -> io::Result<Vec<String>> {
+        if self.options.follows_manual {
+            return Ok(manual::join_arguments(node, &self.nodes));
+        }
         if self.options.quorum_of(node) != QuorumKind::Join || !node.is_new() {
             return Ok(Vec::new());
         }
@@ -285,10 +297,15 @@ impl NodeProcesses {
 
     /// Returns whether a node has exited deliberately, because a segment lacks journaled bytes.
     pub fn has_requested_replay(&self, id: NodeId, status: ExitStatus) -> bool {
+        let reason = "which a restart restores from the journal";
+        status.code() == Some(1) && self.latest_output(id).contains(reason)
+    }
+
+    /// Returns the output of a node since its latest start.
+    pub fn latest_output(&self, id: NodeId) -> String {
         let log = self.node(id).and_then(|node| fs::read(node.log())).unwrap_or_default();
         let latest = self.log_starts.get(&id).and_then(|start| log.get(*start..));
-        let text = String::from_utf8_lossy(latest.unwrap_or_default());
-        status.code() == Some(1) && text.contains("which a restart restores from the journal")
+        String::from_utf8_lossy(latest.unwrap_or_default()).into_owned()
     }
 
     /// Returns the last lines of a node's output.

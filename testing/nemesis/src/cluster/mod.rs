@@ -7,6 +7,7 @@ pub mod cpu;
 pub mod inspect;
 pub mod kafka;
 pub mod launch;
+pub mod manual;
 pub mod members;
 pub mod memory;
 pub mod metrics;

@@ -24,4 +24,19 @@ pub struct ClusterNeeds {
     pub faulty_network: bool,
     /// The nodes run with `--secure`.
     pub built_in_ca: bool,
+    /// The topology `manual`.
+    pub manual_setup: bool,
+    /// An address and a directory for a copy of each node.
+    pub copies: bool,
+}
+
+impl ClusterNeeds {
+    /// Returns whether the nodes need a setting that the manual's commands lack.
+    pub fn has_settings(&self) -> bool {
+        let services = [self.store, self.registry, self.zookeeper, self.mirror_nodes > 0];
+        !self.settings.is_empty()
+            || services.contains(&true)
+            || self.spare_address
+            || self.built_in_ca
+    }
 }

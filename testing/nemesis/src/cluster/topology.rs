@@ -16,6 +16,9 @@
 //! | `same-mounts`: a start does not get new mounts | false | false | false |
 //!
 //! The options of a [`VolumeSpec`] apply too.
+//!
+//! `manual` has the commands of [the manual](super::manual), and no setting on a node or a topic.
+//! With `grows`, the workloads start on its first node, before the others join.
 
 use std::io;
 use std::path::Path;
@@ -48,6 +51,9 @@ pub struct Topology {
     pub open_files: u64,
     pub is_on_loopback: bool,
     pub has_new_mounts: bool,
+    pub follows_manual: bool,
+    /// Whether the other nodes join only once the first one has the workloads' topics.
+    pub grows: bool,
     pub volumes: VolumeSpec,
 }
 
@@ -61,11 +67,14 @@ impl Topology {
             "production" => (3, 3, 2, "static", "external-ca", 256),
             "combined" => (0, 0, 1, "join", "external-ca", 256),
             "plain" => (0, 0, 1, "static", "none", 0),
+            "manual" => (0, 0, 1, "join", "none", 0),
             name => {
-                return Err(format!("no topology {name}: use production, combined or plain").into());
+                let names = "production, combined, plain or manual";
+                return Err(format!("no topology {name}: use {names}").into());
             }
         };
-        let has_one_listener = spec.name() == "combined";
+        let follows_manual = spec.name() == "manual";
+        let has_one_listener = spec.name() == "combined" || follows_manual;
         let (brokers, controllers) =
             (spec.take("nodes", 3)?, spec.take("controllers", controllers)?);
         let topology = Self {
@@ -81,6 +90,8 @@ impl Topology {
             open_files: spec.take("open-files", 0)?,
             is_on_loopback: spec.take("loopback", false)?,
             has_new_mounts: !spec.take("same-mounts", false)?,
+            follows_manual,
+            grows: follows_manual && spec.take("grows", false)?,
             volumes: VolumeSpec::parse(spec)?,
         };
         if [brokers, controllers + topology.combined_nodes, topology.directories].contains(&0) {
@@ -93,6 +104,19 @@ impl Topology {
             return Err("dedicated controllers need their own listener: one-listener=false".into());
         }
         Ok(topology)
+    }
+
+    /// Fails if a run claims to have no settings, but needs some, or the other way round.
+    pub fn check_manual_setup(&self, needs: &ClusterNeeds) -> RunResult {
+        let has_settings = needs.has_settings()
+            || (self.combined_nodes, self.racks, self.directories) != (self.node_count(), 0, 1)
+            || (self.quorum, self.security) != (QuorumKind::Join, SecurityKind::None)
+            || !self.has_one_listener;
+        match self.follows_manual {
+            true if has_settings => Err("the topology `manual` takes no settings".into()),
+            false if needs.manual_setup => Err("a fault needs the topology `manual`".into()),
+            _ => Ok(()),
+        }
     }
 
     /// Returns this topology with the quorum and the security that a run needs.

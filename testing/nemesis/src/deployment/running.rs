@@ -19,6 +19,8 @@ pub struct Deployment {
     /// The first cluster.
     pub members: NodeProcesses,
     pub mirror: Option<NodeProcesses>,
+    /// Where copies of the first cluster's nodes can run, if the run needs them.
+    pub copies: Vec<ClusterNode>,
     pub store: Option<ObjectStore>,
     /// The network namespaces, unless the nodes are on loopback.
     pub network: Option<VethNetwork>,
@@ -116,5 +118,16 @@ pub(super) fn check_health(members: &NodeProcesses, access: &ClusterAccess) -> i
         return Ok(());
     }
     let [brokers, voters] = [access.broker_count(), members.voter_count()].map(|it| it.to_string());
-    access.administer(&["cluster", "health", "--brokers", &brokers, "--voters", &voters]).map(drop)
+    let health = ["cluster", "health", "--brokers", &brokers, "--voters", &voters];
+    let Err(error) = access.administer(&health) else { return Ok(()) };
+    if !error.to_string().contains("had the CA's key") {
+        return Err(error);
+    }
+    // A rotation after each removed voter would outlast the CA of running Java clients.
+    let output = access.command(&health)?.arg("--json").output()?;
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    let is_about_key =
+        |it: &serde_json::Value| it["kind"] == "removed nodes with the key of the CA";
+    let is_tolerated = report["findings"].as_array().is_some_and(|it| it.iter().all(is_about_key));
+    if is_tolerated { Ok(()) } else { Err(error) }
 }

@@ -12,19 +12,20 @@ use tokio::runtime::Handle;
 use super::plan::DeploymentPlan;
 use super::running::{Deployment, check_health};
 use crate::cluster::access::ClusterAccess;
-use crate::cluster::clock;
 use crate::cluster::launch::LaunchOptions;
 use crate::cluster::members::NodeProcesses;
 use crate::cluster::plan::{ClusterNode, NodeId};
 use crate::cluster::secure::{ClusterSecurity, SecurityKind};
 use crate::cluster::store::ObjectStore;
 use crate::cluster::topology::Topology;
+use crate::cluster::{clock, manual};
 use crate::error::RunResult;
 use crate::namespace;
 use crate::network::wires::{HOST_ADDRESS, VethNetwork};
 use crate::volume::Volume;
 
 const FIRST_SPARE_ID: NodeId = NodeId(51);
+const FIRST_COPY_ID: NodeId = NodeId(61);
 const FIRST_MIRROR_ID: NodeId = NodeId(101);
 /// How long each step of a cluster's first start may take.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
@@ -38,8 +39,23 @@ impl Deployment {
     /// When a cluster does not start, or this machine lacks one of the plan's needs.
     pub fn start(plan: &DeploymentPlan, runtime: &Handle) -> RunResult<Self> {
         let mut deployment = Self::prepare(plan)?;
-        deployment.start_missing()?;
-        let Self { members, access, mirror, mirror_access, .. } = &mut deployment;
+        deployment.complete(runtime).map(|()| deployment)
+    }
+
+    /// Like [`Self::start`], but starts only the first node. [`Self::complete`] adds the others.
+    pub fn start_first_node(plan: &DeploymentPlan) -> RunResult<Self> {
+        let mut deployment = Self::prepare(plan)?;
+        start_alone(&mut deployment.members, NodeId(1)).map(|()| deployment)
+    }
+
+    /// Starts what has never run, and returns when all brokers serve.
+    pub fn complete(&mut self, runtime: &Handle) -> RunResult {
+        // The cluster numbers such nodes in the order in which they join.
+        if self.members.options().follows_manual {
+            self.node_ids().into_iter().try_for_each(|id| start_alone(&mut self.members, id))?;
+        }
+        self.start_missing()?;
+        let Self { members, access, mirror, mirror_access, .. } = self;
         for (members, access) in
             [(members, access)].into_iter().chain(mirror.iter_mut().zip(mirror_access))
         {
@@ -49,7 +65,7 @@ impl Deployment {
                 await_step(members, |members| Ok(check_health(members, access)?))?;
             }
         }
-        Ok(deployment)
+        Ok(())
     }
 
     /// Creates the network, the volumes and the files, without starting any process. Its
@@ -58,11 +74,18 @@ impl Deployment {
         let mut setup = DeploymentSetup::new(plan)?;
         let mut nodes = setup.plan_nodes()?;
         let network = setup.create_network(&mut nodes)?;
+        if network.is_some() && setup.topology.follows_manual {
+            for node in &mut nodes {
+                node.client_port = manual::DEFAULT_PORT;
+                node.internal_port = manual::DEFAULT_PORT;
+            }
+        }
         let host = if network.is_some() { HOST_ADDRESS } else { Ipv4Addr::LOCALHOST };
         let minio = plan.minio.as_deref().filter(|_| plan.needs.store);
         let store = minio.map(|it| ObjectStore::prepare(it, &setup.directory, host)).transpose()?;
 
         let mirror_nodes = nodes.split_off(nodes.len() - plan.needs.mirror_nodes);
+        let copies = nodes.split_off(nodes.len() - setup.copy_count());
         let mut options = setup.launch_options("cluster", &nodes)?;
         options.previous.clone_from(&plan.previous);
         options.settings.splice(..0, store.iter().flat_map(ObjectStore::node_settings));
@@ -80,6 +103,7 @@ impl Deployment {
         Ok(Self {
             members,
             mirror,
+            copies,
             store,
             network,
             unavailable: setup.unavailable,
@@ -101,8 +125,9 @@ struct DeploymentSetup<'a> {
 
 impl<'a> DeploymentSetup<'a> {
     fn new(plan: &'a DeploymentPlan) -> RunResult<Self> {
+        plan.topology.check_manual_setup(&plan.needs)?;
         let mut topology = plan.topology.adapted_to(&plan.needs);
-        if topology.security != SecurityKind::None || plan.needs.store {
+        if topology.security != SecurityKind::None || plan.needs.store || topology.follows_manual {
             plan.broker.milena_binary()?;
         }
         let mut unavailable = Vec::new();
@@ -127,7 +152,11 @@ impl<'a> DeploymentSetup<'a> {
         outcome.ok()
     }
 
-    /// Plans the first cluster, its unused addresses, and the mirror, in this order.
+    fn copy_count(&self) -> usize {
+        if self.plan.needs.copies { self.topology.node_count() } else { 0 }
+    }
+
+    /// Plans the first cluster, its unused addresses, its copies, and the mirror, in this order.
     fn plan_nodes(&self) -> io::Result<Vec<ClusterNode>> {
         let plan = |first, brokers, dedicated_controllers| {
             let topology = Topology {
@@ -142,6 +171,7 @@ impl<'a> DeploymentSetup<'a> {
         let groups = [
             self.topology.plan_nodes(NodeId(1), &self.directory)?,
             plan(FIRST_SPARE_ID, spares, spares.min(self.topology.dedicated_controllers))?,
+            plan(FIRST_COPY_ID, self.copy_count(), 0)?,
             plan(FIRST_MIRROR_ID, self.plan.needs.mirror_nodes, 0)?,
         ];
         Ok(groups.concat())
@@ -172,6 +202,7 @@ impl<'a> DeploymentSetup<'a> {
             settings: links.into_iter().chain(needs.settings.clone()).collect(),
             clock_library: needs.own_clocks.then(clock::find_library).transpose()?,
             security: ClusterSecurity::create(self.topology.security, keys, nodes)?,
+            follows_manual: self.topology.follows_manual,
             has_registry: needs.registry,
             has_zookeeper: needs.zookeeper,
             has_new_mounts: self.topology.has_new_mounts
@@ -211,6 +242,15 @@ impl<'a> DeploymentSetup<'a> {
         }
         Ok(())
     }
+}
+
+/// Starts a node, and waits until it has its id.
+fn start_alone(members: &mut NodeProcesses, id: NodeId) -> RunResult {
+    members.start(id)?;
+    await_step(members, |members| match members.node(id)?.is_new() {
+        true => Err(format!("node {} has not joined", id.0).into()),
+        false => Ok(()),
+    })
 }
 
 async fn check_brokers(access: &ClusterAccess) -> RunResult {

@@ -10,6 +10,7 @@ const FAMILIES: &[&[Fault]] = &[
     super::disk::FAULTS,
     super::disk::SCENARIOS,
     super::membership::FAULTS,
+    super::mistake::FAULTS,
     super::certificate::FAULTS,
     super::clock::FAULTS,
     super::network::FAULTS,

@@ -7,6 +7,7 @@ pub mod contract;
 pub mod disk;
 pub mod membership;
 pub mod mirror;
+pub mod mistake;
 pub mod network;
 pub mod process;
 pub mod release;

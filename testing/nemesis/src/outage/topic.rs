@@ -29,7 +29,9 @@ pub(super) fn create(context: &WorkloadContext) -> RunResult<i32> {
     let partitions = context.cluster.broker_count() * PARTITIONS_PER_BROKER;
     let mut topic = topics::describe(context, TOPIC, partitions.try_into()?);
     topic.configs.retain(|(key, _)| INHERITED.contains(&key.as_str()));
-    topic.configs.extend(CONFIGS.map(|(key, value)| (key.into(), value.into())));
+    if !context.cluster.follows_manual() {
+        topic.configs.extend(CONFIGS.map(|(key, value)| (key.into(), value.into())));
+    }
     topics::create(context, &topic)?;
     retry_for(TIMEOUT, PAUSE, || context.runtime.block_on(spread_leaders(context)))?;
     Ok(topic.partitions)
