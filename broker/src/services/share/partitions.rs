@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_coordinators::share::partition::{AppendTimes, ShareInput};
+use milena_coordinators::share::partition::{
+    AppendTimes, ClosedRecords, ShareInput, SharePartition,
+};
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -23,6 +25,8 @@ use super::partition::LiveSharePartition;
 
 /// The pause before the state of a share partition is read again after an error.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// The most share partitions whose isolation of closed records outlasts their members.
+const MAX_ISOLATIONS: usize = 10_000;
 
 pub struct SharePartitions {
     context: Arc<ShareContext>,
@@ -39,6 +43,9 @@ struct ShareTable {
     /// What was known of the log when the last member of a group with a delivery delay left.
     /// Otherwise the delay would start again, and brief members would never get a record.
     append_times: BTreeMap<SharePartitionKey, (LeaderEpoch, AppendTimes)>,
+    /// The records with which members had closed when the last one left. The only worker of a group
+    /// would otherwise get the same response after each restart.
+    closed: BTreeMap<SharePartitionKey, ClosedRecords>,
 }
 
 /// Keeps the share partitions of a group loaded. Dropping it releases no records.
@@ -156,11 +163,17 @@ impl SharePartitions {
             assert!(matches!(entry, Some(ShareEntry::Loading)), "a share partition loads twice");
             let is_wanted = table.groups.contains_key(&key.group);
             match loaded {
-                Ok(machine) => {
+                Ok((mut machine, mark)) => {
+                    machine.resume_isolation(table.closed.get(&key).cloned().unwrap_or_default());
                     let context = Arc::clone(&self.context);
                     let led = (partition, epoch);
-                    let live =
-                        LiveSharePartition::new(key.clone(), led, context, machine, is_wanted);
+                    let live = LiveSharePartition::new(
+                        key.clone(),
+                        led,
+                        context,
+                        (machine, mark),
+                        is_wanted,
+                    );
                     let live = Arc::new(live);
                     table.entries.insert(key.clone(), ShareEntry::Live(Arc::clone(&live)));
                     Some(live)
@@ -215,6 +228,7 @@ impl SharePartitions {
         table.groups.remove(group);
         for live in table.of_group(group) {
             table.append_times.extend(live.append_times().map(|times| (live.key().clone(), times)));
+            table.keep_closed(live.key(), live.inspect(SharePartition::closed_records));
             live.want(false);
         }
         table.append_times.retain(|key, (epoch, _)| self.is_delayed_in(key, *epoch));
@@ -262,6 +276,17 @@ impl SharePartitions {
 }
 
 impl ShareTable {
+    fn keep_closed(&mut self, key: &SharePartitionKey, closed: ClosedRecords) {
+        self.closed.remove(key);
+        if closed.is_empty() {
+            return;
+        }
+        if self.closed.len() >= MAX_ISOLATIONS {
+            self.closed.pop_first();
+        }
+        self.closed.insert(key.clone(), closed);
+    }
+
     fn of_group(&self, group: &Text) -> Vec<Arc<LiveSharePartition>> {
         let first = SharePartitionKey {
             group: group.clone(),

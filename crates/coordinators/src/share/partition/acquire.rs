@@ -23,6 +23,8 @@ struct AcquiredRecords {
     bytes: usize,
     /// The size of the batches skipped since then, which would be wasted space in the response.
     skipped_bytes: usize,
+    /// The most records in all, if a member has closed with some of them.
+    limit: Option<i64>,
 }
 
 impl AcquiredRecords {
@@ -264,6 +266,9 @@ impl<R: ShareRules> SharePartition<R> {
         acquired: &mut AcquiredRecords,
     ) -> bool {
         let span = batch.first..batch.end;
+        if !self.closed.is_empty() {
+            self.start_pauses(now, &span);
+        }
         let leaves = |delivery: &Delivery| {
             wanted.range.leaves_returned && delivery.is_returned_by(&wanted.request.member, now)
         };
@@ -292,6 +297,14 @@ impl<R: ShareRules> SharePartition<R> {
             if wanted.mode == AcquireMode::RecordLimit {
                 most = most.min(wanted.request.max_records - acquired.records);
             }
+            let mut is_isolated = false;
+            if acquired.limit.is_some() || !self.closed.is_empty() {
+                let fitting = self.closed.fit(&found, acquired.records, &mut acquired.limit);
+                if fitting == 0 {
+                    return false;
+                }
+                (most, is_isolated) = (most.min(fitting), fitting < count(&found));
+            }
             found = overlap(&found, &(found.start..found.start.plus(most)));
             self.ranges.update(found.clone(), |delivery| {
                 assert!(delivery.phase == DeliveryPhase::Available, "a record is acquired twice");
@@ -304,7 +317,7 @@ impl<R: ShareRules> SharePartition<R> {
             acquired.add(&found, before.saturating_add(1), wanted.batch_size);
             let is_full = wanted.mode == AcquireMode::RecordLimit
                 && acquired.records >= wanted.request.max_records;
-            if alone.is_some() || is_full {
+            if alone.is_some() || is_isolated || is_full {
                 return false;
             }
         }

@@ -48,7 +48,8 @@ pub enum ShareInput {
     /// A member has lost its connection, its session or its membership.
     MemberLeft(Text),
     /// A member has closed its session, or left the group on its own. It may never have seen the
-    /// records that it held, so they get their attempt back, and no backoff.
+    /// records that it held, so they get their attempt back, and no backoff. In case one of
+    /// them is the cause, they return in smaller responses after repeated closes.
     MemberClosed(Text),
     LogStart(Offset),
     /// The log has grown to this end offset. Only a delivery delay needs this input.

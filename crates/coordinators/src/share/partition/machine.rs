@@ -9,6 +9,7 @@
 //! | no record ends unnoticed | it is accepted, gets a dead letter, or is reported as dropped |
 //! | an undeliverable record is not lost | it is archived once its dead letter is written, if the group has dead letters |
 //! | a record fails a limited number of times | an orderly close is no failure; the last attempt delivers it alone, so that it cannot cause others to fail |
+//! | a record that makes members close holds up no other | the records of repeated closes return in ever smaller responses, and at last after a pause |
 //! | no record is early | a backoff or a delay runs from a time by which the failure or the append had happened, and a delivery time is compared with a fresh reading of the clock |
 //! | a key's records are delivered in order | with key order, each waits until the one before it is deleted or stored as not deliverable |
 //! | the number of ranges is bounded | by the lock limit, because finished and waiting neighbours are merged |
@@ -23,6 +24,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset};
 use super::delay::{AppendTimes, DeliveryDelay};
 use super::drops::{DropReason, DroppedRecords};
 use super::input::{ShareInput, ShareOutput};
+use super::isolation::{ClosedRecords, is_pause};
 use super::key_index::KeyIndex;
 use super::letter_queue::DeadLetterQueue;
 use super::letters::DeadLetterCause;
@@ -74,6 +76,7 @@ pub struct SharePartition<R = KafkaShareRules> {
     pub(super) keys: KeyIndex,
     /// The records that an operator has dropped while members held them.
     pub(super) revoked: OffsetSpans,
+    pub(super) closed: ClosedRecords,
     /// Whether the current step must wake a fetch.
     pub(super) has_news: bool,
     /// What the current step must report.
@@ -101,6 +104,7 @@ impl<R: ShareRules> SharePartition<R> {
             scan: ScanProgress { look_ahead: MAX_LOOK_AHEAD, clock: now, ..Default::default() },
             keys: KeyIndex::default(),
             revoked: OffsetSpans::default(),
+            closed: ClosedRecords::default(),
             has_news: false,
             drops: Vec::new(),
             delay: DeliveryDelay::new(append_times),
@@ -333,7 +337,8 @@ impl<R: ShareRules> SharePartition<R> {
         while let Some((until, span)) = self.ranges.next_lock()
             && R::is_over(until, now)
         {
-            self.free(span, true);
+            let has_failed = !self.ranges.around(span.start).is_some_and(|it| is_pause(it.1));
+            self.free(span, has_failed);
         }
     }
 
@@ -345,6 +350,10 @@ impl<R: ShareRules> SharePartition<R> {
             true => DeliveryPhase::Failed(self.next_write()),
             false => DeliveryPhase::Available,
         };
+        // Their delivery counts isolate them from now on.
+        if has_failed && !self.closed.is_empty() {
+            self.closed.remove(span.clone());
+        }
         if has_failed && !self.settings.has_dead_letters {
             self.note_drops_in(DropReason::DeliveryLimit, span.clone(), &|it| {
                 matches!(it.phase, DeliveryPhase::Acquired(_)) && R::is_spent(it.count, limit)
@@ -388,6 +397,10 @@ impl<R: ShareRules> SharePartition<R> {
                 }
                 _ => {}
             }
+        }
+        if !has_failed {
+            let acquired: Vec<_> = held.iter().filter(|it| it.1).map(|it| it.0.clone()).collect();
+            self.isolate(&acquired);
         }
         for (span, is_acquired) in held {
             if is_acquired {

@@ -11,6 +11,7 @@ mod drops;
 mod held;
 mod input;
 mod intervention;
+mod isolation;
 mod key_index;
 mod letter_queue;
 mod letters;
@@ -39,6 +40,7 @@ pub use input::{
     ReadRange, Scan, ScanRange, ScannedRecord, ShareInput, ShareOutput,
 };
 pub use intervention::InterventionError;
+pub use isolation::ClosedRecords;
 pub use letters::{DeadLetterCause, DeadLetters};
 pub use machine::{SharePartition, SharePartitionStart};
 pub use receipts::receipt_holder;

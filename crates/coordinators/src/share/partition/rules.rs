@@ -90,6 +90,11 @@ pub trait ShareRules {
         true
     }
 
+    /// Whether the records with which members keep closing return in smaller responses.
+    fn isolates_after_close() -> bool {
+        true
+    }
+
     /// Whether a record in its backoff blocks its key.
     fn blocks_key_during_backoff() -> bool {
         true

@@ -166,6 +166,15 @@ impl ShareRules for CloseFails {
     }
 }
 
+/// The records of a close return together.
+pub enum CloseRepeats {}
+
+impl ShareRules for CloseRepeats {
+    fn isolates_after_close() -> bool {
+        false
+    }
+}
+
 /// A record in its backoff unblocks its key.
 pub enum BackoffUnblocks {}
 

@@ -12,6 +12,7 @@
 //! | Q5 | Every acquired record is in its response |
 //! | Q6 | An eligible record within the look-ahead wakes a waiting fetch |
 //! | Q7 | Every job is accepted, waiting, a dead letter, or counted as dropped with the reason |
+//! | Q8 | From their second close on, records return in halved responses; they pause only later |
 //!
 //! A seed determines the whole run: `SHARE_PARTITION_SEEDS=N` runs that many,
 //! `SHARE_PARTITION_SEED=S` shows one.
@@ -57,6 +58,7 @@ fn every_record_is_finished_once_and_held_by_one_member() {
         "finished",
         "group came back",
         "in parts",
+        "isolated",
         "key advanced",
         "last delivery",
         "leader changed",
@@ -65,6 +67,7 @@ fn every_record_is_finished_once_and_held_by_one_member() {
         "look-ahead full",
         "member closed",
         "member left",
+        "paused",
         "refused",
         "renewed",
         "retried",
@@ -137,6 +140,7 @@ fn planted_bugs_are_found() {
         found::<bugs::ForgottenBackoff>("a new leader retries at once"),
         found::<bugs::ForgottenDelay>("a new leader takes all records for old"),
         found::<bugs::CloseFails>("an orderly close counts as a failed delivery"),
+        found::<bugs::CloseRepeats>("the records of a close return together"),
         found::<bugs::BackoffUnblocks>("a record in its backoff unblocks its key"),
         found::<bugs::UnstoredEndUnblocks>("a key advances before that is stored"),
         found::<bugs::StartPassesHeld>("the stored start passes held records"),

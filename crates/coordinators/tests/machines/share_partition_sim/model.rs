@@ -9,6 +9,9 @@ use crate::share_partition_sim::log::SimulatedLog;
 use crate::share_partition_sim::store::StateStore;
 use crate::share_partition_sim::waits::Wait;
 
+/// The member that holds a record while it pauses.
+pub const PAUSED: usize = usize::MAX;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     Available,
@@ -50,21 +53,30 @@ pub struct Entry {
     pub returned_by: Option<(usize, u64)>,
     /// Whether this leader has delivered it.
     pub was_delivered: bool,
+    /// The most records of its next response, after a member has closed with it.
+    pub max_records: Option<i64>,
 }
 
-const NEW: Entry =
-    Entry { count: 0, phase: Phase::Available, returned_by: None, was_delivered: false };
+const NEW: Entry = Entry {
+    count: 0,
+    phase: Phase::Available,
+    returned_by: None,
+    was_delivered: false,
+    max_records: None,
+};
 
 pub struct Model {
     pub entries: Vec<Entry>,
     pub settings: ShareSettings,
     /// When each offset last failed with each delivery count, under any leader.
     failures: BTreeMap<(i64, i16), u64>,
+    /// How often members have closed with each offset, under any leader.
+    pub closes: BTreeMap<i64, u32>,
 }
 
 impl Model {
     pub fn new(settings: ShareSettings) -> Self {
-        Self { entries: Vec::new(), settings, failures: BTreeMap::new() }
+        Self { entries: Vec::new(), settings, failures: BTreeMap::new(), closes: BTreeMap::new() }
     }
 
     pub fn grow(&mut self, end: i64) {
@@ -148,6 +160,7 @@ impl Model {
             return;
         }
         self.failures.insert((offset, entry.count), now);
+        entry.max_records = None;
         entry.phase = match entry.count >= settings.delivery_limit {
             true if settings.has_dead_letters => Phase::GivenUp { is_written: false },
             true => Phase::Dropped { is_written: false },
@@ -200,17 +213,25 @@ impl Model {
 
     pub fn tick(&mut self, now: u64) {
         for offset in 0..self.entries.len() as i64 {
-            if matches!(self.entry(offset).phase, Phase::Acquired { until, .. } if until <= now) {
-                self.free(now, offset, true);
+            if let Phase::Acquired { member, until } = self.entry(offset).phase
+                && until <= now
+            {
+                self.free(now, offset, member != PAUSED);
             }
         }
     }
 
     pub fn leave(&mut self, now: u64, former: usize, is_orderly: bool) {
-        for offset in 0..self.entries.len() as i64 {
-            if self.holds(former, offset) {
-                self.free(now, offset, !is_orderly);
+        let held: Vec<i64> =
+            (0..self.entries.len() as i64).filter(|at| self.holds(former, *at)).collect();
+        for offset in held.iter().copied() {
+            if is_orderly {
+                let (most, half) =
+                    (&mut self.entries[offset as usize].max_records, held.len() as i64 / 2);
+                *most = Some(if most.is_some() { half.max(1) } else { i64::MAX });
+                *self.closes.entry(offset).or_default() += 1;
             }
+            self.free(now, offset, !is_orderly);
         }
         for entry in &mut self.entries {
             if let Phase::Finishing { member, until, .. } = &mut entry.phase

@@ -1,5 +1,6 @@
 //! Retry backoff and delivery delay, with a simulated clock, log and share coordinator.
 
+mod isolation;
 mod scanning;
 
 use std::ops::Range;

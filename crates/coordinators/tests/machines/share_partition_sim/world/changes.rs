@@ -44,6 +44,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             self.log.delete_before(self.store.start + self.rng.below(20) as i64);
             self.meet("deleted without a leader");
         }
+        let closed = append_times.is_some().then(|| self.machine.closed_records());
         self.machine = SharePartition::begin(SharePartitionStart {
             start: state.start.unwrap_or(Offset::ZERO),
             state,
@@ -52,6 +53,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             now: ClockReading { instant: MonotonicTime(self.now), wall: self.wall() },
             append_times: append_times.unwrap_or_default(),
         });
+        self.machine.resume_isolation(closed.unwrap_or_default());
         self.machine.check_invariants();
         self.model.restore(&self.store, &self.log, (!has_times).then_some(self.now));
         if self.model.entries.iter().any(|entry| matches!(entry.phase, Phase::Waiting(_))) {

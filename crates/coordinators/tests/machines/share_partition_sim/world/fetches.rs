@@ -9,7 +9,7 @@ use milena_protocol::ids::Offset;
 
 use super::{SharePartitionSimulation, name};
 use crate::share_partition_sim::log::LARGEST_BATCH;
-use crate::share_partition_sim::model::Phase;
+use crate::share_partition_sim::model::{PAUSED, Phase};
 
 impl<R: ShareRules> SharePartitionSimulation<R> {
     pub(super) fn fetch(&mut self, member: usize) -> Result<(), String> {
@@ -93,13 +93,16 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
     ) -> Result<bool, String> {
         let input = if is_scattered { ShareInput::AcquireEligible } else { ShareInput::Acquire };
         let end = self.machine.end();
-        let acquired = self.step(input(wanted.clone()), |_| {})?;
+        let mut pauses = Ok(());
+        let acquired = self.step(input(wanted.clone()), |world| pauses = world.note_pauses())?;
+        pauses?;
         if acquired.is_empty() {
             return Ok(false);
         }
         self.start_retries(&acquired)?;
         if !self.leader.has_scanned {
             self.check_lowest(member, wanted, &acquired)?;
+            self.check_isolation(&acquired)?;
         }
         self.check_response(wanted, &acquired)?;
         self.take(member, &acquired)?;
@@ -111,6 +114,41 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             return Err(format!("{locks} records are unfinished"));
         }
         Ok(true)
+    }
+
+    /// Checks the pauses that have begun, and adds them to the model.
+    fn note_pauses(&mut self) -> Result<(), String> {
+        for (span, MonotonicTime(until)) in self.machine.paused() {
+            for offset in span.start.0..span.end.0 {
+                let (entry, phase) =
+                    (self.model.entry(offset), Phase::Acquired { member: PAUSED, until });
+                if entry.phase == phase {
+                    continue;
+                }
+                let is_free = matches!(entry.phase, Phase::Available | Phase::Waiting(_));
+                let latest = self.now + self.model.settings.lock_duration.as_millis() as u64;
+                if !is_free || self.model.closes.get(&offset) < Some(&3) || until > latest {
+                    return Err(format!("Q8: {offset} pauses until {until}, but {entry:?}"));
+                }
+                let entry = &mut self.model.entries[offset as usize];
+                (entry.count, entry.phase) = (entry.count + 1, phase);
+                (entry.returned_by, entry.was_delivered) = (None, true);
+                self.meet("paused");
+            }
+        }
+        Ok(())
+    }
+
+    fn check_isolation(&mut self, acquired: &[AcquiredRange]) -> Result<(), String> {
+        let offsets = || acquired.iter().flat_map(|range| range.first.0..=range.last.0);
+        let Some(most) = offsets().filter_map(|at| self.model.entry(at).max_records).min() else {
+            return Ok(());
+        };
+        self.meet("isolated");
+        match offsets().count() as i64 <= most {
+            true => Ok(()),
+            false => Err(format!("Q8: {acquired:?} has more than {most} records")),
+        }
     }
 
     /// Checks that retries are not early, and makes them available in the model.

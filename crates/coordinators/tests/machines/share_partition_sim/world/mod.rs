@@ -223,6 +223,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             95 => self.change_leader(),
             96 => self.delete_records(),
             97 => self.configure(),
+            98 if self.work_per_mille > 0 => self.keep_closing(member),
             98 | 99 => self.leave(member, true),
             100 | 101 => {
                 self.compact();
@@ -243,6 +244,15 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             self.end_write()?;
             self.fetch(member)?;
             self.acknowledge(member)?;
+        }
+        Ok(())
+    }
+
+    /// A member closes again and again, as it does if one record makes it fail.
+    fn keep_closing(&mut self, member: usize) -> Result<(), String> {
+        for _ in 0..self.rng.within(2, 8) {
+            self.fetch(member)?;
+            self.leave(member, true)?;
         }
         Ok(())
     }
