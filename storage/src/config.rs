@@ -25,6 +25,9 @@ pub struct LogConfig {
     pub retention_bytes: i64,
     /// `retention.ms`: the age beyond which segments are deleted. −1 keeps everything.
     pub retention_ms: i64,
+    /// Whether a segment also stays for `retention_ms` after its last write, whatever the timestamps
+    /// of its records.
+    pub retains_after_write: bool,
     /// `cleanup.policy`.
     pub cleanup: LogCleanupPolicy,
     /// `min.cleanable.dirty.ratio`: a compacted log is cleaned once more than this fraction of its
@@ -67,8 +70,8 @@ pub struct LogConfig {
     pub record_validation: RecordValidation,
     /// `milena.conditional.append`.
     pub conditional_append: ConditionalAppend,
-    /// `milena.schedule.max.ms`: how far ahead a delivery time may be. With 0, none is checked.
-    pub schedule_max_ms: i64,
+    /// `milena.schedule.max.ms`: how far ahead a delivery time may be; `None` ignores them.
+    pub schedule_max_ms: Option<i64>,
     /// `milena.value.schema.validation` and its relatives. The log does not know the schemas, so
     /// its caller enforces them with a [`ContentCheck`](crate::ContentCheck).
     pub schema_validation: Option<Arc<SchemaValidation>>,
@@ -98,6 +101,7 @@ impl Default for LogConfig {
             segment_index_bytes: 10 << 20,
             retention_bytes: -1,
             retention_ms: 7 * 24 * 3600 * 1000,
+            retains_after_write: false,
             cleanup: LogCleanupPolicy { delete: true, compact: false },
             min_cleanable_dirty_ratio: 0.5,
             min_compaction_lag_ms: 0,
@@ -115,8 +119,8 @@ impl Default for LogConfig {
             compression: LogCompression::Producer,
             producer_id_expiration_ms: 24 * 3600 * 1000,
             record_validation: RecordValidation::Records,
-            conditional_append: ConditionalAppend::Off,
-            schedule_max_ms: 0,
+            conditional_append: ConditionalAppend::Optional,
+            schedule_max_ms: Some(0),
             schema_validation: None,
             local_retention: None,
         }

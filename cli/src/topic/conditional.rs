@@ -1,10 +1,12 @@
 //! `milena topic produce --expect-offset`: the checks before a conditional append, and its errors.
 
-use milena_client::admin::{Admin, Resource};
+use milena_client::admin::{Admin, ConfigResource, Resource};
 use milena_client::client::Client;
 use milena_client::producer::{AppendAtError, NewRecord, Producer};
+use milena_cluster::configs::broker_keys::MILENA_RECORD_VALIDATION;
+use milena_cluster::metadata::image::{MILENA_VERSION, NEWEST_LEVEL};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
 use milena_protocol::record::expected_offset::CONDITIONAL_APPEND_CONFIG;
 
 use crate::output::{CliError, CliResult};
@@ -18,17 +20,23 @@ pub async fn target_partition(
     topic: &str,
     chosen: Option<i32>,
 ) -> CliResult<PartitionIndex> {
-    let count = client.topic(topic, false).await?.partitions.len();
+    let known = client.topic(topic, false).await?;
+    let count = known.partitions.len();
     if chosen.is_none() && count > 1 {
         return Err(CliError::Usage(format!(
             "topic {topic} has {count} partitions, so --expect-offset needs --partition"
         )));
     }
     let resource = Resource::Topic(topic.to_owned());
-    let is_enabled = match Admin::new(client.clone()).describe_configs(&resource, false).await {
-        Ok(configs) => configs.iter().any(|config| {
-            config.name == CONDITIONAL_APPEND_CONFIG && config.value.as_deref() != Some("off")
-        }),
+    let (admin, index) = (Admin::new(client.clone()), PartitionIndex(chosen.unwrap_or(0)));
+    let is_enabled = match admin.describe_configs(&resource, false).await {
+        Ok(configs) => match configs.iter().find(|it| it.name == CONDITIONAL_APPEND_CONFIG) {
+            Some(config) => config.value.as_deref() != Some("off"),
+            None => {
+                let partition = known.partitions.iter().find(|it| it.index == index);
+                checks_by_default(&admin, partition.and_then(|it| it.leader)).await?
+            }
+        },
         // A writer needs no permission to read settings. The append reports an ignored offset.
         Err(error) if error.code() == Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => true,
         Err(error) => return Err(error.into()),
@@ -39,7 +47,21 @@ pub async fn target_partition(
              {CONDITIONAL_APPEND_CONFIG}=optional`"
         )));
     }
-    Ok(PartitionIndex(chosen.unwrap_or(0)))
+    Ok(index)
+}
+
+/// Whether a leader checks expected offsets in a topic that has no setting for them.
+async fn checks_by_default(admin: &Admin, leader: Option<NodeId>) -> CliResult<bool> {
+    let connection = admin.client().any().await?;
+    let feature = connection.features().iter().find(|it| it.name == MILENA_VERSION);
+    if feature.and_then(|it| it.finalized) < Some(NEWEST_LEVEL) {
+        return Ok(false);
+    }
+    let Some(leader) = leader else { return Ok(true) };
+    let resource = ConfigResource::from(&Resource::Broker(leader));
+    // A writer needs no permission to read these settings either.
+    let found = admin.config_details(&resource, Some(MILENA_RECORD_VALIDATION.name())).await;
+    Ok(found.unwrap_or_default().iter().all(|it| it.entry.value.as_deref() != Some("batch")))
 }
 
 /// Appends all records or none.

@@ -31,6 +31,7 @@ use super::lines::{self, InputLine, TextOptions};
 use super::pretty_values;
 use super::produce_notices::ProduceNotices;
 use super::record_kinds::{AcceptedKinds, RecordKind};
+use super::retention_check::RetentionCheck;
 use super::schedule::Schedule;
 use super::tombstones::{self, KeyIndex};
 use crate::connect::{Connect, block_on};
@@ -85,7 +86,7 @@ pub struct Produce {
     #[arg(long, value_enum, default_value_t = AcksArgument::All, allow_negative_numbers = true)]
     acks: AcksArgument,
     /// Writes the whole input as one atomic batch, only if its first record gets this offset.
-    /// Otherwise writes nothing and exits with 3. The topic needs milena.conditional.append.
+    /// Otherwise writes nothing and exits with 3.
     #[arg(long, value_name = "OFFSET", conflicts_with_all = ["acks", "repartition"],
         value_parser = clap::value_parser!(i64).range(0..))]
     expect_offset: Option<i64>,
@@ -264,6 +265,7 @@ async fn produce(arguments: &Produce, out: &mut impl Write) -> CliResult<Produce
         options,
         notices,
         kinds: AcceptedKinds::default(),
+        retention: RetentionCheck::default(),
         keys: None,
         has_seen_tombstone: false,
         deliveries: Vec::new(),
@@ -380,6 +382,7 @@ struct RecordWriter<'a, W> {
     options: ProducerOptions,
     notices: ProduceNotices,
     kinds: AcceptedKinds,
+    retention: RetentionCheck,
     /// Where the topic's keys are, from the first tombstone on that needs to know.
     keys: Option<KeyIndex>,
     has_seen_tombstone: bool,
@@ -427,6 +430,10 @@ impl<W: Write> RecordWriter<'_, W> {
                     continue;
                 }
             };
+            if let Err(why) = self.retention.check(&self.admin, &record).await {
+                self.rejected(self.number, why);
+                continue;
+            }
             if self.arguments.repartition {
                 record.partition = None;
             }
@@ -460,7 +467,7 @@ impl<W: Write> RecordWriter<'_, W> {
             self.keys = KeyIndex::new(&self.client, &record.topic).await;
         }
         let Some(keys) = &mut self.keys else { return Ok(BTreeSet::new()) };
-        Ok(keys.partitions(key, connect.limit().unwrap_or(tombstones::TIME_LIMIT)).await)
+        keys.partitions(key, connect.limit().unwrap_or(tombstones::TIME_LIMIT)).await
     }
 
     /// Sends a record of the current line, and adds it to those in flight.
@@ -529,6 +536,9 @@ impl<W: Write> RecordWriter<'_, W> {
         records: Vec<NewRecord>,
     ) -> CliResult<ProduceCounts> {
         for record in &records {
+            self.retention.check(&self.admin, record).await.map_err(|why| {
+                CliError::Cannot(format!("a record is rejected: {why}; nothing was written"))
+            })?;
             self.notices.check_record(record);
         }
         let count = records.len() as i64;

@@ -10,7 +10,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::record::deliver_at::{DELIVER_AT_HEADER, SCHEDULE_MAX_CONFIG};
 
-use crate::output::{CliError, CliResult, print_stderr};
+use crate::output::{CliError, CliResult};
 use crate::time;
 
 #[derive(Args, Clone, Debug)]
@@ -25,19 +25,15 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Fails if the topic would ignore the delivery time.
+    /// Fails before any input is read if the topic does not allow delivery times.
     pub async fn check_topic(&self, client: &Client, topic: &str) -> CliResult {
         if self.at.is_none() && self.delay.is_none() {
             return Ok(());
         }
         let resource = Resource::Topic(topic.to_owned());
         let configs = match Admin::new(client.clone()).describe_configs(&resource, false).await {
-            // A writer needs no permission to read settings.
+            // A writer needs no permission to read settings. The broker rejects the record.
             Err(error) if error.code() == Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => {
-                print_stderr(format_args!(
-                    "warning: the records are delivered at once unless topic {topic} has \
-                     {SCHEDULE_MAX_CONFIG}; checking that needs DescribeConfigs"
-                ));
                 return Ok(());
             }
             described => described?,

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use milena_protocol::ids::PartitionIndex;
-use milena_protocol::record::expected_offset::EXPECTED_OFFSET_HEADER;
+use milena_protocol::record::record::is_instruction;
 
 use super::origin::{EMPTY_RECORD, GENERATED_KEY, Origin, SHARE_PREFIX, original_header_name};
 use crate::consumer::ConsumedRecord;
@@ -82,8 +82,8 @@ impl DeadLetter {
         let ConsumedRecord { topic, partition, offset, value, headers, .. } = &self.record;
         let mut headers = Vec::from_iter(headers.iter().filter_map(|(name, value)| {
             let name = original_header_name(name)?;
-            // Both describe an earlier write of the record.
-            let is_outdated = name == SENT_BACK || name == EXPECTED_OFFSET_HEADER;
+            // These describe an earlier write of the record.
+            let is_outdated = name == SENT_BACK || is_instruction(name.as_bytes());
             (!is_outdated).then(|| (name.to_owned(), value.clone()))
         }));
         headers.push((SENT_BACK.to_owned(), Some(format!("{topic}-{partition}@{offset}").into())));

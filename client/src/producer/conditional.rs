@@ -21,11 +21,11 @@ pub enum AppendAtError {
     /// The partition does not end at the expected offset. Nothing was stored.
     #[error(transparent)]
     Conflict(OffsetConflict),
-    /// The records were stored at another offset, because the topic has not enabled conditional
-    /// appends or the broker does not support them.
+    /// The records were stored at another offset, because the topic has turned conditional
+    /// appends off or the broker does not support them.
     #[error(
         "the expected offset was ignored, and the records were stored at offset {stored_at}; set \
-         {CONDITIONAL_APPEND_CONFIG} on the topic"
+         {CONDITIONAL_APPEND_CONFIG}=optional on the topic"
     )]
     NotEnforced {
         /// The offset of the first record.
@@ -50,8 +50,7 @@ impl From<ClientError> for AppendAtError {
 
 impl Producer {
     /// Appends records to a partition as one atomic batch, only if the first gets offset
-    /// `expected`. Returns its delivery once the batch is acknowledged. The topic needs the setting
-    /// `milena.conditional.append`.
+    /// `expected`. Returns its delivery once the batch is acknowledged.
     ///
     /// Await each call before the next one for the same partition. Otherwise the second batch can
     /// succeed after another writer has taken the offsets of the first.

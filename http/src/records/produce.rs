@@ -7,7 +7,7 @@ use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::api::produce::{self as here, ProduceOutcome};
 use milena_client::producer::{self, AppendAtError, NewRecord as ForwardedRecord};
 use milena_client::{ClientError, Refused};
-use milena_cluster::configs::topic_keys;
+use milena_cluster::configs::{RecordValidation, broker_keys, topic_keys};
 use milena_cluster::metadata::image::ConfigResource;
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::api::ApiKey;
@@ -56,9 +56,6 @@ pub struct Delivery {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     also_written_to: Vec<RecordPosition>,
-    /// Why a tombstone may have missed its key.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    warning: Option<String>,
 }
 
 /// The partition and offset of a record.
@@ -177,18 +174,12 @@ impl TopicProducer {
         content: RecordContent,
     ) -> Result<PendingDelivery, Failure> {
         let key = content.key.as_deref();
-        let found = key.and_then(|key| self.tombstones.partitions(key));
-        let (mut partitions, problem) = found.unwrap_or_default();
-        if problem.is_some() {
-            partitions.insert(self.partitioner.choose(key));
-        }
+        let found = key.map(|key| self.tombstones.partitions(key)).transpose()?;
+        let mut partitions = found.unwrap_or_default();
         let mut pending = self.append_bytes(partitions.pop_first(), content.clone()).await?;
         for partition in partitions {
             pending.others.push(self.append_bytes(Some(partition), content.clone()).await?);
         }
-        pending.delivery.warning = problem.map(|problem| {
-            format!("the key may remain in another partition, because {problem}; set partition_id")
-        });
         Ok(pending)
     }
 
@@ -256,13 +247,16 @@ impl TopicProducer {
 
     fn check_conditional_append_enabled(&self) -> Result<(), Failure> {
         let image = self.call.broker.metadata.image();
-        match image.config_entry(ConfigResource::TOPIC, &self.topic, CONDITIONAL_APPEND_CONFIG) {
-            None | Some("off") => Err(Failure::unprocessable(format!(
+        let own = image.config_entry(ConfigResource::TOPIC, &self.topic, CONDITIONAL_APPEND_CONFIG);
+        let validation = self.call.broker.config.get(broker_keys::MILENA_RECORD_VALIDATION);
+        let is_default = image.is_upgrade_finished() && validation == RecordValidation::Records;
+        match own.map_or(is_default, |mode| mode != "off") {
+            false => Err(Failure::unprocessable(format!(
                 "topic {} does not check expected offsets; set {CONDITIONAL_APPEND_CONFIG} to \
                  optional or required, or omit If-Match",
                 self.topic
             ))),
-            Some(_) => Ok(()),
+            true => Ok(()),
         }
     }
 
@@ -280,6 +274,9 @@ impl TopicProducer {
             Some(text) => timestamp::read(text).ok_or_else(|| bad_timestamp(text))?,
         };
         let headers = record.headers.as_deref().unwrap_or_default().iter();
+        // A copy of a stored record names the offset that its original expected.
+        let headers =
+            headers.filter(|it| record.offset.is_none() || it.name != EXPECTED_OFFSET_HEADER);
         let headers = headers.map(|it| Ok((it.name.clone(), it.bytes()?.map(Bytes::from))));
         let headers = headers.collect::<Result<_, Failure>>()?;
         let (key_size, value_size) = (key.as_ref().map(Size::of), value.as_ref().map(Size::of));
@@ -321,7 +318,6 @@ impl TopicProducer {
             key: None,
             value: None,
             also_written_to: Vec::new(),
-            warning: None,
         }
     }
 

@@ -7,11 +7,10 @@ use crate::error_code::ErrorCode;
 use crate::ids::Timestamp;
 use crate::record::batch::Batch;
 use crate::record::outline::{Outlines, Scratch};
+pub use crate::record::record::DELIVER_AT_HEADER;
 use crate::record::validate::{Invalid, MAX_PLAIN_BYTES};
 
-/// The name of the header. Its value is the time in milliseconds since 1970, as decimal text.
-pub const DELIVER_AT_HEADER: &str = "milena.deliver.at";
-/// The topic setting that enables the header, and limits how far ahead its time may be.
+/// The topic setting that limits how far ahead the header's time may be.
 pub const SCHEDULE_MAX_CONFIG: &str = "milena.schedule.max.ms";
 
 /// The number of digits of the latest time.
@@ -54,6 +53,11 @@ pub fn check_delivery_times(
             .map_err(|error| invalid(index, error.to_string()))?;
         let fault = match time {
             None => "must be milliseconds since 1970 in decimal digits".to_owned(),
+            Some(time) if time > now.0 && max_ms == 0 => format!(
+                "is {} ms ahead, but the topic does not allow delivery times; set its \
+                 {SCHEDULE_MAX_CONFIG} to the longest delay",
+                time.saturating_sub(now.0)
+            ),
             Some(time) if time.saturating_sub(now.0) > max_ms => format!(
                 "is {} ms ahead, but the topic's {SCHEDULE_MAX_CONFIG} is {max_ms}",
                 time.saturating_sub(now.0)

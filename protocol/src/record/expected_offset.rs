@@ -9,12 +9,11 @@ use crate::ids::Offset;
 use crate::record::batch::Batch;
 use crate::record::compression::Compression;
 use crate::record::outline::{OutlineError, Outlines, Scratch};
+pub use crate::record::record::EXPECTED_OFFSET_HEADER;
 use crate::record::record::{Record, Records};
 use crate::record::validate::{Invalid, MAX_PLAIN_BYTES};
 
-/// The name of the header. Its value is the offset as decimal text.
-pub const EXPECTED_OFFSET_HEADER: &str = "milena.expected.offset";
-/// The topic setting that enables the header.
+/// The topic setting that requires or ignores the header.
 pub const CONDITIONAL_APPEND_CONFIG: &str = "milena.conditional.append";
 
 /// The number of digits of the largest offset.
@@ -23,10 +22,10 @@ const MAX_DIGITS: usize = 19;
 /// How a topic treats the header.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ConditionalAppend {
-    /// As any other header. This is the default because mirrors copy headers.
-    #[default]
+    /// As any other header, for a topic to which clients copy records with their headers.
     Off,
     /// A record with the header is stored only at that offset.
+    #[default]
     Optional,
     /// In addition, a record without the header is rejected.
     Required,

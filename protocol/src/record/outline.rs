@@ -8,7 +8,7 @@ use std::io::Read;
 
 use super::batch::Batch;
 use super::compression::{Compression, CompressionError, Decoder};
-use super::record::{Cursor, Record, RecordError};
+use super::record::{Cursor, EXPECTED_OFFSET_HEADER, Record, RecordError, is_instruction};
 
 /// The size of the window, in bytes.
 const WINDOW_BYTES: usize = 128 * 1024;
@@ -86,7 +86,15 @@ impl<'a> Outlines<'a> {
         let decoder = Decoder::begin(codec, batch.records_bytes(), limit_bytes)
             .map_err(OutlineError::Compression)?;
         buffer.resize(WINDOW_BYTES, 0);
-        let window = Window { decoder, codec, limit_bytes, buffer, start: 0, end: 0 };
+        let window = Window {
+            decoder,
+            codec,
+            limit_bytes,
+            buffer,
+            start: 0,
+            end: 0,
+            has_instructions: false,
+        };
         Ok(Self { window, left: batch.record_count() })
     }
 
@@ -103,6 +111,11 @@ impl<'a> Outlines<'a> {
         self.window.decoder.has_portable_body()
     }
 
+    /// Whether a header of the records so far [is an instruction](is_instruction).
+    pub(super) fn has_instructions(&self) -> bool {
+        self.window.has_instructions
+    }
+
     /// Calls `visit` with each whole record and its size, for which the window may grow. Returns
     /// false if it has stopped before a record of more than `max_bytes`.
     pub(super) fn visit_records(
@@ -116,16 +129,18 @@ impl<'a> Outlines<'a> {
             }
             let mut cursor = Cursor::new(self.window.bytes());
             let (mut unread, mut left) = (cursor.remaining(), self.left);
+            let mut has_instructions = false;
             while left > 0
                 && let Ok(record) = Record::read(&mut cursor)
             {
                 if record.header_count() > 0 {
-                    record.check_headers()?;
+                    has_instructions |= record.check_headers()?;
                 }
                 visit(&record, unread - cursor.remaining());
                 (unread, left) = (cursor.remaining(), left - 1);
             }
             (self.window.start, self.left) = (self.window.end - unread, left);
+            self.window.has_instructions |= has_instructions;
         }
         Ok(true)
     }
@@ -207,6 +222,7 @@ struct Window<'a> {
     buffer: &'a mut Vec<u8>,
     start: usize,
     end: usize,
+    has_instructions: bool,
 }
 
 impl Window<'_> {
@@ -278,11 +294,11 @@ impl Window<'_> {
     /// Reads a record that is completely in the window. Consumes nothing if it fails.
     #[inline(always)]
     fn buffered_record(&mut self) -> Result<Outline, RecordError> {
-        let bytes = self.bytes();
+        let bytes = self.buffer.get(self.start..self.end).unwrap_or_default();
         let mut cursor = Cursor::new(bytes);
         let record = Record::read(&mut cursor)?;
-        if record.header_count() > 0 {
-            record.check_headers()?;
+        if record.header_count() > 0 && record.check_headers()? {
+            self.has_instructions = true;
         }
         let outline = Outline::of(&record, bytes.len() - cursor.remaining());
         self.start += outline.total_bytes;
@@ -304,6 +320,9 @@ impl Window<'_> {
         }
         for _ in 0..header_count {
             let key_bytes = body.length()?;
+            if key_bytes <= EXPECTED_OFFSET_HEADER.len() && is_instruction(body.ahead(key_bytes)?) {
+                body.window.has_instructions = true;
+            }
             body.pass(key_bytes)?;
             body.pass_nullable()?;
         }

@@ -8,6 +8,17 @@
 use std::borrow::Cow;
 use std::hint::cold_path;
 
+/// The header that names the only offset at which a record may be stored, as decimal text.
+pub const EXPECTED_OFFSET_HEADER: &str = "milena.expected.offset";
+/// The header that names a record's delivery time, in milliseconds since 1970 as decimal text.
+pub const DELIVER_AT_HEADER: &str = "milena.deliver.at";
+
+/// Whether a header of this name is an instruction to the broker that stores the record.
+#[inline(always)]
+pub fn is_instruction(name: &[u8]) -> bool {
+    name == EXPECTED_OFFSET_HEADER.as_bytes() || name == DELIVER_AT_HEADER.as_bytes()
+}
+
 /// An error from parsing a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
@@ -192,19 +203,23 @@ impl<'a> Record<'a> {
         found
     }
 
-    /// Checks that the header bytes contain exactly the declared number of valid headers.
+    /// Checks that the header bytes contain exactly the declared number of valid headers, and
+    /// returns whether one of them [is an instruction](is_instruction).
     ///
     /// # Errors
     /// The error of the first invalid header, or of bytes after the last one.
     #[inline(always)]
-    pub(crate) fn check_headers(&self) -> Result<(), RecordError> {
-        let mut cursor = Cursor::new(self.header_bytes);
+    pub(crate) fn check_headers(&self) -> Result<bool, RecordError> {
+        let (mut cursor, mut has_instruction) = (Cursor::new(self.header_bytes), false);
         for _ in 0..self.header_count {
             let key_bytes = cursor.length()?;
-            cursor.take(key_bytes)?;
+            if is_instruction(cursor.take(key_bytes)?) {
+                cold_path();
+                has_instruction = true;
+            }
             cursor.nullable_bytes()?;
         }
-        if cursor.remaining() == 0 { Ok(()) } else { Err(RecordError::BadLength) }
+        if cursor.remaining() == 0 { Ok(has_instruction) } else { Err(RecordError::BadLength) }
     }
 
     /// The declared number of headers.

@@ -53,6 +53,8 @@ pub struct Validated {
     pub header_timestamp_matches: bool,
     /// False if decompression has found something that one of the clients cannot read.
     pub has_portable_body: bool,
+    /// Whether a record was found to have an expected offset or a delivery time.
+    pub has_instructions: bool,
 }
 
 /// The reason why a batch is rejected.
@@ -155,6 +157,7 @@ pub fn validate(
             record_count: batch.record_count(),
             header_timestamp_matches: true,
             has_portable_body: true,
+            has_instructions: false,
         });
     }
     let mut walk = Walk::new(batch, rules);
@@ -206,6 +209,7 @@ struct Walk<'a> {
     next: i32,
     faults: Faults,
     has_portable_body: bool,
+    has_instructions: bool,
 }
 
 impl<'a> Walk<'a> {
@@ -226,6 +230,7 @@ impl<'a> Walk<'a> {
             next: 0,
             faults: Faults::default(),
             has_portable_body: true,
+            has_instructions: false,
         }
     }
 
@@ -240,8 +245,8 @@ impl<'a> Walk<'a> {
         let mut cursor = Cursor::new(batch.records_bytes());
         for _ in 0..batch.record_count() {
             let record = Record::read(&mut cursor)?;
-            if record.header_count() > 0 {
-                record.check_headers()?;
+            if record.header_count() > 0 && record.check_headers()? {
+                self.has_instructions = true;
             }
             inspect(self.next, &record);
             self.record(Outline::of(&record, 0));
@@ -279,6 +284,7 @@ impl<'a> Walk<'a> {
     fn read_end(&mut self, outlines: &mut Outlines<'_>) -> Result<bool, OutlineError> {
         let has_rest = outlines.has_rest()?;
         self.has_portable_body = outlines.has_portable_body();
+        self.has_instructions = outlines.has_instructions();
         Ok(has_rest)
     }
 
@@ -355,6 +361,7 @@ impl<'a> Walk<'a> {
             record_count: self.next,
             header_timestamp_matches: max_timestamp == batch.max_timestamp(),
             has_portable_body: self.has_portable_body,
+            has_instructions: self.has_instructions,
         })
     }
 }

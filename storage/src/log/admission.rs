@@ -171,8 +171,6 @@ pub(crate) fn admit<'a>(
         let form = as_sent(&batch)?;
         return Ok(AdmittedBatch { batch, form, expected_offset: None, rejection: None });
     }
-    let is_conditional = config.conditional_append != ConditionalAppend::Off;
-    let is_scheduled = config.schedule_max_ms > 0;
     let rules = Rules {
         now,
         timestamp_type: match config.timestamp_type {
@@ -184,25 +182,18 @@ pub(crate) fn admit<'a>(
         is_compacted: config.cleanup.compact,
         max_plain_record_bytes: config.max_decompressed_message_bytes as usize,
         walk_records: config.record_validation == RecordValidation::Records
-            || is_conditional
-            || is_scheduled,
+            || config.conditional_append != ConditionalAppend::Off
+            || config.schedule_max_ms > Some(0),
     };
     let (validated, mut rejection) = SCRATCH.with_borrow_mut(|scratch| match check {
         None => validate(&batch, &rules, scratch).map(|validated| (validated, None)),
         Some(check) => check(&batch, &rules, scratch).map(|(it, why)| (it, why.map(Box::new))),
     })?;
-    if is_scheduled && rejection.is_none() {
-        // The limit may have been lowered since the first attempt of a stored batch.
-        rejection = SCRATCH.with_borrow_mut(|scratch| {
-            check_delivery_times(&batch, now, config.schedule_max_ms, scratch).err().map(Box::new)
-        });
+    let is_required = config.conditional_append == ConditionalAppend::Required;
+    let mut expected_offset = None;
+    if validated.has_instructions || is_required {
+        expected_offset = read_instructions(&batch, config, now, &mut rejection)?;
     }
-    let expected_offset = if is_conditional {
-        let is_required = config.conditional_append == ConditionalAppend::Required;
-        SCRATCH.with_borrow_mut(|scratch| expected_base_offset(&batch, is_required, scratch))?
-    } else {
-        None
-    };
     let form = match rejection {
         Some(_) => as_sent(&batch)?,
         None => reshape(&batch, config, &validated, now)?,
@@ -211,6 +202,26 @@ pub(crate) fn admit<'a>(
         check_fits_segment(batch.len(), config)?;
     }
     Ok(AdmittedBatch { batch, form, expected_offset, rejection })
+}
+
+/// Checks the delivery times of a validated batch, and returns the offset that it expects.
+#[inline(never)]
+fn read_instructions(
+    batch: &Batch<'_>,
+    config: &LogConfig,
+    now: Timestamp,
+    rejection: &mut Option<Box<Invalid>>,
+) -> Result<Option<Offset>, Invalid> {
+    SCRATCH.with_borrow_mut(|scratch| {
+        if let Some(max_ms) = config.schedule_max_ms.filter(|_| rejection.is_none()) {
+            // The limit may have been lowered since the first attempt of a stored batch.
+            *rejection = check_delivery_times(batch, now, max_ms, scratch).err().map(Box::new);
+        }
+        match config.conditional_append {
+            ConditionalAppend::Off => Ok(None),
+            mode => expected_base_offset(batch, mode == ConditionalAppend::Required, scratch),
+        }
+    })
 }
 
 fn check_size(

@@ -111,7 +111,11 @@ fn produce_reports_a_time_that_would_not_be_kept() {
     assert_exit(&produce("jobs --delay 2d"), 1, &["ms ahead"]);
     assert_exit(&produce("jobs --at 2h"), 2, &["use --delay"]);
     assert_exit(&produce("jobs -z zstd -H milena.deliver.at=soon"), 1, &["decimal digits"]);
-    succeeded(produce("plain -H milena.deliver.at=soon"));
+    let tomorrow = produce("plain -H milena.deliver.at=4102444800000");
+    assert_exit(&tomorrow, 1, &["does not allow delivery times", MAX]);
+    succeeded(produce("plain -H milena.deliver.at=1577836800000"));
+    shell.run(&format!("topic create copies --config {MAX}=0"));
+    succeeded(produce("copies -H milena.deliver.at=soon"));
     succeeded(produce("jobs -H milena.deliver.at=soon --at 2020-01-01"));
     assert_eq!(records(&shell, "jobs", 1), ["0//a/milena.deliver.at=1577836800000"]);
 }
@@ -122,9 +126,8 @@ fn due_records_reach_the_target_as_if_they_were_produced_there() {
     shell.run_with_input("topic produce jobs -k a --delay 12h", "later\n");
     shell.run("topic create due --partitions 5");
     shell.run("topic create direct --partitions 5");
-    for topic in ["jobs", "direct"] {
-        let line =
-            format!("topic produce {topic} -K : -Z -z gzip -H app=web -H milena.deliver.at=0");
+    for topic in ["jobs -H milena.deliver.at=0 --expect-offset 1", "direct"] {
+        let line = format!("topic produce {topic} -K : -Z -z gzip -H app=web");
         shell.run_with_input(&line, "a:1\nb:2\nc:\nd:4\n");
     }
     shell.run(&format!("topic alter jobs --set {TARGET}=due"));

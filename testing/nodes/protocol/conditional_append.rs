@@ -89,7 +89,25 @@ fn a_batch_in_any_codec_is_stored_only_at_its_expected_offset() {
 }
 
 #[test]
-fn a_topic_ignores_the_header_until_it_opts_in() {
+fn a_default_topic_finds_the_header_in_any_codec_and_record() {
+    let mut broker = Broker::start(&[]);
+    broker.create("t", &[]);
+    for (id, value_bytes) in (0..5).flat_map(|id| [(id, 3), (id, 140_000)]) {
+        let compression = Compression::from_id(id).unwrap();
+        for header in [("milena.expected.offset", "7"), ("milena.deliver.at", "4102444800000")] {
+            let mut builder = builder(BatchOptions { compression, ..BatchOptions::default() }, &[]);
+            let headers = [("trace", None), (header.0, Some(header.1.as_bytes()))];
+            for headers in [&[][..], &headers, &headers[..1]] {
+                builder.append(Timestamp(now_ms()), None, Some(&vec![0; value_bytes]), headers);
+            }
+            let code = broker.produce("t", builder.build().unwrap()).error_code;
+            assert_eq!(code, ErrorCode::INVALID_RECORD, "{compression:?} {value_bytes} {header:?}");
+        }
+    }
+}
+
+#[test]
+fn a_topic_can_be_set_to_ignore_the_header() {
     let mut broker = broker_with_topic("off", &[]);
     assert_eq!(broker.produce("t", expecting(&[77])).base_offset, Offset(0));
     assert_eq!(broker.alter(TOPIC, "t", &[(SETTING, "required")]), ErrorCode::NONE);
@@ -215,7 +233,7 @@ async fn an_ignored_condition_is_reported() {
     let broker = Broker::start(&[]);
     let producer = producer(&broker).await;
     let admin = Admin::new(producer.client().clone());
-    admin.create_topics(&[NewTopic::new("t")], false).await.unwrap();
+    admin.create_topics(&[NewTopic::new("t").config(SETTING, "off")], false).await.unwrap();
     let ignored = producer.append_at(P0, Offset(5), records(1)).await;
     assert!(matches!(ignored, Err(AppendAtError::NotEnforced { stored_at: Offset(0) })));
 }

@@ -8,13 +8,12 @@ use crate::rest::fixture::get;
 
 const RECORD: &str = r#"{"value":{"type":"STRING","data":"v"}}"#;
 
-/// Starts a cluster with the conditional topics `t` and `wide`, and the topic `plain`.
+/// Starts a cluster with the default topics `t` and `wide`, and `plain`, which ignores offsets.
 fn cluster(nodes: usize) -> Cluster {
     let cluster = Cluster::start(nodes, &[HTTP]);
-    let conditional = [("milena.conditional.append", "optional")];
-    cluster.until_created("t", 1, 1, &conditional);
-    cluster.until_created("wide", 2, 1, &conditional);
-    cluster.until_created("plain", 1, 1, &[]);
+    cluster.until_created("t", 1, 1, &[]);
+    cluster.until_created("wide", 2, 1, &[]);
+    cluster.until_created("plain", 1, 1, &[("milena.conditional.append", "off")]);
     cluster
 }
 

@@ -13,7 +13,7 @@ use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::Batch;
 use milena_protocol::record::compression::{Compression, decompress};
-use milena_protocol::record::record::Records;
+use milena_protocol::record::record::{Records, is_instruction};
 use milena_protocol::record::validate::MAX_PLAIN_BYTES;
 use milena_replication::peers::{BrokerConnectionPool, BrokerConnector};
 use milena_replication::replicas::replica_syncs::sync_in_sync_replicas;
@@ -231,7 +231,10 @@ fn copies(
         (copy.key, copy.value) = (share(record.key), share(record.value));
         for header in record.headers() {
             let (name, value) = header.ok()?;
-            copy.headers.push((name.into_owned(), share(value)));
+            // The target would reject the source's offset, and a time that its clock has not reached.
+            if !is_instruction(name.as_bytes()) {
+                copy.headers.push((name.into_owned(), share(value)));
+            }
         }
         copies.push((offset, copy));
     }

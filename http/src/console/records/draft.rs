@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use milena_protocol::record::expected_offset::EXPECTED_OFFSET_HEADER;
 use milena_schemas::json_tokens::compact;
 use serde::de::IgnoredAny;
 
@@ -111,7 +112,8 @@ pub fn input_of(record: &ShownRecord) -> FormInput {
         None => fields.push(("tombstone", "yes".to_owned())),
     }
     let mut headers = String::new();
-    for header in &record.headers {
+    // The original has taken the offset that it expected.
+    for header in record.headers.iter().filter(|it| it.name != EXPECTED_OFFSET_HEADER) {
         headers += &escape(header.name.as_bytes(), "=");
         if let Some(value) = header.bytes() {
             headers += &format!("={}", escape(&value, ""));

@@ -66,6 +66,9 @@ impl QueuePlan {
             topics.push((self.target(), vec![("message.timestamp.type", "LogAppendTime".into())]));
             configs.push(("milena.schedule.max.ms", "20000".into()));
             configs.push(("milena.schedule.target", self.target()));
+        } else if self.has_delivery_times {
+            // The control needs a topic that ignores the times instead of rejecting them.
+            configs.push(("milena.schedule.max.ms", "0".into()));
         }
         topics.push((self.topic(), configs));
         topics
