@@ -6,16 +6,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::configs::broker_keys;
-use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::configs::queues::unprepared_group;
+use milena_cluster::configs::{broker_keys, group_keys};
+use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
 use milena_coordinators::group::share::PROXY_MEMBER_PREFIX;
 use milena_coordinators::group::{GroupRequest, GroupRequestContext};
+use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::api::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::Uuid;
+use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Uuid};
 use milena_replication::peers::PeerPurpose;
 use milena_runtime::system::entropy::new_uuid;
 use milena_runtime::system::tasks;
@@ -36,6 +38,10 @@ pub async fn join(
     group: &Text,
     (topic, count): (Uuid, usize),
 ) -> Result<Arc<ProxyMember>, ProxyError> {
+    let known = broker.share.proxies.lock().get(group).cloned();
+    if !known.is_some_and(|member| member.requested.lock().contains_key(&topic)) {
+        Box::pin(check_start(broker, group, topic)).await?;
+    }
     let member = find_or_start(broker, group).map_err(|code| (code, None))?;
     let has_topic = |topics: &Subscription| topics.get(&topic) >= Some(&count);
     let known = member.requested.lock().insert(topic, (count, Instant::now()));
@@ -49,6 +55,22 @@ pub async fn join(
         Some((_, Some(error))) => Err(error.clone()),
         _ => Err((UNAVAILABLE, None)),
     }
+}
+
+/// Checks that joining would not start the group at the end of the topic by Kafka's default.
+async fn check_start(broker: &Broker, group: &Text, topic_id: Uuid) -> Result<(), ProxyError> {
+    let (image, reset) =
+        (broker.metadata.image_owned(), group_keys::SHARE_AUTO_OFFSET_RESET.name());
+    if image.config_entry(ConfigResource::GROUP, group, reset).is_some() {
+        return Ok(());
+    }
+    let key = SharePartitionKey { group: group.clone(), topic_id, partition: PartitionIndex(0) };
+    let stored = timeout(JOIN_TIMEOUT, broker.share.states.summary(&key, LeaderEpoch::NONE)).await;
+    if stored.unwrap_or(Err(UNAVAILABLE)).map_err(|code| (code, None))?.exists() {
+        return Ok(());
+    }
+    let topic = image.topic_by_id(topic_id).ok_or((ErrorCode::UNKNOWN_TOPIC_ID, None))?;
+    Err((ErrorCode::GROUP_ID_NOT_FOUND, Some(unprepared_group(group, topic.name()).into())))
 }
 
 fn find_or_start(broker: &Arc<Broker>, group: &Text) -> Result<Arc<ProxyMember>, ErrorCode> {

@@ -199,8 +199,11 @@ impl Delivery {
             self.unpacker.ready = decoder.each(&self.poll.worker.call, encoded, take).await;
         }
         for mut record in records {
+            let data = record.key.iter_mut().chain(&mut record.value);
             if self.is_binary {
-                record.key.iter_mut().chain(&mut record.value).for_each(ShownData::make_binary);
+                data.for_each(ShownData::make_binary);
+            } else if self.decoder.is_none() {
+                data.for_each(ShownData::expose_stored_bytes);
             }
             if std::mem::replace(&mut self.has_data, true) {
                 self.json.push(b',');

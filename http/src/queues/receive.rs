@@ -46,7 +46,8 @@ pub struct ShareReceiveRequest {
 
 /// Receives records of a share group, and locks them for the caller.
 ///
-/// Creates the group if necessary. Responds as soon as there is a record.
+/// Responds as soon as there is a record. The group must be that of a queue, have offsets in the
+/// topic, or have the setting `share.auto.offset.reset`.
 #[utoipa::path(post,
     path = "/v3/clusters/{cluster_id}/share-groups/{share_group_id}/records:receive",
     operation_id = "receiveRecords", tag = "Share groups", params(ShareGroupPath),

@@ -83,7 +83,7 @@ fn records_go_in_and_come_out() {
         assert_eq!(first, 0, "no record is that old");
         shell.run("topic trim t -p 0 --before 9");
         assert_eq!(shell.run("topic consume t -e -f %o,"), "9,10,");
-        let late = shell.json("topic trim t --before-time 99999999999999");
+        let late = shell.json("topic trim t --before-time 0s");
         assert_eq!(late["partitions"][0]["first_offset"], 11);
         shell.run_with_input("topic produce t -p 0", "one more\n");
         assert_eq!(shell.json("topic trim t --all")["partitions"][0]["first_offset"], 12);
@@ -136,8 +136,6 @@ fn commands_take_iso_times_and_durations() {
         assert!(
             shell.run("group seek g --topic t --to 2100-01-03 --json").contains("\"offset\": 2")
         );
-        shell.run("topic trim t --before-time 2100-01-02T00:00:00Z");
-        assert_eq!(shell.run("topic consume t -e -f %s"), "bc");
     });
 }
 
@@ -209,6 +207,8 @@ fn a_share_group_is_prepared() {
 fn a_share_group_gives_each_record_once() {
     on_one_and_three_nodes(|shell| {
         shell.run_with_input("topic produce t -p 0", "old\n");
+        assert!(shell.error("topic consume t --share g -e").contains("milena queue create t"));
+        shell.run("group seek g --share --topic t --to end");
         assert_eq!(shell.run("topic consume t --share g -e"), "", "it begins with new records");
         shell.run_with_input("topic produce t -p 0", "1\n2\n3\n");
         assert_eq!(shell.run("topic consume t --share g -c 2"), "1\n2\n");

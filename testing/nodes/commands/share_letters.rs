@@ -98,11 +98,19 @@ async fn a_job_that_fits_only_compressed_goes_there_and_back() {
 }
 
 #[tokio::test]
-async fn a_copy_that_never_fits_is_reported_and_blocks_no_other() {
+async fn a_copy_that_does_not_fit_waits_for_a_higher_limit() {
     let (shell, client) = start(LARGE, "").await;
-    reject(&shell, &client, &[job(incompressible(2_000_000)), job("small")]).await;
-    shell.assert_prints(LIST, &["Not copied: MESSAGE_TOO_LARGE", "small"]);
-    shell.until_prints("cluster health", "dropped failed records");
+    let options = ProducerOptions { max_request_bytes: 5_000_000, ..Default::default() };
+    let producer = Producer::new(client.clone(), options);
+    for job in [job(incompressible(2_000_000)), job("small")] {
+        producer.send(job).await.unwrap().wait().await.unwrap();
+    }
+    work(&client, 2, Acknowledgement::Reject).await;
+    shell.until_prints("cluster health", "raise the topic's max.message.bytes");
+    shell.run("topic alter dlq.jobs --set max.message.bytes=5000000");
+    shell.until_prints(LIST, "jobs-0@1");
+    assert_eq!(shell.run(SEND_BACK), "2 records sent back\n");
+    assert_eq!(next_sizes(&client, 2).await, [5, 2_000_000]);
 }
 
 #[tokio::test]
@@ -121,9 +129,10 @@ async fn headers_return_and_do_not_redirect_their_job() {
         .header("trace", "1")
         .header("__connect.errors.topic", "other")
         .header("__dlq.errors.topic", "other")
-        .header("milena.deliver.at", "0")
+        .header("milena.other", "0")
         .header("trace", "2");
-    reject(&shell, &client, std::slice::from_ref(&job)).await;
+    let first = job.clone().header("milena.deliver.at", "0").header("milena.expected.offset", "0");
+    reject(&shell, &client, &[first]).await;
     shell.assert_prints("topic consume dlq.jobs --exit --format %h", &["trace=1"]);
     shell.run(SEND_BACK);
     let returned = work(&client, 1, Acknowledgement::Accept).await;
@@ -148,7 +157,7 @@ async fn rejected_letters_stay_pending_and_repeat_no_other() {
     write_each(&client, [letter("jobs", "one"), large, stray, letter("jobs", "two")]).await;
     shell.assert_fails(SEND_BACK, &["2 sent back and 2 still pending", "dlq.jobs-0@2"]);
     shell.assert_fails(SEND_BACK, &["0 sent back and 2 still pending"]);
-    let uncommitted = "topic consume jobs --exit --format %s,";
+    let uncommitted = "topic consume jobs --uncommitted --exit --format %s,";
     assert_eq!(shell.run(uncommitted), "one,two,");
 }
 
@@ -157,6 +166,7 @@ async fn workers_get_the_letters_of_an_interrupted_send_back_once() {
     for ordering in ["none", "key"] {
         let (shell, client) = start("", "").await;
         shell.run(&format!("group config workers --set milena.share.ordering={ordering}"));
+        shell.run("group config workers --set share.isolation.level=read_uncommitted");
         write_each(&client, [job("1"), letter("jobs", "22")]).await;
         let id = DeadLetterTopic::transactional_id("dlq.jobs");
         let killed = transactional_producer(&client, &id).await;

@@ -15,7 +15,7 @@ const LOGIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule req
                      username=\"node\" password=\"changeit\" user_node=\"changeit\";";
 
 /// The values for the keys of topics, groups and subscriptions that take text.
-const TEXTS: [(&str, &str); 9] = [
+const TEXTS: [(&str, &str); 10] = [
     ("cleanup.policy", "compact"),
     ("confluent.schema.validation.context.name", "orders"),
     ("errors.deadletterqueue.topic.name", "dlq.t"),
@@ -23,6 +23,7 @@ const TEXTS: [(&str, &str); 9] = [
     ("leader.replication.throttled.replicas", "0:1"),
     ("match", "client_id=orders.*"),
     ("metrics", "org.apache.kafka.producer."),
+    ("milena.queue.groups", "workers"),
     ("milena.schedule.target", "dlq.t"),
     ("share.auto.offset.reset", "by_duration:PT1H"),
 ];

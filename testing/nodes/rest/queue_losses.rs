@@ -228,7 +228,7 @@ fn jobs_that_are_deleted_while_no_worker_runs_are_counted_once() {
     for partition in 0..3 {
         cluster.run_with_input(&format!("topic produce jobs --partition {partition}"), "1\n2\n");
     }
-    cluster.run("topic trim jobs -y --before-time 4102444800000");
+    cluster.run("topic trim jobs -y --all");
     until("the deletion is counted", || dropped(&cluster, "deleted") == 6);
     cluster.until_prints("cluster health", "workers in jobs-0: 2 records deleted while waiting");
     cluster.run_with_input("topic produce jobs", "3\n");
@@ -249,6 +249,75 @@ async fn a_close_uses_no_attempt_but_a_crash_does() {
         }
     }
     until("the job is dropped", || dropped(&cluster, "delivery_limit") == 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_that_makes_each_worker_close_holds_up_no_other() {
+    const BAD: i64 = 4;
+    let cluster = start(1, &[]);
+    cluster.write("jobs", keyed(&["a=1"; 12]));
+    let mut done = Vec::new();
+    for _ in 0..8 {
+        let (mut worker, mut jobs) = take(&cluster).await;
+        while jobs.iter().all(|job| job.offset.0 != BAD) {
+            jobs.iter().for_each(|job| worker.acknowledge(job, Acknowledgement::Accept));
+            done.extend(jobs.iter().map(|job| job.offset.0));
+            jobs = worker.poll(TIMEOUT).await.unwrap();
+        }
+        assert!(jobs.iter().all(|job| job.delivery_count == 1));
+        worker.close().await.unwrap();
+    }
+    assert_eq!(done, [0, 1, 2, 3, 5, 6, 7, 8, 9, 10, 11]);
+}
+
+#[test]
+fn retention_deletes_only_the_jobs_that_each_group_has_finished() {
+    let shell = Shell::start_with(&["log.retention.check.interval.ms=50"]);
+    shell.run("queue create jobs -c retention.ms=1s");
+    shell.run("queue create jobs --group slow");
+    shell.run_with_input("topic produce jobs", "1\n2\n3\n");
+    shell.run("topic consume jobs --share jobs --count 2");
+    shell.run("topic consume jobs --share slow --count 1");
+    let until_left = |left: &str| until(left, || shell.run("topic consume jobs --exit") == left);
+    until_left("2\n3\n");
+    shell.until_success("group delete slow");
+    until_left("3\n");
+    assert_eq!(shell.run("topic consume jobs --share jobs --count 1"), "3\n");
+    until_left("");
+}
+
+#[test]
+fn an_http_worker_that_comes_before_its_queue_skips_no_job() {
+    let cluster = Cluster::live(1, &[HTTP]);
+    cluster.run("topic create jobs");
+    cluster.write("jobs", keyed(&["a=1"; 20]));
+    let poll = json!({"topic_name": "jobs", "max_wait_ms": 0});
+    let early = request(cluster.leader("jobs"), "POST", "/share-groups/w/records:receive", &poll);
+    assert_eq!(early.status, 400, "{}", early.body);
+    assert!(early.body.contains("milena queue create jobs --group w"), "{}", early.body);
+    cluster.run("queue create jobs --group w");
+    assert_eq!(receive(&cluster, "w"), [0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_is_not_ready_if_its_group_may_have_skipped_jobs() {
+    let cluster = Cluster::live(1, &[]);
+    cluster.run("topic create jobs");
+    cluster.write("jobs", keyed(&["a=1"; 20]));
+    let client = connect(cluster.address()).await;
+    let mut early = ShareConsumer::join(&client, ["jobs"], ShareOptions::new("workers"));
+    while !early.is_drained() {
+        assert!(early.poll(Duration::from_millis(50)).await.unwrap().is_empty());
+    }
+    let (create, seek) = (
+        "queue create jobs --group workers",
+        "group seek workers --share --topic jobs --to beginning",
+    );
+    cluster.assert_fails(create, &["skipped the first 20", seek]);
+    early.close().await.unwrap();
+    cluster.until_success(seek);
+    cluster.run(create);
+    assert_eq!(take(&cluster).await.1.len(), 20);
 }
 
 #[test]

@@ -67,6 +67,28 @@ fn creating_a_queue_again_changes_only_what_its_options_name() {
 }
 
 #[test]
+fn a_queue_is_never_compacted() {
+    let cluster = Cluster::live(1, &[]);
+    cluster.run("topic create state --config cleanup.policy=compact");
+    cluster.assert_fails("queue create state", &["cannot be compacted"]);
+    cluster.assert_fails("queue create jobs -c cleanup.policy=compact", &["cannot be compacted"]);
+    cluster.run("queue create jobs");
+    let compact = "topic alter jobs --yes --set cleanup.policy=compact";
+    cluster.assert_fails(compact, &["unfinished jobs"]);
+    cluster.run(&format!("{compact} --unset milena.queue.groups"));
+}
+
+#[test]
+fn dead_letters_are_as_durable_as_their_jobs() {
+    let cluster = Cluster::live(2, &["default.replication.factor=1"]);
+    cluster.until_created("jobs", 1, 2, &[("min.insync.replicas", "2")]);
+    cluster.until_propagated();
+    cluster.assert_prints("queue create jobs", &["dlq.jobs: min.insync.replicas = 2"]);
+    cluster.until_propagated();
+    assert_eq!(cluster.replicas("dlq.jobs")[0].len(), 2);
+}
+
+#[test]
 fn a_queue_gets_a_second_group_only_if_that_is_named() {
     let cluster = with_queue(Cluster::live(1, &[]));
     cluster.assert_fails("queue create jobs --attempts 3", &["has the share group workers"]);

@@ -103,6 +103,14 @@ fn only_a_released_record_is_delivered_again() {
 }
 
 #[test]
+fn a_job_whose_whitespace_is_removed_comes_with_its_stored_bytes() {
+    let cluster = start(1, 1);
+    cluster.write("jobs", keyed(&["a=[1,\n2]"]));
+    let value = json!({"type": "JSON", "data": [1, 2], "stored": "WzEsCjJd"});
+    assert_eq!(receive(any(&cluster), 1)[0]["value"], value);
+}
+
+#[test]
 fn a_stale_receipt_fails_alone() {
     let cluster = start(1, 1);
     let node = any(&cluster);

@@ -1,14 +1,14 @@
 //! Writes the dead letters of share groups (KIP-1191) to the topics that the groups name.
 //!
-//! If the topic rejects a letter, it is written compressed, and then without its copy. Only a topic
-//! that takes no letter at all holds them up.
+//! If the topic rejects a letter, it is written compressed. One that is still too large waits for
+//! a higher limit. One that is rejected for another reason is written without its copy.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_client::dead_letters::{EMPTY_RECORD, GENERATED_KEY};
-use milena_client::error::ClientError;
+use milena_client::error::{ClientError, Refused};
 use milena_client::producer::{Delivery, NewRecord, Producer, ProducerOptions};
 use milena_cluster::configs::{ConfigResolver, topic_keys};
 use milena_cluster::controller::topics::NewTopic;
@@ -30,6 +30,8 @@ use crate::controller::active_controller::ActiveController;
 /// How long delivery of a dead-letter record is retried before the share partition starts over.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// More than a letter adds to its copy, apart from the group's name.
+const LETTER_BYTES: usize = 4_096;
 /// The maximum number of groups with dead-letter counters.
 const MAX_COUNTED_GROUPS: usize = 1_000;
 
@@ -115,7 +117,20 @@ impl DeadLetterWriter {
         records: &[GivenUpRecord],
     ) -> (WrittenLetters, Result<(), ClientError>) {
         let mut written = WrittenLetters::default();
-        let outcome = self.try_write(address, letters, records, &mut written).await;
+        let (mut outcome, added_bytes) = (Ok(()), LETTER_BYTES + 2 * address.from.group.len());
+        let may_not_fit = |record: &GivenUpRecord| {
+            record
+                .copy
+                .as_ref()
+                .is_ok_and(|it| it.size_bytes + added_bytes > address.route.max_bytes)
+        };
+        // Each retry of a letter that waits would otherwise repeat the letters after it.
+        for run in records.split_inclusive(may_not_fit) {
+            outcome = self.try_write(address, letters, run, &mut written).await;
+            if outcome.is_err() {
+                break;
+            }
+        }
         if outcome.is_err() {
             // The topic may have been deleted and recreated with fewer partitions.
             self.producers.lock().await.clear();
@@ -149,6 +164,10 @@ impl DeadLetterWriter {
                 let compressing = self.producer(Compression::Zstd).await?;
                 let delivery = compressing.send(letter(address, letters, *offset, copy)).await?;
                 if let Some(code) = rejection(Some(delivery)).await? {
+                    if code == ErrorCode::MESSAGE_TOO_LARGE {
+                        let message = Some("raise the topic's max.message.bytes".to_owned());
+                        return Err(Refused { code, message }.of("a dead letter"));
+                    }
                     let why = code.to_string();
                     plain.send(letter(address, letters, *offset, Err(&why))).await?.wait().await?;
                     has_copy = false;

@@ -20,6 +20,7 @@ pub mod partitions;
 pub mod persister;
 pub mod proxies;
 mod report;
+mod retention;
 mod scan;
 mod schedule_copier;
 mod schedule_group;

@@ -19,6 +19,7 @@ use super::drops::DropCounts;
 use super::partitions::SharePartitions;
 use super::persister::SharePersister;
 use super::proxies::ProxyMembers;
+use super::retention::delete_finished_records;
 use super::schedule_copier::ScheduleCopier;
 use super::sessions::ShareSessions;
 use crate::coordinators::{CoordinatorResources, CoordinatorShards, follow_leadership};
@@ -78,12 +79,14 @@ impl ShareGroups {
         }
     }
 
-    /// Starts the jobs that load share coordinators and write pending dead-letter records.
+    /// Starts the jobs that load share coordinators, write pending dead-letter records, and apply
+    /// the retention of queues.
     pub fn spawn_jobs(&self, config: &Config, replicas: &Arc<ReplicaManager>, jobs: &JobBoard) {
         let Self { coordinators, partitions, .. } = self;
         follow_leadership("share coordinators", coordinators, replicas, jobs);
         let metadata = partitions.context().metadata.clone();
         let network = BrokerConnector::new(PeerPurpose::DeadLetters, config, metadata);
         write_pending_dead_letters(partitions.clone(), replicas.clone(), network, jobs);
+        delete_finished_records(partitions.clone(), replicas.clone(), jobs);
     }
 }

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::configs::{TopicTiering, broker_keys, topic_keys};
+use milena_cluster::configs::{TopicTiering, broker_keys, queues, topic_keys};
 use milena_cluster::tier::{
     self, Change, ChangeError, Fence, LeaderStanding, Manifest, Reconciliation, RemoteRetention,
     Verdict, Writer, has_later_epoch, reconcile,
@@ -602,7 +602,7 @@ async fn apply_retention(
         let topic = partition.topic();
         resolver.topic(topic, topic_keys::CLEANUP_POLICY).delete.then(|| RemoteRetention {
             bytes: resolver.topic(topic, topic_keys::RETENTION_BYTES),
-            ms: resolver.topic(topic, topic_keys::RETENTION_MS),
+            ms: queues::log_retention_ms(resolver, topic),
         })
     });
     let now = tiering.clock.expiry_time();

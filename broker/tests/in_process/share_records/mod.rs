@@ -310,12 +310,12 @@ async fn deleted_records_are_passed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_can_leave_out_aborted_records() {
+async fn a_group_leaves_out_aborted_records_unless_it_asks_for_them() {
     let node = QueueNode::start(&[]).await;
     for group in ["all", "committed"] {
         configure(&node.servers(), group, "share.auto.offset.reset", "earliest").await;
     }
-    configure(&node.servers(), "committed", "share.isolation.level", "read_committed").await;
+    configure(&node.servers(), "all", "share.isolation.level", "read_uncommitted").await;
     let options =
         ProducerOptions { transactional_id: Some("writer".to_owned()), ..Default::default() };
     let writer = Producer::new(node.client().await, options);

@@ -9,9 +9,9 @@ use milena_client::admin::{
     Admin, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, NewTopic, Resource,
 };
 use milena_client::{ClientError, Refused};
-use milena_cluster::configs::{broker_keys, group_keys, topic_keys};
+use milena_cluster::configs::{broker_keys, elements, group_keys, topic_keys};
 use milena_cluster::controller::features::SHARE_VERSION;
-use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL};
+use milena_cluster::metadata::image::{MILENA_VERSION, NEWEST_LEVEL, OWN_FORMATS_LEVEL};
 use milena_cluster::metadata::topic_names::check_name;
 use milena_protocol::api::describe_producers::{
     DescribeProducersRequest, DescribeProducersTopicRequest,
@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use utoipa::ToSchema;
 
+use super::start::check_nothing_skipped;
 use crate::brokers::RETRY_INTERVAL;
 use crate::error::OperationError;
 use crate::groups::reset::{self, ResetRequest};
@@ -100,6 +101,16 @@ enum Step {
 /// A setting's name and value, and whether it replaces a value that is set.
 type Wanted = (String, String, bool);
 
+/// What the dead-letter topic must match of the queue's topic.
+#[derive(Default)]
+struct JobLimits {
+    max_bytes: Option<i32>,
+    /// Its own `min.insync.replicas`.
+    min_in_sync: Option<String>,
+    /// Its replication factor, if it exists.
+    replicas: Option<i16>,
+}
+
 #[derive(Default)]
 struct Plan {
     steps: Vec<Step>,
@@ -116,6 +127,7 @@ pub async fn create(admin: &Admin, queue: &NewQueue) -> Result<QueueSetup, Opera
     let current = admin.describe_group_configs(group).await?;
     let kind = groups::find(admin, group).await?.map(|found| found.group.kind);
     let is_new_default_group = queue.group.is_none() && kind.is_none();
+    let has_group = kind.is_some();
     if let Some(kind) = kind.filter(|kind| *kind != SHARE) {
         let message = format!("{group} is a {kind} group; choose another group for the queue");
         return Err(OperationError::Invalid(message));
@@ -128,11 +140,15 @@ pub async fn create(admin: &Admin, queue: &NewQueue) -> Result<QueueSetup, Opera
              the group {group} to add a second one that also receives every job"
         )));
     }
+    if has_group {
+        check_nothing_skipped(admin, (group, &current), topic).await?;
+    }
     let mut plan = Plan::default();
     let wanted = group_settings(admin, queue, &letters).await?;
-    let max_bytes = plan.add_topic(admin, queue, topic, topic_settings(queue)?).await?;
+    let settings = topic_settings(admin, queue, group).await?;
+    let jobs = plan.add_topic(admin, queue, (topic, None), settings).await?;
     let sets_start = needs_start(admin, group, topic).await?;
-    plan.add_topic(admin, queue, &letters, letter_settings(max_bytes)).await?;
+    plan.add_topic(admin, queue, (&letters, jobs.replicas), letter_settings(&jobs)).await?;
     plan.configure(ConfigResource::group(group), &format!("group {group}"), &current, wanted);
     if sets_start {
         check_read(admin, topic).await?;
@@ -151,7 +167,7 @@ pub async fn create(admin: &Admin, queue: &NewQueue) -> Result<QueueSetup, Opera
             step.send(admin, false).await.map_err(incomplete)?;
         }
         if plan.steps.iter().any(|step| matches!(step, Step::Create(new) if new.name == *topic)) {
-            plan.fit_letters(admin, (topic, &letters), max_bytes).await.map_err(incomplete)?;
+            plan.fit_letters(admin, (topic, &letters), jobs.max_bytes).await.map_err(incomplete)?;
         }
         if sets_start {
             start_group(admin, group, topic).await.map_err(incomplete)?;
@@ -218,27 +234,31 @@ fn duration(name: &str, text: Option<&str>) -> Result<Option<Wanted>, OperationE
     Ok(Some(required(name, parse_duration(text).ok_or_else(invalid)?.as_millis())))
 }
 
+async fn feature_level(admin: &Admin, name: &str) -> Result<Option<i16>, ClientError> {
+    let connection = admin.client().any().await?;
+    Ok(connection.features().iter().find(|it| it.name == name).and_then(|it| it.finalized))
+}
+
 async fn group_settings(
     admin: &Admin,
     queue: &NewQueue,
     letters: &str,
 ) -> Result<Vec<Wanted>, OperationError> {
     use group_keys as keys;
-    let connection = admin.client().any().await?;
-    let level = |name: &str| connection.features().iter().find(|it| it.name == name)?.finalized;
-    if level(SHARE_VERSION) < Some(2) {
+    if feature_level(admin, SHARE_VERSION).await? < Some(2) {
         let step = format!("run `milena cluster features upgrade {SHARE_VERSION}=2`");
         return Err(OperationError::Invalid(format!("a queue needs dead letters; {step}")));
     }
     let backoff = keys::MILENA_SHARE_RETRY_BACKOFF_MS.name();
     let headers = default(keys::MILENA_DEADLETTERQUEUE_COPY_HEADERS_ENABLE.name(), "true");
+    let level = feature_level(admin, MILENA_VERSION).await?;
     let all = [
         Some(default(keys::SHARE_AUTO_OFFSET_RESET.name(), "earliest")),
         Some(default(keys::SHARE_ISOLATION_LEVEL.name(), "read_committed")),
         duration(backoff, queue.backoff.as_deref())?.or(Some(default(backoff, BACKOFF_MS))),
         Some(required(keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name(), letters)),
         Some(default(keys::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE.name(), "true")),
-        (level(MILENA_VERSION) >= Some(OWN_FORMATS_LEVEL)).then_some(headers),
+        (level >= Some(OWN_FORMATS_LEVEL)).then_some(headers),
         queue.ordering.as_ref().map(|it| required(keys::MILENA_SHARE_ORDERING.name(), it)),
         queue.attempts.map(|it| required(keys::SHARE_DELIVERY_COUNT_LIMIT.name(), it)),
         duration(keys::SHARE_RECORD_LOCK_DURATION_MS.name(), queue.lock.as_deref())?,
@@ -246,22 +266,53 @@ async fn group_settings(
     Ok(all.into_iter().flatten().collect())
 }
 
-fn topic_settings(queue: &NewQueue) -> Result<Vec<Wanted>, OperationError> {
+async fn topic_settings(
+    admin: &Admin,
+    queue: &NewQueue,
+    group: &str,
+) -> Result<Vec<Wanted>, OperationError> {
     let max_delay = queue.max_delay.as_deref();
     let mut all = Vec::from_iter(duration(topic_keys::MILENA_SCHEDULE_MAX_MS.name(), max_delay)?);
     for (name, value) in &queue.config {
         all.push(required(name, remove_unit(name, value).map_err(OperationError::Invalid)?));
     }
+    let (policy, groups) =
+        (topic_keys::CLEANUP_POLICY.name(), topic_keys::MILENA_QUEUE_GROUPS.name());
+    if !queue.config.contains_key(policy) {
+        all.push(default(policy, "delete"));
+    }
+    if feature_level(admin, MILENA_VERSION).await? >= Some(NEWEST_LEVEL)
+        && !queue.config.contains_key(groups)
+    {
+        if !elements(group).eq([group]) {
+            let message = "the name of a queue's group cannot have a comma, or spaces around it";
+            return Err(OperationError::Invalid(format!("{message}; choose another group")));
+        }
+        all.push(default(groups, group));
+    }
     Ok(all)
 }
 
-fn letter_settings(job_bytes: Option<i32>) -> Vec<Wanted> {
+/// Checks the `cleanup.policy` that the queue's topic has, or is asked to get.
+fn check_uncompacted(topic: &str, policy: Option<&str>) -> Result<(), OperationError> {
+    match elements(policy.unwrap_or_default()).any(|it| it == "compact") {
+        true => Err(OperationError::Invalid(format!(
+            "a queue cannot be compacted, because that would remove unfinished jobs; give topic \
+             {topic} cleanup.policy=delete, or choose another topic"
+        ))),
+        false => Ok(()),
+    }
+}
+
+fn letter_settings(jobs: &JobLimits) -> Vec<Wanted> {
     let mut all = vec![
         required(topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name(), true),
         default(topic_keys::RETENTION_MS.name(), "-1"),
         default(topic_keys::CLEANUP_POLICY.name(), "delete"),
     ];
-    let bytes = job_bytes.map(|bytes| bytes.saturating_add(LETTER_HEADER_BYTES));
+    let min = topic_keys::MIN_INSYNC_REPLICAS.name();
+    all.extend(jobs.min_in_sync.as_ref().map(|value| default(min, value)));
+    let bytes = jobs.max_bytes.map(|bytes| bytes.saturating_add(LETTER_HEADER_BYTES));
     all.extend(bytes.map(|bytes| required(topic_keys::MAX_MESSAGE_BYTES.name(), bytes)));
     all
 }
@@ -271,22 +322,26 @@ impl Plan {
         self.changes.push(QueueChange { action, description });
     }
 
-    /// Adds the queue's topic or its dead-letter topic, and returns its `max.message.bytes`.
+    /// Adds the queue's topic or its dead-letter topic. A new one gets at least `min_replicas`.
     async fn add_topic(
         &mut self,
         admin: &Admin,
         queue: &NewQueue,
-        name: &str,
+        (name, min_replicas): (&str, Option<i16>),
         mut wanted: Vec<Wanted>,
-    ) -> Result<Option<i32>, OperationError> {
+    ) -> Result<JobLimits, OperationError> {
         let (is_for_jobs, size) = (name == queue.name, topic_keys::MAX_MESSAGE_BYTES.name());
         let (partitions, owner) =
             (queue.partitions.filter(|_| is_for_jobs), format!("topic {name}"));
         let bytes = |text: Option<&str>| text?.parse::<i32>().ok();
-        let new_bytes = bytes(wanted.iter().find(|it| it.0 == size).map(|it| it.1.as_str()));
+        let (min, policy) =
+            (topic_keys::MIN_INSYNC_REPLICAS.name(), topic_keys::CLEANUP_POLICY.name());
+        let new = |key: &str| wanted.iter().find(|it| it.0 == key).map(|it| it.1.clone());
+        let (new_bytes, min_in_sync) = (bytes(new(size).as_deref()), new(min));
+        check_uncompacted(name, new(policy).as_deref().filter(|_| is_for_jobs))?;
         let existing = match admin.describe_topic(name).await {
             Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
-                let topic = NewTopic {
+                let mut topic = NewTopic {
                     partitions: partitions.unwrap_or(-1),
                     replication_factor: queue.replication_factor.unwrap_or(-1),
                     configs: wanted.iter().map(|it| (it.0.clone(), it.1.clone())).collect(),
@@ -300,12 +355,26 @@ impl Plan {
                     }
                     future => future?,
                 };
+                if let Some(least) = min_replicas.filter(|_| queue.replication_factor.is_none()) {
+                    // An explicit factor would keep the topic from growing with the cluster.
+                    let preview = admin.create_topics(std::slice::from_ref(&topic), true).await?;
+                    if preview
+                        .iter()
+                        .any(|it| it.1.as_ref().is_ok_and(|it| it.replication_factor < least))
+                    {
+                        topic.replication_factor = least;
+                    }
+                }
                 self.note("add", owner.clone());
                 for (key, value, _) in wanted {
                     self.note("add", format!("setting of {owner}: {key} = {value}"));
                 }
                 self.steps.push(Step::Create(topic));
-                return Ok(bytes(value(&future, size)));
+                return Ok(JobLimits {
+                    max_bytes: bytes(value(&future, size)),
+                    min_in_sync,
+                    replicas: None,
+                });
             }
             described => described?,
         };
@@ -315,6 +384,7 @@ impl Plan {
         let factor = queue.replication_factor.filter(|_| is_for_jobs);
         let resource = Resource::Topic(name.to_owned());
         let current = admin.describe_configs(&resource, false).await?;
+        check_uncompacted(name, value(&current, policy).filter(|_| is_for_jobs))?;
         let old_bytes = bytes(value(&current, size));
         let deletes = |it: &&Wanted| it.2 && can_delete_records(&current, &it.0, Some(&it.1));
         let conflict = match wanted.iter().find(deletes) {
@@ -334,8 +404,32 @@ impl Plan {
         // A dead-letter topic may also serve a queue with larger jobs.
         wanted.retain(|it| is_for_jobs || it.0 != size || new_bytes > old_bytes);
         wanted.retain(|it| !can_delete_records(&current, &it.0, Some(&it.1)));
+        self.add_group(&resource, &owner, &current, &mut wanted);
         self.configure(ConfigResource::from(&resource), &owner, &current, wanted);
-        Ok(new_bytes.or(old_bytes))
+        let own = current.iter().find(|it| it.name == min && it.source == ConfigSource::Topic);
+        Ok(JobLimits {
+            max_bytes: new_bytes.or(old_bytes),
+            min_in_sync: min_in_sync.or_else(|| own?.value.clone()),
+            replicas: i16::try_from(replicas).ok(),
+        })
+    }
+
+    /// Appends the wanted group to those of an existing topic, to which others may add theirs now.
+    fn add_group(
+        &mut self,
+        resource: &Resource,
+        owner: &str,
+        current: &[ConfigEntry],
+        wanted: &mut Vec<Wanted>,
+    ) {
+        let key = topic_keys::MILENA_QUEUE_GROUPS.name();
+        let Some(index) = wanted.iter().position(|it| it.0 == key && !it.2) else { return };
+        let (name, group, _) = wanted.remove(index);
+        if !elements(value(current, key).unwrap_or_default()).any(|it| it == group) {
+            self.note("add", format!("setting of {owner}: {key} includes {group}"));
+            let changes = vec![ConfigChange::Append(name, group)];
+            self.steps.push(Step::Configure(ConfigResource::from(resource), changes));
+        }
     }
 
     /// Raises the size limit of dead letters if the new topic's is higher than `predicted`, which a

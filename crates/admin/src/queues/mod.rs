@@ -2,6 +2,8 @@
 
 mod create;
 mod jobs;
+mod start;
 
 pub use create::{CREATE_PERMISSIONS, NewQueue, QueueChange, QueueSetup, create};
 pub use jobs::{JobSelection, alter_jobs};
+pub use start::check_start;

@@ -68,8 +68,9 @@ keys! { ALL =>
     /// How often members of the group send heartbeats.
     SHARE_HEARTBEAT_INTERVAL_MS: Duration = int("share.heartbeat.interval.ms").default("5000")
         .at_least(1).inherits(broker_keys::GROUP_SHARE_HEARTBEAT_INTERVAL_MS.declaration);
-    /// Whether the group reads records of open transactions.
-    SHARE_ISOLATION_LEVEL: String = string("share.isolation.level").default("read_uncommitted")
+    /// Whether the group reads records of open and aborted transactions, as it does in Kafka by
+    /// default.
+    SHARE_ISOLATION_LEVEL: String = string("share.isolation.level").default("read_committed")
         .one_of(&["read_committed", "read_uncommitted"]).at_run_time();
     /// The maximum number of records per partition that the group can have locked at a time.
     SHARE_PARTITION_MAX_RECORD_LOCKS: i32 = int("share.partition.max.record.locks").default("2000")

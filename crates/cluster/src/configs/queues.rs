@@ -1,4 +1,4 @@
-//! The settings for key order and scheduled delivery, which Apache Kafka would ignore.
+//! The settings for queues, key order and scheduled delivery, which Apache Kafka would ignore.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,9 +7,11 @@ use milena_protocol::codec::Text;
 
 use super::resolve::ConfigResolver;
 use super::rules::BrokenRule;
+use super::values::elements;
 use super::{broker_keys, group_keys, topic_keys};
 use crate::metadata::image::{
-    ConfigOverrides, ConfigResource, INTERNAL_TOPICS, MetadataImage, needs_own_formats,
+    ConfigOverrides, ConfigResource, INTERNAL_TOPICS, MILENA_VERSION, MetadataImage, NEWEST_LEVEL,
+    needs_own_formats,
 };
 use crate::metadata::topic_names::check_name;
 
@@ -34,6 +36,39 @@ pub fn schedule_limit(image: &MetadataImage, topic: &str) -> Option<Duration> {
     let key = topic_keys::MILENA_SCHEDULE_MAX_MS;
     let limit = key.typed(Some(entry(image, ConfigResource::TOPIC, topic, key.name())?));
     (!limit.is_zero()).then_some(limit)
+}
+
+/// How many milliseconds ahead a topic accepts delivery times; `None` if it is set to ignore them.
+pub fn accepted_delay_ms(image: &MetadataImage, topic: &str) -> Option<i64> {
+    match entry(image, ConfigResource::TOPIC, topic, topic_keys::MILENA_SCHEDULE_MAX_MS.name()) {
+        Some(_) => schedule_limit(image, topic).map(|limit| limit.as_millis() as i64),
+        None => Some(0),
+    }
+}
+
+/// The share groups whose unfinished records a topic's `retention.ms` must not delete.
+pub fn queue_groups<'a>(image: &'a MetadataImage, topic: &str) -> impl Iterator<Item = &'a str> {
+    let listed = entry(image, ConfigResource::TOPIC, topic, topic_keys::MILENA_QUEUE_GROUPS.name());
+    let copier = schedule_target(image, topic).map(|_| SCHEDULE_GROUP);
+    elements(listed.unwrap_or_default()).chain(copier)
+}
+
+/// The age at which a topic's logs and objects expire. A queue's do not, because only its leader
+/// can tell which records are finished.
+pub fn log_retention_ms(resolver: &ConfigResolver<'_>, topic: &str) -> i64 {
+    match queue_groups(resolver.image, topic).next() {
+        Some(_) => -1,
+        None => resolver.topic(topic, topic_keys::RETENTION_MS),
+    }
+}
+
+/// Why a worker may not be the first to use a share group for which nobody has chosen a start.
+pub fn unprepared_group(group: &str, topic: &str) -> String {
+    format!(
+        "share group {group} is not set up, and would skip the records that wait in {topic}; run \
+         `milena queue create {topic} --group {group}`, or set the group's \
+         share.auto.offset.reset"
+    )
 }
 
 /// A topic's `milena.schedule.target`, even if the topic is a mirror.
@@ -77,8 +112,42 @@ pub(crate) fn broken_lock_rule(
     })
 }
 
-/// Describes how a topic's settings contradict scheduled delivery, if they do.
-pub(crate) fn schedule_conflict(
+/// Describes how a topic's settings contradict its queue or scheduled delivery, if they do.
+pub(crate) fn conflict(
+    resolver: &ConfigResolver<'_>,
+    topic: &str,
+    overrides: &ConfigOverrides,
+) -> Option<String> {
+    schedule_conflict(resolver, topic, overrides)
+        .or_else(|| queue_conflict(resolver, topic, overrides))
+}
+
+fn queue_conflict(
+    resolver: &ConfigResolver<'_>,
+    topic: &str,
+    overrides: &ConfigOverrides,
+) -> Option<String> {
+    let (key, policy) = (topic_keys::MILENA_QUEUE_GROUPS.name(), topic_keys::CLEANUP_POLICY);
+    let groups = overrides.get(key)?;
+    if !resolver.image.is_upgrade_finished() {
+        return Some(format!(
+            "{key} needs a higher feature level; upgrade all nodes, then run `milena cluster \
+             features upgrade {MILENA_VERSION}={NEWEST_LEVEL}`"
+        ));
+    }
+    elements(groups).next()?;
+    if INTERNAL_TOPICS.contains(&topic) {
+        return Some(format!("An internal topic cannot have {key}"));
+    }
+    resolver.with_own(overrides.get(policy.name()).map(Text::as_str), policy).compact.then(|| {
+        format!(
+            "The topic of a queue needs cleanup.policy=delete, because compaction would remove \
+             unfinished jobs; if it is no longer a queue, unset its {key}"
+        )
+    })
+}
+
+fn schedule_conflict(
     resolver: &ConfigResolver<'_>,
     topic: &str,
     overrides: &ConfigOverrides,
@@ -113,10 +182,12 @@ pub(crate) fn inherited_conflict(
     before: &ConfigResolver<'_>,
     after: &ConfigResolver<'_>,
 ) -> Option<String> {
-    let key = topic_keys::MILENA_SCHEDULE_MAX_MS.name();
-    before.image.configs().filter(|it| it.1.contains_key(key)).find_map(|(topic, overrides)| {
-        let conflict = |resolver| schedule_conflict(resolver, &topic.name, overrides);
-        conflict(after).filter(|_| conflict(before).is_none())
+    let keys = [topic_keys::MILENA_SCHEDULE_MAX_MS.name(), topic_keys::MILENA_QUEUE_GROUPS.name()];
+    let mut queues =
+        before.image.configs().filter(|it| keys.iter().any(|key| it.1.contains_key(*key)));
+    queues.find_map(|(topic, overrides)| {
+        let found = |resolver| conflict(resolver, &topic.name, overrides);
+        found(after).filter(|_| found(before).is_none())
     })
 }
 

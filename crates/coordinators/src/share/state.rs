@@ -199,6 +199,11 @@ pub struct ShareStateSummary {
 }
 
 impl ShareStateSummary {
+    /// Whether the group has a state in the partition, even one without a start offset.
+    pub fn exists(&self) -> bool {
+        self.start.is_some() || self.state_epoch > 0
+    }
+
     /// Whether the leader of this epoch and log should load the state without waiting for a member:
     /// to count deleted records, to look for lost ones, or to record that a seek is within the log.
     pub fn needs_load(

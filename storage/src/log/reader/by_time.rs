@@ -28,6 +28,15 @@ pub struct FoundOffset {
 }
 
 impl LogReader {
+    /// Returns the start of the first segment on the disk that was written at or after a time, or
+    /// the log end. Blocks.
+    pub fn written_since(&self, time: Timestamp) -> Offset {
+        let state = self.place.load();
+        let (end, segments) = (state.log_end(), state.segments.load_full());
+        let recent = segments.iter().find(|it| it.modified_at().is_none_or(|at| at >= time));
+        recent.map_or(end, |segment| segment.base_offset)
+    }
+
     /// Finds the first record at or after a timestamp and before `upper`. May block.
     pub fn offset_for_timestamp(
         &self,

@@ -88,7 +88,7 @@ impl ShareSettings {
             delivery_limit: i16::try_from(limit).unwrap_or(i16::MAX),
             lock_duration: Self::lock_duration_of(resolver, group),
             may_renew: may_renew.unwrap_or(true),
-            is_committed_only: isolation.is_some_and(|level| level == "read_committed"),
+            is_committed_only: isolation.is_none_or(|level| level == "read_committed"),
             has_dead_letters: dead_letter_topic(resolver, group).is_some(),
             backoff: RetryBackoff::of(resolver.image, group),
             delay: resolver
