@@ -25,8 +25,8 @@ pub struct LogConfig {
     pub retention_bytes: i64,
     /// `retention.ms`: the age beyond which segments are deleted. −1 keeps everything.
     pub retention_ms: i64,
-    /// Whether a segment also stays for `retention_ms` after its last write, whatever the timestamps
-    /// of its records.
+    /// Whether a segment also stays for `retention_ms` after its last write, whatever the
+    /// timestamps of its records.
     pub retains_after_write: bool,
     /// `cleanup.policy`.
     pub cleanup: LogCleanupPolicy,

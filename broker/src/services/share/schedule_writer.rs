@@ -231,7 +231,7 @@ fn copies(
         (copy.key, copy.value) = (share(record.key), share(record.value));
         for header in record.headers() {
             let (name, value) = header.ok()?;
-            // The target would reject the source's offset, and a time that its clock has not reached.
+            // The target would reject the source's offset, and a time that is ahead of its clock.
             if !is_instruction(name.as_bytes()) {
                 copy.headers.push((name.into_owned(), share(value)));
             }
