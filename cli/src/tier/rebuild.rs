@@ -29,6 +29,9 @@ pub struct Rebuild {
     /// Shows what the manifests would list, without changing anything.
     #[arg(long)]
     dry_run: bool,
+    /// Also writes the manifests with gaps in which a lost object may have had records.
+    #[arg(long, conflicts_with = "dry_run")]
+    i_accept_that_records_may_be_lost: bool,
     /// Prints JSON.
     #[arg(long)]
     json: bool,
@@ -43,10 +46,10 @@ pub fn run(arguments: &Rebuild, out: &mut impl Write) -> CliResult {
     if arguments.json {
         write_json(&json!({ "partitions": results.iter().map(to_json).collect::<Vec<_>>() }), out)?;
     } else {
-        write_results(&results, arguments.dry_run, out)?;
+        write_results(&results, out)?;
     }
     let is_whole = |it: &RebuildReport| {
-        it.missing.is_empty() && it.unverified.is_empty() && it.unused.is_empty()
+        it.missing.is_empty() && it.unused.is_empty() && (it.is_written || it.unverified.is_empty())
     };
     let is_whole = results.iter().all(|(_, result)| result.as_ref().is_ok_and(is_whole));
     if is_whole { Ok(()) } else { Err(CliError::PartialFailure) }
@@ -69,6 +72,7 @@ async fn rebuild(store: &dyn Store, arguments: &Rebuild) -> CliResult<Results> {
         checkpoints: &load_checkpoints(store, cluster.owner).await.map_err(failure)?,
         now: Timestamp(now.as_millis() as i64),
         is_dry_run: arguments.dry_run,
+        accepts_loss: arguments.i_accept_that_records_may_be_lost,
     };
     let mut results = Results::new();
     for topic in &topics {
@@ -85,7 +89,7 @@ async fn rebuild(store: &dyn Store, arguments: &Rebuild) -> CliResult<Results> {
     Ok(results)
 }
 
-fn write_results(results: &Results, is_dry_run: bool, out: &mut impl Write) -> CliResult {
+fn write_results(results: &Results, out: &mut impl Write) -> CliResult {
     if results.is_empty() {
         writeln!(out, "no manifest is lost, damaged or outdated")?;
     }
@@ -102,7 +106,7 @@ fn write_results(results: &Results, is_dry_run: bool, out: &mut impl Write) -> C
                 continue;
             }
         };
-        let verb = if is_dry_run { "would list" } else { "lists" };
+        let verb = if report.is_written { "lists" } else { "would list" };
         writeln!(out, "{name}: the new manifest {verb} {}", describe(&report.offsets))?;
         for missing in &report.missing {
             print_failure(format!(
@@ -118,6 +122,12 @@ fn write_results(results: &Results, is_dry_run: bool, out: &mut impl Write) -> C
                  them, they are lost, and consumers will not notice; look for deleted objects in \
                  the bucket's earlier versions",
                 describe(gap)
+            ));
+        }
+        if !report.is_written && !report.unverified.is_empty() {
+            print_failure(format!(
+                "{name}: nothing was changed; restore the objects, or add \
+                 --i-accept-that-records-may-be-lost"
             ));
         }
         for key in &report.unused {

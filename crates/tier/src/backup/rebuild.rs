@@ -24,10 +24,14 @@ pub struct ManifestRebuilder<'a> {
     pub checkpoints: &'a Checkpoints,
     pub now: Timestamp,
     pub is_dry_run: bool,
+    /// Whether to write a manifest that has [`RebuildReport::unverified`] offsets.
+    pub accepts_loss: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RebuildReport {
+    /// False after a dry run, and if a loss is not accepted.
+    pub is_written: bool,
     pub offsets: Range<Offset>,
     /// Those of them that no object has.
     pub missing: Vec<Range<Offset>>,
@@ -101,17 +105,20 @@ impl ManifestRebuilder<'_> {
         unused.extend(rebuilt.unused);
         let unused = unused.into_iter().map(|id| layout::object_key(partition, id));
         let unused: Vec<String> = unused.collect();
-        if !self.is_dry_run {
+        let mut unverified = rebuilt.unverified;
+        let tail = rebuilt.manifest.end_offset..self.checkpoints.end_offset(partition);
+        unverified.extend(Some(tail).filter(|tail| !tail.is_empty()));
+        // Consumers would skip these offsets without an error.
+        let is_written = !self.is_dry_run && (unverified.is_empty() || self.accepts_loss);
+        if is_written {
             for key in &unused {
                 let parts = vec![self.store.get(key).await?.0];
                 self.store.put(&format!("{key}{UNUSED_COPY}"), parts, Condition::Always).await?;
             }
             self.store.put(&key, vec![manifest::encode(&rebuilt.manifest)], condition).await?;
         }
-        let mut unverified = rebuilt.unverified;
-        let tail = rebuilt.manifest.end_offset..self.checkpoints.end_offset(partition);
-        unverified.extend(Some(tail).filter(|tail| !tail.is_empty()));
         Ok(Some(RebuildReport {
+            is_written,
             offsets: log_start..rebuilt.manifest.end_offset,
             missing: rebuilt.missing,
             unverified,

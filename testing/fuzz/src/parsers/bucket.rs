@@ -185,8 +185,14 @@ async fn read_partition(store: &Arc<dyn Store>) -> Result<bool, TierError> {
 async fn rebuild_manifest(store: &MemoryStore) -> Result<(), TierError> {
     store.overwrite(&layout::manifest_key(PARTITION), None);
     let checkpoints = &Checkpoints::default();
-    let rebuilder =
-        ManifestRebuilder { store, owner: OWNER, checkpoints, now: NOW, is_dry_run: true };
+    let rebuilder = ManifestRebuilder {
+        store,
+        owner: OWNER,
+        checkpoints,
+        now: NOW,
+        is_dry_run: true,
+        accepts_loss: false,
+    };
     rebuilder.rebuild(&saved_topic(), PARTITION.index).await.map(drop)
 }
 
