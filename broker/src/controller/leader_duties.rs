@@ -1,9 +1,11 @@
 //! The active controller's periodic duties: fencing brokers whose sessions have expired, finding
-//! partitions that need a new leader, and removing expired tokens.
+//! partitions that need a new leader, and removing expired tokens and settings.
 
 use std::time::Duration;
 
-use milena_cluster::controller::{BrokerSessions, Controller, ControllerDecision, IdleLogWatch};
+use milena_cluster::controller::{
+    BrokerSessions, Controller, ControllerDecision, IdleLogWatch, OverwriteLimit,
+};
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::metadata_record::MetadataRecord;
@@ -16,6 +18,7 @@ pub(super) struct LeaderDuties {
     pub(super) sessions: BrokerSessions,
     next_leader_check: MonotonicTime,
     next_token_check: MonotonicTime,
+    overwrite_limit: OverwriteLimit,
     /// `None` if no-op records are disabled.
     idle_log: Option<IdleLogWatch>,
 }
@@ -33,6 +36,7 @@ impl LeaderDuties {
             sessions: BrokerSessions::begin(now, controller.session_timeout(), controller.image()),
             next_leader_check: now.plus(controller.maintenance_interval(0)),
             next_token_check: now.plus(controller.token_check_interval(0)),
+            overwrite_limit: OverwriteLimit::default(),
             idle_log,
         }
     }
@@ -90,6 +94,19 @@ impl LeaderDuties {
         self.next_leader_check = now.plus(controller.maintenance_interval(partitions));
         if partitions > 0 {
             info!(partitions, "elected preferred leaders, or leaders for offline partitions");
+        }
+        records
+    }
+
+    /// Returns the records that remove the permission to overwrite the bucket, if it has expired.
+    pub(super) fn remove_expired_settings(
+        &mut self,
+        now: MonotonicTime,
+        controller: &Controller,
+    ) -> Vec<MetadataRecord> {
+        let records = self.overwrite_limit.expire(now, controller.image());
+        if !records.is_empty() {
+            info!("milena.tier.overwrite.bucket has expired, and was removed");
         }
         records
     }

@@ -147,7 +147,7 @@ impl ControllerDriver {
             self.fence_expired_brokers()?;
         }
         self.check_leaders()?;
-        self.remove_expired_tokens()?;
+        self.remove_expired()?;
         self.append_if_idle()?;
         self.commit_if_due()?;
         self.snapshot_if_due()?;
@@ -230,11 +230,12 @@ impl ControllerDriver {
         self.propose(records)
     }
 
-    fn remove_expired_tokens(&mut self) -> Result<(), FatalError> {
+    fn remove_expired(&mut self) -> Result<(), FatalError> {
         let now = self.quorum.now();
         let Some(duties) = &mut self.duties else { return Ok(()) };
         let controller = self.quorum.store.controller();
-        let records = duties.remove_expired_tokens(now.instant, &self.token_clock, controller);
+        let mut records = duties.remove_expired_tokens(now.instant, &self.token_clock, controller);
+        records.extend(duties.remove_expired_settings(now.instant, controller));
         self.propose(records)
     }
 }

@@ -27,7 +27,7 @@ keys! { REMOTE_KEYS =>
     MILENA_TIER_WAIT_FOR_STORE: bool = boolean("milena.tier.wait.for.store").default("true")
         .at_run_time().unlisted();
     /// Lets the cluster write to a bucket that has become empty, and replace uploaded records that
-    /// contradict a leader's log. Set it only while you resolve such a conflict.
+    /// contradict a leader's log. It can be set only at run time, and is removed after an hour.
     MILENA_TIER_OVERWRITE_BUCKET: bool = boolean("milena.tier.overwrite.bucket").default("false")
         .at_run_time().unlisted();
     /// Creates every topic with remote.storage.enable=true, unless the request sets it.
