@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
+use milena_cluster::metadata::image::{TRANSACTIONS_TOPIC, ZOOKEEPER_TOPIC};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_runtime::system::blocking_calls::check_may_block;
 use milena_runtime::system::clock::WallClock;
 use milena_runtime::system::disk_gate::DiskGate;
 use milena_runtime::system::thread_work::Work;
 use milena_runtime::system::watched_lock::WatchedLock;
-use milena_storage::{IncompleteLog, Log, StorageError};
+use milena_storage::{AppendError, IncompleteLog, Log, StorageError};
 
 use super::super::partition_waiters::PartitionWaiters;
 use super::super::replica_state::ReplicaState;
@@ -66,6 +66,27 @@ impl LostRecords<'_> {
             Err(error) => error!(partition = %self.name, %error, "lost offsets may be reused"),
         }
         state.log_changed();
+    }
+
+    /// Leaves a gap in a log of transactions after an unclean election. Its coordinator then takes
+    /// records to be lost, and lets no older decision commit a transaction that it does not know.
+    pub(super) fn note_unclean_election(
+        &self,
+        state: &mut ReplicaState,
+        epoch: LeaderEpoch,
+    ) -> Result<(), StorageError> {
+        if &*self.name.topic != TRANSACTIONS_TOPIC {
+            return Ok(());
+        }
+        let end = state.log.log_end_offset().plus(1);
+        let skipped = state.log.skip_to(end, epoch, WallClock.now());
+        state.log_changed();
+        match skipped {
+            Ok(()) => warn!(partition = %self.name, "unclean election: its producers are fenced"),
+            Err(AppendError::Storage(error)) => return Err(error),
+            Err(error) => error!(partition = %self.name, %error, "cannot note an unclean election"),
+        }
+        Ok(())
     }
 
     /// Appends the records that only the write buffer or sync journal has kept of the only replica,

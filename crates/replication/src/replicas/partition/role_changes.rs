@@ -62,6 +62,9 @@ impl Partition {
             return Ok(());
         }
         self.lost_records().skip_offsets_of_former_leader(state, epoch);
+        if standing.is_recovering {
+            self.lost_records().note_unclean_election(state, epoch)?;
+        }
         state.log.set_followed_epoch(epoch);
         self.begin_epoch(state, epoch)?;
         if self.is_durable() {
