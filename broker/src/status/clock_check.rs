@@ -1,20 +1,24 @@
 //! Compares this node's wall clock with those of other nodes, and reports a doubt about it.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_base::backoff::Backoff;
 use milena_cluster::clock_trust::{ClockDoubt, SETTLING_PERIOD};
+use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::ClockReading;
 use milena_protocol::ids::{NodeId, Timestamp};
 use milena_reports::format::duration::format_seconds;
 use milena_reports::health::{NodeObservations, ObservationsQuery, ProblemKind};
 use milena_reports::status::query_over;
 use milena_runtime::jobs::{Failure, Job, JobSpec, Step, Wake};
+use milena_runtime::system::blocking;
 use milena_runtime::telemetry::problems::ProblemSource;
 use tokio::time::timeout;
 
+use super::clock_file::ClockFile;
 use super::controller_report::controller_address;
 use crate::broker::Broker;
 use crate::controller::status_client::ControllerStatusClient;
@@ -25,8 +29,6 @@ const INTERVAL: Duration = Duration::from_secs(600);
 const MIN_DOUBT_PAUSE: Duration = Duration::from_millis(100);
 const MAX_DOUBT_PAUSE: Duration = Duration::from_secs(10);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The number of other nodes that outvote this one. Brokers make up for missing voters.
-const MIN_PEERS: usize = 2;
 
 /// Starts the comparisons. Nothing expires on this node before the first one.
 pub fn spawn_clock_check(broker: &Arc<Broker>) {
@@ -35,6 +37,8 @@ pub fn spawn_clock_check(broker: &Arc<Broker>) {
         problems: broker.metrics.observed.problems.source(ProblemKind::FailingAuxiliaryJob, NAME),
         backoff: Backoff::new(MIN_DOUBT_PAUSE, MAX_DOUBT_PAUSE),
         pause: INTERVAL,
+        file: Arc::new(ClockFile::new(&broker.config.metadata_log_dir)),
+        most_brokers: 0,
     };
     broker.diagnostics.jobs.spawn(JobSpec::essential(NAME), Box::new(job));
 }
@@ -44,6 +48,9 @@ struct ClockCheck {
     problems: Arc<ProblemSource>,
     backoff: Backoff,
     pause: Duration,
+    file: Arc<ClockFile>,
+    /// The most unfenced brokers in any comparison. A further one may change the majority.
+    most_brokers: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -56,16 +63,19 @@ impl Job for ClockCheck {
     fn step(&mut self) -> Step<'_> {
         Box::pin(async move {
             let (broker, clock) = (&*self.broker, self.broker.metadata.clock());
-            if let Some(peers) = peers(broker) {
-                let requests: Vec<_> = peers.into_iter().map(|it| read_clock(broker, it)).collect();
-                let mut others = join_all(requests).await;
-                // Apache Kafka responds without a time.
-                others.retain(|other| other.is_none_or(|it| it.wall.0 > 0));
-                clock.compare(&others);
+            let image = broker.metadata.image_owned();
+            self.most_brokers = self.most_brokers.max(count_unfenced(&image));
+            compare_clocks(broker, &image).await;
+            if clock.check().doubt != Some(ClockDoubt::Unconfirmed) {
+                let (file, clock) = (self.file.clone(), clock.clone());
+                let _ =
+                    timeout(RESPONSE_TIMEOUT, blocking::spawn(move || file.store(&clock))).await;
             }
             let doubt = clock.check().doubt;
-            self.problems.report(doubt.and_then(failure).into_iter().collect());
-            self.pause = if doubt.is_some_and(|it| it != ClockDoubt::Resumed) {
+            let wait = clock.stored().map_or(Duration::ZERO, |stored| stored.wait);
+            let failure = doubt.map(|doubt| failure(doubt, wait, &self.file.path()));
+            self.problems.report(failure.into_iter().collect());
+            self.pause = if doubt.is_some() {
                 self.backoff.next_delay()
             } else {
                 self.backoff.reset();
@@ -80,13 +90,50 @@ impl Job for ClockCheck {
     }
 
     fn woken(&mut self) -> Wake<'_> {
-        Box::pin(self.broker.metadata.clock().jumped())
+        let (metadata, most) = (&self.broker.metadata, self.most_brokers);
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = metadata.clock().jumped() => {}
+                () = metadata.until(move |image| count_unfenced(image) > most) => {}
+            }
+        })
     }
 }
 
-/// Returns the nodes to ask, or `None` while this node knows no member of the quorum.
-fn peers(broker: &Broker) -> Option<Vec<Peer>> {
-    let (view, image) = (broker.controllers.local.quorum(), broker.metadata.image_owned());
+fn count_unfenced(image: &MetadataImage) -> usize {
+    image.brokers().filter(|broker| !broker.fenced).count()
+}
+
+async fn compare_clocks(broker: &Broker, image: &MetadataImage) {
+    let Some(peers) = peers(broker, image) else { return };
+    let requests: Vec<_> = peers.iter().map(|it| read_clocks(broker, *it)).collect();
+    let (mut others, mut trusted) = (Vec::new(), Vec::new());
+    // A fenced broker may be gone for good, and a dedicated controller need not reach brokers.
+    let is_awaited = |peer| match peer {
+        Peer::Voter(_) => true,
+        Peer::Broker(id) => {
+            image.broker(broker.node_id).is_some() && image.broker(id).is_some_and(|it| !it.fenced)
+        }
+    };
+    for (peer, response) in peers.into_iter().zip(join_all(requests).await) {
+        match response {
+            // Apache Kafka responds without a time.
+            Some([wall, expiry]) => {
+                others.extend((wall.wall.0 > 0).then_some(Some(wall)));
+                trusted.extend((expiry.wall.0 > 0).then_some(expiry));
+            }
+            None if is_awaited(peer) => others.push(None),
+            None => {}
+        }
+    }
+    broker.metadata.clock().note_trusted_times(&trusted);
+    broker.metadata.clock().compare(&others);
+}
+
+/// Returns all other nodes, or `None` while this node knows no member of the quorum.
+fn peers(broker: &Broker, image: &MetadataImage) -> Option<Vec<Peer>> {
+    let view = broker.controllers.local.quorum();
     let mut voters: Vec<NodeId> = view.members.iter().map(|voter| voter.key.id).collect();
     if voters.is_empty() {
         // An observer of a static quorum may know only the leader.
@@ -94,28 +141,31 @@ fn peers(broker: &Broker) -> Option<Vec<Peer>> {
     }
     voters.retain(|id| *id != broker.node_id);
     let others = image.brokers().filter(|it| it.id != broker.node_id && !voters.contains(&it.id));
-    let mut brokers: Vec<(bool, NodeId)> = others.map(|it| (it.fenced, it.id)).collect();
-    brokers.sort();
-    brokers.truncate(MIN_PEERS.saturating_sub(voters.len()));
-    let brokers = brokers.into_iter().map(|(_, id)| Peer::Broker(id));
+    let brokers: Vec<Peer> = others.map(|it| Peer::Broker(it.id)).collect();
     Some(voters.into_iter().map(Peer::Voter).chain(brokers).collect())
 }
 
-async fn read_clock(broker: &Broker, peer: Peer) -> Option<ClockReading> {
+/// Returns a node's wall clock, and the time by which it expires data.
+async fn read_clocks(broker: &Broker, peer: Peer) -> Option<[ClockReading; 2]> {
     let observed = timeout(RESPONSE_TIMEOUT, request_observations(broker, peer)).await.ok()??;
     let instant = broker.metadata.clock().instant();
-    Some(ClockReading { instant, wall: Timestamp(observed.wall_clock_ms) })
+    let reading = |ms| ClockReading { instant, wall: Timestamp(ms) };
+    Some([observed.wall_clock_ms, observed.trusted_clock_ms].map(reading))
 }
 
 /// Uses a connection of its own, so that none stays open between the comparisons.
 async fn request_observations(broker: &Broker, peer: Peer) -> Option<NodeObservations> {
-    let response = match peer {
-        Peer::Voter(node) => {
-            let address = controller_address(broker, node)?;
+    let (node, controller) = match peer {
+        Peer::Voter(node) => (node, controller_address(broker, node)),
+        Peer::Broker(node) => (node, None),
+    };
+    let response = match controller {
+        Some(address) => {
             let client = ControllerStatusClient::new(&broker.config);
             client.observations(node, &address, &broker.controllers.link).await
         }
-        Peer::Broker(node) => {
+        // Also a voter whose controller listener is unknown here, which may be a broker too.
+        None => {
             let pool = broker.peers.questions.apart();
             let connection = pool.connection(node).await?;
             query_over(&connection, node, &ObservationsQuery).await.map(Option::unwrap_or_default)
@@ -124,24 +174,33 @@ async fn request_observations(broker: &Broker, peer: Peer) -> Option<NodeObserva
     response.inspect_err(|error| debug!(%error, "cannot read the clock of another node")).ok()
 }
 
-fn failure(doubt: ClockDoubt) -> Option<Failure> {
-    let period = format_seconds(SETTLING_PERIOD.as_secs());
+fn failure(doubt: ClockDoubt, wait: Duration, file: &Path) -> Failure {
     let (by, direction) = match doubt {
         ClockDoubt::Ahead(by) => (by, "ahead of"),
         ClockDoubt::Behind(by) => (by, "behind"),
-        // A long downtime is far more likely than a wrong clock.
-        ClockDoubt::Resumed => return None,
+        ClockDoubt::Unproven(by) => {
+            let (by, file) = (format_seconds(by.as_secs()), file.display());
+            let until = match wait.as_secs() {
+                0 => "while another node has the former time".to_owned(),
+                seconds => format!("for another {} of running time", format_seconds(seconds)),
+            };
+            return Failure::new(&format!(
+                "the clock has advanced by {by} that this node has not seen pass, so older data \
+                 is kept {until}; if the time is wrong, correct it, and if it is right, wait or \
+                 delete {file}"
+            ));
+        }
         ClockDoubt::Unconfirmed => {
-            return Some(Failure::new(&format!(
-                "no other node has reported its time, so nothing expires here for {period} after \
-                 the start; check that they run, and that this node reaches them"
-            )));
+            let period = format_seconds(SETTLING_PERIOD.as_secs());
+            return Failure::new(&format!(
+                "most other nodes have not reported their time, so nothing expires here for \
+                 {period} after the start; check that they run, and that this node reaches them"
+            ));
         }
     };
     let by = format_seconds(by.as_secs());
-    Some(Failure::new(&format!(
+    Failure::new(&format!(
         "this node's clock is {by} {direction} the other nodes or its own time before a jump, so \
-         data expires by the earlier time and compaction waits; check the time synchronization \
-         (a new time is accepted {period} after a jump, if the other nodes agree)"
-    )))
+         data expires by the earlier time and compaction waits; check the time synchronization"
+    ))
 }

@@ -72,6 +72,7 @@ pub fn observations(broker: &Broker) -> NodeObservations {
         balance: broker.balancer.advice(),
         zookeeper_outage: broker.zookeeper.lasting_outage(),
         schema_registry: broker.registry.problems(&broker.resolver(&broker.metadata.image())),
+        trusted_clock_ms: broker.metadata.clock().expiry_time().0,
         ..broker.metrics.observed.current()
     }
 }

@@ -3,17 +3,21 @@
 //! Each wall clock is reduced to its origin: what it would have shown at instant 0 of this node's
 //! monotonic clock. An origin is constant until its clock jumps, so one comparison with the other
 //! nodes stays valid, and the first reading after a jump already reveals the jump.
+//!
+//! Clocks that agree can all be wrong, so a large step of their time also needs a proof.
+
+mod proven;
 
 use std::time::Duration;
 
 use milena_protocol::ids::Timestamp;
 
+use self::proven::ProvenTime;
+pub use self::proven::StoredTime;
 use crate::time::{ClockReading, MonotonicTime};
 
 /// Clocks that differ by no more than this agree, and a smaller correction is no jump.
 const TOLERANCE_MS: u64 = 30_000;
-/// A start this long after the last write may as well be one with a wrong clock.
-const MAX_DOWNTIME_MS: i64 = 3_600_000;
 /// How long a clock must run without a jump before its new time can be accepted.
 pub const SETTLING_PERIOD: Duration = Duration::from_secs(300);
 
@@ -25,8 +29,7 @@ pub struct ClockTrust {
     steady_since: MonotonicTime,
     has_jumped: bool,
     comparison: Option<Comparison>,
-    /// The time of the last write before a long downtime, with the instant of the start.
-    resumed: Option<ClockReading>,
+    proven: ProvenTime,
 }
 
 /// The origins that the comparisons have found.
@@ -45,6 +48,8 @@ pub struct TrustedTime {
     pub expiry: Timestamp,
     /// The time to record on something whose age counts from now.
     pub stamp: Timestamp,
+    /// The time after a step that awaits its proof. It measures only what was written since.
+    pub unproven: Option<Timestamp>,
     /// Why the wall clock is not trusted.
     pub doubt: Option<ClockDoubt>,
 }
@@ -52,10 +57,10 @@ pub struct TrustedTime {
 /// Why a node does not trust its wall clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClockDoubt {
-    /// No other node has reported its time since the start.
+    /// Too few nodes have reported their time since the start.
     Unconfirmed,
-    /// The node has just started, long after its last write.
-    Resumed,
+    /// It is this far ahead of the time that the node has seen pass, as after a long downtime.
+    Unproven(Duration),
     /// It is this far ahead of the other nodes, or of its own time before a jump.
     Ahead(Duration),
     /// It is this far behind them.
@@ -64,9 +69,9 @@ pub enum ClockDoubt {
 
 impl TrustedTime {
     /// Whether logs may be compacted, with deadlines tested by `expiry` and set by `stamp`.
-    /// A node that only ever runs briefly is always resuming, and must still compact.
+    /// A node that only ever runs briefly always has an unproven time, and must still compact.
     pub fn allows_compaction(self) -> bool {
-        matches!(self.doubt, None | Some(ClockDoubt::Resumed))
+        matches!(self.doubt, None | Some(ClockDoubt::Unproven(_)))
     }
 
     /// A lower bound for later stamps, below which only a jump takes a trusted clock.
@@ -87,16 +92,30 @@ impl ClockTrust {
             steady_since: now.instant,
             has_jumped: false,
             comparison: None,
-            resumed: None,
+            proven: ProvenTime::default(),
         }
     }
 
-    /// Takes the time of the previous process's last write. Returns whether that is so long ago
-    /// that data expires by that time for the [`SETTLING_PERIOD`].
-    pub fn resume(&mut self, now: ClockReading, written_at: Timestamp) -> bool {
-        let is_long = now.wall.0.saturating_sub(written_at.0) > MAX_DOWNTIME_MS;
-        self.resumed = is_long.then_some(ClockReading { wall: written_at, ..now });
-        is_long
+    /// Continues from the state of the previous process.
+    pub fn resume(&mut self, now: ClockReading, stored: StoredTime) {
+        self.proven.resume(now.instant, stored);
+    }
+
+    /// Returns the state for the next process; `None` if no time is known yet.
+    pub fn stored(&self, now: ClockReading) -> Option<StoredTime> {
+        self.proven.stored(now.instant)
+    }
+
+    /// Takes an operator's word that the time of the last comparison is right.
+    pub fn confirm(&mut self, now: ClockReading) {
+        if self.comparison.is_some() {
+            self.proven.accept(self.compared_origin(now));
+        }
+    }
+
+    /// Takes the times by which the other nodes expire data, for the next [`Self::compare`].
+    pub fn note_trusted_times(&mut self, others: &[ClockReading]) {
+        self.proven.set_vouched(others.iter().copied().map(origin).collect());
     }
 
     /// Notes a reading of this node's clocks, and returns whether the wall clock has jumped.
@@ -104,10 +123,7 @@ impl ClockTrust {
         let is_jump = origin(now).abs_diff(self.own_origin) > TOLERANCE_MS;
         if is_jump {
             // A time that was never trusted must not outlast its correction in the stamps.
-            if self.is_resuming(now) {
-                self.comparison = None;
-                self.resumed = self.resumed.map(|it| ClockReading { instant: now.instant, ..it });
-            }
+            self.comparison.take_if(|it| self.proven.limit(it.accepted).is_some());
             (self.own_origin, self.steady_since, self.has_jumped) =
                 (origin(now), now.instant, true);
         }
@@ -118,9 +134,23 @@ impl ClockTrust {
     /// response, or `None` if it has not responded.
     pub fn compare(&mut self, now: ClockReading, others: &[Option<ClockReading>]) {
         self.observe(now);
+        let clocks: Vec<i64> = others.iter().flatten().copied().map(origin).collect();
+        self.update_comparison(now, clocks.clone(), others.len());
+        let Some(Comparison { medians: [_, high], .. }) = self.comparison else { return };
+        if origin(now).saturating_sub_unsigned(TOLERANCE_MS) > high {
+            self.proven.outvote(high);
+        }
+        self.proven.follow(now.instant, self.compared_origin(now), &clocks);
+    }
+
+    fn compared_origin(&self, now: ClockReading) -> i64 {
+        origin(ClockReading { wall: self.judge_by_comparison(now).expiry, ..now })
+    }
+
+    fn update_comparison(&mut self, now: ClockReading, mut origins: Vec<i64>, others: usize) {
         let is_settled = now.instant.since(self.steady_since) >= SETTLING_PERIOD;
-        let mut origins: Vec<i64> = others.iter().flatten().copied().map(origin).collect();
-        let is_cut_off = origins.is_empty() && !others.is_empty();
+        // Without a majority, the wrong clocks may be the only ones that respond.
+        let is_cut_off = 2 * origins.len() < others;
         // A node that never gets a response must not keep its data forever.
         if is_cut_off && (self.comparison.is_some() || !is_settled) {
             // Stopped nodes do not dispute the accepted time.
@@ -147,23 +177,21 @@ impl ClockTrust {
     /// Returns the times that this node may act on.
     pub fn judge(&self, now: ClockReading) -> TrustedTime {
         let mut time = self.judge_by_comparison(now);
-        if let Some(resumed) = self.resumed
-            && self.is_resuming(now)
-        {
-            time.expiry = time.expiry.min(resumed.wall);
-            time.doubt = time.doubt.or(Some(ClockDoubt::Resumed));
+        let compared = origin(ClockReading { wall: time.expiry, ..now });
+        if let Some(proven) = self.proven.limit(compared) {
+            let time_of = |origin: i64| Timestamp(origin.saturating_add_unsigned(now.instant.0));
+            let step = Duration::from_millis(compared.abs_diff(proven));
+            time.expiry = time_of(proven);
+            time.unproven = self.proven.pending().map(|it| time_of(it.min(compared)));
+            time.doubt = time.doubt.or(Some(ClockDoubt::Unproven(step)));
         }
         time
-    }
-
-    fn is_resuming(&self, now: ClockReading) -> bool {
-        self.resumed.is_some_and(|it| now.instant.since(it.instant) < SETTLING_PERIOD)
     }
 
     fn judge_by_comparison(&self, now: ClockReading) -> TrustedTime {
         let Some(Comparison { medians: [low, high], accepted, .. }) = self.comparison else {
             let doubt = Some(ClockDoubt::Unconfirmed);
-            return TrustedTime { expiry: Timestamp(0), stamp: now.wall, doubt };
+            return TrustedTime { expiry: Timestamp(0), stamp: now.wall, unproven: None, doubt };
         };
         let own = origin(now);
         let beyond_tolerance = |earlier: i64, later: i64| {
@@ -177,6 +205,7 @@ impl ClockTrust {
         TrustedTime {
             expiry: Timestamp(now.wall.0.saturating_sub_unsigned(ahead_ms.unwrap_or(0))),
             stamp: Timestamp(now.wall.0.saturating_add_unsigned(correction_ms)),
+            unproven: None,
             doubt: ahead.or(behind_ms.map(Duration::from_millis).map(ClockDoubt::Behind)),
         }
     }
@@ -190,7 +219,8 @@ fn origin(reading: ClockReading) -> i64 {
 mod tests {
     use super::*;
 
-    const WEEK: i64 = 7 * 86_400;
+    const DAY: i64 = 86_400;
+    const WEEK: i64 = 7 * DAY;
 
     /// A reading some seconds after the start, of a clock that is wrong by `error` seconds.
     fn at(second: i64, error: i64) -> ClockReading {
@@ -259,34 +289,102 @@ mod tests {
         }
     }
 
+    /// Starts a process whose clock is `error` seconds ahead of the time at which `stored` began.
+    fn resumed(stored: StoredTime, error: i64, others: &[i64]) -> ClockTrust {
+        let mut trust = ClockTrust::new(at(0, error));
+        trust.resume(at(0, error), StoredTime::parse(&stored.to_text()).unwrap());
+        compare(&mut trust, 0, error, others);
+        trust
+    }
+
+    fn after_a_week(others: &[i64]) -> ClockTrust {
+        resumed(StoredTime::at(at(0, 0).wall), WEEK, others)
+    }
+
     #[test]
-    fn a_laptop_that_wakes_up_expires_its_data_after_the_period() {
-        for peers in [0, 2] {
-            let mut trust = started(0, &vec![0; peers]);
-            for (second, expiry) in [(1000, 0), (1299, 0), (1300, WEEK)] {
-                compare(&mut trust, second, WEEK, &vec![WEEK; peers]);
-                assert_eq!(errors(&trust, second, WEEK).0, expiry, "{peers} peers at {second}");
+    fn a_jump_of_all_clocks_is_accepted_after_a_wait_that_grows_with_it() {
+        for (jump, wait) in [(600, 0), (WEEK, WEEK / 8), (100 * WEEK, DAY)] {
+            for peers in [0, 2] {
+                let mut trust = started(0, &vec![0; peers]);
+                let waiting = [1000, 1299, 1300.min(1299 + wait), 1299 + wait].map(|it| (it, 0));
+                for (second, expiry) in waiting.into_iter().chain([(1300 + wait, jump)]) {
+                    compare(&mut trust, second, jump, &vec![jump; peers]);
+                    assert_eq!(errors(&trust, second, jump).0, expiry, "{jump} at {second}");
+                }
             }
         }
     }
 
     #[test]
-    fn a_start_long_after_the_last_write_expires_by_that_write_for_the_period() {
-        let mut trust = started(WEEK, &[]);
-        assert!(!trust.resume(at(0, WEEK), at(0, WEEK - 60).wall));
-        assert!(trust.resume(at(0, WEEK), at(0, 0).wall));
-        assert_eq!(errors(&trust, 299, WEEK), (-299, WEEK, false));
-        assert_eq!(errors(&trust, 300, WEEK), (WEEK, WEEK, true));
-        compare(&mut trust, 10, 0, &[]);
-        assert_eq!(errors(&trust, 10, 0).1, 0, "a correction applies to stamps at once");
+    fn restarts_neither_end_a_doubt_nor_prolong_it() {
+        let (mut trust, hours) = (after_a_week(&[]), WEEK / 8 / 3600);
+        for hour in 1..=hours {
+            assert!(trust.judge(at(0, WEEK)).expiry <= at(hour * 3600, 0).wall, "{hour}");
+            trust = resumed(trust.stored(at(3600, 0)).unwrap(), WEEK + hour * 3600, &[]);
+        }
+        assert!(errors(&trust, 0, WEEK + hours * 3600).2);
+    }
+
+    #[test]
+    fn a_further_step_does_not_use_the_wait_of_an_earlier_one() {
+        let stored = after_a_week(&[]).stored(at(WEEK / 8 - 1, WEEK)).unwrap();
+        let mut trust = resumed(stored, 9 * WEEK, &[]);
+        compare(&mut trust, 1, 9 * WEEK, &[]);
+        assert_eq!(trust.judge(at(1, 9 * WEEK)).expiry, at(WEEK / 8, WEEK).wall);
+    }
+
+    #[test]
+    fn a_correction_or_a_confirmation_ends_the_doubt_at_once() {
+        let (mut corrected, mut confirmed) = (after_a_week(&[]), after_a_week(&[]));
+        assert_eq!(errors(&corrected, 1000, WEEK), (0, WEEK, false));
+        compare(&mut corrected, 1000, 0, &[]);
+        assert_eq!(errors(&corrected, 1000, 0), (0, 0, true));
+        confirmed.confirm(at(1, WEEK));
+        assert_eq!(errors(&confirmed, 1, WEEK), (WEEK, WEEK, true));
+    }
+
+    #[test]
+    fn a_clock_that_is_set_soon_after_the_start_needs_no_proof() {
+        let mut trust = resumed(StoredTime::at(at(0, 0).wall), -WEEK, &[]);
+        for second in [10, 310] {
+            compare(&mut trust, second, 0, &[]);
+        }
+        assert_eq!(errors(&trust, 310, 0), (0, 0, true));
+    }
+
+    #[test]
+    fn a_node_that_returns_or_is_new_trusts_what_the_others_trust() {
+        for (trusted, is_trusted) in [(WEEK, true), (0, false)] {
+            for mut trust in [after_a_week(&[WEEK, WEEK]), ClockTrust::new(at(0, WEEK))] {
+                trust.note_trusted_times(&[at(1, trusted); 2]);
+                compare(&mut trust, 1, WEEK, &[WEEK, WEEK]);
+                assert_eq!(errors(&trust, 1, WEEK), (trusted, WEEK, is_trusted));
+            }
+        }
+    }
+
+    #[test]
+    fn one_clock_that_keeps_the_former_time_disputes_a_step() {
+        let mut trust = after_a_week(&[WEEK, 0]);
+        compare(&mut trust, WEEK, WEEK, &[WEEK, 0]);
+        assert_eq!(errors(&trust, WEEK, WEEK).0, 0);
+    }
+
+    #[test]
+    fn two_of_five_clocks_decide_nothing_while_the_others_are_away() {
+        let mut trust = ClockTrust::new(at(0, WEEK));
+        trust.compare(at(0, WEEK), &[Some(at(0, WEEK)), None, None, None]);
+        assert_eq!(trust.judge(at(0, WEEK)).expiry, Timestamp(0));
+        let mut trust = started(WEEK, &[WEEK, 0]);
+        compare(&mut trust, 1, WEEK, &[WEEK, 0, 0, 0]);
+        trust.compare(at(1000, WEEK), &[Some(at(1000, WEEK)), None]);
+        assert_eq!(errors(&trust, 1000, WEEK).0, 0);
     }
 
     #[test]
     fn a_downtime_alone_does_not_hold_back_compaction() {
         for (others, is_allowed) in [([WEEK, WEEK], true), ([0, 0], false)] {
-            let mut trust = started(WEEK, &others);
-            assert!(trust.resume(at(0, WEEK), at(0, 0).wall));
-            assert_eq!(trust.judge(at(1, WEEK)).allows_compaction(), is_allowed);
+            assert_eq!(after_a_week(&others).judge(at(1, WEEK)).allows_compaction(), is_allowed);
         }
     }
 

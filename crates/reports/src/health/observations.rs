@@ -81,6 +81,8 @@ pub struct NodeObservations {
     pub mirrors: MirrorProblems,
     /// The node's time when it responded, in milliseconds since the Unix epoch; 0 if not reported.
     pub wall_clock_ms: i64,
+    /// The time by which it expires data; 0 if it trusts none yet.
+    pub trusted_clock_ms: i64,
     /// How far that time was ahead of the requester's clock, in milliseconds.
     #[serde(skip)]
     pub clock_ahead_ms: Option<i64>,

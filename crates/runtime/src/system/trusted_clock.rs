@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Instant;
 
-use milena_cluster::clock_trust::{ClockDoubt, ClockTrust, TrustedTime};
+use milena_cluster::clock_trust::{ClockDoubt, ClockTrust, StoredTime, TrustedTime};
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::ids::Timestamp;
 use parking_lot::Mutex;
@@ -80,9 +80,24 @@ impl TrustedClock {
         self.trust.lock().compare(read_both(self.began), others);
     }
 
-    /// Takes the time of the previous process's last write, as [`ClockTrust::resume`] does.
-    pub fn resume(&self, written_at: Timestamp) -> bool {
-        self.trust.lock().resume(read_both(self.began), written_at)
+    /// See [`ClockTrust::note_trusted_times`].
+    pub fn note_trusted_times(&self, others: &[ClockReading]) {
+        self.trust.lock().note_trusted_times(others);
+    }
+
+    /// Continues from the state of the previous process.
+    pub fn resume(&self, stored: StoredTime) {
+        self.trust.lock().resume(read_both(self.began), stored);
+    }
+
+    /// Returns the state for the next process; `None` if no time is known yet.
+    pub fn stored(&self) -> Option<StoredTime> {
+        self.trust.lock().stored(read_both(self.began))
+    }
+
+    /// See [`ClockTrust::confirm`].
+    pub fn confirm(&self) {
+        self.trust.lock().confirm(read_both(self.began));
     }
 
     /// Completes once a reading has shown a jump. Only one task may wait.

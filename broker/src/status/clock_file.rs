@@ -1,0 +1,55 @@
+//! Keeps the node's trusted time in a file, so that a restart does not end a doubt.
+
+use std::path::{Path, PathBuf};
+
+use milena_cluster::clock_trust::StoredTime;
+use milena_protocol::ids::Timestamp;
+use milena_runtime::system::trusted_clock::TrustedClock;
+use milena_storage::RealDisk;
+use milena_storage::state_files::TRUSTED_TIME;
+use parking_lot::Mutex;
+
+/// The file, in the directory of the metadata log. A simulation has none.
+pub struct ClockFile {
+    directory: PathBuf,
+    /// Whether this process has written it. Locked during a write, which a disk may hold up.
+    is_written: Mutex<bool>,
+}
+
+impl ClockFile {
+    pub fn new(directory: &Path) -> Self {
+        Self { directory: directory.to_owned(), is_written: Mutex::new(false) }
+    }
+
+    pub(super) fn path(&self) -> PathBuf {
+        TRUSTED_TIME.path(&self.directory)
+    }
+
+    /// Lets the clock continue from the file, or else from the directory's last write. Blocks.
+    pub fn resume(&self, clock: &TrustedClock, written_at: Option<Timestamp>) {
+        if let Ok(Some(stored)) = TRUSTED_TIME.read(&RealDisk, &self.directory, StoredTime::parse) {
+            clock.resume(stored);
+        } else if let Some(written_at) = written_at {
+            clock.resume(StoredTime::at(written_at));
+            // The next start would find the writes of this one.
+            self.store(clock);
+        }
+    }
+
+    /// Writes the file. An operator who has deleted it confirms the time. Blocks.
+    pub(super) fn store(&self, clock: &TrustedClock) {
+        let Some(mut is_written) = self.is_written.try_lock() else { return };
+        if *is_written && matches!(self.path().try_exists(), Ok(false)) {
+            info!(path = %self.path().display(), "the file was deleted, which confirms the time");
+            clock.confirm();
+            *is_written = false;
+        }
+        let is_real = !milena_client::simulation::is_active();
+        let Some(stored) = clock.stored().filter(|_| is_real) else { return };
+        match TRUSTED_TIME.replace(&RealDisk, &self.directory, &stored.to_text()) {
+            Ok(()) => *is_written = true,
+            // An older file only makes the next start more careful.
+            Err(error) => debug!(%error, "cannot store the trusted time"),
+        }
+    }
+}
