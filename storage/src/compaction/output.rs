@@ -8,6 +8,7 @@ use std::fs::File;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, UNIX_EPOCH};
 
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::Batch;
@@ -183,10 +184,11 @@ impl<'s> SegmentWriter<'s> {
     }
 
     /// Syncs the files. The segment, whose offsets end at `end`, is complete then, and not in the
-    /// log yet.
+    /// log yet. It keeps `written_at`, the last write of its sources, from which retention counts.
     pub(super) fn finish(
         mut self,
         end: Offset,
+        written_at: Option<Timestamp>,
         reins: &mut IoPacer<'_>,
     ) -> Result<NewSegment, CompactError> {
         if let Some(last) = self.gaps.finish(end) {
@@ -200,6 +202,10 @@ impl<'s> SegmentWriter<'s> {
         let Self { segment, files, largest, written, earliest_delete_horizon, .. } = self;
         segment.earliest_delete_horizon.get_or_init(|| earliest_delete_horizon);
         segment.note_time(largest);
+        if let Some(ms) = written_at.and_then(|at| u64::try_from(at.0).ok()) {
+            // A failure only keeps the records longer.
+            let _ = files.log.set_modified(UNIX_EPOCH + Duration::from_millis(ms));
+        }
         environment.check_io("sync a compacted segment", environment.disk.sync_data(&files.log))?;
         let indexes = write_indexes(self.state, &segment, &files);
         environment.check_io("write an index", indexes)?;

@@ -351,7 +351,8 @@ impl<'p> CompactionPass<'p> {
             return Ok(None);
         }
         let end = end_of(&self.state.segments.load(), sources).ok_or(CompactError::Disturbed)?;
-        output.finish(end, &mut self.pacer).map(Some)
+        let written_at = sources.iter().filter_map(|source| source.modified_at()).max();
+        output.finish(end, written_at, &mut self.pacer).map(Some)
     }
 
     /// Replaces segments with a new one, unless they were removed in the meantime.

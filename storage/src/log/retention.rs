@@ -15,6 +15,22 @@ use crate::error::{ReadError, StorageError};
 use crate::log::state::{LogState, LogTail};
 use crate::segment::Segment;
 
+/// The time by which segments expire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RetentionTime {
+    /// The time that has certainly been reached.
+    pub now: Timestamp,
+    /// The much later time of a clock that is in doubt. It still tells the age of the files that
+    /// were written by it.
+    pub unproven: Option<Timestamp>,
+}
+
+impl From<Timestamp> for RetentionTime {
+    fn from(now: Timestamp) -> Self {
+        Self { now, unproven: None }
+    }
+}
+
 /// Why a segment is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetentionReason {
@@ -64,7 +80,7 @@ pub(crate) fn plan(
     state: &LogState,
     tail: &LogTail,
     config: &LogConfig,
-    now: Timestamp,
+    RetentionTime { now, unproven }: RetentionTime,
 ) -> Result<Vec<RemovedSegment>, StorageError> {
     let segments = state.segments.load_full();
     let mut plan: Vec<RemovedSegment> = Vec::new();
@@ -90,6 +106,18 @@ pub(crate) fn plan(
             let age = || age(state, tail, segment, is_active, now);
             Ok(limit_ms >= 0 && age().map(|age| if age < 0 { file_age() } else { age })? > limit_ms)
         };
+        let is_expired = || -> Result<bool, StorageError> {
+            let limit_ms = config.retention_ms;
+            if is_older(limit_ms)? {
+                return Ok(!config.retains_after_write || bytes == 0 || file_age() > limit_ms);
+            }
+            let Some(later) = unproven.filter(|_| limit_ms >= 0) else { return Ok(false) };
+            let is_old_by_later = |at: Timestamp| {
+                at.0 > now.0.midpoint(later.0) && later.0.saturating_sub(at.0) > limit_ms
+            };
+            Ok(segment.modified_at().is_some_and(is_old_by_later)
+                && age(state, tail, segment, is_active, later)? > limit_ms)
+        };
         let deletes = config.cleanup.delete && !has_remote_prefix;
         let is_uploaded = end <= state.remote.uploaded_end();
         let deletes_prefix = config.cleanup.delete && has_remote_prefix && !is_uploaded;
@@ -98,7 +126,7 @@ pub(crate) fn plan(
         } else if (deletes || deletes_prefix) && !is_active && is_over_size(config.retention_bytes)
         {
             RetentionReason::Size
-        } else if deletes && is_older(config.retention_ms)? {
+        } else if deletes && is_expired()? {
             RetentionReason::Time
         } else if deletes_prefix
             && is_older(config.retention_ms)?
@@ -124,7 +152,7 @@ pub(crate) fn plan(
 
 /// Returns the age of the segment's newest record, by record timestamps or, without those, by the
 /// file's modification time. A sealed segment that compaction emptied counts as infinitely old,
-/// because its file is as recent as the compaction and would block the retention of later segments.
+/// because it has no timestamp and must not block the retention of later segments.
 fn age(
     state: &LogState,
     tail: &LogTail,

@@ -22,7 +22,7 @@ use crate::index::leader_epochs::EpochEntry;
 use crate::log::current_location::LogPlace;
 use crate::log::derived::log_start;
 use crate::log::evidence::ReachedOffset;
-use crate::log::retention::{self, RemovedSegment, RetentionReason};
+use crate::log::retention::{self, RemovedSegment, RetentionReason, RetentionTime};
 use crate::log::start_change::{StartChange, StartScope};
 use crate::log::state::{LogState, LogTail, SegmentList};
 use crate::segment::{Segment, SegmentFileKind};
@@ -80,12 +80,16 @@ impl StartHandle {
     ///
     /// # Errors
     /// Fails on a disk error. The call can be retried.
-    pub fn apply_retention(&self, now: Timestamp) -> Result<Vec<RemovedSegment>, StorageError> {
+    pub fn apply_retention(
+        &self,
+        time: impl Into<RetentionTime>,
+    ) -> Result<Vec<RemovedSegment>, StorageError> {
+        let time: RetentionTime = time.into();
         self.place.with(|state| {
-            let last = state.sync_for_retention(now)?;
+            let last = state.sync_for_retention(time)?;
             let expiration_ms = state.config.load().producer_id_expiration_ms;
-            state.tail.lock().producers.expire(now, expiration_ms);
-            let removed = state.remove_segments(now, |it| Some(it.base_offset) <= last)?;
+            state.tail.lock().producers.expire(time.now, expiration_ms);
+            let removed = state.remove_segments(time, |it| Some(it.base_offset) <= last)?;
             if removed.iter().any(|segment| segment.reason.deletes_records()) {
                 state.note_deleted_records()?;
             }
@@ -100,7 +104,7 @@ impl StartHandle {
     /// Fails on a disk error. The call can be retried.
     pub fn remove_below_start(&self, now: Timestamp) -> Result<Vec<RemovedSegment>, StorageError> {
         let is_below = |segment: &RemovedSegment| segment.reason == RetentionReason::LogStart;
-        self.place.with(|state| state.remove_segments(now, is_below))
+        self.place.with(|state| state.remove_segments(now.into(), is_below))
     }
 }
 
@@ -122,12 +126,12 @@ impl LogState {
 
     /// Returns the base offset of the last expired segment, once the records that count towards
     /// the log's size are synced.
-    fn sync_for_retention(&self, now: Timestamp) -> Result<Option<Offset>, StorageError> {
-        retention::load_timestamps(self, now);
+    fn sync_for_retention(&self, time: RetentionTime) -> Result<Option<Offset>, StorageError> {
+        retention::load_timestamps(self, time.now);
         let plan = {
             let (_alone, tail) = (self.segments.lock(), self.tail.lock());
             self.ensure_available()?;
-            retention::plan(self, &tail, &self.config.load(), now)?
+            retention::plan(self, &tail, &self.config.load(), time)?
         };
         if plan.iter().any(|segment| segment.reason != RetentionReason::LogStart) {
             match self.sync_for_deletion(self.log_end()) {
@@ -142,15 +146,16 @@ impl LogState {
     /// Removes the segments that retention has expired, up to the first that is not `wanted`.
     fn remove_segments(
         &self,
-        now: Timestamp,
+        time: RetentionTime,
         wanted: impl FnMut(&RemovedSegment) -> bool,
     ) -> Result<Vec<RemovedSegment>, StorageError> {
+        let now = time.now;
         retention::load_timestamps(self, now);
         let _alone = self.segments.lock();
         let mut tail = self.tail.lock();
         self.ensure_available()?;
         let config = self.config.load();
-        let plan = retention::plan(self, &tail, &config, now)?;
+        let plan = retention::plan(self, &tail, &config, time)?;
         let plan: Vec<RemovedSegment> = plan.into_iter().take_while(wanted).collect();
         if plan.is_empty() {
             return Ok(plan);

@@ -321,7 +321,8 @@ async fn replace(
     log.copy.count(uploaded.is_ok().then_some(bytes));
     tiering.copy_quota.charge(bytes, tiering.copy_rate());
     let mut new = uploaded?;
-    if new.max_timestamp.0 < 0 && bytes > 0 {
+    let keeps_time = new.max_timestamp.0 < 0 || tiering.retains_after_upload(log.partition.topic());
+    if keeps_time && bytes > 0 {
         new.max_timestamp = old.iter().map(|it| it.max_timestamp).max().unwrap_or(Timestamp::NONE);
     }
     let old: Vec<ObjectId> = old.iter().map(|object| object.id).collect();

@@ -225,14 +225,16 @@ impl Tiering {
         if let Some(found) = self.first_at_least(manifest, start, largest).await? {
             return Ok(Some(found));
         }
-        // That record is deleted. Only the first object has deleted records.
-        let later = candidates.iter().skip(1).map(|object| object.max_timestamp).max();
-        let mut best = self.first_at_least(manifest, start, later.unwrap_or(least)).await?;
+        // That record is deleted, or the time is that of an upload.
+        let (mut best, mut beyond) = (self.first_at_least(manifest, start, least).await?, largest);
         while let Some(FoundOffset { offset, timestamp, .. }) = best
-            && let next = Timestamp(timestamp.0.saturating_add(1))
-            && let Some(found) = self.first_at_least(manifest, offset.plus(1), next).await?
+            && timestamp.0.saturating_add(1) < beyond.0
         {
-            best = Some(found);
+            let middle = Timestamp(timestamp.0.midpoint(beyond.0));
+            match self.first_at_least(manifest, offset.plus(1), middle).await? {
+                Some(found) => best = Some(found),
+                None => beyond = middle,
+            }
         }
         Ok(best)
     }

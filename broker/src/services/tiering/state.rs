@@ -238,6 +238,16 @@ impl Tiering {
         self.resolve(|resolver| resolver.broker(key))
     }
 
+    /// Whether the objects of a topic count their retention from the upload. The previous release
+    /// would not find the largest timestamp in such objects.
+    pub(super) fn retains_after_upload(&self, topic: &str) -> bool {
+        self.resolve(|resolver| {
+            resolver.image.is_upgrade_finished()
+                && resolver.topic(topic, milena_cluster::configs::topic_keys::CLEANUP_POLICY).delete
+                && milena_cluster::configs::retains_after_write(resolver, topic)
+        })
+    }
+
     /// The upload quota, in bytes per second.
     pub(super) fn copy_rate(&self) -> i64 {
         self.setting(broker_keys::REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND)

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_cluster::configs::{TopicTiering, broker_keys, topic_keys};
-use milena_cluster::tier::{Change, UploadBacklog, UploadPlan, UploadPolicy};
+use milena_cluster::tier::{Change, RemoteRetention, UploadBacklog, UploadPlan, UploadPolicy};
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::run::Batches;
 use milena_runtime::limits::memory_plan::MemoryPart;
@@ -180,9 +180,10 @@ impl Uploader {
             return Err(TieringError::Log("a segment failed during its upload".to_owned()));
         }
         drop(views);
-        if object.max_timestamp.0 < 0 && object.records_bytes > 0 {
-            // Retention counts from here, as it counts from the time of a segment's file.
-            object.max_timestamp = tiering.clock.stamp();
+        if object.records_bytes > 0 {
+            let after_write = tiering.retains_after_upload(log.partition.topic());
+            object.max_timestamp =
+                RemoteRetention::start(object.max_timestamp, tiering.clock.stamp(), after_write);
         }
         writer.commit(&Change::Append { objects: vec![object], epochs }).await?;
         self.producers = Some(((object.end_offset, latest_epoch), producers));

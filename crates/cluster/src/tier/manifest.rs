@@ -36,7 +36,8 @@ pub struct TierObject {
     /// The end of the offsets that it covers. After [`super::Change::Cut`] it can hold batches
     /// beyond that, which are never served.
     pub end_offset: Offset,
-    /// The largest timestamp of its batches; −1 without any.
+    /// The largest timestamp of its batches, or the later time from which its retention counts; −1
+    /// without any batch.
     pub max_timestamp: Timestamp,
     /// The size of its batches, which come first.
     pub records_bytes: u64,

@@ -22,6 +22,8 @@ const LEAST_WAIT_DIVISOR: u32 = 10;
 /// would free little space, and multiply the requests.
 const SMALL_BACKLOG_BYTES: u64 = 4 << 20;
 const SMALL_BACKLOG_TASKS: u32 = 16;
+/// Records of this age at their upload may have had old timestamps when they were written.
+const OLD_RECORDS_MS: i64 = 3_600_000;
 const CHECK_INTERVALS: Range<Duration> = Duration::from_millis(20)..Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug)]
@@ -191,6 +193,17 @@ pub struct RemoteRetention {
 }
 
 impl RemoteRetention {
+    /// Returns the time from which the retention of a new object counts. That is `uploaded_at` if
+    /// its records have no timestamp, or old ones in a topic that retains them after their write.
+    pub fn start(
+        newest: Timestamp,
+        uploaded_at: Timestamp,
+        retains_after_write: bool,
+    ) -> Timestamp {
+        let is_old = uploaded_at.0.saturating_sub(newest.0) > OLD_RECORDS_MS;
+        if newest.0 < 0 || (retains_after_write && is_old) { uploaded_at } else { newest }
+    }
+
     /// Returns the end of the objects that have expired. `pending_bytes` is the size of the records
     /// that are only on the disk, which count towards the limit too.
     pub fn expired_end(self, manifest: &Manifest, pending_bytes: u64, now: Timestamp) -> Offset {

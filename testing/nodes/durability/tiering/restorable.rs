@@ -103,6 +103,20 @@ fn a_rebuild_names_the_offsets_that_a_compacted_topic_may_have_lost() {
     tiered.set(&[("cleanup.policy", "compact")]);
     std::fs::remove_file(tiered.objects().remove(1)).unwrap();
     until("the saved policy", || is_gap_reported(&tiered, 2));
+    assert_contains(&failed(tiered.on_bucket("rebuild")), &["nothing was changed"]);
+    assert!(!tiered.folder().join("manifest").exists());
+    succeeded(tiered.on_bucket("rebuild --i-accept-that-records-may-be-lost"));
+    assert!(tiered.folder().join("manifest").exists());
+}
+
+#[test]
+fn old_timestamps_do_not_shorten_the_default_retention_in_the_bucket() {
+    let tiered = Tiered::with_topic(&OFFLOADED[..2]);
+    for timestamp in [1000, 3000, 2000] {
+        tiered.offload(batch(&[timestamp]));
+    }
+    assert_eq!(tiered.offsets_from(0), [0, 1, 2]);
+    assert_eq!(tiered.offset(-3), 1, "the record with the largest timestamp");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use milena_cluster::configs::broker_keys;
 use milena_runtime::jobs::{Failure, Job, JobBoard, JobError, JobSpec, Step, Wake};
 use milena_runtime::system::blocking;
 use milena_runtime::telemetry::names::TruncatedList;
-use milena_storage::{LogDirectory, SpaceState, StorageError};
+use milena_storage::{LogDirectory, RetentionTime, SpaceState, StorageError};
 use tokio::time::{Instant, sleep_until};
 
 use super::context::MaintenanceContext;
@@ -65,7 +65,8 @@ impl Job for Retention {
 }
 
 fn apply_retention(context: &MaintenanceContext, directory: &LogDirectory) -> Vec<Failure> {
-    let (now, mut pacer) = (context.metadata.clock().expiry_time(), directory.pacer());
+    let (time, mut pacer) = (context.metadata.clock().check(), directory.pacer());
+    let now = RetentionTime { now: time.expiry, unproven: time.unproven };
     let (mut segments, mut partitions, mut failures) = (0, BTreeSet::new(), Vec::new());
     for partition in context.replicas.all() {
         if partition.directory_id() != directory.id() {

@@ -2,10 +2,10 @@
 
 use milena_cluster::replica::LeaderInput;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, Timestamp};
+use milena_protocol::ids::Offset;
 use milena_runtime::system::clock::WallClock;
 use milena_runtime::system::thread_work::Work;
-use milena_storage::{StartHandle, StorageError};
+use milena_storage::{RetentionTime, StartHandle, StorageError};
 
 use super::super::partition_waiters::WaiterRegistration;
 use super::Partition;
@@ -99,7 +99,7 @@ impl Partition {
     }
 
     /// Removes the segments that retention has expired, and returns their number. Blocks.
-    pub fn retain(&self, now: Timestamp) -> Result<usize, StorageError> {
+    pub fn retain(&self, now: impl Into<RetentionTime>) -> Result<usize, StorageError> {
         let start = self.state.lock(Work::Delete).log.start_handle();
         if self.fence().has_outdated_config() {
             return Ok(0);
