@@ -7,6 +7,7 @@ use milena_protocol::ids::NodeId;
 use milena_reports::balance::BalanceQuery;
 use milena_reports::health::{BrokerReport, ControllerQuery, HealthQuery, ObservationsQuery};
 use milena_reports::history::{GroupHistoryQuery, NodeHistoryQuery, TopicHistoryQuery};
+use milena_reports::lag::OvertakesQuery;
 use milena_reports::mirror::{MirrorProgressQuery, MirrorsQuery, SourceCheckQuery};
 use milena_reports::queue::{BacklogQuery, QueueQuery};
 use milena_reports::status::{StatusKind, StatusQuery, query_over};
@@ -148,6 +149,13 @@ reports! {
     GroupHistory: GroupHistoryQuery<'_> {
         build: broker.metrics.observed.history.of_group(name),
         hide: visibility::hide_in_group_history(view, name, report),
+    }
+    Overtakes: OvertakesQuery<'_> {
+        build: crate::status::overtaken_groups::of_group(broker, name).await?,
+        hide: {
+            visibility::clear_if_hidden(view, AclResource::Group(name), report);
+            report.retain(|it| view.sees(AclResource::Topic(&it.topic)));
+        },
     }
     NodeHistory: NodeHistoryQuery {
         build: broker.metrics.observed.history.of_node(),

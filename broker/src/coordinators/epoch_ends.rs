@@ -39,7 +39,7 @@ pub(super) struct SilentLeaders(Mutex<BTreeMap<NodeId, Instant>>);
 
 impl SilentLeaders {
     /// Awaits a leader's response, and remembers its absence.
-    async fn wait<T>(
+    pub(super) async fn wait<T>(
         &self,
         leader: NodeId,
         response: impl Future<Output = Option<T>>,
@@ -51,7 +51,7 @@ impl SilentLeaders {
         response
     }
 
-    fn contains(&self, leader: NodeId) -> bool {
+    pub(super) fn contains(&self, leader: NodeId) -> bool {
         self.0.lock().get(&leader).is_some_and(|at| at.elapsed() < SILENCE_PAUSE)
     }
 }

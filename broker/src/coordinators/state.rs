@@ -20,6 +20,7 @@ use super::groups::group_coordinators;
 use super::leadership::follow_leadership;
 use super::lost_markers::LostMarkers;
 use super::offset_cleanup;
+use super::overtake_counts::OvertakeCounts;
 use super::position_checks::PositionChecks;
 use super::producer_ids::ProducerIds;
 use super::resources::CoordinatorResources;
@@ -38,6 +39,7 @@ pub struct Coordinators {
     pub txn_partitions: BatchingClient<TxnPartitionBatch>,
     pub positions: Arc<PositionChecks>,
     pub setbacks: Arc<Setbacks>,
+    pub overtakes: Arc<OvertakeCounts>,
     lost_markers: Arc<LostMarkers>,
 }
 
@@ -88,6 +90,7 @@ impl Coordinators {
             txn_partitions,
             positions,
             setbacks,
+            overtakes: Arc::default(),
             lost_markers,
         }
     }

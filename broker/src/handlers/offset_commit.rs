@@ -48,15 +48,18 @@ pub async fn handle(
     if !known.is_empty() {
         let sent = known.iter().map(|(_, topic)| topic.clone()).collect();
         let request = OffsetCommitRequest { topics: sent, ..request };
-        let mut unverified = Vec::new();
+        let (mut unverified, mut all) = (Vec::new(), Vec::new());
         for topic in &request.topics {
             let bare =
                 topic.partitions.iter().filter(|it| it.committed_leader_epoch == LeaderEpoch::NONE);
             let key = |index| TopicIdPartition::new(topic.topic_id, index);
+            all.extend(topic.partitions.iter().map(|it| key(it.partition_index)));
             unverified.extend(bare.map(|it| (key(it.partition_index), it.committed_offset)));
         }
-        let log_ends = broker.coordinators.positions.ends.for_commit(unverified).await;
-        let caller = GroupRequestContext { log_ends, ..groups::caller(&context) };
+        let ends = &broker.coordinators.positions.ends;
+        let (log_ends, log_starts) =
+            tokio::join!(ends.for_commit(unverified), ends.log_starts(all));
+        let caller = GroupRequestContext { log_ends, log_starts, ..groups::caller(&context) };
         let request = GroupRequest::Commit(caller, request);
         let requested: Result<OffsetCommitResults, _> =
             groups::call_group_coordinator(&broker, &group, request).await;

@@ -158,21 +158,23 @@ async fn store(
     let count = broker.coordinators.groups.ensure_topic().await?;
     let partition = partition_for(&request.group_id, count);
     // Before the verification, so that the transaction cannot end during this wait.
-    let mut unverified = Vec::new();
+    let (mut unverified, mut all) = (Vec::new(), Vec::new());
     for topic in &request.topics {
         let bare =
             topic.partitions.iter().filter(|it| it.committed_leader_epoch == LeaderEpoch::NONE);
         let key = |index| TopicIdPartition::new(topic.topic_id, index);
+        all.extend(topic.partitions.iter().map(|it| key(it.partition_index)));
         unverified.extend(bare.map(|it| (key(it.partition_index), it.committed_offset)));
     }
-    let log_ends = broker.coordinators.positions.ends.for_commit(unverified).await;
+    let ends = &broker.coordinators.positions.ends;
+    let (log_ends, log_starts) = tokio::join!(ends.for_commit(unverified), ends.log_starts(all));
     join_transaction(broker, context, &request, partition).await?;
     let coordinator = broker.coordinators.groups.of_key(&request.group_id).await?;
     if coordinator.partition().index() != partition {
         // The group has just moved to a partition that would get no marker.
         return Err(ErrorCode::NOT_COORDINATOR);
     }
-    let caller = GroupRequestContext { log_ends, ..groups::caller(context) };
+    let caller = GroupRequestContext { log_ends, log_starts, ..groups::caller(context) };
     let requested = GroupRequest::CommitInTransaction(caller, request);
     let topics = OffsetCommitResults::try_from(coordinator.call(requested).await?)
         .expect("a coordinator responds to the request that it got");

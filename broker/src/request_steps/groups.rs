@@ -5,7 +5,9 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
-use milena_coordinators::group::{GroupRequest, GroupRequestContext, LogEnds, Reply, TopicFilter};
+use milena_coordinators::group::{
+    GroupRequest, GroupRequestContext, LogEnds, LogStarts, Reply, TopicFilter,
+};
 use milena_protocol::error_code::ErrorCode;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
@@ -23,6 +25,7 @@ pub fn caller(context: &RequestContext) -> GroupRequestContext {
         visible_topics: TopicFilter::default(),
         is_librdkafka: context.peer.software().is_librdkafka(),
         log_ends: LogEnds::new(),
+        log_starts: LogStarts::new(),
     }
 }
 

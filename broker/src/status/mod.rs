@@ -6,6 +6,7 @@
 
 mod blocked_consumers;
 mod clock_check;
+mod clock_file;
 mod controller_report;
 pub mod deleted_queues;
 mod disk_latency;
@@ -19,6 +20,7 @@ mod network_metrics;
 pub mod node_state;
 pub mod offset_ranges;
 mod otlp_metrics;
+pub mod overtaken_groups;
 mod sampler;
 mod service_check;
 pub mod share_backlog;
@@ -30,6 +32,7 @@ mod unreadiness;
 pub mod visibility;
 
 pub use clock_check::spawn_clock_check;
+pub use clock_file::ClockFile;
 pub use controller_report::controller_problems;
 pub use health_report::{directories, health_report, observations, request_health_report};
 pub use otlp_metrics::{check_export, spawn_metrics_export};

@@ -36,6 +36,7 @@ pub fn spawn_samplers(broker: &Arc<Broker>) {
     // Groups depend on other nodes, which must not delay the node's own samples.
     let lag = LagSampler { broker: broker.clone(), ticks: ticks_every(GROUP_INTERVAL) };
     jobs.spawn(JobSpec::auxiliary("lag sampling").delayed(), Box::new(lag));
+    super::overtaken_groups::spawn_job(broker);
 }
 
 struct NodeSampler {

@@ -11,7 +11,8 @@ use milena_client::admin::{Admin, DescribedGroup, StreamsGroup, TopicPartition, 
 use milena_client::consumer::Isolation;
 use milena_reports::format::duration::format_duration;
 use milena_reports::health::{HeldLetters, observations};
-use milena_reports::lag::PartitionLag;
+use milena_reports::lag::{OvertakenPartition, OvertakesQuery, PartitionLag};
+use milena_reports::status;
 use milena_runtime::system::clock::WallClock;
 use serde_json::json;
 
@@ -39,25 +40,28 @@ pub struct Describe {
 type Readers<'a> = BTreeMap<&'a TopicPartition, String>;
 
 pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
-    let (group, mut progress, held, application, total) = arguments.connect.run(async |admin| {
-        let group = groups::describe(&admin, &arguments.group).await?.group;
-        let isolation = match arguments.read_committed {
-            true => Isolation::ReadCommitted,
-            false => Isolation::ReadUncommitted,
-        };
-        let progress = progress(&admin, &group, isolation).await?;
-        let held = held_letters(&admin, &group).await?;
-        let application = match group.kind {
-            STREAMS => Some(admin.describe_streams_group(&arguments.group).await?),
-            _ => None,
-        };
-        let total = lag::summarize(admin.client(), &progress);
-        Ok((group, progress, held, application, total))
-    })?;
+    let (group, mut progress, held, application, total, overtaken) =
+        arguments.connect.run(async |admin| {
+            let group = groups::describe(&admin, &arguments.group).await?.group;
+            let isolation = match arguments.read_committed {
+                true => Isolation::ReadCommitted,
+                false => Isolation::ReadUncommitted,
+            };
+            let progress = progress(&admin, &group, isolation).await?;
+            let held = held_letters(&admin, &group).await?;
+            let application = match group.kind {
+                STREAMS => Some(admin.describe_streams_group(&arguments.group).await?),
+                _ => None,
+            };
+            let total = lag::summarize(admin.client(), &progress);
+            let overtaken = overtaken(&admin, &group).await;
+            Ok((group, progress, held, application, total, overtaken))
+        })?;
     let readers = readers(&group);
     if arguments.json {
         let mut shown = group_json(&group, &progress, &readers, &held, application.as_ref());
         shown["lag_is_partial"] = total.is_partial().into();
+        shown["overtaken"] = json!(overtaken);
         return Ok(write_json(&shown, out)?);
     }
     let records = counted(usize::try_from(total.offsets.unwrap_or(0)).unwrap_or(0), "record");
@@ -79,6 +83,10 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
         lag,
         behind.map(|age| format!(", the oldest {} old", format_duration(age))).unwrap_or_default()
     )?;
+    for OvertakenPartition { topic, partition, records, end_offset } in &overtaken {
+        let records = counted(usize::try_from(*records).unwrap_or(0), "record");
+        writeln!(out, "{topic}-{partition}: {records} deleted unread, before offset {end_offset}")?;
+    }
     for HeldLetters { records, why } in &held {
         let records = counted(usize::try_from(*records).unwrap_or(0), "record");
         writeln!(out, "{records} waiting for a dead letter to be written: {why}")?;
@@ -154,6 +162,15 @@ fn write_blockers(progress: &mut [PartitionLag], out: &mut impl Write) -> CliRes
     }
     table.write("", out)?;
     Ok(steps.iter().try_for_each(|step| writeln!(out, "{step}"))?)
+}
+
+/// Returns none if the caller may not describe the cluster. A share group counts its own.
+async fn overtaken(admin: &Admin, group: &DescribedGroup) -> Vec<OvertakenPartition> {
+    if group.kind == SHARE {
+        return Vec::new();
+    }
+    let report = status::query(admin, group.coordinator, &OvertakesQuery(&group.group)).await;
+    report.ok().flatten().unwrap_or_default()
 }
 
 /// Returns a share group's dead-letter records that the brokers cannot write.

@@ -16,11 +16,36 @@ use std::time::Duration;
 
 use milena_client::admin::{TopicPartition, WaitingRecords};
 use milena_protocol::ids::{Offset, Timestamp};
+use serde::{Deserialize, Serialize};
 
 use crate::queue::QueueStatus;
+use crate::status::{StatusKind, StatusQuery, json_report};
 
 /// The largest lag that is checked for being only transaction markers where no age is needed.
 pub const MAX_MARKER_LAG: i64 = 15;
+
+/// Requests from a group's coordinator the partitions in which deletions have overtaken the group.
+#[derive(Clone, Copy, Debug)]
+pub struct OvertakesQuery<'a>(pub &'a str);
+
+impl StatusQuery for OvertakesQuery<'_> {
+    const KIND: StatusKind = StatusKind::Overtakes;
+    json_report!(Vec<OvertakenPartition>);
+
+    fn name(&self) -> &str {
+        self.0
+    }
+}
+
+/// The records of a partition that were deleted before a group had consumed them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OvertakenPartition {
+    pub topic: String,
+    pub partition: i32,
+    /// The number of their offsets.
+    pub records: i64,
+    pub end_offset: i64,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetRange {

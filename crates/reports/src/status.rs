@@ -61,11 +61,13 @@ pub enum StatusKind {
     PathProbe = 23,
     /// The unfinished records of a share group in the partitions that the broker leads.
     Backlog = 24,
+    /// The records that were deleted before one group had consumed them.
+    Overtakes = 25,
 }
 
 impl StatusKind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 25] = [
         Self::Health,
         Self::Observations,
         Self::TopicRates,
@@ -90,6 +92,7 @@ impl StatusKind {
         Self::Controller,
         Self::PathProbe,
         Self::Backlog,
+        Self::Overtakes,
     ];
 
     /// Whether it makes the broker write, or send requests to another system, and so needs ALTER on

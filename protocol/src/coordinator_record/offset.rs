@@ -55,6 +55,12 @@ message! {
         set_back_at: Timestamp [4.., tag 10002, default Timestamp::NONE],
         /// The first offset of those records.
         set_back_to: Offset [4.., tag 10003, default Offset::NONE],
+        /// The log start offset that has overtaken this offset, or recently an earlier one.
+        overtaken_to: Offset [4.., tag 10004, default Offset::NONE],
+        /// How many offsets were deleted before the group had committed them.
+        overtaken_records: i64 [4.., tag 10005],
+        /// From when that is reported.
+        overtaken_at: Timestamp [4.., tag 10006, default Timestamp::NONE],
     }
 
     /// Key of a classic group (2).

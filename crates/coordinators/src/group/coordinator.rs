@@ -382,6 +382,9 @@ impl CoordinatorMachine for GroupCoordinator {
             GroupRequest::FinishChecks(ends) => {
                 Reply::Lost(self.finish_checks(now.wall, ends, outputs))
             }
+            GroupRequest::NoteLogStarts(sightings) => {
+                Reply::Overtaken(self.note_log_starts(now.wall, sightings, outputs))
+            }
             GroupRequest::StartAddedPartitions(id) => {
                 self.step_share(&id, outputs, |it, topics, _| {
                     it.start_added_partitions(now, topics)

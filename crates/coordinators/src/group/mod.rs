@@ -14,6 +14,7 @@ mod membership;
 mod migration;
 mod offset_requests;
 pub(crate) mod offsets;
+mod overtakes;
 mod overview;
 mod position_checks;
 mod progress;
@@ -33,10 +34,10 @@ pub use coordinator::GroupCoordinator;
 pub use decision::{GroupDecision, GroupError};
 pub use membership::{HeartbeatBudget, MemberState, MembershipSettings, OffsetCommitter};
 pub use request::{
-    CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest, OffsetCheck,
-    OffsetCommitResults, Reply, Setback, SharePartitions, UncheckedPositions,
+    CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest, LogSighting, OffsetCheck,
+    OffsetCommitResults, Overtake, Reply, Setback, SharePartitions, UncheckedPositions,
 };
-pub use request_context::{GroupRequestContext, LogEnds};
+pub use request_context::{GroupRequestContext, LogEnds, LogStarts};
 pub use settings::GroupSettings;
 pub use states_change::{GroupEffect, ShareStatesChange, ShareStatesEffect, ShareStatesReport};
 pub use topic_filter::TopicFilter;

@@ -24,10 +24,11 @@ use super::classic::ClassicOffsetCommitter;
 use super::coordinator::{GroupCoordinator, GroupOutputs, append};
 use super::membership::OffsetCommitter;
 use super::offsets::StoredOffset;
+use super::overtakes::OvertakenCount;
 use super::record::{self, OffsetRecordWriter};
 use super::registry::HostedGroup;
 use super::request::{OffsetCommitResults, Reply};
-use super::request_context::{GroupRequestContext, LogEnds};
+use super::request_context::GroupRequestContext;
 use crate::losses::is_recent;
 
 /// The first version of OffsetCommit with its own error for a missing group.
@@ -47,7 +48,7 @@ struct OffsetCommitBatch<'a> {
     topics: Vec<(Text, Uuid, Vec<PartitionCommit>)>,
     expires_at: Timestamp,
     transaction: Option<ProducerIdentity>,
-    log_ends: &'a LogEnds,
+    caller: &'a GroupRequestContext,
 }
 
 impl GroupCoordinator {
@@ -83,7 +84,7 @@ impl GroupCoordinator {
             topics: topics.collect(),
             expires_at,
             transaction: None,
-            log_ends: &caller.log_ends,
+            caller,
         };
         let admitted = self.admit(now, &commits, committer, caller.version);
         self.store(now, ticket, commits, admitted, outputs);
@@ -120,7 +121,7 @@ impl GroupCoordinator {
                 id: request.producer_id,
                 epoch: request.producer_epoch,
             }),
-            log_ends: &caller.log_ends,
+            caller,
         };
         let has_same_errors = caller.version >= SAME_ERRORS;
         let version = if has_same_errors { NAMES_MISSING_GROUPS } else { 0 };
@@ -266,16 +267,25 @@ impl GroupCoordinator {
         if self.is_too_large(commit) {
             return Err(ErrorCode::OFFSET_METADATA_TOO_LARGE);
         }
-        let log_end = commits.log_ends.get(&TopicIdPartition::new(topic_id, commit.partition));
+        let key = TopicIdPartition::new(topic_id, commit.partition);
+        let log_end = commits.caller.log_ends.get(&key);
         let reached = log_end.filter(|(_, end)| commit.offset <= *end);
         let place = TopicPartition::new(topic.clone(), commit.partition);
-        let before = self.offsets.get(&commits.group, &place).map(|it| &it.value);
-        let setback = before.filter(|it| is_recent(it.set_back_at, now.wall));
-        let (expire_timestamp, expires_at) = match reached.is_some() || setback.is_some() {
+        let before = self.offsets.get(&commits.group, &place);
+        let setback = before.map(|it| &it.value).filter(|it| is_recent(it.set_back_at, now.wall));
+        let log_start = commits.caller.log_starts.get(&key).copied().unwrap_or(Offset::NONE);
+        let (before, offsets) =
+            (before.filter(|it| is_of(it, topic_id)), (commit.offset, log_start));
+        let overtaken = self.count_at_commit((&commits.group, &place), before, offsets, now.wall);
+        let has_tags = reached.is_some() || setback.is_some() || overtaken != OvertakenCount::NONE;
+        let (expire_timestamp, expires_at) = match has_tags {
             true => (Timestamp::NONE, commits.expires_at),
             false => (commits.expires_at, Timestamp::NONE),
         };
         Ok(OffsetCommitValue {
+            overtaken_to: overtaken.to,
+            overtaken_records: overtaken.records,
+            overtaken_at: overtaken.at,
             set_back_at: setback.map_or(Timestamp::NONE, |it| it.set_back_at),
             set_back_to: setback.map_or(Offset::NONE, |it| it.set_back_to),
             reached_in: reached.map_or(LeaderEpoch::NONE, |(epoch, _)| *epoch),

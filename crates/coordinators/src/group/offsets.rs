@@ -16,6 +16,8 @@ pub struct StoredOffset {
     pub recorded_at: Offset,
     /// The latest leader epoch whose log was found to have the records below it. It is not stored.
     pub checked_in: LeaderEpoch,
+    /// The log has only transaction markers from the offset up to this one. It is not stored.
+    pub markers_end: Offset,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -108,8 +110,12 @@ impl GroupOffsets {
             self.forget(&key.group, &place);
             return;
         };
-        let committed =
-            StoredOffset { value, recorded_at: record.offset, checked_in: LeaderEpoch::NONE };
+        let committed = StoredOffset {
+            value,
+            recorded_at: record.offset,
+            checked_in: LeaderEpoch::NONE,
+            markers_end: Offset::NONE,
+        };
         match record.transaction {
             Some(producer) => {
                 let undecided = self.pending_transactional_offsets.entry(producer).or_default();
@@ -146,7 +152,11 @@ impl GroupOffsets {
         let places = self.groups.entry(group).or_default();
         let is_later = |known: &StoredOffset| known.recorded_at <= committed.recorded_at;
         match places.get_mut(&place) {
-            Some(known) if is_later(known) => *known = committed,
+            Some(known) if is_later(known) => {
+                let is_unmoved = known.value.offset == committed.value.offset;
+                let markers_end = if is_unmoved { known.markers_end } else { Offset::NONE };
+                *known = StoredOffset { markers_end, ..committed };
+            }
             Some(_) => {}
             None => {
                 // All partitions of a topic share its name, and none keeps the record's memory.

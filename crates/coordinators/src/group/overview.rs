@@ -165,7 +165,8 @@ impl GroupCoordinator {
         let recorded = self.groups.iter().filter(|(_, group)| expires(group));
         let ids: BTreeSet<Text> = with_offsets.chain(recorded.map(|(id, _)| id.clone())).collect();
         for id in ids {
-            let expired = self.expired(&id, reached);
+            let mut expired = self.expired(&id, reached);
+            expired.retain(|place| !self.keeps_idle(&id, place, reached.wall));
             let left = self.offsets.of_group(&id).count() - expired.len();
             records.extend(self.without(&id, &expired));
             let is_deserted = self.groups.get(&id).is_some_and(HostedGroup::is_deserted);
@@ -182,8 +183,7 @@ impl GroupCoordinator {
 
     /// The offsets of a group whose retention has passed (KIP-211).
     fn expired(&self, id: &Text, now: ClockReading) -> Vec<TopicPartition> {
-        let retention_ms =
-            i64::try_from(self.settings.offsets_retention.as_millis()).unwrap_or(i64::MAX);
+        let retention_ms = self.settings.idle_ms();
         let by_commit = || self.offsets.expired(id, None, retention_ms, now.wall);
         let Some(group) = self.groups.get(id) else { return by_commit() };
         let from = |since| self.offsets.expired(id, Some(since), retention_ms, now.wall);

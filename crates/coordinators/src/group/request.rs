@@ -1,5 +1,7 @@
 //! Requests to the group coordinator, and its responses.
 
+use std::ops::Range;
+
 use milena_protocol::api::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
 };
@@ -61,6 +63,8 @@ pub enum GroupRequest {
     ListUnchecked,
     /// Checks, each with the offset at which the leader ends its epoch `reached_in`.
     FinishChecks(Vec<(OffsetCheck, Offset)>),
+    /// Compares offsets with the starts of their logs.
+    NoteLogStarts(Vec<LogSighting>),
     /// Requests states for the partitions that were added to a share group's topics.
     StartAddedPartitions(Text),
     DeleteOffsets(OffsetDeleteRequest),
@@ -126,6 +130,29 @@ pub struct Setback {
     /// The first lost offset.
     pub to: Offset,
     pub at: Timestamp,
+}
+
+/// What was found in the log of a partition in which a group has an offset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogSighting {
+    pub group: Text,
+    pub partition: TopicPartition,
+    /// −1 if it is unknown.
+    pub log_start: Offset,
+    /// Offsets that hold only transaction markers, whose deletion is no loss.
+    pub markers: Range<Offset>,
+}
+
+/// Records of a partition were deleted before a group had consumed them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Overtake {
+    pub group: Text,
+    pub partition: TopicPartition,
+    /// The end of their offsets.
+    pub to: Offset,
+    pub records: i64,
+    /// Whether it began within a day, or the group has been active within a day of it.
+    pub is_recent: bool,
 }
 
 /// Partitions of a share group, by topic id.
@@ -199,6 +226,7 @@ replies! {
     Fetch(OffsetFetchResponseGroup),
     Unchecked(UncheckedPositions),
     Lost(Vec<(OffsetCheck, Offset)>),
+    Overtaken(Vec<Overtake>),
     DeleteOffsets(OffsetDeleteResponse),
     Describe(DescribeGroupsGroup),
     List(Vec<ListGroupsGroup>),

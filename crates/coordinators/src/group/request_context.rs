@@ -10,6 +10,8 @@ use super::topic_filter::TopicFilter;
 
 /// For each partition, a leader epoch and an offset that its log has reached in that epoch.
 pub type LogEnds = BTreeMap<TopicIdPartition, (LeaderEpoch, Offset)>;
+/// The log start offset of each partition.
+pub type LogStarts = BTreeMap<TopicIdPartition, Offset>;
 
 #[derive(Clone, Debug, Default)]
 pub struct GroupRequestContext {
@@ -24,4 +26,6 @@ pub struct GroupRequestContext {
     pub is_librdkafka: bool,
     /// What is known of the partitions in which it commits without a leader epoch.
     pub log_ends: LogEnds,
+    /// Where the logs start in which it commits, as far as that is known.
+    pub log_starts: LogStarts,
 }

@@ -27,8 +27,8 @@ pub struct GroupSettings {
     /// Upper bound on the metadata and assignments of a group's members, in bytes of their records.
     /// All of them are written in one batch, which must fit a segment.
     pub max_group_bytes: usize,
-    /// `offsets.retention.minutes`.
-    pub offsets_retention: Duration,
+    /// `offsets.retention.minutes`. Unless it is set, offsets also outlast their records.
+    pub offsets_retention: Option<Duration>,
     /// `offsets.retention.check.interval.ms`.
     pub offsets_retention_check_interval: Duration,
     /// `offset.metadata.max.bytes`.
@@ -41,6 +41,12 @@ pub struct GroupSettings {
 }
 
 impl GroupSettings {
+    /// Returns how long an offset must be idle before it expires.
+    pub(super) fn idle_ms(&self) -> i64 {
+        let idle = self.offsets_retention.unwrap_or(Duration::from_secs(7 * 24 * 3600));
+        i64::try_from(idle.as_millis()).unwrap_or(i64::MAX)
+    }
+
     pub fn of_consumer_group(
         &self,
         id: &str,
@@ -147,7 +153,7 @@ impl Default for GroupSettings {
             max_session_timeout: Duration::from_secs(1800),
             max_size: i32::MAX as usize,
             max_group_bytes: DEFAULT_MAX_GROUP_BYTES,
-            offsets_retention: Duration::from_secs(7 * 24 * 3600),
+            offsets_retention: None,
             offsets_retention_check_interval: Duration::from_secs(600),
             offset_metadata_max_bytes: 4096,
             heartbeat_budget: HeartbeatBudget::default(),

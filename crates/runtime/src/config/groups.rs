@@ -27,7 +27,7 @@ impl Config {
             max_session_timeout: self.get(broker_keys::GROUP_MAX_SESSION_TIMEOUT_MS),
             max_size: self.get(broker_keys::GROUP_MAX_SIZE),
             max_group_bytes,
-            offsets_retention: self.get(broker_keys::OFFSETS_RETENTION_MINUTES),
+            offsets_retention: self.explicit(broker_keys::OFFSETS_RETENTION_MINUTES),
             offsets_retention_check_interval: self
                 .get(broker_keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS),
             offset_metadata_max_bytes: self.get(broker_keys::OFFSET_METADATA_MAX_BYTES),

@@ -95,7 +95,8 @@ keys! { GROUPS_KEYS =>
     /// How often to check for expired offsets.
     OFFSETS_RETENTION_CHECK_INTERVAL_MS: Duration = long("offsets.retention.check.interval.ms")
         .default("600000").at_least(1);
-    /// How long the offsets of an empty group are retained.
+    /// How long the offsets of an empty group are retained. Unless it is set, an offset also stays
+    /// until retention has deleted its record, and for that long afterwards.
     OFFSETS_RETENTION_MINUTES: Duration = int("offsets.retention.minutes").default("10080")
         .at_least(1);
     /// The compression codec of the offsets topic: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.

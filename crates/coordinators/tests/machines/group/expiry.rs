@@ -40,7 +40,7 @@ fn commit_offset(world: &mut CoordinatorFixture) {
 /// Returns a group with a retention of an hour, whose member has not committed for longer.
 fn idle_group(heartbeat: Heartbeat) -> CoordinatorFixture {
     let settings = GroupSettings {
-        offsets_retention: Duration::from_secs(3600),
+        offsets_retention: Some(Duration::from_secs(3600)),
         offsets_retention_check_interval: Duration::from_secs(60),
         ..GroupSettings::default()
     };

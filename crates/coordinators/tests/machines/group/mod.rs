@@ -9,6 +9,7 @@ mod heartbeat_budget;
 mod migration;
 mod migration_sim;
 mod offsets;
+mod overtakes;
 mod overview;
 mod position_checks;
 mod progress;

@@ -243,7 +243,7 @@ fn a_later_commit_outlives_a_transaction() {
 fn offsets_of_unused_groups_expire() {
     let minute = 60_000;
     let settings = || GroupSettings {
-        offsets_retention: Duration::from_secs(3600),
+        offsets_retention: Some(Duration::from_secs(3600)),
         offsets_retention_check_interval: Duration::from_secs(60),
         ..undelayed_settings()
     };
