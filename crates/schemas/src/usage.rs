@@ -91,12 +91,8 @@ impl<'a> TopicPart<'a> {
 
     /// Returns what the broker validates against a matching subject: `none`, `id` or `full`.
     pub fn validation(&self, subject: &str) -> &'static str {
-        let is_in_context = match (self.context, self.strategy.unwrap_or_default()) {
-            (None, Strategy::Topic) => true,
-            (name, _) => {
-                context::split(subject).0.trim_start_matches('.') == name.unwrap_or_default()
-            }
-        };
+        let is_in_context =
+            context::split(subject).0.trim_start_matches('.') == self.context.unwrap_or_default();
         if is_in_context { self.level } else { "none" }
     }
 }
@@ -126,9 +122,9 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_validates_in_every_context_unless_it_names_one() {
+    fn a_topic_validates_in_the_default_context_unless_it_names_another() {
         for (context, expected) in
-            [("default", ["id", "id"]), (".", ["id", "none"]), (".x", ["none", "id"])]
+            [("default", ["id", "none"]), (".", ["id", "none"]), (".x", ["none", "id"])]
         {
             let [_, value] = TopicPart::both("t", &|key| match key {
                 CONTEXT_SETTING => Some(context),

@@ -173,7 +173,7 @@ fn aliases_and_contexts_select_the_subject() {
     assert_eq!(broker.produce("t", batch(&[value(1)])).error_code, INVALID);
     assert_eq!(register(&broker.process, ":.c:t-value", 2), 1);
     assert_eq!(register(&broker.process, ":.c:any-value", 3), 2);
-    call_as("", &broker.process, "PUT /config/alias-value", &json!({"alias": "t-value"}));
+    call_as("", &broker.process, "PUT /config/alias-value", &json!({"alias": ":.c:t-value"}));
     assert_eq!([broker.create("any", &[BY_ID]), broker.create("alias", &[BY_ID])], [NONE; 2]);
     let pinned = [BY_ID, ("confluent.schema.validation.context.name", ".")];
     assert_eq!(broker.create("pinned", &pinned), NONE);
@@ -181,7 +181,7 @@ fn aliases_and_contexts_select_the_subject() {
     assert_eq!(register(&broker.process, ":.c:pinned-value", 4), 3);
     for (topic, id, code) in [
         ("t", 1, NONE),
-        ("any", 2, NONE),
+        ("any", 2, INVALID),
         ("any", 1, INVALID),
         ("alias", 1, NONE),
         ("pinned", 1, NONE),

@@ -26,6 +26,7 @@ mod new_leader;
 mod offsets;
 mod openapi;
 mod operations;
+mod other_registries;
 mod queue_losses;
 mod queue_metrics;
 mod queue_operations;

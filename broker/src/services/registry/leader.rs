@@ -7,10 +7,8 @@ use std::sync::atomic::Ordering;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::mirror::{epochs, ledger};
 use milena_cluster::tier::BucketOwner;
-use milena_coordinators::group::{GroupRequest, GroupRequestContext};
-use milena_protocol::api::describe_groups::{DescribeGroupsGroup, DescribeGroupsRequest};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{NodeId, Offset};
+use milena_protocol::ids::Offset;
 use milena_protocol::record::{BatchBuilder, BatchOptions};
 use milena_replication::replicas::partition::{AckRequirement, Partition, ProduceError};
 use milena_replication::replicas::planted::MirrorBug;
@@ -23,11 +21,6 @@ use tokio::time::{Instant, timeout_at};
 
 use super::service::{RegistrySnapshot, SchemaRegistry, log_end};
 use super::topic::{NO_LEADER, Placement, excess_partitions};
-
-/// The group in which Confluent's registry and Karapace elect their writer.
-const ELECTION_GROUP: &str = "schema-registry";
-/// The last version in which a group that does not exist is no error.
-const DESCRIBE_GROUPS_VERSION: i16 = 5;
 
 impl SchemaRegistry {
     pub(super) async fn lead(
@@ -107,47 +100,6 @@ impl SchemaRegistry {
             Ok(decision)
         })
         .await
-    }
-
-    /// Other registries append without a condition, so they could assign an id that this one has.
-    async fn check_no_other_registry(&self) -> Result<(), ChangeError> {
-        let Some(coordinator) = self.groups.leader_of(ELECTION_GROUP) else { return Ok(()) };
-        let group = self.describe_election_group(coordinator).await.map_err(|code| {
-            format!(
-                "the group {ELECTION_GROUP}, which shows other registries, has the error {code}"
-            )
-        })?;
-        if group.members.is_empty() {
-            return Ok(());
-        }
-        let message = format!(
-            "Another schema registry is active: the group {ELECTION_GROUP} has members. Send \
-             changes to that registry, or stop it."
-        );
-        Err(RegistryError::new(code::NOT_PERMITTED, message).into())
-    }
-
-    async fn describe_election_group(
-        &self,
-        coordinator: NodeId,
-    ) -> Result<DescribeGroupsGroup, ErrorCode> {
-        let group = if coordinator == self.node_id {
-            let version = DESCRIBE_GROUPS_VERSION;
-            let context = GroupRequestContext { version, ..Default::default() };
-            let shard = self.groups.of_key(ELECTION_GROUP).await?;
-            let reply = shard.call(GroupRequest::Describe(context, ELECTION_GROUP.into())).await?;
-            DescribeGroupsGroup::try_from(reply).ok()
-        } else {
-            let groups = vec![ELECTION_GROUP.into()];
-            let request = DescribeGroupsRequest { groups, include_authorized_operations: false };
-            let response = self.queries.send(coordinator, &request, DESCRIBE_GROUPS_VERSION).await;
-            response.and_then(|mut response| response.groups.pop())
-        };
-        let group = group.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
-        match group.error_code {
-            ErrorCode::NONE | ErrorCode::GROUP_ID_NOT_FOUND => Ok(group),
-            code => Err(code),
-        }
     }
 }
 

@@ -19,6 +19,7 @@ mod changes;
 mod follower;
 mod leader;
 mod log;
+mod other_registries;
 mod prepared;
 mod report;
 mod requests;

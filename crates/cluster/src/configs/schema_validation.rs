@@ -54,16 +54,11 @@ fn rule(
         return None;
     }
     let context = setting(resolver, overrides, keys::CONFLUENT_SCHEMA_VALIDATION_CONTEXT_NAME);
-    let is_pinned = context.trim_matches(':') == ".";
     let context = match context.trim_matches(':') {
         "" | "." | "default" => String::new(),
         named => format!(":.{}:", named.strip_prefix('.').unwrap_or(named)),
     };
     let subject = match setting(resolver, overrides, strategy) {
-        // Without a context, it would stand for the subjects of its name in all of them.
-        SubjectNameStrategy::Topic if is_pinned => {
-            RequiredSubject::Named(format!(":.:{topic}-{name}"))
-        }
         SubjectNameStrategy::Topic => RequiredSubject::Named(format!("{context}{topic}-{name}")),
         SubjectNameStrategy::Record => RequiredSubject::RecordName { prefix: context },
         SubjectNameStrategy::TopicRecord => {

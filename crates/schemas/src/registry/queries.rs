@@ -15,9 +15,7 @@ use super::work::Work;
 use crate::context;
 use crate::payload::{SchemaId, format_uuid};
 
-/// The most versions in a response with their texts.
-const MAX_LISTED: usize = 1_000;
-/// The maximum size of their schemas, in bytes.
+/// The maximum size of the schemas in a response, in bytes.
 const MAX_LISTED_BYTES: usize = 64 << 20;
 
 impl Registry {
@@ -102,8 +100,7 @@ impl Registry {
         let subjects = versions.chunk_by(|left, right| left.subject == right.subject);
         let visible = subjects.filter(|all| all.iter().take(1).all(|it| sees(access, &it.subject)));
         let listed = visible.flat_map(|all| &all[if is_latest_only { all.len() - 1 } else { 0 }..]);
-        let limit = Some(page.limit.unwrap_or(MAX_LISTED).min(MAX_LISTED));
-        let listed = Page { limit, ..page }.of(listed);
+        let listed = page.of(listed);
         if listed.iter().map(|version| version.schema.bytes()).sum::<usize>() > MAX_LISTED_BYTES {
             let message = format!(
                 "The schemas have more than {MAX_LISTED_BYTES} bytes. Use offset and limit."

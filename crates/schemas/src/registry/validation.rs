@@ -7,7 +7,6 @@ use serde::Deserialize;
 use super::state::Registry;
 use super::version::Version;
 use crate::codec::RecordCodec;
-use crate::context;
 use crate::definition::Definition;
 use crate::payload::SchemaId;
 use crate::schema::SchemaType;
@@ -43,12 +42,10 @@ impl PreparedSchema {
 }
 
 impl Registry {
-    /// Returns the version, live or soft-deleted, that an id means in a subject or in its alias. As
-    /// for a deserializer, a plain subject also stands for those of its name in other contexts.
+    /// Returns the version, live or soft-deleted, that an id means in a subject or in its alias.
     pub fn find_for_topic(&self, id: SchemaId, subject: &str) -> Option<&Arc<Version>> {
-        self.find_in_subject(id, subject.strip_prefix(":.:").unwrap_or(subject))
+        self.find_in_subject(id, subject)
             .or_else(|| self.find_in_subject(id, &self.resolve_subject(subject)))
-            .or_else(|| self.find(id, subject).find(|it| context::split(&it.subject).1 == subject))
     }
 
     /// Returns the [`Definition::warnings`] of a valid version. It is parsed, which may take long.

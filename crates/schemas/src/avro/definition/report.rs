@@ -232,7 +232,10 @@ fn explain_values(reader: (&str, &Type), writer: (&str, &Type)) -> (String, Stri
             format!("{age} schema's decimal({precision}, {scale})")
         }
         Some(BigDecimal) => format!("{age} schema's big-decimal"),
-        _ => format!("{age} schema's {}", kind.describe()),
+        logical => {
+            let name = logical.and(kind.properties.find("logicalType")).and_then(|it| it.as_str());
+            format!("{age} schema's {}", name.map_or_else(|| kind.describe(), str::to_owned))
+        }
     });
     (
         format!("The {reader} rejects or misreads values of the {writer}."),

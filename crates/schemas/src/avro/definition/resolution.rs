@@ -9,7 +9,7 @@
 
 use std::collections::HashMap;
 
-use crate::avro::schema::Type::{BigDecimal, Decimal};
+use crate::avro::schema::Type::{BigDecimal, Date, Decimal, Time, Timestamp};
 use crate::avro::schema::logical_type;
 use crate::avro::syntax::tree::{Enum, Field, Primitive, Record, Shape, Tree, Type, TypeIndex};
 use crate::language::{TooComplex, WorkBudget};
@@ -290,15 +290,25 @@ fn find_counterparts(field: &Field, writer: &Record) -> (Option<usize>, Option<u
     (positions.next(), positions.next())
 }
 
-/// Returns whether bytes of the writer may be invalid for the reader, or another decimal.
+/// Returns whether bytes of the writer may be invalid for the reader, or another decimal or time.
 fn is_narrower(reader: &Type, writer: &Type) -> bool {
     match (logical_type(reader), logical_type(writer)) {
         (
             Some(Decimal { scale, precision, .. }),
             Some(Decimal { scale: written_scale, precision: written_precision, .. }),
         ) => scale != written_scale || precision < written_precision,
-        (Some(BigDecimal), Some(BigDecimal)) => false,
-        (Some(BigDecimal), _) | (Some(Decimal { .. }), Some(BigDecimal)) => true,
+        (Some(Time { units_a_second: read }), Some(Time { units_a_second: written }))
+        | (
+            Some(Timestamp { units_a_second: read, .. }),
+            Some(Timestamp { units_a_second: written, .. }),
+        ) => read != written,
+        (Some(Date), Some(Date)) | (Some(BigDecimal), Some(BigDecimal)) => false,
+        (
+            Some(Date | Time { .. } | Timestamp { .. }),
+            Some(Date | Time { .. } | Timestamp { .. }),
+        )
+        | (Some(BigDecimal), _)
+        | (Some(Decimal { .. }), Some(BigDecimal)) => true,
         _ => (writer.shape.keyword(), reader.shape.keyword()) == ("bytes", "string"),
     }
 }

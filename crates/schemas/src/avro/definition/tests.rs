@@ -210,12 +210,16 @@ fn decimal(precision: &str, scale: u8) -> String {
 
 #[test]
 fn unlike_in_java_the_reader_must_hold_every_value() {
+    let time = |name: &str| format!("{{'type':'long','logicalType':'{name}'}}");
     for (new, old, expected) in [
         ("['null','string']", "'bytes'", "VALUES_NARROWED /"),
         ("['string','bytes']", "'bytes'", ""),
         (&decimal("9", 3), &decimal("9", 2), "VALUES_NARROWED /"),
         (&decimal("8", 2), &decimal("9", 2), "VALUES_NARROWED /"),
         (&decimal("9", 2), &decimal("8", 2), ""),
+        (&time("timestamp-micros"), &time("timestamp-millis"), "VALUES_NARROWED /"),
+        (&time("timestamp-micros"), &time("time-micros"), "VALUES_NARROWED /"),
+        (&time("timestamp-millis"), "'long'", ""),
         (&decimal("9", 2), &decimal("'9'", 2), ""),
     ] {
         assert_eq!(backward(new, old), expected, "{new} reads {old}");

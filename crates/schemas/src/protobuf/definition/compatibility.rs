@@ -214,7 +214,8 @@ impl<'a> Comparison<'a> {
                 Some(TypeChange::Scalar)
             }
             (Shape::Scalar(written), Shape::Scalar(read)) => {
-                (family(written) != family(read)).then_some(TypeChange::Scalar)
+                let is_truncated = has_64_bits(written) && !has_64_bits(read);
+                (is_truncated || family(written) != family(read)).then_some(TypeChange::Scalar)
             }
             // A key or a value is never repeated, and so no map.
             (Shape::Map(written), Shape::Map(read)) => self
@@ -278,6 +279,11 @@ fn fields_of<'a>(
         }
     }
     Ok(fields)
+}
+
+/// Whether it is a variable-length integer whose values a smaller one of its family truncates.
+fn has_64_bits(scalar: Scalar) -> bool {
+    matches!(scalar, Scalar::Int64 | Scalar::Uint64 | Scalar::Sint64)
 }
 
 /// Returns one of the types that can read each other's values.

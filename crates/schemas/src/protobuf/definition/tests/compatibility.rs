@@ -37,6 +37,7 @@ fn types_can_change_within_their_family() {
         ("map<int32, N> a = 1;", "map<int64, N> renamed = 1;", ""),
         ("map<int32, N> a = 1;", "", ""),
         ("int32 a = 1;", "sint32 a = 1;", "FIELD_SCALAR_KIND_CHANGED"),
+        ("int64 a = 1;", "int32 a = 1;", "FIELD_SCALAR_KIND_CHANGED"),
         ("bytes a = 1;", "string a = 1;", "FIELD_SCALAR_KIND_CHANGED"),
         ("repeated int32 a = 1;", "int32 a = 1;", "FIELD_NUMERIC_LABEL_CHANGED"),
         ("float a = 1;", "double a = 1;", "FIELD_SCALAR_KIND_CHANGED"),
