@@ -14,6 +14,9 @@ use crate::output::{CliError, CliResult};
 
 const KILL_INTERVAL: Duration = Duration::from_millis(10);
 
+/// On macOS a pipe looks empty once its reader has closed it.
+pub const KEEPS_UNREAD_PIPE_BYTES: bool = cfg!(target_os = "linux");
+
 pub fn require_linux(command: &str) -> CliResult {
     Err(CliError::Cannot(format!("`{command}` needs Linux")))
 }

@@ -20,7 +20,7 @@ use super::record_style::RecordStyle;
 use super::schema_source::SchemaSource;
 use super::schemas::RecordDecoder;
 use super::share_reader::{self, ShareReadOptions};
-use super::transaction_marks::TransactionMarks;
+use super::transaction_marks::{TransactionMarks, warn_of_open_transaction};
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, CliResult, print_failure, print_stderr};
 use crate::schema::transport::RegistryOption;
@@ -49,16 +49,18 @@ pub struct Consume {
     )]
     offset: Vec<ConsumePosition>,
     /// Consumes as a member of this consumer group: shares the partitions with other members,
-    /// starts at the committed offsets and commits the records that were printed. --offset
-    /// beginning or end applies to partitions without a committed offset.
+    /// starts at the committed offsets and commits the records that were printed, or that the next
+    /// program in a pipe has taken. --offset beginning or end applies to partitions without a
+    /// committed offset.
     #[arg(short, long, conflicts_with = "partition")]
     group: Option<String>,
     /// Consumes from this share group, which delivers each record to one member, and accepts each
-    /// record after printing it. The group's settings determine where it starts.
+    /// record that was printed, or that the next program in a pipe has taken. The group's
+    /// settings determine where it starts.
     #[arg(
         long,
         value_name = "GROUP",
-        conflicts_with_all = ["partition", "group", "offset", "committed"]
+        conflicts_with_all = ["partition", "group", "offset", "committed", "uncommitted"]
     )]
     share: Option<String>,
     #[command(flatten)]
@@ -79,11 +81,14 @@ pub struct Consume {
     /// Prints this text for keys and values that are null.
     #[arg(long, value_name = "TEXT", conflicts_with = "null")]
     null_text: Option<String>,
-    /// Skips records of open and aborted transactions (read_committed).
+    /// Skips aborted records and waits for open transactions (read_committed). This is the default.
     #[arg(long)]
     committed: bool,
-    /// Prints one line of JSON for each record, which `topic produce --input json` reads. The field
-    /// "transaction" marks the records of aborted and open transactions.
+    /// Also prints the records of aborted and open transactions (read_uncommitted). With --json,
+    /// the field "transaction" marks them.
+    #[arg(long, conflicts_with = "committed")]
+    uncommitted: bool,
+    /// Prints one line of JSON for each record, which `topic produce --input json` reads.
     #[arg(long)]
     json: bool,
     /// Decodes keys and values that reference a schema, and prints them as JSON.
@@ -125,7 +130,9 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> CliResult {
         reported_marks: Vec::new(),
     };
     let isolation =
-        if arguments.committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
+        if arguments.uncommitted { Isolation::ReadUncommitted } else { Isolation::ReadCommitted };
+    // Whoever has chosen a level expects where it ends.
+    let warns = !arguments.committed && !arguments.uncommitted;
     if let Some(group) = &arguments.share {
         let reading = ShareReadOptions {
             group: group.clone(),
@@ -143,6 +150,7 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> CliResult {
             reset: reset(start, until)?,
             exits: arguments.exit,
             has_timeout: arguments.connect.limit().is_some(),
+            warns,
             count: arguments.count.unwrap_or(u64::MAX),
         };
         return group_reader::read(&client, membership, &mut manner, out).await;
@@ -225,6 +233,9 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> CliResult {
             }
         }
         if ends && consumer.confirm_end().await? {
+            for (topic, partition) in keys.iter().filter(|_| warns) {
+                warn_of_open_transaction(topic, *partition, consumer.ends(topic, *partition));
+            }
             break;
         }
         match consumer.take_stall() {

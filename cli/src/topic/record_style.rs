@@ -89,7 +89,7 @@ fn warn_of_mark(record: &ConsumedRecord, mark: Uncommitted) {
     };
     print_stderr(format_args!(
         "warning: the output has records of {transactions}, first at offset {offset} of \
-         {topic}-{partition}; --committed skips them, and --json marks them"
+         {topic}-{partition}; --json marks them"
     ));
 }
 

@@ -2,7 +2,10 @@
 
 use milena_client::admin::{Admin, TransactionOutcomes};
 use milena_client::client::Client;
-use milena_client::consumer::{ConsumedRecord, Isolation};
+use milena_client::consumer::{ConsumedRecord, Ends, Isolation};
+use milena_protocol::ids::PartitionIndex;
+
+use crate::output::print_stderr;
 
 /// The state of a transaction that is not known to be committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +22,17 @@ impl Uncommitted {
             Self::Aborted => "aborted",
             Self::Pending => "pending",
         }
+    }
+}
+
+/// Warns if a `read_committed` consumer at the end of a partition has not reached the end of its log.
+pub fn warn_of_open_transaction(topic: &str, partition: PartitionIndex, ends: Option<Ends>) {
+    if let Some(ends) = ends.filter(|ends| ends.last_stable_offset < ends.high_watermark) {
+        print_stderr(format_args!(
+            "warning: the output ends at offset {} of {topic}-{partition}, where a transaction is \
+             still open; --uncommitted reads on",
+            ends.last_stable_offset
+        ));
     }
 }
 

@@ -15,7 +15,7 @@ const TIPS: &[(&str, &str, &str)] = &[
     ("serve", "--override", "--set KEY=VALUE"),
     ("topic produce", "--value --message -m --data --file", STANDARD_INPUT),
     ("topic consume", "--from-beginning", "--offset beginning, which is the default"),
-    ("topic consume", "--isolation-level", "--committed"),
+    ("topic consume", "--isolation-level", "--committed, which is the default, or --uncommitted"),
     ("topic consume", "--property --formatter --formatter-property", "--format or --json"),
     ("topic consume", "--use-schema-registry", "--decode"),
     ("topic consume", "--timeout-ms", "--exit"),

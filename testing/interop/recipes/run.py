@@ -194,7 +194,9 @@ def exactly_once(trial: Trial) -> None:
         fault = trial.cluster.add_fault("disconnect", api="EndTxn")
         greet("fourth")
         program.wait_for("it has tried to commit", lambda: fault.hits() > 0)
-    is_open = len(shouts()) < len(expected) and any("FOURTH" in it for it in trial.read("shouts"))
+    is_open = len(shouts()) < len(expected) and any(
+        "FOURTH" in it for it in trial.read("shouts", "--uncommitted")
+    )
     trial.expect("it is killed in a transaction", True, is_open)
     fault.remove()
     with trial.start() as program:

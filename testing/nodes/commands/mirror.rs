@@ -113,7 +113,7 @@ async fn a_failover_names_torn_transactions_and_the_lost_records_can_be_exported
     let producer = transactional_producer(&connect(&east.process.address).await, "p").await;
     write_transaction(&producer, "torn", &["a", "b"]).await;
     east.run_with_input("topic produce a", "shared\n");
-    await_records(&west, "a", "1\n2\ntorn\nshared\n");
+    await_records(&west, "a --uncommitted", "1\n2\ntorn\nshared\n");
     west.run("mirror pause l --topic a");
     producer.commit_transaction().await.unwrap();
     write_transaction(&producer, "aborted", &["a"]).await;
@@ -147,7 +147,7 @@ async fn a_transaction_that_is_open_during_a_reversal_cannot_commit() {
     let client = connect(&east.process.address).await;
     let producer = transactional_producer(&client, "p").await;
     write_transaction(&producer, "open", &["a"]).await;
-    await_records(&west, "a", "1\n2\nopen\n");
+    await_records(&west, "a --uncommitted", "1\n2\nopen\n");
     west.run("mirror failover l");
     east.run("topic create own --partitions 1");
     let unrelated = transactional_producer(&client, "q").await;

@@ -266,7 +266,10 @@ impl<'a> UnpackedCluster<'a> {
             stdout(&self.output("topic consume payments -e --committed")).contains("behind")
         });
         assert_eq!(self.run("topic consume payments -e --committed"), "committed\nbehind\n");
-        assert_eq!(self.run("topic consume payments -e"), "committed\naborted\nopen\nbehind\n");
+        assert_eq!(
+            self.run("topic consume payments -e --uncommitted"),
+            "committed\naborted\nopen\nbehind\n"
+        );
         assert_eq!(self.committed("copier"), 20, "only the first transaction has committed");
         if self.archive.has_users() {
             assert_eq!(self.committed("workers"), 9 + added);

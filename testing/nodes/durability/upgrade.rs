@@ -79,7 +79,7 @@ fn a_transaction_that_is_open_in_the_new_partition_decides_its_offset() {
         until("the completion record is stable", || {
             stable().lines().any(|it| it.starts_with("2,") && it.contains("milena.keys.migrated"))
         });
-        let all = node.run("topic consume __consumer_offsets -e -p 9 -f %S,%k\\n");
+        let all = node.run("topic consume __consumer_offsets -e -p 9 --uncommitted -f %S,%k\\n");
         let is_guard = |it: &str| it.starts_with("-1,") && it.contains("milena.keys.migrated");
         assert!(all.lines().any(is_guard), "the copy did not stop compaction");
     });

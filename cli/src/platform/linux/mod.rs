@@ -17,6 +17,9 @@ pub use self::stopped_thread::StoppedThread;
 pub use self::usage::cpu_time_of;
 use crate::output::CliResult;
 
+/// Whether a pipe still shows its unread bytes once its reader has closed it.
+pub const KEEPS_UNREAD_PIPE_BYTES: bool = true;
+
 /// Fails on other systems, with a message that names the `command`.
 pub fn require_linux(_command: &str) -> CliResult {
     Ok(())

@@ -27,7 +27,7 @@ async fn every_broker_reports_a_torn_transaction() {
         producer.send(NewRecord::new(topic).value("torn")).await.unwrap().wait().await.unwrap();
     }
     write(&source, "a", "k=shared");
-    destination.until_prints("topic consume a --offset beginning --exit", "shared");
+    destination.until_prints("topic consume a --offset beginning --exit --uncommitted", "shared");
     destination.run(&format!("mirror pause {NAME} --topic a"));
     producer.commit_transaction().await.unwrap();
     destination.until_prints("topic consume b --offset beginning --exit --committed", "torn");

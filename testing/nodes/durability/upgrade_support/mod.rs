@@ -112,7 +112,8 @@ impl Fixture {
     /// Returns whether a group's last record in a partition of `__consumer_offsets` has a value, or
     /// `None` if there is no record.
     pub fn is_stored(&self, group: &str, partition: i32) -> Option<bool> {
-        let line = format!("topic consume __consumer_offsets -e -p {partition} -f %S,%k\\n");
+        let line =
+            format!("topic consume __consumer_offsets -e -p {partition} --uncommitted -f %S,%k\\n");
         let records = self.run(&line);
         records.lines().rfind(|it| it.contains(group)).map(|it| !it.starts_with("-1,"))
     }
