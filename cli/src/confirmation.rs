@@ -10,7 +10,8 @@ use crate::output::{CliError, CliResult};
 /// The option of commands that ask before they delete or overwrite something.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Confirmation {
-    /// Does not ask for confirmation. Without a terminal, the command never asks.
+    /// Does not ask for confirmation. Without a terminal, the command never asks, and needs this
+    /// only for a loss that its arguments do not name.
     #[arg(short, long)]
     yes: bool,
 }
@@ -37,6 +38,23 @@ impl Confirmation {
             "y" | "yes" => Ok(()),
             _ => Err(CliError::Cannot("nothing was changed".to_owned())),
         }
+    }
+
+    /// Fails if a command has these effects, which its arguments only imply, and can neither ask
+    /// nor has been told not to.
+    pub fn check_implied(self, effects: &[String]) -> CliResult {
+        if effects.is_empty() || self.yes || self.is_needed() {
+            return Ok(());
+        }
+        let effects = effects.join("\n        ");
+        Err(CliError::Cannot(format!(
+            "{effects}\n        nothing was changed; add --yes if that is intended"
+        )))
+    }
+
+    /// Returns whether the user has agreed in advance.
+    pub fn is_given(self) -> bool {
+        self.yes
     }
 
     /// Returns whether a question would be asked.

@@ -3,7 +3,7 @@
 use milena_base::spelling::did_you_mean_setting;
 use milena_client::admin::{ConfigEntry, ConfigSource};
 use milena_cluster::configs::ConfigDeclaration;
-use milena_reports::format::setting::{missing_unit_warning, remove_unit};
+use milena_reports::format::setting::{missing_unit_error, missing_unit_warning, remove_unit};
 
 use crate::output::print_stderr;
 
@@ -23,8 +23,8 @@ pub fn setting_with_unit(text: &str) -> Result<(String, String), String> {
     Ok((name, value))
 }
 
-/// Like [`setting_with_unit`], for a topic or its default on brokers. Warns if the unit seems to
-/// be missing.
+/// Like [`setting_with_unit`], for a topic or its default on brokers. If the unit seems to be
+/// missing, rejects a retention and warns of other settings.
 pub fn log_setting(text: &str) -> Result<(String, String), String> {
     let (name, value) = setting(text)?;
     match name.replace(['-', '_'], ".").as_str() {
@@ -33,6 +33,9 @@ pub fn log_setting(text: &str) -> Result<(String, String), String> {
             return Err("a topic takes this as --replicas COUNT".to_owned());
         }
         _ => {}
+    }
+    if let Some(error) = missing_unit_error(&name, &value) {
+        return Err(error);
     }
     if let Some(warning) = missing_unit_warning(&name, &value) {
         print_stderr(format_args!("warning: {warning}"));

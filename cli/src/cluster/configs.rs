@@ -5,7 +5,7 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 use milena_admin::brokers::BrokerResponses;
-use milena_admin::record_loss::deleting_changes;
+use milena_admin::record_loss::{deleting_changes, deleting_resets};
 use milena_base::spelling::did_you_mean_setting;
 use milena_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigSource, Resource};
 use milena_cluster::configs;
@@ -109,7 +109,7 @@ pub fn run(arguments: &Configs, out: &mut impl Write) -> CliResult {
             warn_of_unknown_keys(keys, configs::broker, configs::of_brokers());
             let changes: Vec<_> = keys.iter().cloned().map(ConfigChange::Delete).collect();
             let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
-            arguments.confirm_record_loss(&admin, &changes, *confirmation).await?;
+            arguments.confirm_resets(&admin, &changes, *confirmation).await?;
             arguments.change(&admin, &keys, &changes, false, out).await
         }
     })
@@ -145,6 +145,32 @@ impl Configs {
         let losses = Vec::from_iter(losses).join(" and ");
         let question = format!("{losses} can delete records of many topics.\nContinue");
         confirmation.confirm(&self.shared.connect, &question)
+    }
+
+    async fn confirm_resets(
+        &self,
+        admin: &Admin,
+        changes: &[ConfigChange],
+        confirmation: Confirmation,
+    ) -> CliResult {
+        if confirmation.is_given() || deleting_changes(&[], changes).is_empty() {
+            return Ok(());
+        }
+        let source = self.brokers.one().map_or(ConfigSource::AllBrokers, |_| ConfigSource::Broker);
+        let resets = async |node_id| {
+            Ok(deleting_resets(admin, (&Resource::Broker(node_id), source), changes).await)
+        };
+        let mut losses = BTreeSet::new();
+        for (_, resets) in self.brokers.query(admin, resets).await?.responses {
+            losses
+                .extend(resets.iter().map(|it| format!("{it} can delete records of many topics")));
+        }
+        let losses = Vec::from_iter(losses);
+        confirmation.check_implied(&losses)?;
+        if losses.is_empty() {
+            return Ok(());
+        }
+        confirmation.confirm(&self.shared.connect, &format!("{}.\nContinue", losses.join(".\n")))
     }
 
     /// Prints settings, with one row for brokers that have the same value. Returns the number of

@@ -90,8 +90,15 @@ pub fn run(arguments: &Apply, out: &mut impl Write) -> CliResult {
                 Problem { line: loss.line, message: format!("can delete {}", loss.message) };
             print_stderr(format_args!("warning: {}", arguments.locate(&warning)));
         }
+        let implied: Vec<_> = plan.implied_losses.iter().map(|it| arguments.locate(it)).collect();
         if !arguments.dry_run {
-            arguments.confirm_deletions(&changes, &plan.record_losses)?;
+            arguments.confirmation.check_implied(&implied)?;
+        }
+        for loss in &implied {
+            print_stderr(format_args!("warning: {loss}"));
+        }
+        if !arguments.dry_run {
+            arguments.confirm_deletions(&changes, &plan.record_losses, !implied.is_empty())?;
         }
         // Printed at the end, so that a closed pipe cannot stop the changes halfway.
         let mut done = Vec::new();
@@ -158,7 +165,12 @@ impl Apply {
         Ok(changes.into_iter().map(|(_, change)| change).collect())
     }
 
-    fn confirm_deletions(&self, changes: &[Change], losses: &[Problem]) -> CliResult {
+    fn confirm_deletions(
+        &self,
+        changes: &[Change],
+        losses: &[Problem],
+        has_warned: bool,
+    ) -> CliResult {
         let lines = changes.iter().flat_map(Change::describe);
         let deletions: Vec<String> = lines
             .filter(|(action, _)| *action == Action::Delete)
@@ -167,7 +179,11 @@ impl Apply {
             .map(printable)
             .collect();
         if deletions.is_empty() {
-            return Ok(());
+            return if has_warned {
+                self.confirmation.confirm(&self.connect, "Continue")
+            } else {
+                Ok(())
+            };
         }
         let question = format!("Delete the following?\n  {}\nContinue", deletions.join("\n  "));
         self.confirmation.confirm(&self.connect, &question)

@@ -1,6 +1,6 @@
 //! Reads and validates a manifest: the TOML file that declares topics, schemas, ACLs and quotas.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 
@@ -11,7 +11,9 @@ use milena_client::admin::{
     Quotas,
 };
 use milena_protocol::acl::{CLUSTER_NAME, WILDCARD};
-use milena_reports::format::setting::{missing_unit_warning, parse_size, remove_unit};
+use milena_reports::format::setting::{
+    missing_unit_error, missing_unit_warning, parse_size, remove_unit,
+};
 use serde::Deserialize;
 use toml::{Spanned, Value};
 
@@ -40,8 +42,6 @@ pub struct DeclaredTopic {
     pub replication_factor: Option<i16>,
     /// The settings, without units.
     pub config: BTreeMap<String, String>,
-    /// The settings whose unit seems to be missing.
-    pub missing_units: BTreeSet<String>,
 }
 
 #[derive(Deserialize)]
@@ -179,15 +179,15 @@ pub fn parse(text: &str, directory: &Path) -> Result<Manifest, Vec<Problem>> {
             let added = add_setting(key.into_inner(), value, &mut config);
             problems.extend(added.err().map(|message| Problem::at(line, message)));
         }
-        let mut missing_units = BTreeSet::new();
         for (key, value) in &mut config {
-            if let Some(warning) = missing_unit_warning(key, value) {
+            if let Some(error) = missing_unit_error(key, value) {
+                problems.push(Problem::at(line, error));
+            } else if let Some(warning) = missing_unit_warning(key, value) {
                 manifest.warnings.push(Problem::at(line, warning));
-                missing_units.insert(key.clone());
             }
             *value = remove_unit(key, value).unwrap_or_else(|_| value.clone());
         }
-        (config, missing_units)
+        config
     };
     if let Some(entries) = document.topic {
         let topics = manifest.topics.insert(BTreeMap::new());
@@ -197,9 +197,8 @@ pub fn parse(text: &str, directory: &Path) -> Result<Manifest, Vec<Problem>> {
             if partitions.is_some_and(|it| it < 1) || replication_factor.is_some_and(|it| it < 1) {
                 problems.push(Problem::at(line, "partitions and replication_factor start at 1"));
             }
-            let (config, missing_units) = read_config(line, entry.config, &mut problems);
-            let topic =
-                DeclaredTopic { line, partitions, replication_factor, config, missing_units };
+            let config = read_config(line, entry.config, &mut problems);
+            let topic = DeclaredTopic { line, partitions, replication_factor, config };
             if let Some(first) = topics.insert(name.clone(), topic) {
                 let message = format!("topic {name} is already declared in line {}", first.line);
                 problems.push(Problem::at(line, message));
@@ -209,7 +208,7 @@ pub fn parse(text: &str, directory: &Path) -> Result<Manifest, Vec<Problem>> {
     }
     for entry in document.group {
         let (line, GroupEntry { name, config }) = (line_of(entry.span().start), entry.into_inner());
-        let (config, _) = read_config(line, config, &mut problems);
+        let config = read_config(line, config, &mut problems);
         if let Some((first, _)) = manifest.groups.insert(name.clone(), (line, config)) {
             let message = format!("group {name} is already declared in line {first}");
             problems.push(Problem::at(line, message));
@@ -227,7 +226,7 @@ pub fn parse(text: &str, directory: &Path) -> Result<Manifest, Vec<Problem>> {
             attempts: entry.attempts,
             lock: entry.lock,
             backoff: entry.backoff,
-            config: read_config(line, entry.config, &mut problems).0,
+            config: read_config(line, entry.config, &mut problems),
             validate_only: false,
         };
         manifest.queues.push((line, queue));

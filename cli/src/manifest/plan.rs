@@ -5,10 +5,15 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use clap::ValueEnum;
+use milena_admin::key_moves::harm_of_growth;
 use milena_admin::queues::{self, CREATE_PERMISSIONS, NewQueue};
-use milena_admin::record_loss::can_delete_records;
+use milena_admin::record_loss::{can_delete_records, deleting_resets};
 use milena_client::ClientError;
-use milena_client::admin::{Acl, AclFilter, Admin, ConfigEntry, NewTopic, QuotaEntity, Quotas};
+use milena_client::admin::{
+    Acl, AclFilter, Admin, ConfigChange, ConfigEntry, ConfigSource, NewTopic, QuotaEntity, Quotas,
+    Resource,
+};
+use milena_cluster::configs::topic_keys;
 use milena_protocol::error_code::ErrorCode;
 
 use super::change::{Change, ValueChange};
@@ -46,6 +51,8 @@ pub struct Plan {
     pub problems: Vec<Problem>,
     /// The new settings that can delete records of existing topics.
     pub record_losses: Vec<Problem>,
+    /// The harm that the file only implies, which needs consent also without a terminal.
+    pub implied_losses: Vec<Problem>,
     /// What could not be checked.
     pub warnings: Vec<Problem>,
 }
@@ -57,6 +64,7 @@ impl Plan {
         let mut plan = Self::default();
         if let Some(topics) = &manifest.topics {
             plan.compare_topics(admin, topics, prune).await?;
+            plan.find_implied_losses(admin).await;
         }
         plan.compare_queues(admin, manifest).await;
         for (group, (line, wanted)) in &manifest.groups {
@@ -199,20 +207,32 @@ impl Plan {
         let mut settings = differences(&state::overrides(current), &wanted.config, prunes);
         settings.retain(|setting| !is_only_respelled(setting));
         for ValueChange { name, new, .. } in &settings {
-            if !can_delete_records(current, name, new.as_deref()) {
-                continue;
+            if let Some(new) = new
+                && can_delete_records(current, name, Some(new))
+            {
+                let loss = format!("records of topic {topic}, through {name} = {new}");
+                self.record_losses.push(Problem::at(wanted.line, loss));
             }
-            let new = new.as_deref().unwrap_or("its default");
-            let loss = format!("records of topic {topic}, through {name} = {new}");
-            if wanted.missing_units.contains(name) {
-                let message = format!("this would delete {loss}; write the value with its unit");
-                self.problems.push(Problem::at(wanted.line, message));
-            }
-            self.record_losses.push(Problem::at(wanted.line, loss));
         }
         if !settings.is_empty() {
             let change = Change::Configure { topic: topic.to_owned(), settings };
             self.changes.push((Some(wanted.line), change));
+        }
+    }
+
+    async fn find_implied_losses(&mut self, admin: &Admin) {
+        for (line, change) in &self.changes {
+            let losses = match change {
+                Change::AddPartitions { topic, to, .. } => {
+                    Vec::from_iter(harm_of_growth(admin, topic, *to).await)
+                }
+                Change::Configure { topic, settings } => {
+                    harm_of_pruning(admin, topic, settings).await
+                }
+                _ => continue,
+            };
+            let problems = losses.into_iter().map(|message| Problem { line: *line, message });
+            self.implied_losses.extend(problems);
         }
     }
 
@@ -279,6 +299,24 @@ impl Plan {
             self.changes.push((None, Change::RemoveAcls(acls.to_vec())));
         }
     }
+}
+
+async fn harm_of_pruning(
+    admin: &Admin,
+    topic: &str,
+    settings: &[ValueChange<String>],
+) -> Vec<String> {
+    let pruned = || settings.iter().filter(|setting| setting.new.is_none());
+    let resets: Vec<_> = pruned().map(|it| ConfigChange::Delete(it.name.clone())).collect();
+    let resource = Resource::Topic(topic.to_owned());
+    let resets = deleting_resets(admin, (&resource, ConfigSource::Topic), &resets).await;
+    let is_unprotected = pruned().any(|it| {
+        it.name == topic_keys::MILENA_DELETION_PROTECTION.name()
+            && it.old.as_deref() == Some("true")
+    });
+    let losses = resets.iter().map(|it| format!("{it} can delete records of topic {topic}"));
+    let exposure = format!("topic {topic} would lose its protection from deletion");
+    losses.chain(is_unprotected.then_some(exposure)).collect()
 }
 
 fn with_canonical_host(acl: &Acl) -> Acl {

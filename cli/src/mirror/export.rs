@@ -125,7 +125,7 @@ pub fn run(arguments: &Export, out: &mut impl Write) -> CliResult {
     if pending > 0 {
         print_stderr(format_args!(
             "warning: {} marked \"pending\", because the transaction has not ended in these files; \
-             `milena topic produce` writes those too",
+             `milena topic produce` rejects those unless you remove the mark",
             counted(pending, "record")
         ));
     }

@@ -3,9 +3,10 @@
 use std::io::Write;
 
 use clap::Args;
+use milena_admin::key_moves::harm_of_growth;
 use milena_admin::reassignment::{PlacementGoal, ReplicaMigration};
-use milena_admin::record_loss::deleting_changes;
-use milena_client::admin::{Admin, ConfigChange, Resource};
+use milena_admin::record_loss::{deleting_changes, deleting_resets};
+use milena_client::admin::{Admin, ConfigChange, ConfigSource, Resource};
 use milena_cluster::configs;
 use serde_json::json;
 
@@ -86,21 +87,32 @@ impl Alter {
 
     /// Asks once for all topics, before any is changed.
     async fn confirm_record_loss(&self, admin: &Admin, changes: &[ConfigChange]) -> CliResult {
-        if changes.is_empty() || !self.confirmation.is_needed() {
+        if self.confirmation.is_given() {
             return Ok(());
         }
-        let mut losses = Vec::new();
+        let values = changes.iter().filter(|it| !matches!(it, ConfigChange::Delete(_)));
+        let values: Vec<_> = values.cloned().collect();
+        let (mut named, mut implied) = (Vec::new(), Vec::new());
         for name in &self.names {
-            let settings = admin.describe_configs(&Resource::Topic(name.clone()), false).await;
-            // Without the current values, each limit counts as a lower one.
-            let deleting = deleting_changes(&settings.unwrap_or_default(), changes);
-            losses
-                .extend(deleting.iter().map(|it| format!("{it} can delete records of {name}.\n")));
+            let topic = Resource::Topic(name.clone());
+            let loss = |change: &String| format!("{change} can delete records of {name}");
+            if self.confirmation.is_needed() && !values.is_empty() {
+                // Without the current values, each limit counts as a lower one.
+                let settings = admin.describe_configs(&topic, false).await.unwrap_or_default();
+                named.extend(deleting_changes(&settings, &values).iter().map(loss));
+            }
+            let resets = deleting_resets(admin, (&topic, ConfigSource::Topic), changes).await;
+            implied.extend(resets.iter().map(loss));
+            if let Some(count) = self.partitions {
+                implied.extend(harm_of_growth(admin, name, count).await);
+            }
         }
+        self.confirmation.check_implied(&implied)?;
+        let losses = [named, implied].concat();
         if losses.is_empty() {
             return Ok(());
         }
-        self.confirmation.confirm(&self.connect, &format!("{}Continue", losses.concat()))
+        self.confirmation.confirm(&self.connect, &format!("{}.\nContinue", losses.join(".\n")))
     }
 
     /// Changes one topic.

@@ -6,10 +6,14 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use milena_client::producer::NewRecord;
 use milena_protocol::ids::{PartitionIndex, Timestamp};
-use milena_reports::format::timestamp;
+use milena_reports::format::{json_checksum, timestamp};
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
+
+/// Why a record of a transaction with an unknown outcome is not copied.
+pub const PENDING: &str = "its transaction may have been aborted; export it again, or remove \
+                           \"transaction\" from the line";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -58,11 +62,7 @@ pub fn parse(line: &[u8], topic: &str) -> Result<Option<NewRecord>, String> {
     match exported.transaction.as_deref() {
         None => {}
         Some("aborted") => return Ok(None),
-        Some(_) => {
-            return Err("its transaction may have been aborted; export it again, or remove \
-                        \"transaction\" from the line"
-                .to_owned());
-        }
+        Some(_) => return Err(PENDING.to_owned()),
     }
     let mut record = NewRecord::new(topic);
     record.partition = exported.partition_id.map(PartitionIndex);
@@ -79,7 +79,15 @@ pub fn parse(line: &[u8], topic: &str) -> Result<Option<NewRecord>, String> {
 impl ExportedData<'_> {
     fn into_bytes(self, part: &str) -> Result<Option<Bytes>, String> {
         let json = self.data.get();
-        let is_decoded = self.schema.is_some_and(|schema| schema.get("problem").is_none());
+        let schema = self.schema.filter(|schema| schema.get("problem").is_none());
+        let checksum = schema.as_ref().and_then(|schema| schema.get("data_checksum"));
+        if checksum.is_some_and(|checksum| *checksum != json_checksum::of(json)) {
+            return Err(format!(
+                "{part} was edited, but its stored bytes would be written; edit the output of \
+                 `topic consume --decode --json` instead, and produce it with --encode"
+            ));
+        }
+        let is_decoded = schema.is_some();
         if let Some(stored) = self.stored {
             let stored = base64(&stored, &format!("\"stored\" of {part}"))?;
             let tree = |bytes: &[u8]| serde_json::from_slice::<Value>(bytes).ok();

@@ -8,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use milena_client::producer::NewRecord;
 use milena_protocol::ids::{PartitionIndex, Timestamp};
+use milena_protocol::record::expected_offset::EXPECTED_OFFSET_HEADER;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
@@ -37,9 +38,19 @@ pub fn parse(line: &[u8], template: &NewRecord) -> Result<Option<NewRecord>, Str
     Ok(record.map(|mut record| {
         record.key = template.key.clone().or(record.key);
         record.partition = template.partition.or(record.partition);
+        // A copy of a stored record names the offset that its original expected.
+        let is_condition = |header: &(String, _)| header.0 == EXPECTED_OFFSET_HEADER;
+        if record.headers.iter().any(is_condition) && has_offset(line) {
+            record.headers.retain(|header| !is_condition(header));
+        }
         record.headers.extend(template.headers.iter().cloned());
         record
     }))
+}
+
+fn has_offset(line: &[u8]) -> bool {
+    let fields: BTreeMap<String, &RawValue> = serde_json::from_slice(line).unwrap_or_default();
+    fields.contains_key("offset")
 }
 
 fn is_exported(line: &[u8]) -> bool {
@@ -86,8 +97,7 @@ fn parse_printed(line: &[u8], template: &NewRecord) -> Result<Option<NewRecord>,
             }
             "transaction" => match value.as_str() {
                 Some("aborted") => return Ok(None),
-                // A copy that follows a topic reads most transactions while they are open.
-                Some("pending") => {}
+                Some("pending") => return Err(exported_record::PENDING.to_owned()),
                 _ => return Err("\"transaction\" must be \"aborted\" or \"pending\"".to_owned()),
             },
             // Where the record was read. kcat adds the broker.

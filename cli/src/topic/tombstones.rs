@@ -17,7 +17,7 @@ use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Reset, Start
 use milena_protocol::ids::{Offset, PartitionIndex};
 use tokio::time::timeout;
 
-use crate::output::print_stderr;
+use crate::output::{CliError, CliResult};
 
 /// How long the topic is read, unless `--timeout` is given.
 pub const TIME_LIMIT: Duration = Duration::from_secs(5);
@@ -37,8 +37,6 @@ pub struct KeyIndex {
     /// The offset up to which each partition has been read.
     read_to: BTreeMap<PartitionIndex, Offset>,
     read_at: Option<Instant>,
-    /// Whether reading has failed, so that a key may be in other partitions too.
-    is_incomplete: bool,
 }
 
 impl KeyIndex {
@@ -61,7 +59,6 @@ impl KeyIndex {
             hasher: RandomState::new(),
             read_to: BTreeMap::new(),
             read_at: None,
-            is_incomplete: false,
         })
     }
 
@@ -71,27 +68,31 @@ impl KeyIndex {
         self.entries.insert((self.hasher.hash_one(key), partition));
     }
 
-    /// Returns the partitions for a tombstone, which are none if the key does not exist. If the
-    /// topic cannot be read within `limit`, warns once, and adds the partition of the key's hash.
-    pub async fn partitions(&mut self, key: &[u8], limit: Duration) -> BTreeSet<PartitionIndex> {
-        if !self.is_incomplete && self.read_at.is_none_or(|at| at.elapsed() > MAX_AGE) {
-            let problem = match timeout(limit, self.read_new_keys()).await {
-                Ok(Ok(())) => None,
-                Ok(Err(error)) => Some(error.to_string()),
-                Err(_) => Some(format!("that takes over {} s (--timeout)", limit.as_secs())),
+    /// Returns the partitions for a tombstone, which are none if the key does not exist.
+    ///
+    /// # Errors
+    /// If the topic cannot be read within `limit`.
+    pub async fn partitions(
+        &mut self,
+        key: &[u8],
+        limit: Duration,
+    ) -> CliResult<BTreeSet<PartitionIndex>> {
+        if self.read_at.is_none_or(|at| at.elapsed() > MAX_AGE) {
+            let searched = match timeout(limit, self.read_new_keys()).await {
+                Ok(read) => read.map_err(|error| error.to_string()),
+                Err(_) => Err(format!("that takes over {} s (--timeout)", limit.as_secs())),
             };
-            (self.read_at, self.is_incomplete) = (Some(Instant::now()), problem.is_some());
-            if let Some(problem) = problem {
-                print_stderr(format_args!(
-                    "warning: tombstones may miss their keys, because the topic cannot be \
-                     searched: {problem}; choose with --partitioner or --partition"
-                ));
-            }
+            searched.map_err(|problem| {
+                CliError::Cannot(format!(
+                    "a tombstone could miss its key, because the topic cannot be searched: \
+                     {problem}; choose its partition with --partitioner or --partition"
+                ))
+            })?;
+            self.read_at = Some(Instant::now());
         }
         let hash = self.hasher.hash_one(key);
         let entries = (hash, PartitionIndex(0))..=(hash, PartitionIndex(i32::MAX));
-        let found = self.entries.range(entries).map(|(_, partition)| *partition);
-        found.chain(self.is_incomplete.then(|| self.hashed_partition(key))).collect()
+        Ok(self.entries.range(entries).map(|(_, partition)| *partition).collect())
     }
 
     fn hashed_partition(&self, key: &[u8]) -> PartitionIndex {

@@ -52,7 +52,9 @@ pub struct Trim {
 /// Like [`instant`], but accepts negative milliseconds too: no record is older than those.
 fn cutoff(text: &str) -> Result<Timestamp, String> {
     let negative = text.parse::<i64>().ok().filter(|millis| *millis < 0);
-    negative.map_or_else(|| instant(text), |millis| Ok(Timestamp(millis)))
+    let time = negative.map_or_else(|| instant(text), |millis| Ok(Timestamp(millis)))?;
+    trim::check_time(time, now()).map_err(|why| format!("{why}; use --all for that"))?;
+    Ok(time)
 }
 
 impl Trim {
@@ -60,9 +62,8 @@ impl Trim {
         let records = match (self.before, self.before_time) {
             (Some(offset), _) => format!("the records before offset {offset}"),
             (None, Some(time)) => {
-                let future = if time > now() { ", which is in the future," } else { "" };
                 let time = timestamp::write(time).unwrap_or_else(|| time.to_string());
-                format!("the records before {time}{future}")
+                format!("the records before {time}")
             }
             (None, None) => "all records".to_owned(),
         };

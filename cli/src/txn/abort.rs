@@ -2,11 +2,12 @@
 //! partition.
 
 use std::io::Write;
+use std::time::Duration;
 
 use clap::Args;
 use milena_admin::transactions::{self, Aborted};
-use milena_client::admin::{Admin, HangingTransaction};
-use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_client::admin::Admin;
+use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 
 use crate::confirmation::Confirmation;
 use crate::connect::Connect;
@@ -68,8 +69,18 @@ async fn abort_in_partition(
              --hanging` lists the hanging transactions"
         )));
     };
-    let hanging = HangingTransaction { place: (topic.clone(), partition), producer };
-    admin.abort_hanging(&hanging).await?;
+    // Of any age, even if its producer's clock is ahead.
+    let (place, latest) = ([(topic.clone(), partition)], Timestamp(i64::MAX));
+    let hanging = admin.hanging_transactions_in(&place, Duration::ZERO, latest).await?;
+    let Some(hanging) = hanging.iter().find(|it| it.producer.open_from == Some(offset)) else {
+        return Err(CliError::Cannot(format!(
+            "the transaction of producer {} does not hang, and could still be committed in its \
+             other partitions; abort all of it with `milena txn abort ID`, for the id that `milena \
+             txn list` shows",
+            producer.producer_id
+        )));
+    };
+    admin.abort_hanging(hanging).await?;
     let id = producer.producer_id;
     Ok(format!(
         "aborted the transaction of producer {id} that started at offset {offset} in {topic} \

@@ -12,6 +12,7 @@ pub mod brokers;
 mod error;
 pub mod groups;
 pub mod key_hash;
+pub mod key_moves;
 pub mod mirror;
 pub mod offsets;
 pub mod outage;

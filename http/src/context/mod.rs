@@ -7,6 +7,7 @@ pub mod dev_cluster;
 pub mod error;
 pub mod forwarding;
 pub mod handler;
+pub mod isolation;
 pub mod known_nodes;
 pub mod misplaced_options;
 pub mod node_identity;

@@ -1,4 +1,5 @@
-//! Exports records as JSON Lines or CSV. One page of records is in memory at a time.
+//! Exports records as JSON Lines or CSV, except aborted ones. One page of records is in memory at a
+//! time.
 
 use std::collections::VecDeque;
 use std::io;
@@ -75,7 +76,8 @@ impl Export {
         let page = context.read_range(self.request.in_partition(range.partition), *range).await?;
         range.from = page.next_offset;
         let mut records = VecDeque::from(page.records);
-        records.retain(|record| record.offset < range.until);
+        let is_aborted = |record: &ShownRecord| record.transaction == Some(Uncommitted::Aborted);
+        records.retain(|record| record.offset < range.until && !is_aborted(record));
         let (filter, format, limit) = (&self.filter, self.format, &mut self.limit);
         let mut undecoded: Option<UndecodedRecord> = None;
         let take = |record: ShownRecord| {

@@ -10,6 +10,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::read::{MAX_LIMIT, ReadRequest};
 use super::record_view::ShownRecord;
 use crate::context::error::Failure;
+use crate::context::isolation::Level;
 use crate::context::path::{ClusterRequest, PartitionPath};
 use crate::context::request_limits::guarded;
 
@@ -25,6 +26,11 @@ pub struct PageQuery {
     /// The maximum number of records to return: 100 by default, at most 1000. A page also ends at
     /// about 1 MiB.
     limit: Option<usize>,
+    /// `read_committed`, the default, skips aborted records and waits for open transactions.
+    /// `read_uncommitted` returns their records too, with the field `transaction`.
+    #[serde(default)]
+    #[param(inline)]
+    isolation_level: Level,
 }
 
 /// Records of a partition, in order.
@@ -66,11 +72,16 @@ pub async fn read(
         Some(offset) => offset,
         None => at.earliest_offset(topic, *index).await?,
     };
+    wanted.isolation = range.isolation_level.into();
     wanted.limit = range.limit.unwrap_or(DEFAULT_LIMIT).min(MAX_LIMIT);
     let shown = at.read_confirmed(&wanted).await?;
     let ReadRequest { offset, limit, .. } = wanted;
     let path = format!("/topics/{topic}/partitions/{index}/records");
-    let page = |offset| at.url(&format!("{path}?offset={offset}&limit={limit}"));
+    let level = match range.isolation_level {
+        Level::ReadCommitted => "",
+        Level::ReadUncommitted => "&isolation_level=read_uncommitted",
+    };
+    let page = |offset| at.url(&format!("{path}?offset={offset}&limit={limit}{level}"));
     let list = RecordList {
         kind: "KafkaRecordList",
         metadata: PageMetadata { itself: page(offset), next: page(shown.next_offset) },

@@ -33,7 +33,7 @@ use tokio::time::Instant;
 
 use super::batch_reader::{BatchRecordReader, SizedRecord};
 use super::record_view::ShownRecord;
-use super::transactions::{TransactionOutcomes, has_transactions};
+use super::transactions::{TransactionOutcomes, Uncommitted, has_transactions};
 use crate::context::error::Failure;
 use crate::context::forwarding::no_response;
 use crate::context::node_identity::FetchConnections;
@@ -84,7 +84,8 @@ pub struct ReadRequest {
     pub max_wait_ms: i32,
     /// Connections to the leaders. Requests that wait need a pool of their own.
     pub leaders: FetchConnections,
-    isolation: Isolation,
+    /// With `read_uncommitted`, aborted and pending records are returned, and marked.
+    pub isolation: Isolation,
 }
 
 impl ReadRequest {
@@ -233,6 +234,10 @@ impl HttpRequestContext {
             return Ok((all, TransactionOutcomes::default()));
         }
         let isolation = Isolation::ReadCommitted;
+        if wanted.isolation == isolation {
+            let outcomes = TransactionOutcomes::of(&all);
+            return Ok((all, outcomes));
+        }
         let again = ReadRequest { isolation, max_wait_ms: 0, ..wanted.clone() };
         let committed = self.fetch_available(&again).await?;
         let outcomes = TransactionOutcomes::of(&committed);
@@ -296,8 +301,9 @@ impl HttpRequestContext {
             room: None,
         };
         let page_of = |shown, large| {
-            let ReadRequest { topic, index, limit, .. } = wanted.clone();
-            PageBuilder { topic, index, limit, shown, bytes: 0, large, outcomes: outcomes.clone() }
+            let ReadRequest { topic, index, limit, isolation, .. } = wanted.clone();
+            let outcomes = outcomes.clone();
+            PageBuilder { topic, index, limit, isolation, shown, bytes: 0, large, outcomes }
         };
         let mut page = page_of(shown(), PAGE_BYTES);
         if bytes.is_empty() {
@@ -324,13 +330,14 @@ impl HttpRequestContext {
     }
 
     /// As [`HttpRequestContext::read`], for a caller that takes the high watermark for the end.
-    /// That of a new leader can be below acknowledged records (KIP-207).
+    /// That of a new leader (KIP-207) or of a follower can be below acknowledged records.
     pub async fn read_confirmed(&self, wanted: &ReadRequest) -> Result<RecordPage, Failure> {
         let mut page = self.read(wanted).await?;
-        if page.next_offset >= page.high_watermark
-            && let Some(end) = self.confirmed_end(wanted).await?
-            && end.0 > page.high_watermark
-        {
+        if page.next_offset < page.high_watermark {
+            return Ok(page);
+        }
+        let end = self.confirmed_end(wanted).await?;
+        if end.0 > page.high_watermark {
             if page.records.is_empty() {
                 drop(page);
                 page = self.read(wanted).await?;
@@ -340,25 +347,22 @@ impl HttpRequestContext {
         Ok(page)
     }
 
-    /// Waits until the leader knows its end offset. Returns `None` if no leader responds, so that a
-    /// local replica can stand in.
-    async fn confirmed_end(&self, wanted: &ReadRequest) -> Result<Option<Offset>, Failure> {
+    /// Waits until the leader knows its end offset.
+    async fn confirmed_end(&self, wanted: &ReadRequest) -> Result<Offset, Failure> {
         let ReadRequest { topic, index, .. } = wanted;
         let lookup = [((topic.clone(), PartitionIndex(*index)), OffsetSpec::Latest)].into();
         let (admin, deadline) = (self.admin(), Instant::now() + LEADER_CHANGE_TIMEOUT);
         while Instant::now() < deadline {
-            let Ok(leader) = self.leader(topic, *index) else { return Ok(None) };
+            let leader = self.leader(topic, *index)?;
             let request = admin.offsets_at_broker(leader, &lookup, Isolation::ReadUncommitted);
             let found = tokio::time::timeout(LEADER_CHANGE_TIMEOUT, request).await;
-            match found.unwrap_or_default().into_values().next() {
-                Some(Ok(found)) => return Ok(Some(found.offset)),
-                Some(Err(error)) if error.code() == Some(ErrorCode::OFFSET_NOT_AVAILABLE) => {}
-                _ => return Ok(None),
+            if let Some(Ok(found)) = found.unwrap_or_default().into_values().next() {
+                return Ok(found.offset);
             }
             tokio::time::sleep(MAX_RETRY_DELAY).await;
         }
         Err(Failure::not_ready(format!(
-            "the new leader of {topic}-{index} does not know its end offset yet; retry"
+            "the leader of {topic}-{index} has not confirmed its end offset; retry"
         )))
     }
 
@@ -410,6 +414,7 @@ struct PageBuilder {
     topic: String,
     index: i32,
     limit: usize,
+    isolation: Isolation,
     shown: RecordPage,
     bytes: usize,
     /// The maximum size of the first record, in bytes; later records must fit into a page.
@@ -490,8 +495,10 @@ impl PageBuilder {
 
     fn add_batch(&mut self, batch: &Batch<'_>) -> Result<(), StopReason> {
         let transaction = self.outcomes.advance(batch);
+        let is_hidden =
+            self.isolation == Isolation::ReadCommitted && transaction == Some(Uncommitted::Aborted);
         // Control records are protocol data, not records of a producer.
-        if !batch.attributes().is_control() {
+        if !is_hidden && !batch.attributes().is_control() {
             let mut pieces = BatchRecordReader::of(batch)?;
             while !self.is_full() {
                 let from = self.shown.next_offset.saturating_sub(batch.base_offset().0);
@@ -540,6 +547,7 @@ mod tests {
             topic: "t".to_owned(),
             index: 0,
             limit,
+            isolation: Isolation::ReadUncommitted,
             shown: RecordPage {
                 records: Vec::new(),
                 next_offset: offset,

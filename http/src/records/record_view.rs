@@ -187,6 +187,9 @@ pub enum ShownSchema {
         /// The language of the schema: Avro, Protobuf or JSON Schema.
         #[serde(rename = "type")]
         kind: &'static str,
+        /// In an export, a checksum of the decoded data, with which an import notices edits.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        data_checksum: Option<u32>,
     },
     /// The data could not be decoded.
     Problem {
@@ -201,6 +204,7 @@ impl ShownSchema {
             subject: version.subject.to_string(),
             version: version.version,
             kind: version.kind.name(),
+            data_checksum: None,
         }
     }
 }
@@ -316,6 +320,9 @@ impl ShownData {
     pub fn expose_stored_bytes(&mut self) {
         let bytes = self.encoded.as_ref().or(self.stored.as_ref());
         self.exposed = bytes.map(|bytes| BASE64.encode(bytes));
+        if let Some(ShownSchema::Known { data_checksum, .. }) = &mut self.schema {
+            *data_checksum = Some(milena_reports::format::json_checksum::of(self.data.get()));
+        }
     }
 
     /// Changes the type to `BINARY`, whose bytes no JSON parser alters.

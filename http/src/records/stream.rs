@@ -2,7 +2,8 @@
 //!
 //! As in Confluent's API, the status is 200 as soon as the first record may arrive, and each report
 //! has its own `error_code`. An invalid record is reported, and the stream continues with the next
-//! one. Invalid JSON ends the stream, because the start of the next record is unknown.
+//! one. Invalid JSON ends the stream, because the start of the next record is unknown. Unlike in
+//! that API, a body that is known to have only one record gets the status of that record.
 //!
 //! A body of known length is read completely before the first report, because the client may read
 //! nothing until it has sent everything. A chunked body is processed as it arrives, and is read
@@ -15,6 +16,7 @@ use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
 use milena_protocol::ids::Offset;
 use serde::Serialize;
+use serde::de::IgnoredAny;
 use serde_json::error::Category;
 use utoipa::ToSchema;
 
@@ -65,8 +67,9 @@ impl From<Result<Delivery, Failure>> for Line {
 /// Produces one record or a stream of records.
 ///
 /// The body contains one or more JSON objects in sequence; it may be chunked and last as long as
-/// the connection. The response has one report per record, in order, each on its own line. The
-/// status is always 200; each report's `error_code` holds the status of its record.
+/// the connection. The response has one report per record, in order, each on its own line. Each
+/// report's `error_code` holds the status of its record. A body of known length with one record
+/// gets that status too, and any other 200.
 ///
 /// With `If-Match`, the records are instead stored as one atomic batch at that offset, or the
 /// request fails: with 412 if the partition's next offset is different.
@@ -91,13 +94,15 @@ pub async fn produce(
     // A client that sends `Expect: 100-continue` gets the go-ahead when its body is first read, and
     // never after the response has started.
     let asks_first = headers.contains_key(EXPECT);
-    let mut objects = JsonObjectSplitter::default();
+    let (mut objects, mut is_single) = (JsonObjectSplitter::default(), false);
     if length.is_some_and(|length| length <= MAX_RECORD_BODY_BYTES) {
         let mut share = MemoryReservation::new(at.broker.limits.requests());
         let whole = body::collect(chunks, MAX_RECORD_BODY_BYTES, &mut share).await?;
         if whole.iter().all(u8::is_ascii_whitespace) {
             return Err(no_record());
         }
+        is_single =
+            serde_json::Deserializer::from_slice(&whole).into_iter::<IgnoredAny>().nth(1).is_none();
         objects = JsonObjectSplitter::of(whole);
         chunks = Body::empty();
     }
@@ -108,6 +113,12 @@ pub async fn produce(
         chunks: chunks.into_data_stream(),
         state: StreamState::Fresh,
     };
+    if is_single {
+        let appended = exchange.append_next().await.and_then(|all| all.into_iter().next());
+        let mut line = Vec::new();
+        write_line(&mut line, Ok(appended.ok_or_else(no_record)??.acknowledged().await?));
+        return Ok(([(CONTENT_TYPE, "application/json")], line).into_response());
+    }
     if asks_first && exchange.objects.held_bytes() == 0 {
         exchange.read_more(&mut MemoryReservation::new(at.broker.limits.requests())).await?;
     }
@@ -116,7 +127,7 @@ pub async fn produce(
     let start = (exchange, HttpRequestContext::clone(&at), None);
     let lines = futures_util::stream::unfold(start, move |(mut exchange, call, held)| async move {
         drop(held);
-        let lines = exchange.next_reports().await?;
+        let lines = report(exchange.append_next().await?).await;
         // The body waits in memory until the client reads these reports.
         let held = call.hold_response(lines.len() + whole_bytes.max(exchange.objects.held_bytes()));
         Some((Ok::<_, std::convert::Infallible>(lines), (exchange, call, held)))
@@ -173,25 +184,25 @@ enum StreamState {
 }
 
 impl ProduceStream {
-    /// Returns the reports for the next records; `None` after the last.
-    async fn next_reports(&mut self) -> Option<Bytes> {
+    /// Appends the next records; `None` after the last.
+    async fn append_next(&mut self) -> Option<Vec<Result<PendingDelivery, Failure>>> {
         let broker = self.broker.clone();
         let mut share = MemoryReservation::new(broker.limits.requests());
         if let Err(failure) = body::reserve_budget(&mut share, self.objects.held_bytes()).await {
             self.state = StreamState::Ended;
-            return Some(report(vec![Err(failure)]).await);
+            return Some(vec![Err(failure)]);
         }
         loop {
             let appended = self.append_ready().await;
             if !appended.is_empty() {
-                return Some(report(appended).await);
+                return Some(appended);
             }
             if self.state == StreamState::Ended {
                 return None;
             }
             if let Err(failure) = self.read_more(&mut share).await {
                 self.state = StreamState::Ended;
-                return Some(report(vec![Err(failure)]).await);
+                return Some(vec![Err(failure)]);
             }
         }
     }

@@ -1,8 +1,8 @@
 //! Finds the partitions that hold the keys of a request's tombstones. Clients hash keys
 //! differently, and a tombstone in another partition deletes nothing.
 //!
-//! One pass over the topic serves all tombstones that have arrived together. A search never fails a
-//! record: without a result, the tombstone also goes to the partition of its hash.
+//! One pass over the topic serves all tombstones that have arrived together. If it is incomplete,
+//! they are rejected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -95,9 +95,16 @@ impl TombstoneKeys {
         }
     }
 
-    /// Returns the partitions in which a key was found, and why there may be others. `None` if the
-    /// key was not searched for.
-    pub fn partitions(&self, key: &[u8]) -> Option<(BTreeSet<i32>, Option<&'static str>)> {
-        Some((self.holders.get(key)?.clone(), self.problem))
+    /// Returns the partitions in which a key was found, which are none if it was not searched for.
+    ///
+    /// # Errors
+    /// If the key may be in other partitions too.
+    pub fn partitions(&self, key: &[u8]) -> Result<BTreeSet<i32>, Failure> {
+        match (self.holders.get(key), self.problem) {
+            (Some(_), Some(problem)) => Err(Failure::unprocessable(format!(
+                "the tombstone could miss its key, because {problem}; set partition_id"
+            ))),
+            (found, _) => Ok(found.cloned().unwrap_or_default()),
+        }
     }
 }

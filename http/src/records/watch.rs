@@ -10,7 +10,7 @@ use std::sync::Arc;
 use axum::extract::Query;
 use axum::http::HeaderMap;
 use axum::response::sse::{Event, KeepAlive, Sse};
-use futures_util::Stream;
+use futures_util::{Stream, StreamExt};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::admission::HeldResponse;
 use milena_protocol::api::ApiKey;
@@ -24,6 +24,7 @@ use super::filter::RecordFilter;
 use super::read::ReadRequest;
 use super::record_view::ShownRecord;
 use crate::context::error::Failure;
+use crate::context::isolation::Level;
 use crate::context::path::{ClusterRequest, PartitionPath};
 use crate::context::request_context::HttpRequestContext;
 
@@ -65,6 +66,11 @@ pub struct StreamQuery {
     /// Return keys and values as strings of at most this many characters: text as it is, other
     /// bytes in hexadecimal.
     characters: Option<usize>,
+    /// `read_committed`, the default, skips aborted records and waits for open transactions.
+    /// `read_uncommitted` returns their records too, with the field `transaction`.
+    #[serde(default)]
+    #[param(inline)]
+    isolation_level: Level,
 }
 
 struct RecordSubscription {
@@ -104,7 +110,7 @@ pub async fn watch(
     Query(query): Query<StreamQuery>,
     headers: HeaderMap,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Failure> {
-    let StreamQuery { offset: start, characters, decode, .. } = query;
+    let StreamQuery { offset: start, characters, decode, isolation_level, .. } = query;
     let StreamQuery { exact_key, key, value, header, json, conditions, .. } = query;
     let conditions = conditions.parse::<Conditions>();
     let conditions = conditions.map_err(|error| Failure::bad_request(error.to_string()))?;
@@ -117,6 +123,10 @@ pub async fn watch(
         Some(offset) => offset,
         None => at.latest_offset(topic, *index).await?,
     };
+    wanted.isolation = isolation_level.into();
+    // Without an id, a client that reconnects before the first record would start at the new end.
+    let position = Event::default().id(wanted.offset.saturating_sub(1).to_string());
+    let position = resumed.or(start).is_none().then_some(Ok(position));
     // If the first read fails, the request can still be rejected with an error status.
     let first = at.read(&wanted).await?;
     wanted.offset = first.next_offset;
@@ -139,7 +149,8 @@ pub async fn watch(
         let event = watch.next_while_allowed().await?;
         Some((Ok(event), watch))
     });
-    Ok(Sse::new(events).keep_alive(KeepAlive::default()))
+    Ok(Sse::new(futures_util::stream::iter(position).chain(events))
+        .keep_alive(KeepAlive::default()))
 }
 
 impl RecordSubscription {

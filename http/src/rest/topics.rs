@@ -8,6 +8,7 @@ use axum::extract::Query;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
+use milena_admin::key_moves::harm_of_growth;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{self, CreatedTopic};
 use milena_cluster::metadata::image::MetadataImage;
@@ -149,6 +150,16 @@ impl HttpRequestContext {
             result.map_err(|refused| self.rejection(refused, right))?;
         }
         Ok(())
+    }
+
+    /// Says what more partitions would break, if the caller may add them. No lookup is made that
+    /// would be denied on the topic, because that would be audited.
+    pub async fn harm_of_growth(&self, name: &str, count: i32) -> Option<String> {
+        let may = |operation| self.may(operation, AclResource::Topic(name));
+        if !may(AclOperation::Alter) || !may(AclOperation::DescribeConfigs) {
+            return None;
+        }
+        harm_of_growth(&self.admin(), name, count).await
     }
 
     /// Adds partitions to a topic and waits until they appear in this node's metadata.
@@ -310,7 +321,8 @@ pub struct Growth {
 
 /// Adds partitions to a topic.
 ///
-/// Keys may map to different partitions afterwards.
+/// Keys may map to different partitions afterwards. So the request fails for a compacted topic with
+/// records, and while a share group with key order has unfinished jobs in the topic.
 #[utoipa::path(patch, path = "/v3/clusters/{cluster_id}/topics/{topic_name}",
     operation_id = "growTopic", tag = "Topics", params(TopicPath), request_body = Growth,
     responses((status = 200, description = "The topic.", body = Topic), Failure))]
@@ -319,6 +331,10 @@ pub async fn grow(
     JsonBody(growth): JsonBody<Growth>,
 ) -> Result<Json<Topic>, Failure> {
     let name = at.path.topic_name.as_str();
+    if let Some(harm) = at.harm_of_growth(name, growth.partitions_count).await {
+        let step = "if that is intended, use `milena topic alter --partitions COUNT --yes`";
+        return Err(Failure::unprocessable(format!("{harm}; {step}")));
+    }
     at.grow_topic(name, &growth).await?;
     let topic = at.topic(name).await?;
     Ok(Json(Topic::of(&at, &topic, &TopicQuery::default())))

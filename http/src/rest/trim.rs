@@ -57,6 +57,11 @@ impl HttpRequestContext {
     ) -> Result<Vec<(PartitionIndex, Result<Offset, Failure>)>, Failure> {
         let right = (AclOperation::Delete, AclResource::Topic(topic));
         self.check(ApiKey::DeleteRecords, right)?;
+        if let Position::Timestamp(time) = before {
+            trim::check_time(time, self.broker.clock.now()).map_err(|why| {
+                Failure::bad_request(format!("{why}; trim to the end of the log for that"))
+            })?;
+        }
         let failure = |error: ClientError| {
             let message = match error.code() {
                 Some(ErrorCode::OFFSET_OUT_OF_RANGE) => "the offset is after the end of the log",

@@ -91,7 +91,7 @@ class BadDays:
         self.destination.run(f"mirror pause {LINK} --topic overtaken")
         self.write("overtaken", "missed")
         end = self.source.read_log("overtaken")[1]
-        self.source.run("topic alter overtaken --set retention.ms=1 --yes")
+        self.source.run("topic alter overtaken --set retention.ms=1ms --yes")
         until("Kafka's retention has run", lambda: self.source.read_log("overtaken")[0] == end)
         self.source.run("topic alter overtaken --unset retention.ms --yes")
         self.write("overtaken", "later")

@@ -139,7 +139,7 @@ impl CliSession<'_> {
         let said = self.run_expecting_error("topic consume records -o 3 -e", "")?;
         let expected = ["milena topic describe"];
         self.checks.expect_contains("an offset that was trimmed is refused", &expected, &said)?;
-        let said = self.run_ok("topic trim records --before-time 99999999999999 --json")?;
+        let said = self.run_ok("topic trim records --before-time 0s --json")?;
         let expected = ["\"first_offset\": 11"];
         self.checks.expect_contains("all records are older than the time", &expected, &said)?;
         self.run_ok_with_input("topic produce records", "one more\n")?;

@@ -36,7 +36,7 @@ fn destructive_commands_stop_unless_the_user_agrees() {
         "topic alter t --set retention.ms=1h",
         "topic alter t --set retention.bytes=1GB",
         "topic alter t --append cleanup.policy=compact",
-        "cluster config set log.retention.ms=7",
+        "cluster config set log.retention.ms=7ms",
         "topic delete t",
         "topic trim t --all",
         "group delete g",

@@ -168,7 +168,7 @@ fn a_retention_without_its_unit_deletes_nothing() {
             .output_with_input("apply -f - --yes", format!("[[topic]]\nname = 'orders'\n{setting}"))
     };
     for setting in ["config.retention.ms = 7", "config.retention.bytes = '500'"] {
-        assert_exit(&apply(setting), 1, &["would delete records of topic orders", "its unit"]);
+        assert_exit(&apply(setting), 2, &["needs its unit"]);
     }
     assert_eq!(shell.run("export"), before);
     assert_exit(&apply("config.retention.ms = '7ms'"), 0, &["can delete records of topic"]);

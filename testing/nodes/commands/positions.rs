@@ -67,9 +67,9 @@ fn a_start_offset_that_looks_like_a_time_gets_a_hint() {
 }
 
 #[test]
-fn a_default_retention_without_its_unit_gets_a_warning() {
+fn a_default_retention_without_its_unit_is_rejected() {
     let output = Shell::start().output("cluster config set log.retention.ms=7 --dry-run");
-    assert_exit(&output, 0, &["means 7 milliseconds"]);
+    assert_exit(&output, 2, &["means 7 milliseconds"]);
 }
 
 /// Retention would delete it at once, as a record of 1970.

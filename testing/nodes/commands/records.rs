@@ -126,11 +126,11 @@ fn a_negative_offset_counts_records() {
         init_producer(&mut connection, id);
     }
     for (options, expected) in [
-        ("-o -1", "5"),
-        ("-o -3", "235"),
-        ("-o -6", "01235"),
+        ("-o -1 --uncommitted", "5"),
+        ("-o -3 --uncommitted", "235"),
+        ("-o -6 --uncommitted", "01235"),
         ("-o -0", ""),
-        ("-o -1 --committed", "2"),
+        ("-o -1", "2"),
         ("-o -2 --committed", "12"),
     ] {
         let offsets = shell.run(&format!("topic consume t -e -f %o {options}"));
@@ -210,25 +210,30 @@ fn write_transactions(shell: &Shell, values: &[&'static str]) {
 }
 
 #[test]
-fn consume_marks_uncommitted_records_and_a_copy_omits_the_aborted_ones() {
+fn consume_prints_uncommitted_records_only_on_request_and_a_copy_omits_them() {
     let shell = Shell::with_topic("t copy");
     write_transactions(&shell, &["committed", "aborted", "committed"]);
     write_in_open_transaction(&mut shell.node.connect(), "open", "t", now_ms());
     shell.run_with_input("topic produce t", "plain\n");
     for options in ["", " --group readers"] {
-        let lines = shell.run(&format!("topic consume t -e --json{options}"));
+        let lines = shell.run(&format!("topic consume t -e --json --uncommitted{options}"));
         let mark = |line| serde_json::from_str::<Value>(line).unwrap()["transaction"].clone();
         let marks: Value = lines.lines().map(mark).collect();
         assert_eq!(marks, json!([null, "aborted", null, "pending", null]), "{options}");
     }
-    let text = shell.output("topic consume t -e -f %o");
+    for options in ["", " --group careful"] {
+        let default = shell.output(&format!("topic consume t -e -f %o{options}"));
+        assert_exit(&default, 0, &["ends at offset 6 of t-0, where a transaction is still open"]);
+        assert_eq!(default.stdout, b"04");
+    }
+    let text = shell.output("topic consume t -e -f %o --uncommitted");
     assert_exit(&text, 0, &["aborted transactions, first at offset 2 of t-0", "offset 6 of t-0"]);
     assert_eq!(text.stdout, b"02467");
     let committed = shell.output("topic consume t -e -f %o --committed");
     assert_eq!((committed.stdout, committed.stderr), (b"04".to_vec(), Vec::new()));
-    let consumed = shell.run("topic consume t -e --json");
+    let consumed = shell.run("topic consume t -e --json --uncommitted");
     let copied = shell.output_with_input("topic produce copy --input json", consumed);
-    assert_exit(&copied, 0, &["1 record of aborted transactions skipped", "4 records written"]);
+    assert_exit(&copied, 1, &["1 record of aborted transactions skipped", "3 written, 1 rejected"]);
 }
 
 #[test]
@@ -271,15 +276,15 @@ fn a_tombstone_goes_to_the_partitions_that_hold_its_key() {
 }
 
 #[test]
-fn a_tombstone_of_a_user_who_may_not_read_is_written_with_a_warning() {
+fn a_tombstone_of_a_user_who_may_not_read_needs_a_partition() {
     let shell = Shell::with_topic("t -p 12 -c cleanup.policy=compact");
     shell.run_with_input("topic produce t -K : --partitioner crc32", "ann:a\n");
     shell.run("acl add bob --producer --topic t");
     until("bob may write", || shell.output_as("bob", "topic produce t -k other").status.success());
     // Bob's input is `from bob`, which is then an empty value.
     let output = shell.output_as("bob", "topic produce t -k ann -Z -D from\\x20bob\\n");
-    assert_exit(&output, 0, &["tombstones may miss their keys", "--partitioner"]);
-    assert_eq!(tombstones(&shell), ["ann@2"]);
+    assert_exit(&output, 1, &["could miss its key", "--partitioner"]);
+    assert_eq!(tombstones(&shell), [""; 0]);
 }
 
 #[test]

@@ -41,7 +41,7 @@ async fn transactions_are_seen_and_ended() {
     assert_eq!(shell.json("txn list --state Ongoing"), serde_json::json!([]));
 }
 
-/// A hanging transaction can be aborted, and an active one is not mistaken for a hanging one.
+/// An active transaction is not mistaken for a hanging one, and is aborted only as a whole.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactions_in_a_partition_are_ended() {
     let shell = Broker::start(&[]);
@@ -52,8 +52,10 @@ async fn transactions_in_a_partition_are_ended() {
     let error = shell.error("txn abort --topic t --partition 0 --start-offset 7");
     assert!(error.contains("milena txn list --hanging"), "{error}");
     assert!(shell.error("txn abort --topic t").contains("--partition"));
-    let said = shell.run("txn abort --topic t --partition 0 --start-offset 0");
-    assert!(said.contains("aborted the transaction of producer"), "{said}");
-    let error = shell.error("txn abort --topic t --partition 0 --start-offset 0");
-    assert!(error.contains("no transaction is open"), "{error}");
+    let in_partition = "txn abort --topic t --partition 0 --start-offset 0";
+    shell.assert_fails(in_partition, &["does not hang", "milena txn abort ID"]);
+    shell.run("txn abort copier");
+    shell.until_outcome(in_partition, |it| {
+        String::from_utf8_lossy(&it.stderr).contains("no transaction is open")
+    });
 }

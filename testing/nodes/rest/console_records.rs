@@ -152,26 +152,29 @@ fn the_form_writes_to_the_partitions_that_hold_the_key() {
 }
 
 #[test]
-fn uncommitted_records_are_marked() {
+fn uncommitted_records_are_marked_or_left_out() {
     let rest = start("orders", 1);
     let mut connection = rest.process.connect();
-    let states = || -> Value {
-        let states =
-            |records: &[Value]| records.iter().map(|it| it["transaction"].clone()).collect();
-        let exported: Value = states(&export(&rest, ""));
-        assert_eq!(exported, states(stored(&rest).as_array().unwrap()));
-        exported
+    let marks = |records: &[Value]| -> Value {
+        records.iter().map(|it| it["transaction"].clone()).collect()
+    };
+    let states = || {
+        let path = rest.at("/topics/orders/partitions/0/records?isolation_level=read_uncommitted");
+        marks(rest.get(&path).1["data"].as_array().unwrap())
     };
     write_in_open_transaction(&mut connection, "first", "orders", now_ms());
     produce(&rest, &json!({"value": text("plain")}));
     assert_eq!(states(), json!(["pending", null]));
+    assert_eq!(stored(&rest), json!([]));
     // The returning producer aborts its open transaction.
     init_producer(&mut connection, "first");
     write_in_open_transaction(&mut connection, "second", "orders", now_ms());
     until("the transaction is aborted", || states_of_page(&rest) == (1, 1));
     assert_eq!(states(), json!(["aborted", null, "pending"]));
+    assert_eq!(marks(stored(&rest).as_array().unwrap()), json!([null]));
+    assert_eq!(marks(&export(&rest, "")), json!([null, "pending"]));
     assert!(page(&rest, "/view?partition=0&offset=0").contains(">aborted<"));
-    assert!(page(&rest, "/export?format=csv").contains(",aborted\r\n"));
+    assert!(page(&rest, "/export?format=csv").contains(",pending\r\n"));
 }
 
 /// Returns the numbers of aborted and of pending records on the first page.

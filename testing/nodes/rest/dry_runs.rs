@@ -82,7 +82,7 @@ fn a_documented_dry_run_changes_nothing() {
     rest.process.run(&format!("mirror create t --from {}", source.node.address));
     let other_source = Shell::start();
     let link = json!({"link_name": "u", "settings": {"bootstrap": other_source.node.address}});
-    let set = |name: &str| json!({"data": [{"name": name, "value": "40000"}]});
+    let set = |name: &str| json!({"data": [{"name": name, "value": "60000"}]});
     let bodies = [
         ("alterBrokerConfigs", set("log.retention.ms")),
         ("alterClusterConfigs", set("log.retention.ms")),

@@ -126,7 +126,7 @@ fn responses_are_as_documented() {
         &record[1..]
     );
     let value = r#"{"value":"86400000"}"#;
-    let alter = r#"{"data":[{"name":"retention.ms","value":"1"}]}"#;
+    let alter = r#"{"data":[{"name":"retention.ms","value":"100000"}]}"#;
     let bodies = [
         ("alterConsumerGroupOffsets", r#"{"topic_name":"t","to":{"type":"EARLIEST"}}"#),
         ("createTopic", r#"{"topic_name":"u"}"#),

@@ -115,6 +115,6 @@ async fn dead_letters_are_counted_until_they_are_deleted() {
     take(&cluster, &[Acknowledgement::Reject]).await.close().await.unwrap();
     until("one is dead", || series(&cluster, "milena_share_dead_letters") == [1.0]);
     until_counts(&cluster, [0.0; 3]);
-    cluster.run("topic trim dlq.jobs -y --before-time 4102444800000");
+    cluster.run("topic trim dlq.jobs -y --all");
     until("none is dead", || series(&cluster, "milena_share_dead_letters") == [0.0]);
 }

@@ -108,7 +108,7 @@ async fn scheduled_records_are_no_lag_and_their_deletion_is_reported() {
     let _member = take(&cluster, Acknowledgement::Accept).await;
     cluster.assert_prints(DESCRIBE, &["lag 0 records\n", "2 records scheduled, the next due in"]);
     assert!(!cluster.run("cluster health").contains("workers"));
-    cluster.run("topic trim jobs -y --before-time 4102444800000");
+    cluster.run("topic trim jobs -y --all");
     for command in [DESCRIBE, "cluster health"] {
         cluster.until_prints(command, "2 records deleted while waiting");
     }
@@ -118,7 +118,7 @@ async fn scheduled_records_are_no_lag_and_their_deletion_is_reported() {
 async fn a_deletion_without_workers_is_reported_when_one_starts() {
     let cluster = prepare(Cluster::live(1, &[]));
     cluster.run_with_input("topic produce jobs --delay 1h", "1\n2\n");
-    cluster.run("topic trim jobs -y --before-time 4102444800000");
+    cluster.run("topic trim jobs -y --all");
     cluster.run_with_input("topic produce jobs", "3\n");
     let _member = take(&cluster, Acknowledgement::Accept).await;
     cluster.until_prints("cluster health", "workers in jobs-0: 2 records deleted while waiting");

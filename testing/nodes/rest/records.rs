@@ -53,6 +53,14 @@ fn every_record_has_a_report_of_its_own() {
     assert_eq!(offsets["latest_offset"], 3);
 }
 
+#[test]
+fn a_single_record_that_fails_fails_its_request() {
+    let rest = start("t", 1);
+    for (body, status) in [(r#"{"partition_id":1}"#, 404), (r#"{"key": "#, 400), ("{}\n", 200)] {
+        assert_eq!(rest.call("POST", &rest.at("/topics/t/records"), body).status, status, "{body}");
+    }
+}
+
 /// After invalid JSON, the start of the next record cannot be found reliably.
 #[test]
 fn a_stream_ends_where_it_is_no_json() {
@@ -261,6 +269,7 @@ fn a_watcher_is_notified_when_there_is_nothing_to_watch() {
     assert_eq!(rest.call("DELETE", &rest.at("/topics/t"), "").status, 204);
     let mut events = String::new();
     stream.read_to_string(&mut events).unwrap();
+    assert!(events.contains("id: -1\n"), "a client could not resume at its start: {events}");
     assert!(events.contains("event: error\ndata: {\"error_code\":40403"), "{events}");
 }
 

@@ -181,20 +181,20 @@ fn alterations_are_made_together_or_not_at_all() {
         config["value"].as_str().map(str::to_owned)
     };
     let retention = value("retention.ms");
-    let set = json!({ "name": "retention.ms", "value": "1000" });
+    let set = json!({ "name": "retention.ms", "value": "100000" });
     let bad = json!({ "name": "segment.bytes", "value": "many" });
     assert_eq!(alter(&json!({ "data": [set, bad] })), 400);
     assert_eq!(alter(&json!({ "data": [set], "validate_only": true })), 204);
     assert_eq!(value("retention.ms"), retention);
     let append = json!({ "name": "cleanup.policy", "value": "compact", "operation": "APPEND" });
     assert_eq!(alter(&json!({ "data": [set, append] })), 204);
-    assert_eq!(value("retention.ms").as_deref(), Some("1000"));
+    assert_eq!(value("retention.ms").as_deref(), Some("100000"));
     assert_eq!(value("cleanup.policy").as_deref(), Some("delete,compact"));
     let back = json!({ "name": "retention.ms", "operation": "DELETE", "value": null });
     assert_eq!(alter(&json!({ "data": [back] })), 204);
     assert_eq!(value("retention.ms"), retention);
     for path in ["/brokers/1/configs:alter", "/broker-configs:alter"] {
-        let changes = json!({ "data": [{ "name": "log.retention.ms", "value": "5000" }] });
+        let changes = json!({ "data": [{ "name": "log.retention.ms", "value": "500000" }] });
         assert_eq!(rest.call("POST", &rest.at(path), &changes.to_string()).status, 204, "{path}");
     }
 }
@@ -210,7 +210,7 @@ fn defaults_are_those_of_a_new_topic() {
         found.expect("every topic has it")["value"].clone()
     };
     let before = default("t");
-    rest.call("PUT", &rest.at("/topics/t/configs/retention.ms"), r#"{"value":"1000"}"#);
+    rest.call("PUT", &rest.at("/topics/t/configs/retention.ms"), r#"{"value":"100000"}"#);
     assert_eq!(default("t"), before);
     assert_eq!(default("not-yet-there"), before);
     assert_eq!(rest.get(&rest.at("/topics/not-yet-there")).0, 404);

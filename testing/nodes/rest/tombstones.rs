@@ -48,7 +48,6 @@ fn a_tombstone_over_rest_goes_to_the_partitions_that_hold_its_key() {
     let (_, report) = post(&rest, "/topics/t/records:batch", &entries);
     let successes = report["successes"].as_array().expect("a list");
     assert_eq!(successes.iter().map(partitions).collect::<Value>(), json!([[2, 3], [5]]));
-    assert!(!report.to_string().contains("warning"), "{report}");
 }
 
 #[test]
@@ -58,11 +57,11 @@ fn a_record_without_a_value_follows_its_hash_in_a_topic_that_is_not_compacted() 
 }
 
 #[test]
-fn a_tombstone_whose_key_cannot_be_searched_is_written_with_a_warning() {
+fn a_tombstone_whose_key_cannot_be_searched_needs_a_partition() {
     let rest = start("compact");
     add_acl(&rest, "User:* ALLOW WRITE TOPIC t");
     until("reading is denied", || rest.get(&rest.at("/topics/t/partitions/3/records")).0 == 403);
-    let report = produce(&rest, &[json!({"key": text("ann")})]).remove(0);
-    assert_eq!(partitions(&report), json!([2]));
-    assert!(report["warning"].as_str().is_some_and(|it| it.contains("needs READ")), "{report}");
+    let (status, error) = post(&rest, "/topics/t/records", &json!({"key": text("ann")}));
+    assert!(status == 422 && error.to_string().contains("needs READ"), "{error}");
+    produce(&rest, &[json!({"key": text("ann"), "partition_id": 3})]);
 }

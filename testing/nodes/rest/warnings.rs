@@ -14,26 +14,41 @@ fn warnings(rest: &Rest, (method, path): (&str, &str), body: &str, status: u16) 
 }
 
 #[test]
-fn a_setting_that_can_delete_records_gets_a_warning_also_in_a_dry_run() {
+fn a_lower_retention_gets_a_warning_and_a_tiny_or_implied_one_is_rejected() {
     let rest = start("t", 1);
     let retention = "/topics/t/configs/retention.ms";
     let value = || rest.get(&rest.at(retention)).1["value"].clone();
-    let both = ["retention.ms=7 can delete records.", "retention.ms=7 means 7 milliseconds."];
-    let dry_run = r#"{"data":[{"name":"retention.ms","value":"7"}],"validate_only":true}"#;
-    assert_eq!(warnings(&rest, ("POST", "/topics/t/configs:alter"), dry_run, 204), both);
+    let lower = ["retention.ms=3600000 can delete records."];
+    let dry_run = r#"{"data":[{"name":"retention.ms","value":"3600000"}],"validate_only":true}"#;
+    assert_eq!(warnings(&rest, ("POST", "/topics/t/configs:alter"), dry_run, 204), lower);
+    warnings(&rest, ("PUT", retention), r#"{"value":"7"}"#, 400);
     assert_eq!(value(), "604800000");
-    assert_eq!(warnings(&rest, ("PUT", retention), r#"{"value":"7"}"#, 204), both);
-    assert_eq!(value(), "7");
+    assert_eq!(warnings(&rest, ("PUT", retention), r#"{"value":"3600000"}"#, 204), lower);
+    warnings(&rest, ("DELETE", retention), "", 204);
     assert_eq!(warnings(&rest, ("PUT", retention), r#"{"value":"-1"}"#, 204), [""; 0]);
-    let reset = warnings(&rest, ("DELETE", retention), "", 204);
-    assert_eq!(reset, ["the default of retention.ms can delete records."]);
+    warnings(&rest, ("DELETE", retention), "", 400);
+    assert_eq!(value(), "-1");
 
     for path in ["/broker-configs/log.retention.ms", "/brokers/1/configs/log.retention.ms"] {
-        let count = |body| warnings(&rest, ("PUT", path), body, 204).len();
-        assert_eq!([count(r#"{"value":"7"}"#), count(r#"{"value":"86400000"}"#)], [2, 0], "{path}");
+        warnings(&rest, ("PUT", path), r#"{"value":"7"}"#, 400);
     }
     let new = json!({"topic_name": "u", "configs": [{"name": "retention.ms", "value": "7"}]});
-    assert_eq!(warnings(&rest, ("POST", "/topics"), &new.to_string(), 201), both[1..]);
+    assert_eq!(
+        warnings(&rest, ("POST", "/topics"), &new.to_string(), 201),
+        ["retention.ms=7 means 7 milliseconds."]
+    );
+}
+
+#[test]
+fn a_trim_in_the_future_and_more_partitions_for_compacted_keys_are_rejected() {
+    let rest = start("t", 1);
+    let future = r#"{"before":{"type":"TIMESTAMP","timestamp":"2100-01-01T00:00:00Z"}}"#;
+    warnings(&rest, ("POST", "/topics/t/records:trim"), future, 400);
+    warnings(&rest, ("PUT", "/topics/t/configs/cleanup.policy"), r#"{"value":"compact"}"#, 204);
+    warnings(&rest, ("POST", "/topics/t/records"), r#"{"key":{"type":"STRING","data":"k"}}"#, 200);
+    warnings(&rest, ("PATCH", "/topics/t"), r#"{"partitions_count":2}"#, 422);
+    assert_eq!(rest.submit("/console/topics/t/partitions", "count=2").status, 400);
+    assert_eq!(rest.submit("/console/topics/t/partitions", "count=2&confirm.count=2").status, 303);
 }
 
 #[test]

@@ -98,10 +98,11 @@ impl SchemaPlan {
         if let Some(line) = planner.other_ids.iter().min() {
             let message = format!(
                 "the registry has assigned ids to other schemas, so {} cannot keep the id in the \
-                 file, this one first; do not copy their records without encoding them again",
+                 file, this one first; add --new-ids, and copy their records only with --decode and \
+                 --encode",
                 counted(planner.other_ids.len(), "version")
             );
-            planner.plan.warnings.push(Problem::at(*line, message));
+            planner.plan.problems.push(Problem::at(*line, message));
         }
         Ok(planner.plan)
     }

@@ -4,12 +4,23 @@ use std::collections::BTreeMap;
 
 use milena_client::ClientError;
 use milena_client::admin::Admin;
-use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 
 use super::position::{Position, Positions, ShorterPartitions, resolve};
 
 /// The log start offset of each partition, or why it cannot be trimmed.
 pub type StartOffsets = BTreeMap<PartitionIndex, Result<Offset, ClientError>>;
+
+/// How far the caller's clock may be ahead, in milliseconds.
+const MAX_SKEW_MS: i64 = 60_000;
+
+/// Rejects a time in the future, as with the wrong year or time zone: all records precede it.
+pub fn check_time(before: Timestamp, now: Timestamp) -> Result<(), &'static str> {
+    if before.0 > now.0.saturating_add(MAX_SKEW_MS) {
+        return Err("the time is in the future, so all records would be deleted");
+    }
+    Ok(())
+}
 
 /// Returns the offset before which each partition would be trimmed. `partition` is `None` for all.
 ///

@@ -115,6 +115,21 @@ pub fn implausible_amount(name: &str, value: &str) -> Option<String> {
     Some(format!("{name}={number} means {number} {unit}."))
 }
 
+/// Whether a value is an [`implausible_amount`] of a setting that then deletes almost all records.
+/// Tools reject these, and warn of the others.
+pub fn is_implausible_retention(name: &str, value: &str) -> bool {
+    matches!(name.strip_prefix("log.").unwrap_or(name), "retention.ms" | "retention.bytes")
+        && implausible_amount(name, value).is_some()
+}
+
+/// Returns the error for an [implausible retention](is_implausible_retention), for tools that
+/// accept units.
+pub fn missing_unit_error(name: &str, value: &str) -> Option<String> {
+    let warning = missing_unit_warning(name, value)?;
+    is_implausible_retention(name, value)
+        .then(|| format!("{warning} So small a retention needs its unit, such as `ms` or `B`."))
+}
+
 /// Like [`implausible_amount`], with advice for tools that accept units.
 pub fn missing_unit_warning(name: &str, value: &str) -> Option<String> {
     let (meaning, number) = (implausible_amount(name, value)?, value.trim());

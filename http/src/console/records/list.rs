@@ -43,7 +43,7 @@ pub fn inline_data(data: Option<&DataPreview>, absent: &str) -> Markup {
 pub fn schema_note(data: Option<&DataPreview>) -> Markup {
     html! {
         @match data.and_then(|data| data.schema.as_ref()) {
-            Some(ShownSchema::Known { subject, version, kind }) => {
+            Some(ShownSchema::Known { subject, version, kind, .. }) => {
                 span.sub { (escape(subject)) ", version " (version) ", " (kind) }
             }
             Some(ShownSchema::Problem { problem }) => {

@@ -80,6 +80,9 @@ async fn grow(
     let partitions_count = input
         .parse("count", |text| read_count(text, i32::MAX))?
         .ok_or_else(|| FormError::invalid("count", "enter the new number of partitions"))?;
+    if let Some(harm) = context.harm_of_growth(name, partitions_count).await {
+        input.warn("count", harm)?;
+    }
     let grown = context.grow_topic(name, &Growth { partitions_count, validate_only: false }).await;
     grown.map_err(|failure| FormError::at("count", failure))
 }

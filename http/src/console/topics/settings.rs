@@ -132,6 +132,6 @@ async fn change(
         }
         Alteration::set(name, NewValue { value: Some(value) })
     };
-    let changed = context.alter_one(&target, change).await;
+    let changed = context.alter_confirmed(&target, change).await;
     changed.map(drop).map_err(|failure| FormError::at("value", failure))
 }

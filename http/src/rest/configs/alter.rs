@@ -1,10 +1,12 @@
 //! Changes of configurations.
 
 use axum::http::{HeaderMap, StatusCode};
-use milena_admin::record_loss::deleting_changes;
-use milena_client::admin::{ConfigChange, ConfigEntry};
+use milena_admin::record_loss::{deleting_changes, deleting_resets};
+use milena_client::admin::{ConfigChange, ConfigEntry, ConfigSource, Resource};
 use milena_cluster::configs;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::NodeId;
+use milena_reports::format::setting::{implausible_amount, is_implausible_retention};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -98,14 +100,65 @@ impl HttpRequestContext {
         self.alter(owner, Alterations { data: vec![change], validate_only: false }).await
     }
 
-    /// Applies several changes.
-    ///
-    /// An unknown configuration returns 404, as in Confluent's API. A cluster-wide broker
-    /// configuration exists only while it is set.
+    /// Applies a change that the user has confirmed, whatever it deletes.
+    pub async fn alter_confirmed(
+        &self,
+        owner: &ConfigTarget,
+        change: Alteration,
+    ) -> Result<Altered, Failure> {
+        self.apply(owner, Alterations { data: vec![change], validate_only: false }, true).await
+    }
+
+    /// Applies several changes, unless they delete records by what is probably a mistake.
     pub(super) async fn alter(
         &self,
         owner: &ConfigTarget,
         changes: Alterations,
+    ) -> Result<Altered, Failure> {
+        self.apply(owner, changes, false).await
+    }
+
+    async fn check_record_loss(
+        &self,
+        owner: &ConfigTarget,
+        changes: &[ConfigChange],
+    ) -> Result<(), Failure> {
+        let (resource, source) = match owner {
+            ConfigTarget::Topic(name) => (Resource::Topic(name.clone()), ConfigSource::Topic),
+            ConfigTarget::Broker(id) => (Resource::Broker(NodeId(*id)), ConfigSource::Broker),
+            ConfigTarget::AllBrokers => {
+                (Resource::Broker(self.broker.node_id), ConfigSource::AllBrokers)
+            }
+            ConfigTarget::Group(_) => return Ok(()),
+        };
+        for change in changes {
+            if let ConfigChange::Set(name, value) = change
+                && is_implausible_retention(name, value)
+                && let Some(meaning) = implausible_amount(name, value)
+            {
+                return Err(Failure::bad_request(format!(
+                    "{meaning} That would delete almost all records: use records:trim for that, or \
+                     set the value with its unit on the command line"
+                )));
+            }
+        }
+        match deleting_resets(&self.admin(), (&resource, source), changes).await.first() {
+            Some(reset) => Err(Failure::bad_request(format!(
+                "{reset} can delete records; if that is intended, set that value first"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Applies several changes.
+    ///
+    /// An unknown configuration returns 404, as in Confluent's API. A cluster-wide broker
+    /// configuration exists only while it is set.
+    async fn apply(
+        &self,
+        owner: &ConfigTarget,
+        changes: Alterations,
+        is_confirmed: bool,
     ) -> Result<Altered, Failure> {
         let mut current = Vec::new();
         if *owner != ConfigTarget::AllBrokers {
@@ -132,6 +185,10 @@ impl HttpRequestContext {
             if self.may(AclOperation::DescribeConfigs, owner.acl_resource()) {
                 current = self.settings(owner).await.unwrap_or_default();
             }
+        }
+        // A denial is the better error.
+        if !is_confirmed && self.may(AclOperation::AlterConfigs, owner.acl_resource()) {
+            self.check_record_loss(owner, &changes).await?;
         }
         let result = self.admin().change_configs(&owner.resource(), &changes, validate_only).await;
         result.map_err(|error| self.failure(error, right))?;

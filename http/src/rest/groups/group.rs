@@ -12,8 +12,8 @@ use milena_client::consumer::Isolation;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::lags::Level;
 use crate::context::error::Failure;
+use crate::context::isolation::Level;
 use crate::context::path::{ClusterPath, ClusterRequest, GroupPath};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, Relationship, ResourceMetadata, encode_path_segment};

@@ -24,6 +24,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::description::readers;
 use crate::context::error::Failure;
+use crate::context::isolation::Level;
 use crate::context::path::{ClusterRequest, GroupPartitionPath, GroupPath};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{
@@ -110,24 +111,6 @@ pub struct LagQuery {
     #[serde(default)]
     #[param(inline)]
     isolation_level: Level,
-}
-
-/// An isolation level.
-#[derive(Clone, Copy, Default, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Level {
-    #[default]
-    ReadCommitted,
-    ReadUncommitted,
-}
-
-impl From<Level> for Isolation {
-    fn from(level: Level) -> Self {
-        match level {
-            Level::ReadCommitted => Self::ReadCommitted,
-            Level::ReadUncommitted => Self::ReadUncommitted,
-        }
-    }
 }
 
 impl ConsumerLag {

@@ -45,7 +45,7 @@ const ARGUMENTS: [(&str, &str); 24] = [
 const RECORDS: [&str; 2] = [
     concat!(
         r#"{"key":"a","payload":{"base64":"AAE="},"headers":["a",null],"ts":1700000000000,"#,
-        r#""partition":1,"transaction":"pending"}"#,
+        r#""partition":1,"transaction":"aborted"}"#,
     ),
     concat!(
         r#"{"topic_name":"t","partition_id":1,"timestamp":"2026-02-05T19:14:42Z","#,

@@ -66,9 +66,14 @@ fn an_id_that_another_schema_has_or_had_is_not_imported() {
         shell.run(&format!("schema {line}"));
     }
     let file = versions(&["order.avsc"]) + "version = 1\nid = 1\n";
-    assert_exit(&shell.output_with_input("apply -f -", &file), 0, &["cannot keep the id"]);
+    assert_exit(
+        &shell.output_with_input("apply -f -", &file),
+        1,
+        &["cannot keep the id", "--new-ids"],
+    );
+    shell.run_with_input("apply -f - --new-ids", &file);
     assert_eq!(shell.json("schema get t-value")["id"], 3);
-    assert_eq!(shell.run_with_input("apply -f -", file), MATCHES);
+    assert_eq!(shell.run_with_input("apply -f - --new-ids", file), MATCHES);
 }
 
 #[test]

@@ -73,7 +73,7 @@ pub fn fill_one_partition(disk: &mut VictimDisk, load: &mut DiskLoad) -> RunResu
         let age_ms = UNIX_EPOCH.elapsed()?.as_millis() - before_ms;
         load.call(&match is_trimmed {
             true => format!("topic trim TOPIC -y --before-time {before_ms}"),
-            false => format!("topic alter TOPIC --set retention.ms={age_ms}"),
+            false => format!("topic alter TOPIC --set retention.ms={age_ms}ms"),
         })?;
         // Sooner than the newer records expire.
         within(20, "space is free", || Ok(disk.space.free_share()? > 0.2))?;
