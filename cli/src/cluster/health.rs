@@ -1,18 +1,27 @@
 //! `milena cluster health`: reports problems and how to fix them. Fails if there are any, so that a
 //! script can wait for a healthy cluster.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::time::Duration;
 
 use clap::Args;
+use futures_util::future::join_all;
+use milena_client::connection::{Connection, ConnectionOptions, Transport};
+use milena_protocol::api::describe_cluster::DescribeClusterRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_reports::health::{Cause, ClusterHealth, Finding, check_cluster};
+use tokio::time::timeout;
 
+use crate::address::bootstrap;
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, CliResult, counted, write_json};
 use crate::table::printable;
 
 /// The maximum number of affected items listed for a warning or a hint.
 const MAX_LISTED_ITEMS: usize = 5;
+/// How long an address may take to name its cluster. The check itself reports nodes that are down.
+const CLUSTER_ID_TIMEOUT: Duration = Duration::from_secs(2);
 const DENIED: &str = "you do not have permission to see the cluster's health; an administrator can \
                       grant it with `milena acl add USER describe --cluster`";
 
@@ -45,11 +54,43 @@ pub fn run(arguments: &Health, out: &mut impl Write) -> CliResult {
 }
 
 async fn check(connect: &Connect) -> CliResult<ClusterHealth> {
+    check_same_cluster(connect).await?;
     let admin = connect.admin().await?;
     check_cluster(&admin).await.map_err(|error| match error.code() {
         Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => CliError::Cannot(DENIED.to_owned()),
         _ => error.into(),
     })
+}
+
+/// Fails if the bootstrap brokers belong to different clusters, of which a check sees only one.
+async fn check_same_cluster(connect: &Connect) -> CliResult {
+    let settings = connect.settings()?;
+    let Some(given) = settings.bootstrap().filter(|it| it.contains(',')) else { return Ok(()) };
+    let given = bootstrap(given).map_err(CliError::Usage)?;
+    let transport = Transport { security: settings.security()?, ..Transport::default() };
+    let ids = given.split(',').map(|at| timeout(CLUSTER_ID_TIMEOUT, cluster_id(at, &transport)));
+    let mut clusters: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for (address, id) in given.split(',').zip(join_all(ids).await) {
+        if let Ok(Some(id)) = id {
+            clusters.entry(id).or_default().push(address);
+        }
+    }
+    if clusters.len() < 2 {
+        return Ok(());
+    }
+    let found: Vec<String> =
+        clusters.iter().map(|(id, at)| format!("{} in cluster {id}", at.join(", "))).collect();
+    Err(CliError::Cannot(printable(format!(
+        "the addresses belong to different clusters: {}. If they should be one cluster, stop the \
+         nodes of the others, and start each on an empty data directory with --join",
+        found.join("; ")
+    ))))
+}
+
+async fn cluster_id(address: &str, transport: &Transport) -> Option<String> {
+    let opened = Connection::open_over(address, ConnectionOptions::default(), transport).await;
+    let cluster = opened.ok()?.ask(&DescribeClusterRequest::default()).await.ok()?;
+    Some(cluster.cluster_id.to_string()).filter(|id| !id.is_empty())
 }
 
 fn write_health(health: &ClusterHealth, out: &mut dyn Write) -> io::Result<()> {
