@@ -16,6 +16,9 @@ use crate::error::OperationError;
 /// The timeout for the quorum's status after a change, including an election.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How much later than a voter its node's other directory must have fetched to replace it.
+const REPLACED_AFTER_MS: i64 = 4_000;
+
 #[derive(Clone, Debug)]
 pub enum VoterChange {
     /// An observer becomes a voter, which the others reach at this listener.
@@ -25,7 +28,8 @@ pub enum VoterChange {
 }
 
 /// Returns the observer that would become a voter; `None` if the node is a voter already.
-/// `address` is the host and port that the caller expects it to have.
+/// `address` is the host and port that the caller expects it to have. A node whose vote belongs to
+/// a directory that it no longer uses counts as an observer.
 ///
 /// # Errors
 /// If the node is not in the quorum, or votes with another address.
@@ -34,9 +38,15 @@ pub fn observer_to_add(
     node: NodeId,
     address: Option<(&str, u16)>,
 ) -> Result<Option<QuorumReplica>, OperationError> {
-    if find(&quorum.voters, node).is_none() {
+    let namesakes = quorum.observers.iter().filter(|observer| observer.node_id == node);
+    let observer = namesakes.max_by_key(|observer| observer.last_fetch.0).copied();
+    let Some(voter) = find(&quorum.voters, node) else {
         let missing = format!("node {node} is not an observer of the metadata quorum");
-        return find(&quorum.observers, node).map(Some).ok_or(OperationError::NotFound(missing));
+        return observer.map(Some).ok_or(OperationError::NotFound(missing));
+    };
+    let replaced_at = voter.last_fetch.0.saturating_add(REPLACED_AFTER_MS);
+    if observer.is_some_and(|observer| observer.last_fetch.0 >= replaced_at) {
+        return Ok(observer);
     }
     if let Some((address, listeners)) = address.zip(quorum.listeners.get(&node))
         && !listeners.iter().any(|it| (it.host.as_str(), it.port) == address)
@@ -103,6 +113,13 @@ impl VoterChange {
         admin: &Admin,
         mut before: QuorumStatus,
     ) -> Result<QuorumStatus, ClientError> {
+        if let Self::Add(it, _) = self
+            && let Some(old) = find(&before.voters, it.node_id)
+            && old.directory_id != it.directory_id
+        {
+            admin.remove_voter(old.node_id, old.directory_id).await?;
+            before.voters.retain(|voter| voter.node_id != old.node_id);
+        }
         let result = match self {
             Self::Add(it, listener) => admin.add_voter(it.node_id, it.directory_id, listener).await,
             Self::Remove(it) => admin.remove_voter(it.node_id, it.directory_id).await,
@@ -178,6 +195,15 @@ mod tests {
         quorum.voters = vec![replica(1, 10), replica(3, 30)];
         quorum.observers = vec![replica(2, 20)];
         quorum
+    }
+
+    #[test]
+    fn a_node_that_fetches_with_another_directory_than_its_vote_can_be_added() {
+        let mut quorum = quorum();
+        quorum.observers.push(replica(3, 31));
+        assert_eq!(observer_to_add(&quorum, NodeId(3), None).unwrap(), None, "the voter fetches");
+        quorum.observers[1].last_fetch = Timestamp(1 + REPLACED_AFTER_MS);
+        assert_eq!(observer_to_add(&quorum, NodeId(3), None).unwrap(), Some(quorum.observers[1]));
     }
 
     #[test]
