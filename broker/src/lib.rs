@@ -115,6 +115,7 @@ pub mod tools {
     pub use crate::services::ca::identity::protocol::{CA_PROTOCOL, CaRequest, CertificateRequest};
     pub use crate::services::ca::identity::{NewAdministrator, admit_key, issue_token};
     pub use crate::services::ca::{CaStatus, CaStatusQuery};
+    pub use crate::services::tiering::mark_as_copy;
 }
 
 /// Private parsers, for the fuzzer.

@@ -56,6 +56,7 @@ mod zookeeper;
 
 use std::io::IsTerminal as _;
 use std::mem::ManuallyDrop;
+use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -621,6 +622,19 @@ fn run_node(line: Serve, began: Instant) -> Result<(), String> {
             tracing::error!("{removed}");
             Ok(())
         }
+        Err(claimed @ ServeError::Claimed(_)) => {
+            tracing::warn!("{claimed}");
+            Err(format!("{claimed}; start it again ({})", start_again()))
+        }
         served => served.map_err(|error| text(&error)),
     }
+}
+
+/// Replaces this process with a new run of its command line. Returns only if that fails.
+fn start_again() -> std::io::Error {
+    log_output::flush();
+    let mut line = std::env::args_os();
+    let name = line.next().unwrap_or_default();
+    let program = std::env::current_exe().unwrap_or_else(|_| name.clone().into());
+    std::process::Command::new(program).arg0(name).args(line).exec()
 }

@@ -77,7 +77,7 @@ pub fn run(command: QuorumCommand, out: &mut impl Write) -> CliResult {
         "\nnode {} is the only voter now. Next:\n\
          1. Start it with its usual settings and the controller role, but without --join.\n\
          2. Start the other surviving nodes WITH their data, or step 3 discards the partitions\n   \
-         that only they have. Never start a lost node with its old data.\n\
+         that only they have.\n\
          3. If partitions have no leader, run `milena cluster leaders elect --unclean`.\n\
          4. Remove each lost broker with `milena cluster remove NODE --fewer-replicas`.\n\
          5. Join new nodes with empty directories, and restore the replicas and the voters.\n\
@@ -163,8 +163,8 @@ impl StoppedNode {
              topics, settings and changes of replicas. Records are lost too if they are only on\n  \
              brokers that this node does not know to be in sync.\n\
              - Metadata that this node has and that was never committed becomes valid.\n\
-             - The lost nodes must never run again with their data: there would be two clusters\n  \
-             with the same id. The surviving nodes keep their data; stop them all first.\n\
+             - Lost nodes that return follow this one, or exit, if they knew it as a voter at\n  \
+             this address. The surviving nodes keep their data; stop them all first.\n\
              If a majority can be recovered in any other way, do that instead. If several nodes\n\
              are left, take the one whose last record has the highest epoch, and if these are\n\
              equal, the highest offset.",

@@ -69,7 +69,7 @@ pub use config::{
     LocalRetention, LogCleanupPolicy, LogCompression, LogConfig, LogTimestamps, RecordValidation,
 };
 pub use directory::future_logs::fits_future_name;
-pub use directory::identity::restore_identity;
+pub use directory::identity::{StoppedDirectory, restore_identity};
 pub use directory::losses::LossReport;
 pub use directory::move_progress::MoveMark;
 pub use directory::previous_process::LossWitness;
@@ -103,7 +103,7 @@ pub use log::flush::FlushHandle;
 pub use log::quarantine::QuarantinedRecords;
 pub use log::reader::{FoundOffset, LogOffsets, LogReader, ReadLimit, ReadSlice};
 pub use log::remote_batches;
-pub use log::retention::{RemovedSegment, RetentionReason};
+pub use log::retention::{RemovedSegment, RetentionReason, RetentionTime};
 pub use log::start_offset::StartHandle;
 pub use log::writer::{AppendContext, AppendInfo, Log};
 pub use planted::SpaceBug;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 
+use milena_cluster::identity::Dismissal;
 use milena_cluster::liveness::{ClientService, ServedTopics};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -30,6 +31,7 @@ pub struct Readiness {
     /// Whether `served_topics` is set, so that requests normally take no lock.
     is_isolated: AtomicBool,
     served_topics: Mutex<Option<Arc<ServedTopics>>>,
+    dismissal: watch::Sender<Option<Dismissal>>,
 }
 
 impl Readiness {
@@ -56,6 +58,24 @@ impl Readiness {
         let declared = self.declared.notified();
         if !self.is_ready() {
             declared.await;
+        }
+    }
+
+    /// Makes the node stop serving and exit.
+    pub fn dismiss(&self, reason: Dismissal) {
+        self.dismissal.send_replace(Some(reason));
+    }
+
+    /// Waits for [`Self::dismiss`].
+    pub async fn dismissed(&self) -> Dismissal {
+        let mut dismissal = self.dismissal.subscribe();
+        loop {
+            let reason = dismissal.borrow_and_update().clone();
+            if let Some(reason) = reason {
+                return reason;
+            }
+            // The sender outlives this call.
+            let _ = dismissal.changed().await;
         }
     }
 

@@ -8,12 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::controller::ControllerDecision;
-use milena_cluster::metadata::image::BrokerImage;
+use milena_cluster::identity::AddressBar;
+use milena_cluster::metadata::image::{BrokerImage, EndpointImage};
 use milena_protocol::ids::{BrokerEpoch, NodeId};
 use milena_replication::peers::is_refused;
 use milena_runtime::config::HostPort;
 use milena_runtime::metadata::MetadataCache;
 use milena_runtime::system::tasks;
+use parking_lot::Mutex;
 
 use super::handle::{ControllerHandle, DecisionContext};
 
@@ -24,12 +26,22 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(20);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Probes all brokers whenever this node's controller becomes active, because a broker may have
-/// died together with the previous controller. Runs until the runtime shuts down.
-pub async fn check_all_brokers(controller: ControllerHandle, metadata: Arc<MetadataCache>) {
+/// died together with the previous controller. A broker whose addresses are `barred` is fenced
+/// without a probe, so that clients are not sent there. Runs until the runtime shuts down.
+pub async fn check_all_brokers(
+    controller: ControllerHandle,
+    metadata: Arc<MetadataCache>,
+    barred: Arc<Mutex<AddressBar>>,
+) {
     let mut view = controller.watch();
     while view.wait_for(|view| view.is_leading).await.is_ok() {
         for known in metadata.image_owned().brokers().filter(|known| !known.fenced) {
-            if known.id != controller.node {
+            if known.id == controller.node {
+                continue;
+            }
+            if known.endpoints.iter().any(|at| barred.lock().covers(&address_of(at))) {
+                tasks::spawn(expire_session(controller.clone(), known.id, known.epoch));
+            } else {
                 tasks::spawn(fence_if_ended(
                     controller.clone(),
                     metadata.clone(),
@@ -60,27 +72,31 @@ pub async fn fence_if_ended(
             return;
         }
         if has_ended(known).await {
-            let expire =
-                move |DecisionContext { controller, sessions, .. }: DecisionContext<'_>| {
-                    let same = |known: &&BrokerImage| known.epoch == epoch;
-                    if controller.image().broker(node).filter(same).is_some() {
-                        sessions.expire(node);
-                    }
-                    ControllerDecision { records: Vec::new(), response: () }
-                };
-            // If another controller is active now, it probes all brokers itself.
-            let _ = controller.call_with(expire).await;
-            return;
+            return expire_session(controller, node, epoch).await;
         }
         tokio::time::sleep(PROBE_INTERVAL).await;
     }
 }
 
+async fn expire_session(controller: ControllerHandle, node: NodeId, epoch: BrokerEpoch) {
+    let expire = move |DecisionContext { controller, sessions, .. }: DecisionContext<'_>| {
+        if controller.image().broker(node).is_some_and(|known| known.epoch == epoch) {
+            sessions.expire(node);
+        }
+        ControllerDecision { records: Vec::new(), response: () }
+    };
+    // If another controller is active now, it probes all brokers itself.
+    let _ = controller.call_with(expire).await;
+}
+
+fn address_of(endpoint: &EndpointImage) -> String {
+    HostPort { host: endpoint.host.to_string(), port: endpoint.port }.to_string()
+}
+
 /// Whether the broker's machine refuses connections to all of its listeners.
 async fn has_ended(known: &BrokerImage) -> bool {
     for endpoint in &known.endpoints {
-        let address = HostPort { host: endpoint.host.to_string(), port: endpoint.port };
-        if !is_refused(&address.to_string(), PROBE_TIMEOUT).await {
+        if !is_refused(&address_of(endpoint), PROBE_TIMEOUT).await {
             return false;
         }
     }

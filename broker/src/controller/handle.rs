@@ -116,6 +116,8 @@ pub struct QuorumView {
     pub has_leader_contact: bool,
     /// Whether this node started on an empty disk and has not caught up with a leader since.
     pub is_catching_up: bool,
+    /// Whether this node has committed metadata that a recovery of the quorum gave up.
+    pub is_ousted: bool,
     /// The level of `kraft.version`. From level 1, the voters are stored in the log.
     pub kraft_version: i16,
 }
@@ -137,6 +139,7 @@ impl QuorumView {
             moved: quorum.moved_voters(),
             has_leader_contact: quorum.has_leader_contact(),
             is_catching_up: quorum.state().is_catching_up,
+            is_ousted: quorum.is_ousted(),
             kraft_version: quorum.kraft_version(),
         }
     }
@@ -157,6 +160,7 @@ impl QuorumView {
             moved: BTreeMap::new(),
             has_leader_contact: false,
             is_catching_up: false,
+            is_ousted: false,
             kraft_version: 0,
         }
     }

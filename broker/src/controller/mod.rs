@@ -10,6 +10,7 @@
 
 pub mod active_controller;
 pub mod broker_liveness;
+mod claims;
 mod copy_repair;
 mod decisions;
 pub mod decoy_secret;

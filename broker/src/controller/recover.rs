@@ -2,8 +2,8 @@
 //! becomes the only voter, with the log that it has.
 //!
 //! Committed records that this log lacks are lost. All records in this log take effect, whether or
-//! not they were committed. Old voters cannot follow the new epoch with their logs, so they can
-//! only rejoin with empty directories.
+//! not they were committed. Old voters that return cannot reach the new epoch, so they never
+//! depose this node.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::metadata::snapshot::MetadataSnapshot;
 use milena_cluster::quorum::{
     BatchContent, DYNAMIC_VOTERS, LeaderBatch, MembershipRecord, QuorumMembership, QuorumState,
-    ReplicaKey, Voter, VoterSet,
+    ReplicaKey, Voter, VoterSet, recovery_epoch,
 };
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use milena_storage::{AppendContext, AppendOrigin, DamagedRange, Log, LogDirectory};
@@ -109,7 +109,7 @@ impl OfflineMetadata {
     /// # Errors
     /// When a write fails or the maximum epoch is reached.
     pub fn make_only_voter(mut self, now: Timestamp) -> Result<(), FatalError> {
-        let epoch = self.epoch().0.checked_add(1).map(LeaderEpoch);
+        let epoch = recovery_epoch(self.epoch());
         let epoch =
             epoch.ok_or_else(|| FatalError("the maximum epoch has been reached".to_owned()))?;
         // The state comes first: a crash in between leaves an epoch without a leader, which is

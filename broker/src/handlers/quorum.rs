@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use milena_cluster::identity::Dismissal;
 use milena_cluster::quorum::QuorumRequest;
 use milena_cluster::wire::{TOPIC_ID, WireMessage};
 use milena_protocol::api::Request;
@@ -14,6 +15,7 @@ use milena_protocol::api::fetch_snapshot::{FetchSnapshotRequest, FetchSnapshotRe
 use milena_protocol::api::update_raft_voter::{UpdateRaftVoterRequest, UpdateRaftVoterResponse};
 use milena_protocol::api::vote::{VoteRequest, VoteResponse};
 use milena_protocol::error_code::ErrorCode;
+use milena_runtime::config::HostPort;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
@@ -27,12 +29,18 @@ pub async fn vote(
     relay(broker, context, request, QuorumRequest::Vote).await
 }
 
-/// Handles a new leader's announcement.
+/// Handles a new leader's announcement, or another cluster's claim to this node.
 pub async fn begin_epoch(
     broker: Arc<Broker>,
     context: RequestContext,
     request: BeginQuorumEpochRequest,
 ) -> BeginQuorumEpochResponse {
+    let claim = broker.controllers.claim_in(&request, &broker.config, &broker.metadata.image());
+    if let Some(claim) = claim
+        && broker.allows(&context, AclOperation::ClusterAction, AclResource::Cluster)
+    {
+        broker.readiness.dismiss(Dismissal::Claimed(claim));
+    }
     relay(broker, context, request, QuorumRequest::BeginQuorumEpoch).await
 }
 
@@ -79,9 +87,23 @@ pub async fn relay<M: WireMessage>(
     if message.sender().is_some_and(|node| node.0 >= 0 && !context.peer.may_act_as(node)) {
         return M::error_response(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
+    release_sender(&broker, &message);
     match broker.controllers.local.call_quorum(message).await {
         Ok(response) => M::to_api_response(&response, &broker.controllers.link),
         Err(code) => M::error_response(code),
+    }
+}
+
+/// Lets this node connect to the address of a voter that has found it, even if it was replaced.
+fn release_sender(broker: &Broker, request: &QuorumRequest) {
+    let endpoints = match request {
+        QuorumRequest::BeginQuorumEpoch(begin) => &begin.endpoints,
+        QuorumRequest::UpdateVoter(update) => &update.voter.endpoints,
+        _ => return,
+    };
+    for at in endpoints {
+        let address = HostPort { host: at.host.clone(), port: at.port }.to_string();
+        broker.config.quorum.barred.lock().release(&address);
     }
 }
 

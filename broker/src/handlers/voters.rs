@@ -83,6 +83,7 @@ async fn check_listener(
         return Ok(());
     };
     let place = HostPort { host: listener.host.to_string(), port: listener.port }.to_string();
+    broker.config.quorum.barred.lock().release(&place);
     let opened = NodeDialer::new(PeerPurpose::VoterCheck, &broker.config).dial(&place).await;
     let connection = opened.map_err(|error| {
         (ErrorCode::REQUEST_TIMED_OUT, format!("cannot reach node {id} at {place}: {error}"))

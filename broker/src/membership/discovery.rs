@@ -1,6 +1,7 @@
 //! Cluster discovery for a joining node: the cluster id, the controllers, and a free node id from
 //! the active controller.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use milena_client::Refused;
@@ -9,6 +10,7 @@ use milena_client::error::ClientError;
 use milena_cluster::controller::brokers::{BrokerRegistration, UncheckedRegistration};
 use milena_cluster::controller::features;
 use milena_cluster::formation::FormationVote;
+use milena_cluster::identity::ClusterClaim;
 use milena_cluster::metadata::image::EndpointImage;
 use milena_cluster::wire;
 use milena_protocol::api::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
@@ -72,6 +74,16 @@ pub enum JoinError {
         free: NodeId,
     },
     #[error(
+        "cannot join: broker {id} is registered at this node's advertised address, but the data \
+         directory is empty. If log.dirs is wrong, correct it. If that broker has lost its disk, \
+         add --set node.id={id}. To add a new broker instead, add --set node.id={free}"
+    )]
+    AddressTaken {
+        id: NodeId,
+        /// An unused node id.
+        free: NodeId,
+    },
+    #[error(
         "cannot join: another node with node.id={id} is a live voter of the metadata quorum; give \
          this one an unused node.id, and empty log.dirs"
     )]
@@ -85,6 +97,24 @@ pub enum JoinError {
         /// The address of the other node.
         server: String,
     },
+    #[error(
+        "cluster {} claims this node as its node {}, but the data directory belongs to another \
+         cluster, to which clients have written. If log.dirs is wrong, correct it. Otherwise move \
+         its content elsewhere, and start the node with --set node.id={} --join {}. To read the \
+         records, delete the file `claimed` in {} and start a node on that data at another address",
+        .claim.cluster_id, .claim.node, .claim.node, .claim.server, .directory.display()
+    )]
+    Claimed {
+        claim: Box<ClusterClaim>,
+        /// The directory that holds the notice.
+        directory: PathBuf,
+    },
+    #[error(
+        "this data directory is a copy, and its original runs at {original}. To move the node, \
+         stop the original first. To make the copies a cluster of their own, run `milena cluster \
+         fork NAME --log-dir DIR` on each"
+    )]
+    Copy { original: String },
     /// A file in the data directory cannot be read or written. The error names it.
     #[error("cannot use the data directory: {0}; fix the cause and start the node again")]
     Io(std::io::Error),
@@ -98,14 +128,27 @@ pub(super) struct DiscoveredCluster {
     pub active: Option<HostPort>,
     /// The first id above those of all nodes.
     pub free_id: NodeId,
+    /// The id, host and port of each registered broker.
+    brokers: Vec<(NodeId, Text, i32)>,
 }
 
-pub(super) async fn cluster_id(
+impl DiscoveredCluster {
+    /// Returns the broker that is registered at one of these endpoints.
+    pub fn broker_at(&self, endpoints: &[EndpointImage]) -> Option<NodeId> {
+        let found = self.brokers.iter().find(|(_, host, port)| {
+            endpoints.iter().any(|at| at.host == *host && i32::from(at.port) == *port)
+        });
+        found.map(|(id, ..)| *id)
+    }
+}
+
+/// Returns the id of a server's cluster, and whether that has only one node.
+pub(super) async fn identify_cluster(
     dialer: &NodeDialer,
     server: &HostPort,
-) -> Result<String, ClientError> {
-    let connection = dialer.dial(&server.to_string()).await?;
-    Ok(describe(&connection).await?.cluster_id.to_string())
+) -> Result<(String, bool), ClientError> {
+    let cluster = describe(&dialer.dial(&server.to_string()).await?).await?;
+    Ok((cluster.cluster_id.to_string(), cluster.brokers.len() <= 1))
 }
 
 /// Queries a new node for its id and vote. Returns `None` if the server already belongs to a
@@ -145,6 +188,11 @@ pub(super) async fn discover_cluster(
         controllers,
         active: partition.and_then(|partition| place(partition.leader_id)),
         free_id: NodeId(highest.map_or(1, |id| id.0.saturating_add(1).max(1))),
+        brokers: cluster
+            .brokers
+            .iter()
+            .map(|it| (it.broker_id, it.host.clone(), it.port))
+            .collect(),
     })
 }
 

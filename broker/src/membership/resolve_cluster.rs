@@ -14,6 +14,7 @@ use milena_runtime::system::entropy::new_uuid;
 use tokio::time::timeout;
 
 use super::bootstrap_record::BootstrapRecord;
+use super::claim_notice;
 use super::discovery::{self, BrokerApplicant, DiscoveredCluster, JoinError, RegistrationOutcome};
 use super::formation::{FormationDecision, NewNode};
 use super::formation_ballot::FormationBallot;
@@ -81,17 +82,17 @@ pub fn resolve_cluster<'a>(
             config.join = None;
             if joining.cluster_id.is_none() {
                 warn!(
-                    "--join points to this node itself, so it creates a new cluster; if it \
-                     belonged to a cluster and lost its data, stop it and --join another node of \
-                     that cluster"
+                    "--join points to this node itself, so it creates a new cluster, unless one \
+                     that it has belonged to claims it"
                 );
             }
         }
+        follow_claim(config, &mut joining)?;
         let found = BootstrapRecord::read(joining.directory).map_err(JoinError::Io)?;
         let ballot = FormationBallot::read(joining.directory).map_err(JoinError::Io)?;
         config.quorum.has_begun = found.is_none() && ballot.is_some_and(|ballot| ballot.has_begun);
         if let Some(ours) = &joining.cluster_id {
-            check_cluster(config, ours).await?;
+            check_cluster(config, ours, found.as_ref()).await?;
             return_to(config, found);
             return Ok(None);
         }
@@ -126,6 +127,26 @@ pub fn resolve_cluster<'a>(
         config.quorum.has_begun = false;
         learn_cluster(config, &joining, &servers).await
     })
+}
+
+/// Makes a node that another cluster has claimed join that cluster, or fails if it would lose data.
+fn follow_claim(config: &mut Config, joining: &mut JoinContext<'_>) -> Result<(), JoinError> {
+    let Some(claim) = claim_notice::read(joining.directory).map_err(JoinError::Io)? else {
+        return Ok(());
+    };
+    if !claim_notice::discard_unused_cluster(config).map_err(JoinError::Io)? {
+        let (claim, directory) = (Box::new(claim), joining.directory.to_owned());
+        return Err(JoinError::Claimed { claim, directory });
+    }
+    warn!(
+        cluster_id = claim.cluster_id,
+        server = claim.server,
+        "joining the cluster that claims this node; to create a new cluster instead, stop the \
+         nodes of that one and delete the file `claimed` in the data directory"
+    );
+    (joining.cluster_id, joining.node_id) = (None, Some(claim.node));
+    config.join = config.join.take().or_else(|| HostPort::parse(&claim.server));
+    Ok(())
 }
 
 /// Whether a new node may have to bootstrap the cluster: it is a controller with
@@ -179,12 +200,22 @@ fn is_this_node(server: &HostPort, bound: &[BoundListener]) -> bool {
     })
 }
 
-/// Fails if the server in `--join` belongs to a different cluster than the data directory.
-async fn check_cluster(config: &Config, ours: &str) -> Result<(), JoinError> {
+/// Fails if the server in `--join` belongs to a different cluster than the data directory, unless
+/// it is a server of this cluster that has lost its data and is alone. The quorum then claims it.
+async fn check_cluster(
+    config: &Config,
+    ours: &str,
+    found: Option<&BootstrapRecord>,
+) -> Result<(), JoinError> {
     let Some(server) = &config.join else { return Ok(()) };
+    let was_member = found.is_some_and(|found| found.servers.contains(server));
     let dialer = NodeDialer::new(PeerPurpose::Join, config);
-    match timeout(JOIN_CHECK_TIMEOUT, discovery::cluster_id(&dialer, server)).await {
-        Ok(Ok(theirs)) if theirs != ours => Err(JoinError::OtherCluster {
+    match timeout(JOIN_CHECK_TIMEOUT, discovery::identify_cluster(&dialer, server)).await {
+        Ok(Ok((theirs, true))) if theirs != ours && was_member => {
+            warn!(%server, "the server in --join has lost its data, and created another cluster");
+            Ok(())
+        }
+        Ok(Ok((theirs, _))) if theirs != ours => Err(JoinError::OtherCluster {
             server: server.to_string(),
             theirs,
             ours: ours.to_owned(),
@@ -226,6 +257,8 @@ async fn learn_cluster(
     let wanted = config.node_id.or(joining.node_id);
     let mut search = ServerSearch::new(servers, config);
     let to_controller = NodeDialer::new(PeerPurpose::ActiveController, config);
+    // After an attempt without a response, the registration at its address may be its own.
+    let mut checks_address = config.get(broker_keys::MILENA_CLUSTER_CHECK_ENABLE);
     let (cluster, id) = loop {
         let cluster = search.cluster().await?;
         // This comes before the request for a node id, which the cluster would keep allocated.
@@ -240,6 +273,11 @@ async fn learn_cluster(
             // Two nodes that join at once would take the same id, and be one voter with two logs.
             return Err(JoinError::NeedsNodeId { free: cluster.free_id });
         }
+        // With a new id, it would leave that broker's replicas and vote unused for good.
+        if let Some(id) = cluster.broker_at(joining.endpoints).filter(|_| checks_address) {
+            return Err(JoinError::AddressTaken { id, free: cluster.free_id });
+        }
+        checks_address = false;
         match discovery::register_broker(&to_controller, &cluster, &applicant).await {
             RegistrationOutcome::Taken(id) => break (cluster, id),
             RegistrationOutcome::Later(why) => search.try_next(why).await?,
@@ -272,6 +310,7 @@ fn keep(
     let found = BootstrapRecord { servers: servers.clone(), wants_vote, is_listed, towards };
     found.write(joining.directory).map_err(JoinError::Io)?;
     FormationBallot::remove(joining.directory).map_err(JoinError::Io)?;
+    claim_notice::remove(joining.directory).map_err(JoinError::Io)?;
     if config.quorum.bootstrap_servers.is_empty() {
         config.quorum.bootstrap_servers = servers;
     }

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use milena_client::admin::{QuorumReplica, QuorumStatus};
+use milena_cluster::identity::was_displaced;
 use milena_cluster::quorum::{
     AddVoterRequest, DYNAMIC_VOTERS, RemoveVoterRequest, ReplicaKey, StepDownPolicy, Voter,
     VoterAction, VoterSnapshot,
@@ -43,10 +44,13 @@ pub struct VoterCandidacy {
     pub directory: PathBuf,
     /// How long a voter may go without fetching.
     pub fetch_timeout: Duration,
-    /// `controller.quorum.voters`, if the node is a candidate only because it is listed there. It
-    /// then applies only to replace its own entry from a lost disk, so that a removed voter stays
-    /// removed.
-    pub configured: Option<Vec<HostPort>>,
+    /// Whether the node applies for a new vote. Otherwise it only replaces its own entry from
+    /// another directory, so that a removed voter stays removed.
+    pub wants_vote: bool,
+    /// Whether its log named it as a voter at the start.
+    pub was_voter: bool,
+    /// `controller.quorum.voters`.
+    pub configured: Vec<HostPort>,
 }
 
 /// Applies to become a voter until the node is one or no longer needs to be. `is_missed` is set
@@ -123,15 +127,39 @@ impl VoterCandidacy {
         let Ok(key) = watch.wait_for(is_decided).await.map(|view| own(&view)) else {
             return Ok(false);
         };
-        let Some(servers) = self.configured.clone() else { return Ok(true) };
-        if key.is_none_or(|key| key == self.me.key) {
-            return Ok(false);
+        if self.wants_vote {
+            return Ok(true);
+        }
+        let servers = self.configured.clone();
+        if servers.is_empty() || key.is_none_or(|key| key == self.me.key) {
+            return Ok(self.is_displaced().await);
         }
         // After a restart between removing the old voter and adding the new one, only this record
         // distinguishes the node from one that an operator removed.
         let record = BootstrapRecord { servers, wants_vote: true, is_listed: true, towards: None };
         record.write(&self.directory).map_err(JoinError::Io)?;
         Ok(true)
+    }
+
+    /// Whether this node's vote has gone to another of its directories. Its own log may be too old
+    /// to show that, so this waits for a leader.
+    async fn is_displaced(&self) -> bool {
+        let (local, me) = (self.channel.local(), self.me.key);
+        let mut view = local.watch();
+        let status = loop {
+            if view.wait_for(|view| view.has_leader_contact).await.is_err() || local.is_active() {
+                return false;
+            }
+            match self.status().await {
+                Ok(status) => break status,
+                Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => return false,
+                Err(_) => tokio::time::sleep(ADMISSION_PAUSE).await,
+            }
+        };
+        let (voters, observers) = (keys_of(&status.voters), keys_of(&status.observers));
+        let has_read = |view: &QuorumView| view.members.iter().all(|voter| voter.key != me);
+        was_displaced(me, self.was_voter, &voters, &observers)
+            && view.wait_for(has_read).await.is_ok()
     }
 
     /// Whether the quorum counts on this node's vote: it is configured as a voter, or replaces its
@@ -282,6 +310,10 @@ impl VoterCandidacy {
             );
         }
     }
+}
+
+fn keys_of(replicas: &[QuorumReplica]) -> Vec<ReplicaKey> {
+    replicas.iter().map(|it| ReplicaKey { id: it.node_id, directory_id: it.directory_id }).collect()
 }
 
 fn checked(code: ErrorCode) -> Result<(), ErrorCode> {

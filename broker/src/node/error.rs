@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io;
 
+use milena_cluster::identity::ClusterClaim;
 use milena_storage::OpenDirectoryError;
 
 use super::directory_check::next_step;
@@ -80,6 +81,8 @@ pub enum ServeError {
     /// Its broker joined the cluster, but cannot continue.
     Ended(EndOfLife),
     Removed(RemovalNotice),
+    /// Another cluster claims it as a voter. Its next start joins that cluster, or says why not.
+    Claimed(ClusterClaim),
     /// It cannot take part in the metadata quorum.
     Quorum(membership::JoinError),
     /// The plan of `milena restore` cannot be carried out, for this reason.
@@ -116,6 +119,11 @@ impl fmt::Display for ServeError {
             Self::System(error) if error.kind() == io::ErrorKind::Unsupported => error.fmt(f),
             Self::Restore(reason) => write!(f, "cannot restore the cluster: {reason}"),
             Self::Removed(removed) => removed.fmt(f),
+            Self::Claimed(ClusterClaim { cluster_id, node, server }) => write!(
+                f,
+                "cluster {cluster_id} at {server} claims this node as its node {node}, so it stops \
+                 serving a cluster of its own"
+            ),
             Self::Quorum(error) => error.fmt(f),
             Self::System(error) => write!(f, "operating system error: {error}"),
         }

@@ -39,8 +39,7 @@ pub(super) struct QuorumMember {
     directory_id: Uuid,
     /// The connection on which the controller registers.
     registrar: ActiveController,
-    /// `None` if the node does not apply to become a voter by itself.
-    candidacy: Option<VoterCandidacy>,
+    candidacy: VoterCandidacy,
 }
 
 impl QuorumMember {
@@ -68,7 +67,7 @@ impl QuorumMember {
         metadata: Arc<MetadataCache>,
         metrics: Metrics,
         jobs: &JobBoard,
-    ) -> Option<JoinHandle<membership::JoinError>> {
+    ) -> JoinHandle<membership::JoinError> {
         membership::keep_registered(
             self.registration,
             self.directory_id,
@@ -76,13 +75,13 @@ impl QuorumMember {
             metadata,
             jobs,
         );
-        let candidacy = self.candidacy?;
-        Some(tasks::spawn(async move {
+        let candidacy = self.candidacy;
+        tasks::spawn(async move {
             match membership::run_candidacy(candidacy, &metrics.observed.is_joining_voters).await {
                 Ok(()) => std::future::pending().await,
                 Err(error) => error,
             }
-        }))
+        })
     }
 }
 
@@ -207,37 +206,34 @@ fn controller_registration(config: &Config, resources: &NodeResources) -> Contro
     }
 }
 
-/// Returns the node's candidacy, if it should apply to become a voter. A node that joined a cluster
-/// applies while there are fewer than [`ENOUGH_VOTERS`]. It always applies with
-/// `controller.quorum.auto.join.enable` (KIP-1186), if it is one of
-/// `controller.quorum.bootstrap.servers`, or if it is one of `controller.quorum.voters` and has
-/// lost its disk.
+/// Returns the node's candidacy. A node that joined a cluster applies while there are fewer than
+/// [`ENOUGH_VOTERS`]. It always applies with `controller.quorum.auto.join.enable` (KIP-1186), if it
+/// is one of `controller.quorum.bootstrap.servers`, or if another of its directories has its vote.
 fn candidacy(
     config: &Config,
     resources: &NodeResources,
     link: WireContext,
     channel: ActiveController,
-) -> Option<VoterCandidacy> {
+) -> VoterCandidacy {
     let quorum = &config.quorum;
     let is_configured = !quorum.voters.is_empty();
-    let mut configured = None;
-    let limit = match config.explicit(broker_keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE) {
-        Some(true) => None,
-        _ if quorum.wants_vote && (quorum.is_listed || is_configured) => None,
-        None if quorum.wants_vote => Some(ENOUGH_VOTERS),
-        _ if is_configured => {
-            configured = Some(quorum.voters.iter().map(|voter| voter.endpoint.clone()).collect());
-            None
-        }
-        _ => return None,
+    let auto_join = config.explicit(broker_keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE);
+    let (wants_vote, limit) = match auto_join {
+        Some(true) => (true, None),
+        _ if quorum.wants_vote && (quorum.is_listed || is_configured) => (true, None),
+        None if quorum.wants_vote => (true, Some(ENOUGH_VOTERS)),
+        _ => (false, None),
     };
-    Some(VoterCandidacy {
-        me: own_voter(config, resources),
+    let me = own_voter(config, resources);
+    VoterCandidacy {
+        was_voter: channel.local().quorum().members.iter().any(|voter| voter.key == me.key),
+        me,
         limit,
-        configured,
+        wants_vote,
+        configured: quorum.voters.iter().map(|voter| voter.endpoint.clone()).collect(),
         channel,
         link,
         directory: resources.metadata_directory.path().to_owned(),
         fetch_timeout: config.get(broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS),
-    })
+    }
 }

@@ -12,9 +12,10 @@ use milena_cluster::configs::{ConfigResolver, TopicTiering, broker_keys};
 use milena_cluster::controller::brokers::BrokerRegistration;
 use milena_cluster::controller::features;
 use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::quorum::Voter;
 use milena_cluster::wire::WireContext;
 use milena_protocol::codec::Text;
-use milena_protocol::ids::{NodeId, Offset, Uuid};
+use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_replication::replicas::maintenance::log_directories::maintain_directories;
 use milena_runtime::config::{Config, HttpListener};
@@ -26,7 +27,7 @@ use milena_runtime::system::tasks;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::broker_state::{new_broker, publish_targets};
-use super::downtime::{last_write, resume_clock};
+use super::downtime::last_write;
 use super::error::StartError;
 use super::initial_levels::initial_levels;
 use super::join::{check_not_removed, check_roles, join_cluster};
@@ -43,8 +44,8 @@ use crate::controller::quorum_network::QuorumNetwork;
 use crate::controller::{
     ControllerDriver, ControllerHandle, InitialRecords, LostPartitionCheck, metadata_log,
 };
-use crate::membership::VoterLocator;
 use crate::membership::registration::BrokerLifecycle;
+use crate::membership::{MovedNode, VoterLocator};
 use crate::network::listener::BoundListener;
 use crate::services::ca::certificates::begin_with_valid_certificates;
 use crate::services::ca::identity::IdentityFiles;
@@ -57,6 +58,8 @@ pub struct Node {
     pub(super) lifecycle: Option<BrokerLifecycle>,
     /// None on a node that is only a broker.
     pub(super) quorum_member: Option<QuorumMember>,
+    /// None if the node runs at the addresses that its cluster has always had for it.
+    pub(super) moved: Option<MovedNode>,
     pub(super) bound: Vec<BoundListener>,
     /// The sockets of `http.listeners`, until the caller takes them.
     pub(super) http_listeners: Vec<BoundHttpListener>,
@@ -174,7 +177,7 @@ impl Node {
             .map_err(StartError::Unsupported)?;
         let targets = publish_targets(&config, &resources);
         let clock = targets.metadata.clock().clone();
-        resume_clock(&clock, written_at);
+        crate::status::ClockFile::new(&config.metadata_log_dir).resume(&clock, written_at);
         driver.expire_tokens_by(clock.clone());
         let tiering = Tiering::new(resources.node_id, &config, targets.replicas.clone(), clock)
             .map_err(|error| StartError::Unsupported(format!("milena.tier.url: {error}")))?;
@@ -190,8 +193,11 @@ impl Node {
             cluster_id: resources.cluster_id.as_str().into(),
             listener: controller_listener(&config),
         };
-        let controller = start_controller(driver, publisher, &link, &config, resources.node_id)?;
         let me = own_voter(&config, &resources);
+        let own = (&me, registration.as_ref().map_or(&[][..], |it| it.endpoints.as_slice()));
+        let moved = MovedNode::detect(&config, own, &driver.quorum(), driver.controller().image())
+            .map_err(StartError::Join)?;
+        let controller = start_controller(driver, publisher, &link, &config, &me)?;
         tasks::spawn(VoterLocator::new(me, link.clone(), controller.clone(), &config).run());
         let to_controller = || ActiveController::new(controller.clone(), &link.listener, &config);
         let quorum_member =
@@ -209,6 +215,7 @@ impl Node {
             broker,
             lifecycle,
             quorum_member,
+            moved,
             bound: resources.bound,
             http_listeners,
             registry_listeners,
@@ -271,7 +278,7 @@ fn start_controller(
     mut publisher: MetadataPublisher,
     link: &WireContext,
     config: &Config,
-    node: NodeId,
+    me: &Voter,
 ) -> Result<ControllerHandle, StartError> {
     let nodes = config.nodes.clone();
     let quorum = driver.watch_quorum();
@@ -285,10 +292,10 @@ fn start_controller(
             publisher.publish(image, changes);
         }))
         .map_err(StartError::System)?;
-    let mut members = QuorumNetwork::new(&driver, link.clone(), config);
+    let mut members = QuorumNetwork::new(&driver, me.clone(), link.clone(), config);
     driver.connect(Box::new(move |outgoing| members.send(outgoing)));
     driver.begin()?;
-    driver.spawn(node).map_err(StartError::System)
+    driver.spawn(me.key.id).map_err(StartError::System)
 }
 
 fn broker_lifecycle(

@@ -11,6 +11,7 @@ mod disks;
 pub(super) mod drain;
 mod elected;
 mod features;
+mod fork;
 mod health;
 mod info;
 mod leaders;
@@ -91,6 +92,9 @@ Examples:
     /// Show or change the voters of the metadata quorum.
     #[command(after_help = "Example:\n  milena cluster voters")]
     Voters(voters::Voters),
+    /// Make stopped copies of nodes a cluster of their own, with a new cluster id.
+    #[command(after_help = "Example:\n  milena cluster fork rehearsal --log-dir /mnt/snapshot")]
+    Fork(fork::Fork),
 }
 
 /// Runs a cluster command.
@@ -110,5 +114,6 @@ pub fn run(command: ClusterCommand, out: &mut impl Write) -> CliResult {
         ClusterCommand::Token(arguments) => token::run(&arguments, out),
         ClusterCommand::Ca(arguments) => ca::run(&arguments, out),
         ClusterCommand::Voters(arguments) => voters::run(&arguments, out),
+        ClusterCommand::Fork(arguments) => fork::run(&arguments, out),
     }
 }

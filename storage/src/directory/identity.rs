@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use milena_protocol::ids::{NodeId, Uuid};
 use rustix::fs::{FlockOperation, fcntl_lock, flock};
@@ -84,6 +84,57 @@ impl MetaProperties {
             let _ = COPY.replace(disk, root, &ids);
         }
         Ok(Self { cluster_id, directory_id })
+    }
+}
+
+/// A data directory that no node uses, and that is locked without being recovered.
+#[derive(Debug)]
+pub struct StoppedDirectory {
+    root: PathBuf,
+    /// The content of `meta.properties`.
+    text: String,
+    cluster_id: String,
+    _lock: File,
+}
+
+impl StoppedDirectory {
+    /// Locks a directory, and reads its ids.
+    ///
+    /// # Errors
+    /// When a node uses it, or it belongs to no cluster.
+    pub fn lock(root: &Path) -> Result<Self, OpenDirectoryError> {
+        let path = root.join(META);
+        let text = std::fs::read_to_string(&path)
+            .map_err(|error| OpenDirectoryError::Io { path: path.clone(), error })?;
+        let Some(cluster_id) = parse(&text).get("cluster.id").map(|id| (*id).to_owned()) else {
+            let reason = "it has no cluster.id".to_owned();
+            return Err(OpenDirectoryError::Malformed { path, reason });
+        };
+        Ok(Self { _lock: lock(root)?, root: root.to_owned(), text, cluster_id })
+    }
+
+    /// The id of the cluster that it belongs to.
+    pub fn cluster_id(&self) -> &str {
+        &self.cluster_id
+    }
+
+    /// Gives the directory to another cluster, durably.
+    ///
+    /// # Errors
+    /// When a write fails. The call can then be repeated.
+    pub fn set_cluster_id(self, disk: &dyn Disk, cluster_id: &str) -> io::Result<()> {
+        let changed = |text: &str| -> String {
+            let is_id = |line: &str| line.split('=').next().map(str::trim) == Some("cluster.id");
+            let id = format!("cluster.id={cluster_id}\n");
+            let lines = text.split_inclusive('\n');
+            lines.map(|line| if is_id(line) { id.as_str() } else { line }).collect()
+        };
+        // The copy comes first, because a start restores `meta.properties` from it.
+        if let Some(copy) = read_copy(disk, &self.root) {
+            COPY.replace(disk, &self.root, &changed(&copy))?;
+        }
+        let (path, text) = (self.root.join(META), changed(&self.text));
+        replace_atomically(disk, &path, text.as_bytes(), DurabilityLevel::PowerLoss)
     }
 }
 

@@ -84,12 +84,21 @@ declare! {
     REMOVAL_NOTICE = "removed", DataDirectory, Unframed, PowerLoss,
         missing: "the node may join its cluster",
         damaged: "only its name counts";
+    CLAIM_NOTICE = "claimed", DataDirectory, Trailer, PowerLoss,
+        missing: "no other cluster claims the node",
+        damaged: "the node does not start, and says what to do";
+    FORMER_ADDRESSES = "former-addresses", DataDirectory, Trailer, PowerLoss,
+        missing: "no address was replaced",
+        damaged: "the node does not start, and says what to do";
     METADATA_LOG_DIR = "metadata-log-dir", DataDirectory, Unframed, PowerLoss,
         missing: "a new metadata log may begin here",
         damaged: "the same, unless it is still text";
     BUCKET_WRITER = "bucket-writer", DataDirectory, Unframed, PowerLoss,
         missing: "the directory counts as the original",
         damaged: "it counts as a copy, which does not write to the bucket";
+    TRUSTED_TIME = "trusted-time", DataDirectory, Line, PowerLoss,
+        missing: "the time of the last write is trusted",
+        damaged: "the same";
     RESTORE_PLAN = "restore-plan", DataDirectory, Unframed, PowerLoss,
         missing: "no restore is pending",
         damaged: "the node does not start";

@@ -441,7 +441,7 @@ fn new_nodes_that_share_an_id_get_an_error() {
 #[test]
 fn a_survivor_recovers_without_a_majority() {
     let mut cluster = Cluster::grown(3, &[]);
-    cluster.create("kept", 1, 3, &[]);
+    cluster.create("kept", 1, 3, &[("min.insync.replicas", "1")]);
     assert_eq!(cluster.write("kept", batch(&[1])), 0);
     cluster.until_in_sync("kept", 3);
     // Each of its partitions has its only replica on a different node.

@@ -4,13 +4,14 @@
 //! into the thread's queue. Each member has two such tasks, because a fetch waits at the leader for
 //! new records, and a vote must not wait behind it.
 
+mod claim;
 mod outbound_request;
 mod peer_sender;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_cluster::quorum::{QuorumEndpoint, QuorumRequest};
+use milena_cluster::quorum::{QuorumEndpoint, QuorumRequest, Voter};
 use milena_cluster::wire::WireContext;
 use milena_protocol::ids::NodeId;
 use milena_replication::peers::{NodeDialer, PeerPurpose};
@@ -65,12 +66,13 @@ struct SenderTask {
 impl QuorumNetwork {
     /// Creates a network whose tasks run on the current runtime. It connects to each member on
     /// first use.
-    pub fn new(driver: &ControllerDriver, link: WireContext, config: &Config) -> Self {
+    pub fn new(driver: &ControllerDriver, me: Voter, link: WireContext, config: &Config) -> Self {
         let dialer = NodeDialer::new(PeerPurpose::Quorum, config);
         Self {
             runtime: Handle::current(),
             context: SenderContext {
                 inbox: driver.inbox(),
+                me,
                 link,
                 dialer,
                 has_met_kafka: Arc::clone(&driver.has_met_kafka),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use milena_cluster::quorum::{CorrelationId, QuorumRequest};
+use milena_cluster::quorum::{CorrelationId, QuorumRequest, Voter};
 use milena_cluster::wire::WireContext;
 use milena_protocol::ids::NodeId;
 use milena_replication::peers::NodeDialer;
@@ -21,6 +21,7 @@ pub(super) struct OutboundRequest {
 #[derive(Clone)]
 pub(super) struct SenderContext {
     pub(super) inbox: ControllerInbox,
+    pub(super) me: Voter,
     pub(super) link: WireContext,
     pub(super) dialer: NodeDialer,
     pub(super) has_met_kafka: Arc<AtomicBool>,

@@ -11,9 +11,11 @@ use milena_cluster::wire::{BadQuorumResponse, WireMessage};
 use milena_protocol::ids::NodeId;
 use milena_replication::peers::is_refused;
 use milena_replication::peers::release_of;
+use milena_runtime::system::tasks;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, timeout};
 
+use super::claim::{WATCH_INTERVAL, watch_address};
 use super::outbound_request::{OutboundRequest, SenderContext};
 
 /// How many times a lost member's address is probed: an exiting process does not close all its
@@ -40,11 +42,13 @@ pub(super) struct PeerSender {
     context: SenderContext,
     connection: Option<Connection>,
     connected_at: Instant,
+    /// When it last began to watch the address of the member.
+    watched_at: Option<Instant>,
 }
 
 impl PeerSender {
     pub(super) fn new(context: SenderContext) -> Self {
-        Self { context, connection: None, connected_at: Instant::now() }
+        Self { context, connection: None, connected_at: Instant::now(), watched_at: None }
     }
 
     /// Sends requests until the queue is closed.
@@ -73,11 +77,24 @@ impl PeerSender {
                     debug!(node = outbound.to.0, %error, "a quorum member did not respond");
                     self.connection = None;
                     self.context.inbox.on_no_response(outbound.to, outbound.correlation);
+                    if self.context.dialer.is_barred(&outbound.address) {
+                        continue;
+                    }
+                    self.watch_for_founder(&outbound);
                     // At an address that nothing responds to, each probe would take this long.
                     let limit = self.context.dialer.timeout();
                     let _ = timeout(limit, self.report_if_ended(&outbound, &error)).await;
                 }
             }
+        }
+    }
+
+    fn watch_for_founder(&mut self, outbound: &OutboundRequest) {
+        let is_due = self.watched_at.is_none_or(|at| at.elapsed() >= WATCH_INTERVAL);
+        if is_due && outbound.to > NodeId::NONE {
+            self.watched_at = Some(Instant::now());
+            let address = outbound.address.clone();
+            tasks::spawn(watch_address(self.context.clone(), outbound.to, address));
         }
     }
 

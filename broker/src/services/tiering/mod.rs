@@ -61,6 +61,7 @@ mod upload;
 mod visibility;
 
 pub use driver::{drive_partitions, spawn_jobs};
+pub use origin::mark_as_copy;
 pub use planted::TieringBug;
 pub use reader::{RemoteRead, TieredSlice};
 pub use report::{TierSources, tier_problems, tier_report};

@@ -70,6 +70,19 @@ impl Identity {
     }
 }
 
+/// Makes the directory of a stopped node count as a copy, even if it is mounted at the original's
+/// path. Blocks.
+///
+/// # Errors
+/// When its file `bucket-writer` cannot be replaced.
+pub fn mark_as_copy(directory: &Path) -> io::Result<()> {
+    let file = directory.join(FILE_NAME);
+    // Without the file it has had no bucket, and with a damaged one it counts as a copy.
+    let Ok(stored) = Identity::read(&file) else { return Ok(()) };
+    let copy = Identity { path: String::new(), token_ids: Vec::new(), ..stored };
+    private_file::replace(&file, &serde_json::to_string(&copy)?)
+}
+
 /// Whether this node's data directory may write to the bucket.
 #[derive(Debug)]
 pub(super) struct DirectoryOrigin {

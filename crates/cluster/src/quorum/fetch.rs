@@ -16,6 +16,7 @@ use super::message::{
     BeginQuorumEpochRequest, CorrelationId, FetchRequest, QuorumDescription, QuorumFetchResult,
     QuorumMessage, QuorumRequest, QuorumResponse, ReplicaDescription, ResponseBody,
 };
+use super::recovery::is_recovered_between;
 use super::roles::QuorumRole;
 use super::rules::QuorumRules;
 use crate::time::{ClockReading, MonotonicTime};
@@ -423,12 +424,19 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// Truncates records that the leader does not have. The leader has every committed record, so a
-    /// truncation below the high watermark would be a bug that loses data: the process stops.
+    /// Truncates records that the leader does not have. The leader has every committed record,
+    /// unless the quorum was recovered. Any other truncation below the high watermark would be a
+    /// bug that loses data: the process stops.
     fn truncate_diverging_log(&mut self, leader: EpochEnd, outputs: &mut Vec<QuorumOutput>) {
         let Some(end_offset) = self.log.divergence(leader) else {
             return;
         };
+        if Some(end_offset) < self.high_watermark
+            && is_recovered_between(self.log.last_epoch(), self.epoch())
+        {
+            self.is_ousted = true;
+            return;
+        }
         assert!(Some(end_offset) >= self.high_watermark, "truncation below the high watermark");
         self.log.truncate(end_offset);
         self.voters.truncate(end_offset);

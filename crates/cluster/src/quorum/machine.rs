@@ -72,6 +72,7 @@ pub struct QuorumParticipant<R> {
     /// The last high watermark that a leader reported, which may be beyond this member's log.
     pub(super) leader_high_watermark: Option<Offset>,
     pub(super) incomplete: Option<IncompleteVoter>,
+    pub(super) is_ousted: bool,
     installing: Option<SnapshotId>,
     next_correlation: u64,
     rules: PhantomData<R>,
@@ -111,6 +112,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             candidate_logs: BTreeMap::new(),
             leader_high_watermark: None,
             incomplete: None,
+            is_ousted: false,
             installing: None,
             next_correlation,
             rules: PhantomData,
@@ -188,6 +190,12 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     /// `kraft.version` and voters at an end offset, for a snapshot that ends there.
     pub fn membership_at(&self, end_offset: Offset) -> QuorumMembership {
         self.voters.at(end_offset)
+    }
+
+    /// Whether this member has committed records that a recovery of the quorum gave up. It cannot
+    /// follow the leader, and its node must leave the cluster.
+    pub fn is_ousted(&self) -> bool {
+        self.is_ousted
     }
 
     pub fn is_voter(&self) -> bool {

@@ -224,15 +224,16 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     pub(super) fn update_voter(&mut self, now: ClockReading, outputs: &mut Vec<QuorumOutput>) {
         let known = self.voters().voter(self.me.key.id);
         let is_stale = known.is_some_and(|known| known.key == self.me.key && *known != self.me);
-        if !is_stale || self.kraft_version() < DYNAMIC_VOTERS || self.update_voter_at > now.instant
-        {
+        if !is_stale || self.kraft_version() < DYNAMIC_VOTERS {
             return;
         }
         if self.check_change().is_ok() {
             let voters = self.voters().with(self.me.clone());
             return self.append(now, BatchContent::Voters(voters), outputs);
         }
-        let Some(leader) = self.leader().filter(|leader| *leader != self.me.key.id) else {
+        let is_due = self.update_voter_at <= now.instant;
+        let Some(leader) = self.leader().filter(|leader| is_due && *leader != self.me.key.id)
+        else {
             return;
         };
         self.update_voter_at = now.instant.plus(self.timing.request_timeout);

@@ -19,6 +19,7 @@ mod lost_records;
 mod machine;
 mod membership;
 mod message;
+mod recovery;
 mod retention;
 mod roles;
 mod rules;
@@ -43,6 +44,7 @@ pub use message::{
     QuorumResponse, RemoveVoterRequest, ReplicaDescription, ResponseBody, SnapshotChunk,
     SnapshotId, UpdateVoterRequest, VoteRequest,
 };
+pub use recovery::recovery_epoch;
 pub use retention::{SnapshotRetention, StoredSnapshot};
 pub use roles::QuorumRole;
 pub use rules::{KraftRules, LogEnd, QuorumRules};

@@ -63,3 +63,33 @@ fn nothing_commits_before_it_is_flushed_in_the_own_epoch() {
     assert_eq!(flushed(&mut quorum, 99), [QuorumOutput::Commit(Offset(13))]);
     assert!(flushed(&mut quorum, 12).is_empty());
 }
+
+/// The voters that a recovery gave up may have led and committed since.
+#[test]
+fn a_member_that_committed_what_a_recovery_gave_up_keeps_its_log() {
+    let mut quorum = restored(10, 3);
+    step(&mut quorum, QuorumInput::Tick);
+    flushed(&mut quorum, 11);
+    let (leader, epoch) = (NodeId(2), recovery_epoch(LeaderEpoch(3)).unwrap());
+    let voter = ReplicaKey { id: NodeId(1), directory_id: Uuid::ZERO };
+    let notice = BeginQuorumEpochRequest { voter, leader, epoch, endpoints: Vec::new() };
+    let from_leader = |correlation, message| {
+        QuorumInput::Receive(QuorumEnvelope { peer: leader, correlation, message })
+    };
+    let notice = QuorumMessage::Request(QuorumRequest::BeginQuorumEpoch(notice));
+    let outputs = step(&mut quorum, from_leader(CorrelationId(0), notice));
+    let Some(QuorumOutput::Send(fetch)) = outputs.last() else { panic!("{outputs:?}") };
+    assert!(!quorum.is_ousted());
+
+    let diverging = QuorumFetchResult::Diverging { epoch: LeaderEpoch(3), end_offset: Offset(10) };
+    let response = QuorumMessage::Response(QuorumResponse {
+        error: milena_protocol::error_code::ErrorCode::NONE,
+        epoch,
+        leader,
+        leader_endpoints: Vec::new(),
+        body: ResponseBody::Fetch(diverging),
+    });
+    step(&mut quorum, from_leader(fetch.correlation, response));
+    assert!(quorum.is_ousted());
+    assert_eq!(quorum.log_end_offset(), Offset(11));
+}

@@ -6,6 +6,7 @@ use std::time::Duration;
 use milena_auth::node_certificate::NodeCertificate;
 use milena_client::connection::{Connection, ConnectionOptions, Transport};
 use milena_client::error::ClientError;
+use milena_cluster::identity::AddressBar;
 use milena_cluster::liveness::is_demotion_enabled;
 use milena_cluster::metadata::image::METADATA_VERSION;
 use milena_cluster::quorum::ReplicaKey;
@@ -40,6 +41,7 @@ pub struct NodeDialer {
     wrong_peers: Arc<Mutex<LogSuppressor>>,
     /// The nodes of a secure cluster; `None` in other clusters.
     nodes: Option<Arc<NodeDirectory>>,
+    barred: Arc<Mutex<AddressBar>>,
 }
 
 impl NodeDialer {
@@ -52,7 +54,19 @@ impl NodeDialer {
             cluster_id: config.cluster_id.as_deref().map(Arc::from),
             wrong_peers: Arc::default(),
             nodes: config.secure.as_ref().map(|_| config.nodes.clone()),
+            barred: Arc::clone(&config.quorum.barred),
         }
+    }
+
+    /// Returns a dialer that also connects to barred addresses, to find out what runs there.
+    #[must_use]
+    pub fn without_bar(self) -> Self {
+        Self { barred: Arc::default(), ..self }
+    }
+
+    /// Whether this node has moved, and must not connect to the address.
+    pub fn is_barred(&self, address: &str) -> bool {
+        self.barred.lock().covers(address)
     }
 
     /// Returns a dialer for the same purpose that authenticates as on the controllers' listener.
@@ -101,6 +115,10 @@ impl NodeDialer {
     /// As [`NodeDialer::dial`], for a caller that only needs to know the node's release.
     #[expect(clippy::disallowed_methods, reason = "this is the place that opens connections")]
     pub async fn dial_any_release(&self, address: &str) -> Result<Connection, ClientError> {
+        if self.is_barred(address) {
+            let why = "this node has moved, and does not connect to former addresses".to_owned();
+            return Err(ClientError::Unreachable { tried: vec![(address.to_owned(), why)] });
+        }
         let mut options = self.options.clone();
         options.connect_timeout = options.connect_timeout.min(self.connect_timeouts.next(address));
         let opened = if self.fails_early {

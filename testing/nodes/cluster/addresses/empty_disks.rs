@@ -1,7 +1,5 @@
 //! A voter of `controller.quorum.voters` restarts on an empty disk.
 
-use std::fs;
-
 use milena_harness::command::CommandLine;
 use milena_harness::process::cluster::voters_setting;
 
@@ -21,11 +19,7 @@ fn replace_disk(prepare: impl Fn(&Node)) {
     let node = &mut nodes[id - 1];
     node.lose_disk();
     node.start(&words(id, node));
-    let properties = fs::read_to_string(node.data().join("meta.properties")).unwrap();
-    let directory = properties.lines().find_map(|line| line.strip_prefix("directory.id=")).unwrap();
-    node.until_output("cluster voters", |table| {
-        table.lines().any(|row| row.contains(directory) && !row.contains("observer"))
-    });
+    node.until_votes();
 }
 
 #[test]

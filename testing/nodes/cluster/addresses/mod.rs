@@ -2,8 +2,10 @@
 
 mod clients;
 mod containers;
+mod copies;
 mod empty_disks;
 mod moves;
 mod name;
 mod node;
+mod second_cluster;
 mod swaps;

@@ -118,6 +118,34 @@ impl Node {
         fs::remove_dir_all(before).unwrap();
     }
 
+    /// Returns a node at other ports, with a copy of this stopped node's data.
+    pub fn copy(&self) -> Self {
+        let copy = Self::new();
+        let _ = fs::remove_file(self.data().join("debug.sock"));
+        copy_directory(&self.data(), &copy.data());
+        copy
+    }
+
+    /// Waits until the node exits, and returns its exit code and its log.
+    pub fn until_exit(&mut self) -> (Option<i32>, String) {
+        let mut child = self.child.take().unwrap();
+        (child.exit_code(), child.stderr())
+    }
+
+    /// Waits until the node exits with an error, and returns its log.
+    pub fn until_refused(&mut self) -> String {
+        self.child.take().unwrap().error()
+    }
+
+    /// Waits until the leader lists the node's current directory as a voter.
+    pub fn until_votes(&self) {
+        let properties = fs::read_to_string(self.data().join("meta.properties")).unwrap();
+        let id = properties.lines().find_map(|line| line.strip_prefix("directory.id=")).unwrap();
+        self.until_output("cluster voters", |table| {
+            table.lines().any(|row| row.contains(id) && !row.contains("observer"))
+        });
+    }
+
     pub fn lose_disk(&mut self) {
         self.kill();
         fs::remove_dir_all(self.data()).unwrap();
