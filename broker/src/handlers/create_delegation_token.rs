@@ -18,20 +18,31 @@ use milena_runtime::security::{AclOperation, AclResource, Principal};
 use milena_runtime::system::entropy::new_uuid;
 
 use crate::broker::Broker;
+use crate::request_steps::token_origin::TokenOrigin;
 use crate::request_steps::{client_change, forward};
 
 /// The type of the principals that may renew tokens.
 const USER: &str = "User";
 /// Stands for the times of a token that was not created.
 const NO_TIME: Timestamp = Timestamp(-1);
+/// The first version that can carry the origin to the controller.
+const TAGGED_VERSION: i16 = 2;
 /// How long the response waits for a new token to appear in this node's metadata.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn handle(
     broker: Arc<Broker>,
-    context: RequestContext,
-    request: CreateDelegationTokenRequest,
+    mut context: RequestContext,
+    mut request: CreateDelegationTokenRequest,
 ) -> CreateDelegationTokenResponse {
+    if !context.peer.is_forwarded {
+        let Some(origin) = TokenOrigin::encode(&broker, &context.peer) else {
+            let error_code = ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED;
+            return CreateDelegationTokenResponse { error_code, ..Default::default() };
+        };
+        request.origin = origin;
+        context.version = context.version.max(TAGGED_VERSION);
+    }
     let is_of_session = context.peer.session.is_some() && !context.peer.is_forwarded;
     let response = forward::forward_to_controller(broker.clone(), context, request, decide).await;
     if !is_of_session || !response.error_code.is_none() {
@@ -114,6 +125,7 @@ async fn create(
         requester: requester.principal.to_string().into(),
         renewers: renewers.map(|it| format!("{USER}:{}", it.principal_name).into()).collect(),
         max_lifetime: max_lifetime.map(Duration::from_millis),
+        origin: request.origin.detach(),
     };
     let decided = client_change::decide(broker, context, |controller, now| {
         controller.create_token(now, token)

@@ -1,32 +1,38 @@
-//! Expires the delegation tokens that have outlived the password behind them.
+//! Expires the delegation tokens that have outlived the credential behind them.
 //!
-//! The controller removes tokens together with the password. This job covers the rest: an active
-//! controller of Apache Kafka, more tokens than one change can remove, and stored tokens whose user
-//! was removed without them.
+//! The controller removes tokens together with a SCRAM password. This job covers the rest: other
+//! credentials, the permission to create tokens for others, an active controller of Apache Kafka,
+//! more tokens than one change can remove, and stored tokens whose user was removed without them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use milena_auth::sasl::token::TokenKey;
-use milena_cluster::controller::tokens::{orphaned_tokens, tokens_of_unknown_users};
+use milena_cluster::controller::tokens::{OriginWatch, orphaned_tokens, tokens_of_unknown_users};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::expire_delegation_token::ExpireDelegationTokenRequest;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Timestamp;
 use milena_protocol::message::Message;
 use milena_runtime::config::{Config, NODE_LISTENER};
 use milena_runtime::jobs::{Failure, Job, JobError, JobSpec, Step, Wake};
 use milena_runtime::request::{ConnectionPeer, ListenerScope, RequestContext};
 use milena_runtime::security::Principal;
 use milena_runtime::security::sasl::SaslMechanism;
+use milena_runtime::system::clock::WallClock;
 
 use crate::broker::Broker;
 use crate::handlers::change_delegation_token;
 use crate::request_steps::forward::forward_to_controller;
+use crate::request_steps::token_origin::TokenOrigin;
 
 /// How often a secure node checks whether it has recovered a lost key.
 const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the tokens are compared with the truststores and key sets.
+const ORIGIN_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Starts the job, unless delegation tokens are disabled.
 pub fn spawn_job(broker: &Arc<Broker>) {
@@ -38,7 +44,8 @@ pub fn spawn_job(broker: &Arc<Broker>) {
         let is_node = |name: &str| Principal::parse(name).is_some_and(|it| it.is_of_nodes());
         orphans = tokens_of_unknown_users(&seen, is_node);
     }
-    let job = TokenExpiry { broker: broker.clone(), seen, orphans };
+    let (origins, started_at) = (BTreeMap::new(), WallClock.now());
+    let job = TokenExpiry { broker: broker.clone(), seen, orphans, origins, started_at };
     broker.diagnostics.jobs.spawn(JobSpec::essential("token expiry"), Box::new(job));
 }
 
@@ -46,6 +53,9 @@ struct TokenExpiry {
     broker: Arc<Broker>,
     seen: Arc<MetadataImage>,
     orphans: Vec<Text>,
+    /// The origin of each token; `None` if it has none, or is among the orphans.
+    origins: BTreeMap<Text, Option<(TokenOrigin, OriginWatch)>>,
+    started_at: Timestamp,
 }
 
 impl Job for TokenExpiry {
@@ -54,6 +64,9 @@ impl Job for TokenExpiry {
     }
 
     fn pause(&self) -> Option<Duration> {
+        if self.origins.values().any(Option::is_some) {
+            return Some(ORIGIN_CHECK_INTERVAL);
+        }
         let lacks_key = self.broker.security.token_key.get().is_none();
         (lacks_key && !self.orphans.is_empty()).then_some(KEY_CHECK_INTERVAL)
     }
@@ -67,10 +80,31 @@ impl Job for TokenExpiry {
 }
 
 impl TokenExpiry {
+    /// Adds the tokens whose origin was revoked to the orphans.
+    fn check_origins(&mut self) {
+        self.origins.retain(|id, _| self.seen.token(id).is_some());
+        for token in self.seen.tokens() {
+            let watched = self.origins.entry(token.token_id.clone()).or_insert_with(|| {
+                let origin = TokenOrigin::of(token)?;
+                let is_known = origin.node == self.broker.node_id.0
+                    || origin.accepted_at_ms < self.started_at.0;
+                Some((origin, OriginWatch::new(is_known)))
+            });
+            let is_revoked = watched.as_mut().is_some_and(|(origin, watch)| {
+                origin.is_accepted(&self.broker, token).is_some_and(|it| watch.is_revoked(it))
+            });
+            if is_revoked {
+                *watched = None;
+                self.orphans.push(token.token_id.clone());
+            }
+        }
+    }
+
     async fn expire_orphans(&mut self) -> Result<(), JobError> {
         let image = self.broker.metadata.image_owned();
         self.orphans.extend(orphaned_tokens(&self.seen, &image));
         self.seen = image;
+        self.check_origins();
         // A lost key is among the warnings about the CA.
         let Some(key) = self.broker.security.token_key.get() else { return Ok(()) };
         let mut error = None;
@@ -83,7 +117,7 @@ impl TokenExpiry {
         }
         let Some(code) = error else { return Ok(()) };
         let cause = format!(
-            "cannot expire a delegation token whose user's password was removed ({code}); run \
+            "cannot expire a delegation token whose creator's access was revoked ({code}); run \
              `milena token expire`"
         );
         Err(Failure::new(&cause).into())
@@ -112,7 +146,7 @@ async fn expire(broker: &Arc<Broker>, key: &TokenKey, id: &Text) -> Result<(), E
     let decide = change_delegation_token::expire;
     match forward_to_controller(broker.clone(), context, request, decide).await.error_code {
         ErrorCode::NONE => {
-            info!(%owner, "expired a delegation token whose user's password was removed");
+            info!(%owner, "expired a delegation token whose creator's access was revoked");
             Ok(())
         }
         // Another node was faster, or its lifetime has ended.

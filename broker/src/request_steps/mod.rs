@@ -2,6 +2,7 @@
 //! and taking a change to the active controller.
 
 pub mod client_change;
+pub mod copy_grant;
 pub mod cordon;
 pub mod dead_letter_topic;
 pub mod described_groups;
@@ -12,4 +13,5 @@ pub mod leader_hint;
 pub mod resolve;
 pub mod schedule_target;
 pub mod throttle;
+pub mod token_origin;
 pub mod transactions;

@@ -75,6 +75,7 @@ impl Admin {
             owner_principal_name: owner.map(Into::into),
             renewers: renewers.iter().map(renewer).collect(),
             max_lifetime_ms: max_lifetime.map_or(-1, milliseconds),
+            ..Default::default()
         };
         let response = self.client.ask_controller(&request).await?;
         Refused::check(response.error_code, None)

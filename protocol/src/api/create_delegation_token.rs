@@ -19,6 +19,8 @@ message! {
         renewers: Vec<CreateDelegationTokenRenewer> [0..],
         /// The maximum lifetime of the token in milliseconds, or −1 for the broker's limit.
         max_lifetime_ms: i64 [0..],
+        /// Set by the node that forwards the request: how its client has authenticated.
+        origin: Text [2.., tag 10000],
     }
 
     /// A principal that may renew.

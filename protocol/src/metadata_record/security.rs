@@ -62,6 +62,9 @@ message! {
         /// When it expires.
         expiration_timestamp: Timestamp [0..],
         token_id: Text [0..],
+        /// How the requester had authenticated, in JSON; empty if that is unknown. Apache Kafka
+        /// skips this field.
+        origin: Text [0.., tag 10000],
     }
 
     /// Removes a delegation token.

@@ -40,6 +40,8 @@ pub struct NewToken {
     pub renewers: Vec<Text>,
     /// The maximum lifetime including renewals, or `None` for the configured one.
     pub max_lifetime: Option<Duration>,
+    /// How the requester has authenticated. Brokers expire the token when that is revoked.
+    pub origin: Text,
 }
 
 pub type TokenDecision = ControllerDecision<Result<DelegationTokenRecord, ControllerError>>;
@@ -77,6 +79,28 @@ pub fn tokens_of_unknown_users(image: &MetadataImage, is_node: impl Fn(&str) -> 
     image.tokens().filter(is_unknown).map(|token| token.token_id.clone()).collect()
 }
 
+/// What a node has seen of the credentials with which a token was created.
+///
+/// Nodes get a new CA, signing key or PLAIN password at different times. So a node that rejects
+/// the credentials may merely not know them yet.
+#[derive(Clone, Copy, Debug)]
+pub struct OriginWatch {
+    is_known: bool,
+}
+
+impl OriginWatch {
+    /// `is_known` says that this node has accepted them, or read its files only after another did.
+    pub fn new(is_known: bool) -> Self {
+        Self { is_known }
+    }
+
+    /// Takes whether the node accepts the credentials now, and returns whether they were revoked.
+    pub fn is_revoked(&mut self, is_accepted: bool) -> bool {
+        self.is_known |= is_accepted;
+        self.is_known && !is_accepted
+    }
+}
+
 impl Controller {
     pub fn create_token(&self, now: Timestamp, token: NewToken) -> TokenDecision {
         if self.image.metadata_version() < MINIMUM_METADATA_VERSION {
@@ -95,6 +119,7 @@ impl Controller {
             max_timestamp,
             expiration_timestamp: self.renewed(now, None).min(max_timestamp),
             token_id: token.id,
+            origin: token.origin,
         })
     }
 
@@ -242,6 +267,7 @@ mod tests {
                 requester: ALICE.into(),
                 renewers: vec!["User:bob".into()],
                 max_lifetime,
+                origin: Text::default(),
             };
             let created = new.0.create_token(Timestamp(0), token);
             new.apply(created).unwrap();
@@ -334,6 +360,13 @@ mod tests {
             assert_eq!(orphans.len(), usize::from(is_revoked), "{change:?}");
             assert_eq!(removals.len(), usize::from(is_revoked), "{change:?}");
         }
+    }
+
+    #[test]
+    fn credentials_that_a_node_does_not_know_yet_are_not_revoked() {
+        let mut watch = OriginWatch::new(false);
+        assert_eq!([false, true, false].map(|it| watch.is_revoked(it)), [false, false, true]);
+        assert!(OriginWatch::new(true).is_revoked(false));
     }
 
     #[test]

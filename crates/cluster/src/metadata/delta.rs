@@ -284,6 +284,7 @@ impl MetadataImage {
                     requester: record.requester.detach(),
                     renewers: record.renewers.iter().map(Text::detach).collect(),
                     token_id: record.token_id.detach(),
+                    origin: record.origin.detach(),
                     ..*record
                 };
                 self.tokens.insert(token.token_id.clone(), Arc::new(token));

@@ -6,6 +6,7 @@ use std::time::UNIX_EPOCH;
 
 use milena_auth::rustls::pki_types::CertificateDer;
 use milena_auth::tls::Validity;
+use milena_auth::token::SigningKeyId;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::{SecretBytes, Text};
 use milena_protocol::ids::Timestamp;
@@ -31,11 +32,14 @@ pub enum Credential {
     BearerToken {
         /// When the token expires.
         expires_at: Timestamp,
+        signing_key: Option<SigningKeyId>,
         /// Whether the current key set accepts it.
         check: CredentialCheck,
     },
     /// A client's certificate chain.
     Certificate {
+        /// The certificates as the client sent them, leaf first.
+        chain: Vec<CertificateDer<'static>>,
         /// When the first certificate of the chain expires.
         expires_at: Option<Timestamp>,
         /// Whether the current truststore and CRLs accept it.
@@ -73,7 +77,7 @@ pub(super) enum CredentialStatus {
 
 impl CredentialKind {
     /// The kinds that a SASL exchange can result in.
-    pub(super) const SASL: [Self; 3] = [Self::Password, Self::DelegationToken, Self::BearerToken];
+    pub const SASL: [Self; 3] = [Self::Password, Self::DelegationToken, Self::BearerToken];
     /// The kinds that a TLS handshake can result in.
     pub(super) const TLS: [Self; 2] = [Self::Certificate, Self::Node];
 }
@@ -96,13 +100,18 @@ impl Credential {
         Self::Password { user: user.into(), stored_keys: vec![stored_key.to_vec().into()] }
     }
 
-    /// A certificate chain, leaf first, that is valid until it expires or `check` rejects it.
-    pub fn certificate(chain: &[CertificateDer<'_>], check: CredentialCheck) -> Self {
-        let expires_at = Validity::of_chain(chain).map(|validity| {
+    /// A certificate chain, leaf first, that is valid until its certificates in `path` expire or
+    /// `check` rejects it.
+    pub fn certificate(
+        chain: &[CertificateDer<'static>],
+        path: &[CertificateDer<'_>],
+        check: CredentialCheck,
+    ) -> Self {
+        let expires_at = Validity::of_chain(path).map(|validity| {
             let since_epoch = validity.ends_at.duration_since(UNIX_EPOCH).unwrap_or_default();
             Timestamp(i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX))
         });
-        Self::Certificate { expires_at, check }
+        Self::Certificate { chain: chain.to_vec(), expires_at, check }
     }
 
     pub fn kind(&self) -> CredentialKind {
@@ -125,8 +134,8 @@ impl Credential {
                 let token = image.token(id);
                 (token.is_some(), token.map(|it| it.expiration_timestamp.min(it.max_timestamp)))
             }
-            Self::BearerToken { expires_at, check } => (check(image), Some(*expires_at)),
-            Self::Certificate { expires_at, check } => (check(image), *expires_at),
+            Self::BearerToken { expires_at, check, .. } => (check(image), Some(*expires_at)),
+            Self::Certificate { expires_at, check, .. } => (check(image), *expires_at),
             Self::Node { check } => (check(image), None),
         };
         if is_valid { CredentialStatus::ValidUntil(expires_at) } else { CredentialStatus::Revoked }

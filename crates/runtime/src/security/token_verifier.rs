@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select_ok;
-use milena_auth::token::{KeySet, KeySetSchedule, TokenError, TokenOwner, TokenRules};
+use milena_auth::token::{
+    KeySet, KeySetSchedule, SigningKeyId, TokenError, TokenOwner, TokenRules,
+};
 use milena_protocol::ids::Timestamp;
 use milena_reports::health::ProblemKind;
 use parking_lot::Mutex;
@@ -31,6 +33,8 @@ const FILE_INTERVAL: Duration = Duration::from_millis(500);
 /// The rules for tokens, with the key set that verifies their signatures.
 pub struct TokenVerifier {
     rules: TokenRules,
+    /// Whether no token may have this user name.
+    is_reserved: fn(&str) -> bool,
     source: KeySetSource,
     /// Notifies only when the keys differ from the previous ones.
     keys: watch::Sender<KeySet>,
@@ -62,6 +66,7 @@ impl TokenVerifier {
         };
         Self {
             rules,
+            is_reserved: |_| false,
             source,
             keys: watch::Sender::default(),
             last_fetch: watch::Sender::default(),
@@ -69,6 +74,18 @@ impl TokenVerifier {
             created_at: Instant::now(),
             demand: Arc::default(),
         }
+    }
+
+    /// Also rejects the tokens of the users for whom `is_reserved` holds.
+    #[must_use]
+    pub fn reserving(self, is_reserved: fn(&str) -> bool) -> Self {
+        Self { is_reserved, ..self }
+    }
+
+    /// Whether the provider still publishes a key; `None` until the key set has been fetched.
+    pub fn has_key(&self, key: &SigningKeyId) -> Option<bool> {
+        let is_fetched = *self.last_fetch.borrow() > 0;
+        is_fetched.then(|| self.keys.borrow().contains(key))
     }
 
     /// Validates a token. If the key set lacks its key, this waits a few seconds for a new key set:
@@ -124,6 +141,12 @@ impl TokenVerifier {
         if super::principal::Principal::user(&owner.name).is_of_nodes() {
             return Err(TokenError::Claim("the token's subject is reserved for nodes"));
         }
+        if (self.is_reserved)(&owner.name) {
+            return Err(TokenError::Claim(
+                "the token's subject is the built-in super user; list that user in super.users to \
+                 allow this",
+            ));
+        }
         Ok(owner)
     }
 
@@ -133,6 +156,7 @@ impl TokenVerifier {
         let (keys, signing_key) = (self.keys.subscribe(), owner.signing_key);
         Credential::BearerToken {
             expires_at: Timestamp(owner.valid_until_ms),
+            signing_key,
             check: Arc::new(move |_| signing_key.is_some_and(|key| keys.borrow().contains(&key))),
         }
     }

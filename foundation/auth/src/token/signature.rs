@@ -84,7 +84,7 @@ pub(super) enum PublicKey {
 
 /// Identifies a signing key by its key material, so a new key under an old `kid` has a new id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct SigningKeyId([u8; 32]);
+pub struct SigningKeyId(pub [u8; 32]);
 
 impl PublicKey {
     pub(super) fn id(&self) -> SigningKeyId {

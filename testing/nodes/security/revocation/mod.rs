@@ -7,5 +7,6 @@ mod matrix;
 mod node_removal;
 mod reauthentication;
 mod servers;
+mod token_origins;
 mod ways;
 pub mod wire;

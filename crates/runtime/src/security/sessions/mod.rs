@@ -231,6 +231,14 @@ impl Session {
         SessionWatch::new(self.state.clone())
     }
 
+    /// The credentials that a client has authenticated with.
+    pub fn credentials(&self) -> Vec<Arc<Credential>> {
+        let registry = self.sessions.registry.lock();
+        let kinds = CredentialKind::SASL.into_iter().chain(CredentialKind::TLS);
+        let entries = kinds.filter_map(|kind| registry.entries.get(&(kind, self.id)));
+        entries.map(|entry| entry.credential.clone()).collect()
+    }
+
     /// Replaces the SASL credential after a re-authentication, which resumes a session whose bearer
     /// token had expired.
     pub fn reauthenticate(&self, credential: Credential) {

@@ -27,7 +27,7 @@ fn password(stored_key: &[u8]) -> MetadataRecord {
 }
 
 fn bearer_token(expires_at: Timestamp) -> Credential {
-    Credential::BearerToken { expires_at, check: Arc::new(|_| true) }
+    Credential::BearerToken { expires_at, signing_key: None, check: Arc::new(|_| true) }
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn reauthentication_does_not_revive_a_revoked_certificate() {
     let (sessions, is_trusted) = (Arc::<Sessions>::default(), Arc::new(AtomicBool::new(true)));
     let trust = is_trusted.clone();
     let check = Arc::new(move |_: &MetadataImage| trust.load(Ordering::Relaxed));
-    let certificate = Credential::Certificate { expires_at: None, check };
+    let certificate = Credential::Certificate { chain: Vec::new(), expires_at: None, check };
     let session = sessions.open([certificate, bearer_token(Timestamp(0))]).unwrap();
     assert_eq!(session.end(), Some(SessionEnd::Expired(CredentialKind::BearerToken)));
     is_trusted.store(false, Ordering::Relaxed);
