@@ -103,10 +103,14 @@ async fn decide(
         (ConfigResource { kind, name }, configs.collect())
     };
     let wanted = request.resources.into_iter().map(replacement).collect();
-    let results =
-        alter_authorized(&broker, &context, wanted, setting, move |controller, wanted| {
-            controller.replace_configs(&wanted, validate_only)
-        });
+    let results = alter_authorized(
+        &broker,
+        &context,
+        wanted,
+        setting,
+        validate_only,
+        move |controller, wanted| controller.replace_configs(&wanted, validate_only),
+    );
     let responses = results.await.into_iter().map(|(resource, error_code, error_message)| {
         AlterConfigsResourceResponse {
             error_code,

@@ -11,6 +11,7 @@ use milena_cluster::configs::ConfigDescription;
 use milena_cluster::controller::topics::{CreatedTopic, NewTopic};
 use milena_cluster::controller::{ControllerDecision, ControllerError};
 use milena_cluster::coordinator::placement::coordinator_topic_id;
+use milena_cluster::copy_grants::{enabled_copies, grant_records};
 use milena_cluster::metadata::image::{ConfigResource, INTERNAL_TOPICS};
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::create_topics::{
@@ -26,7 +27,9 @@ use milena_runtime::security::{AclOperation, AclResource};
 use milena_runtime::system::entropy::new_uuid;
 
 use crate::broker::Broker;
-use crate::request_steps::{client_change, forward, resolve, schedule_target, throttle};
+use crate::request_steps::{
+    client_change, copy_grant, forward, resolve, schedule_target, throttle,
+};
 
 /// Creates topics, or only checks whether that is possible.
 pub async fn handle(
@@ -97,9 +100,16 @@ async fn decide(
     let keys = new.iter().flat_map(|topic| &topic.configs).map(|(name, _)| &**name);
     let without_effect = ConfigWarning::without_effect(ConfigResource::TOPIC, keys);
     let mutations = broker.limits.quotas().mutations(&context, context.version >= 6);
+    let grantor = copy_grant::grantor(&broker, &context);
     let decided = client_change::decide(&broker, &context, move |controller, _| {
-        let (ControllerDecision { records, response }, wait) =
+        let (ControllerDecision { mut records, response }, wait) =
             mutations.spend(|quota| controller.create_topics_within(&new, validate_only, quota));
+        let created = new.iter().zip(&response).filter(|(_, it)| it.is_ok() && !validate_only);
+        let copies = Vec::from_iter(created.filter_map(|(topic, _)| {
+            let settings = topic.configs.iter().map(|(key, value)| (&**key, value.as_deref()));
+            enabled_copies(controller.image(), (ConfigResource::TOPIC, &topic.name), settings)
+        }));
+        records.extend(grant_records(controller.image(), grantor.as_ref(), &copies));
         let describe = |(result, topic): (Result<_, _>, &NewTopic)| {
             let described = result.is_ok().then(|| controller.describe_new_topic(topic));
             (result, described.unwrap_or_default())

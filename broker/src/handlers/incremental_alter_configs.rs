@@ -11,6 +11,7 @@ use std::sync::Arc;
 use milena_cluster::configs::{broker_keys, elements};
 use milena_cluster::controller::alter_configs::{ConfigAlteration, ConfigOperation as Change};
 use milena_cluster::controller::{Controller, ControllerDecision, ControllerError};
+use milena_cluster::copy_grants::{enabled_copies, grant_records};
 use milena_cluster::metadata::image::ConfigResource;
 use milena_protocol::api::incremental_alter_configs::{
     IncrementalAlterConfigsConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
@@ -28,7 +29,7 @@ use milena_runtime::telemetry::broker_loggers::{self, BROKER_LOGGER};
 use crate::broker::Broker;
 use crate::request_steps::cordon::{CordonChange, is_this_broker};
 use crate::request_steps::dead_letter_topic::DeadLetterCheck;
-use crate::request_steps::{client_change, forward, schedule_target};
+use crate::request_steps::{client_change, copy_grant, forward, schedule_target};
 use crate::services::ca::certificates::reload_on_request;
 
 /// Changes configurations. If one change to a resource is rejected, that resource stays unchanged.
@@ -259,13 +260,19 @@ async fn decide(
         (ConfigResource { kind, name }, resource.configs.into_iter().map(change).collect())
     };
     let wanted = request.resources.into_iter().map(alteration).collect();
-    let results =
-        alter_authorized(&broker, &context, wanted, setting, move |controller, wanted| {
+    let results = alter_authorized(
+        &broker,
+        &context,
+        wanted,
+        setting,
+        validate_only,
+        move |controller, wanted| {
             let wanted = wanted
                 .into_iter()
                 .map(|(resource, changes)| ConfigAlteration { resource, changes });
             controller.incremental_alter_configs(&wanted.collect::<Vec<_>>(), validate_only)
-        });
+        },
+    );
     let responses: Vec<_> = results
         .await
         .into_iter()
@@ -295,6 +302,7 @@ pub(super) async fn alter_authorized<C: Send + 'static>(
     context: &RequestContext,
     mut wanted: ResourceChanges<C>,
     setting: fn(&C) -> (&str, Option<&str>),
+    validate_only: bool,
     decide: impl FnOnce(&Controller, ResourceChanges<C>) -> AlterDecision + Send + 'static,
 ) -> Vec<(ConfigResource, ErrorCode, Option<Text>)> {
     let mut results = Vec::with_capacity(wanted.len());
@@ -309,7 +317,20 @@ pub(super) async fn alter_authorized<C: Send + 'static>(
         results.push((resource.clone(), denied.unwrap_or(ErrorCode::NONE), message));
         denied.is_none()
     });
-    let decided = client_change::decide(broker, context, |it, _| decide(it, wanted)).await;
+    let grantor = copy_grant::grantor(broker, context);
+    let decided = client_change::decide(broker, context, move |controller, _| {
+        let image = controller.image();
+        let copies = Vec::from_iter(wanted.iter().map(|(resource, changes)| {
+            enabled_copies(image, (resource.kind, &resource.name), changes.iter().map(setting))
+        }));
+        let mut decision = decide(controller, wanted);
+        let is_stored = decision.response.iter().map(|result| result.is_ok() && !validate_only);
+        let copies = copies.into_iter().zip(is_stored);
+        let copies = Vec::from_iter(copies.filter_map(|(it, is_stored)| it.filter(|_| is_stored)));
+        decision.records.extend(grant_records(image, grantor.as_ref(), &copies));
+        decision
+    })
+    .await;
     let open = results.iter_mut().filter(|(_, code, _)| code.is_none());
     match decided {
         Err(error) => open.for_each(|(_, code, _)| *code = error),

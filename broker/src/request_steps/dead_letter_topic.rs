@@ -9,11 +9,7 @@ use std::time::Duration;
 
 use milena_client::ClientError;
 use milena_client::admin::Admin;
-use milena_cluster::configs::group_keys::{
-    ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE as COPY_RECORD,
-    ERRORS_DEADLETTERQUEUE_TOPIC_NAME as TOPIC_NAME,
-    MILENA_DEADLETTERQUEUE_COPY_HEADERS_ENABLE as COPY_HEADERS,
-};
+use milena_cluster::copy_grants::{EnabledCopies, enabled_copies};
 use milena_cluster::metadata::image::{ConfigResource, ZOOKEEPER_TOPIC};
 use milena_cluster::request_limits::MAX_CHANGES;
 use milena_protocol::codec::Text;
@@ -59,25 +55,8 @@ impl DeadLetterCheck {
             return None;
         }
         let image = broker.metadata.image_owned();
-        let mut target =
-            image.config_entry(kind, group, TOPIC_NAME.name()).unwrap_or("").to_owned();
-        let mut enabled = None;
-        for declaration in
-            [COPY_HEADERS.declaration, COPY_RECORD.declaration, TOPIC_NAME.declaration]
-        {
-            let Some((_, value)) = settings.iter().find(|it| it.0 == declaration.name) else {
-                continue;
-            };
-            // The controller stores this form, and rejects a value that has none.
-            let value = value.and_then(|it| declaration.parse(it).ok()).unwrap_or_default();
-            if !value.is_empty() && declaration.default != Some(&*value) {
-                enabled = Some(declaration.name);
-            }
-            if declaration.name == TOPIC_NAME.name() {
-                target = value.into_owned();
-            }
-        }
-        let key = enabled?;
+        let EnabledCopies { key, target, .. } =
+            enabled_copies(&image, (kind, group), settings.into_iter())?;
         if !broker.allows(context, AlterConfigs, Group(group)) {
             let code = ErrorCode::GROUP_AUTHORIZATION_FAILED;
             return Some((code, code.text().unwrap_or_default().into()));

@@ -11,6 +11,7 @@ pub fn unreadable_entries(image: &MetadataImage) -> Vec<UnreadableEntry> {
     crate::mirror::ledger::list_unreadable(image, &mut found);
     crate::balance::ledger::list_unreadable(image, &mut found);
     crate::tier::list_unreadable(image, &mut found);
+    crate::copy_grants::list_unreadable(image, &mut found);
     TrustRegistry::read(image).list_unreadable(&mut found);
     found
 }

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_cluster::copy_grants::check_dead_letters;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::share::letter_route::{
     DeadLetterRoute, DeadLetterRouteError, letter_route,
@@ -58,7 +59,13 @@ impl LiveSharePartition {
         &self,
         image: &MetadataImage,
     ) -> Result<Option<DeadLetterRoute>, DeadLetterRouteError> {
-        letter_route(&self.context().resolver(image), &self.key().group)
+        let (resolver, key) = (self.context().resolver(image), self.key());
+        let route = letter_route(&resolver, &key.group)?;
+        if let Some(source) = image.topic_by_id(key.topic_id).filter(|_| route.is_some()) {
+            check_dead_letters(&resolver, &key.group, source.name())
+                .map_err(DeadLetterRouteError::Denied)?;
+        }
+        Ok(route)
     }
 
     /// Returns the dead-letter route, or `None` if the group no longer uses dead letters. Waits for

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use milena_client::producer::Producer;
 use milena_cluster::configs::queues::{SCHEDULE_GROUP, schedule_sources, schedule_target};
+use milena_cluster::copy_grants::check_schedule;
 use milena_coordinators::share::partition::{
     AcknowledgeType, Acknowledgement, AcquireMode, AcquireRequest, AcquiredRange,
 };
@@ -80,6 +81,7 @@ impl ScheduleCopier {
             let mut before = std::mem::take(&mut routes);
             for source in sources.iter().filter_map(|name| image.topic(name)) {
                 let Some(route) = schedule_route(&image, source) else { continue };
+                let route = check_schedule(&context.resolver(&image), source.name()).and(route);
                 for (partition, _) in source.partitions().filter(|it| it.1.leader == context.node) {
                     let group = Text::from_static(SCHEDULE_GROUP);
                     let key = SharePartitionKey { group, topic_id: source.id(), partition };

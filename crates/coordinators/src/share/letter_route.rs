@@ -31,6 +31,8 @@ pub enum DeadLetterRouteError {
     Missing(Text),
     BadName(Text),
     NotEnabled(Text),
+    /// The user who has set the topic lacks a permission, which the text names.
+    Denied(String),
     /// The topic name lacks the prefix that the brokers require.
     WrongPrefix {
         topic: Text,
@@ -43,6 +45,7 @@ impl fmt::Display for DeadLetterRouteError {
         match self {
             Self::Missing(topic) => write!(f, "topic {topic} does not exist"),
             Self::BadName(topic) => write!(f, "{topic:?} is not a valid topic name"),
+            Self::Denied(why) => f.write_str(why),
             Self::NotEnabled(topic) => {
                 let name = topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name();
                 write!(f, "topic {topic} does not have {name}=true")

@@ -4,6 +4,7 @@ mod access_routes;
 mod audit_events;
 mod caller_fixture;
 mod console_identity;
+mod copy_grants;
 mod dead_letter_settings;
 mod http_routes;
 mod queue_routes;

@@ -7,7 +7,7 @@ use milena_auth::sasl::scram::ScramMechanism;
 use milena_cluster::authorization::Acl;
 use milena_cluster::configs::{self, HIDDEN};
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
-use milena_cluster::metadata::private::TRUST;
+use milena_cluster::metadata::private::{COPY_GRANTS, TRUST};
 use milena_protocol::acl::{AclPatternType, AclResourceType};
 use milena_protocol::ids::{PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::{ClientQuotaRecord, ConfigRecord, MetadataRecord};
@@ -83,6 +83,12 @@ fn change_in(
         MetadataRecord::Config(config) if TRUST.owns(config) => {
             let node = config.name.strip_prefix("node.").filter(|_| config.value.is_none())?;
             (format!("NODE:{node}"), "certificate revoked".to_owned())
+        }
+        // It accompanies the setting, and names the same client as the event.
+        MetadataRecord::Config(config)
+            if COPY_GRANTS.sibling(&config.resource_name).owns(config) =>
+        {
+            return None;
         }
         MetadataRecord::Config(config) => config_change(config),
         MetadataRecord::ClientQuota(quota) => quota_change(quota),
