@@ -40,6 +40,11 @@ impl fmt::Debug for Security {
 pub struct SecurityError(String);
 
 impl Security {
+    /// Whether connections authenticate with SASL.
+    pub fn has_login(&self) -> bool {
+        self.login.is_some()
+    }
+
     /// Reads `security.protocol`, `ssl.*` and `sasl.*` as Kafka's clients do. Other keys are left
     /// to others. Stores are PEM, PKCS12 or JKS; `milena.ssl.crl.location` names a file with
     /// revocation lists. Files are read here, once.

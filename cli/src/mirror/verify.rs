@@ -83,7 +83,19 @@ fn source_settings(arguments: &Verify, link: &LinkOptions) -> CliResult<ClientSe
             })?
         }
     };
-    // A file that names its brokers keeps its credentials from going to other ones.
+    // Whoever may change the link must not choose where the credentials of its file go.
+    let is_links_file = arguments.source_command_config.is_none() && link.config_file.is_some();
+    if is_links_file
+        && arguments.from.is_none()
+        && settings.bootstrap().is_none()
+        && settings.security().is_ok_and(|it| it.has_login())
+    {
+        return Err(CliError::Cannot(
+            "the link's file does not say which brokers its credentials are for; add \
+             bootstrap.servers to it"
+                .to_owned(),
+        ));
+    }
     let address = arguments.from.as_deref().or(settings.bootstrap()).unwrap_or(&link_address);
     let address = address.to_owned();
     settings.properties.insert(BOOTSTRAP_SERVERS.to_owned(), address);

@@ -80,6 +80,7 @@ class Source(Kafka):
         """Gives the destination the link's credentials, and returns the options that use them."""
         login = f'{SCRAM_MODULE} username="{LINK_USER}" password="{LINK_PASSWORD}";'
         properties = {
+            "bootstrap.servers": self.address("SECURE"),
             "security.protocol": "SASL_SSL",
             "sasl.mechanism": "SCRAM-SHA-512",
             "sasl.jaas.config": login,

@@ -92,9 +92,17 @@ fn read_security(directory: &Path, file: &str, bootstrap: &[String]) -> Result<S
         if let Some(other) = bootstrap.iter().find(|address| !is_listed(address)) {
             return Err(format!(
                 "{file} is for other brokers than {other}; add that address to its \
-                 bootstrap.servers, or remove that property"
+                 bootstrap.servers"
             ));
         }
     }
-    settings.security().map(Security::following_files).map_err(|error| error.to_string())
+    let security = settings.security().map_err(|error| error.to_string())?;
+    if security.has_login() && settings.bootstrap().is_none() {
+        return Err(format!(
+            "{file} does not say which brokers its credentials are for; if they are for this \
+             source, add bootstrap.servers={} to it on every broker",
+            bootstrap.join(",")
+        ));
+    }
+    Ok(security.following_files())
 }
