@@ -26,7 +26,7 @@ Examples:
     /// List users.
     #[command(after_help = "Example:\n  milena user list")]
     List(list::List),
-    /// Remove users, with their sessions and delegation tokens. Their ACLs and quotas stay.
+    /// Remove users, with their sessions, delegation tokens and permissions.
     #[command(after_help = "Example:\n  milena user remove alice")]
     Remove(remove::Remove),
     /// Change a user's password, which ends its sessions and delegation tokens.

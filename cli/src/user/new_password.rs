@@ -58,6 +58,10 @@ impl PasswordSource {
         if password.is_empty() {
             return Err(CliError::Cannot("nothing was changed: the password is empty".to_owned()));
         }
+        if self.password_file.is_some() {
+            text::check_new_password(&password)
+                .map_err(|why| CliError::Cannot(format!("nothing was changed: {why}")))?;
+        }
         Ok(NewPassword { password, is_generated: false })
     }
 }

@@ -31,6 +31,9 @@ pub struct Add {
 pub struct Change {
     /// The user whose password to change.
     name: String,
+    /// Also sets the password for this mechanism, if the user has none for it. Can be repeated.
+    #[arg(long, value_name = "MECHANISM", value_parser = parse_mechanism)]
+    mechanism: Vec<ScramMechanism>,
     #[command(flatten)]
     setting: PasswordSetting,
 }
@@ -69,12 +72,19 @@ pub fn add(arguments: &Add, out: &mut impl Write) -> CliResult {
 }
 
 pub fn change(arguments: &Change, out: &mut impl Write) -> CliResult {
-    let Change { name, setting } = arguments;
+    let Change { name, mechanism: added, setting } = arguments;
     setting.connect.run(async |admin| {
         let step =
             format!("`milena user list` shows the users, `milena user add {name}` adds this one");
         let mechanisms = users::existing_mechanisms(&admin, name, None).await;
-        let mechanisms = mechanisms.map_err(|error| CliError::from(error).with_next_step(&step))?;
+        let mut mechanisms =
+            mechanisms.map_err(|error| CliError::from(error).with_next_step(&step))?;
+        for mechanism in added {
+            if mechanisms.iter().all(|(known, _)| known != mechanism) {
+                mechanisms.push((*mechanism, milena_client::admin::MIN_ITERATIONS));
+            }
+        }
+        mechanisms.sort_by_key(|(mechanism, _)| mechanism.name());
         setting.apply(&admin, name, &mechanisms, "has a new password", out).await
     })
 }

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use clap::Args;
 use milena_admin::users::{self, parse_mechanism};
-use milena_client::admin::{Admin, ScramMechanism};
+use milena_client::admin::{Acl, Admin, ScramMechanism};
 use serde_json::json;
 
 use crate::confirmation::Confirmation;
@@ -18,7 +18,7 @@ pub struct Remove {
     /// The users to remove.
     #[arg(required = true)]
     names: Vec<String>,
-    /// Removes only the password for this mechanism.
+    /// Removes only the password for this mechanism, and keeps the ACLs.
     #[arg(long, value_name = "MECHANISM", value_parser = parse_mechanism)]
     mechanism: Option<ScramMechanism>,
     /// Prints JSON.
@@ -39,8 +39,14 @@ pub fn run(arguments: &Remove, out: &mut impl Write) -> CliResult {
         let mut failed = false;
         for user in &arguments.names {
             match remove(&admin, user, arguments.mechanism).await {
-                Ok(()) if arguments.json => told.push(json!({ "user": user, "removed": true })),
-                Ok(()) => writeln!(out, "{user} removed")?,
+                Ok(acls) if arguments.json => {
+                    let acls = Vec::from_iter(acls.iter().map(Acl::to_string));
+                    told.push(json!({ "user": user, "removed": true, "removed_acls": acls }));
+                }
+                Ok(acls) => {
+                    writeln!(out, "{user} removed")?;
+                    acls.iter().try_for_each(|acl| writeln!(out, "removed: {acl}"))?;
+                }
                 Err(error) => {
                     failed = true;
                     print_failure(&error);
@@ -56,7 +62,7 @@ pub fn run(arguments: &Remove, out: &mut impl Write) -> CliResult {
     })
 }
 
-async fn remove(admin: &Admin, user: &str, only: Option<ScramMechanism>) -> CliResult {
+async fn remove(admin: &Admin, user: &str, only: Option<ScramMechanism>) -> CliResult<Vec<Acl>> {
     let removed = await_controller(admin, users::remove(admin, user, only)).await;
     removed.map_err(|error| error.with_next_step("`milena user list` shows the users"))
 }

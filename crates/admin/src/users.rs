@@ -1,7 +1,10 @@
 //! Users with SCRAM credentials. A user exists as long as it has a credential.
 
 use milena_client::ClientError;
-use milena_client::admin::{Admin, MIN_ITERATIONS, ScramMechanism, UserChange, UserCredential};
+use milena_client::admin::{
+    Acl, AclFilter, Admin, MIN_ITERATIONS, ScramMechanism, UserChange, UserCredential,
+};
+use milena_protocol::acl::AclPermission;
 use milena_protocol::error_code::ErrorCode;
 
 use crate::error::OperationError;
@@ -10,7 +13,8 @@ use crate::error::OperationError;
 pub type Mechanisms = Vec<(ScramMechanism, u32)>;
 
 /// What to do if [`set_password`] may have set only some of the mechanisms.
-pub const PARTIAL_PASSWORD_ADVICE: &str = "repeat the change, but remove a new user first";
+pub const PARTIAL_PASSWORD_ADVICE: &str =
+    "repeat it with `milena user password NAME --mechanism sha-256 --mechanism sha-512`";
 
 /// Parses the name of a mechanism: `SCRAM-SHA-512` or `sha-512`, in any case.
 pub fn parse_mechanism(text: &str) -> Result<ScramMechanism, String> {
@@ -90,7 +94,8 @@ pub async fn set_password(
     mechanisms: &[(ScramMechanism, u32)],
     iterations: Option<u32>,
 ) -> Result<(), OperationError> {
-    let changes = mechanisms.iter().map(|&(mechanism, previous)| UserChange::SetPassword {
+    // A replaced password ends for all mechanisms, so most clients need SCRAM-SHA-512 first.
+    let changes = mechanisms.iter().rev().map(|&(mechanism, previous)| UserChange::SetPassword {
         user: user.to_owned(),
         mechanism,
         password: password.to_owned(),
@@ -99,7 +104,9 @@ pub async fn set_password(
     apply(admin, changes.collect(), "set", PARTIAL_PASSWORD_ADVICE).await
 }
 
-/// Removes a user's credential for one mechanism, or all of them.
+/// Removes a user's credential for one mechanism, or else all of them and the ACLs that allow the
+/// user something. A certificate, a token or a later user of the same name would inherit those.
+/// Returns the removed ACLs.
 ///
 /// # Errors
 /// [`OperationError::NotFound`] if there is none.
@@ -107,12 +114,37 @@ pub async fn remove(
     admin: &Admin,
     user: &str,
     only: Option<ScramMechanism>,
-) -> Result<(), OperationError> {
+) -> Result<Vec<Acl>, OperationError> {
     let mut changes = Vec::new();
     for (mechanism, _) in existing_mechanisms(admin, user, only).await? {
         changes.push(UserChange::Remove { user: user.to_owned(), mechanism });
     }
-    apply(admin, changes, "removed", "repeat it").await
+    let filter = AclFilter {
+        principal: Some(format!("User:{user}")),
+        permission: Some(AclPermission::Allow),
+        ..AclFilter::default()
+    };
+    // In ACLs, the name `*` stands for all users.
+    let acls =
+        if only.is_some() || user == "*" { Vec::new() } else { acls(admin, &filter).await? };
+    // First, because users who remove themselves need their permission for it.
+    apply(admin, changes, "removed", "repeat it").await?;
+    if acls.is_empty() {
+        return Ok(acls);
+    }
+    let deleted = admin.delete_acls(&[filter]).await.and_then(|results| {
+        results.into_iter().try_for_each(|it| it.map(drop).map_err(|it| it.of("ACLs")))
+    });
+    let left = format!("the user is removed, but not its ACLs; run `milena acl remove {user}`");
+    deleted.map(|()| acls).map_err(|error| OperationError::Incomplete(error, left))
+}
+
+/// Returns none if the cluster has no authorizer.
+async fn acls(admin: &Admin, filter: &AclFilter) -> Result<Vec<Acl>, ClientError> {
+    match admin.describe_acls(filter).await {
+        Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => Ok(Vec::new()),
+        found => found,
+    }
 }
 
 /// Brokers accept only one change per user in a request.

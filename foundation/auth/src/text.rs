@@ -99,6 +99,17 @@ pub fn decode_part(
     }
 }
 
+/// Checks a new password from a file, where white space around it is invisible and rarely meant.
+///
+/// # Errors
+/// The reason and the remedy, without the password.
+pub fn check_new_password(password: &str) -> Result<(), &'static str> {
+    if password.trim() == password {
+        return Ok(());
+    }
+    Err("the password begins or ends with white space; remove that")
+}
+
 /// Rejects NUL characters, which indicate UTF-16 without a byte-order mark, UTF-32, or binary data.
 fn reject_nul(text: String) -> Result<String, EncodingError> {
     match text.split_once('\0') {

@@ -104,7 +104,7 @@ impl HttpRequestContext {
 
     pub async fn delete_user(&self, user: &str) -> Result<(), Failure> {
         self.check(ApiKey::AlterUserScramCredentials, ALTER_CLUSTER)?;
-        let result = users::remove(&self.admin(), user, None).await;
+        let result = users::remove(&self.admin(), user, None).await.map(drop);
         result.map_err(|error| self.failure(error, ALTER_CLUSTER))
     }
 
@@ -177,7 +177,7 @@ pub async fn set_password(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Deletes a user's passwords. Its ACLs and quotas stay.
+/// Deletes a user's passwords, and the ACLs that allow it something. DENYs and quotas stay.
 #[utoipa::path(delete, path = "/v3/clusters/{cluster_id}/users/{user_name}",
     operation_id = "deleteUser", tag = "Users", params(UserPath),
     responses((status = 204, description = "Deleted."), Failure))]

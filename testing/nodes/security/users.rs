@@ -45,7 +45,11 @@ fn users_are_added_changed_and_removed() {
     ] {
         broker.assert_fails(line, &[step]);
     }
-    broker.run("user add bob --generate");
+    let padded = broker.output_with_input("user add bob --password-file -", "secret \n");
+    assert_contains(&failed(padded), &["white space"]);
+    broker.run("user add bob --generate --mechanism sha-512");
+    let completed = broker.json("user password bob --generate --mechanism sha-256");
+    assert_eq!(completed["mechanisms"], json!(["SCRAM-SHA-256", "SCRAM-SHA-512"]));
     assert!(broker.error("user add bob --generate").contains("`milena user password bob`"));
 }
 
@@ -103,6 +107,12 @@ fn a_new_cluster_has_the_users_of_its_file() {
     allow(0o644);
     assert_contains(&failed(serve(&data, &[&setting]).output().unwrap()), &["chmod 600"]);
     allow(0o600);
+    std::fs::write(&users, "admin:first secret \n").unwrap();
+    assert_contains(
+        &milena_harness::process::failed_start(&data, &[&setting]),
+        &["line 1", "white space"],
+    );
+    std::fs::write(&users, "admin:first secret\n").unwrap();
     let broker = Process::start(&data, &[&setting]);
     let list = broker.json("user list");
     assert_eq!(list[0]["user"], "admin");

@@ -69,6 +69,8 @@ fn users(text: &str) -> Result<Vec<InitialUser>, String> {
             .map(|(name, password)| (name.trim(), password))
             .filter(|(name, password)| !name.is_empty() && !password.is_empty())
             .ok_or_else(|| format!("line {place} is not NAME:PASSWORD"))?;
+        milena_auth::text::check_new_password(password)
+            .map_err(|why| format!("line {place}: {why}"))?;
         if !names.insert(name) {
             return Err(format!("line {place} repeats the user name of an earlier line"));
         }
@@ -114,16 +116,18 @@ mod tests {
 
     #[test]
     fn users_are_read_by_line() {
-        let read = users("# first users\n\nadmin:a:b#c \nbob:x\n").unwrap();
+        let read = users("# first users\n\nadmin:a:b #c\nbob:x\n").unwrap();
         let displayed: Vec<_> =
             read.iter().map(|it| (&*it.name, &**it.password.reveal())).collect();
-        assert_eq!(displayed, [("admin", "a:b#c "), ("bob", "x")]);
+        assert_eq!(displayed, [("admin", "a:b #c"), ("bob", "x")]);
         assert_eq!(records(&read).unwrap().len(), 4, "one credential for each mechanism");
         for (bad, why) in [
             ("", "no user"),
             ("admin", "line 1 is not"),
             ("a:x\n:y", "line 2 is not"),
             ("a:", "line 1 is not"),
+            ("a:x\nb:y ", "line 2: the password begins or ends with white space"),
+            ("a: x", "white space"),
             ("a:x\na:y", "line 2 repeats"),
         ] {
             let error = users(bad).unwrap_err();

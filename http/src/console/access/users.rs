@@ -78,7 +78,7 @@ fn remove_form<'a>(context: &HttpRequestContext, name: &str, input: &'a FormInpu
     let title = format!("Remove user {name}");
     Form::new(&form_id("remove", name), &title, &format!("{USERS}/remove"), input)
         .hidden("name", name)
-        .text("The user can no longer authenticate with a password. Its ACLs and quotas remain.")
+        .text("The user loses its password and its permissions. DENYs and quotas remain.")
         .submit("Remove user")
         .danger()
         .command(&["milena user remove {name}"])
