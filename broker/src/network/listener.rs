@@ -7,12 +7,15 @@ use std::time::Duration;
 
 use milena_client::tcp::{self, TcpListener, TcpStream};
 use milena_cluster::configs::broker_keys;
+use milena_cluster::metadata::image::MetadataImage;
+use milena_reports::health::ProblemKind;
 use milena_runtime::config::{Config, NODE_LISTENER};
 use milena_runtime::limits::memory_budget::MemoryBudget;
 use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_runtime::request::{ConnectionPeer, ListenerScope};
 use milena_runtime::system::log_suppressor::LogSuppressor;
 use milena_runtime::system::{descriptors, retries, tasks};
+use milena_runtime::telemetry::problems::Failure;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
 use super::entrance::ListenerEntrance;
@@ -111,6 +114,9 @@ pub async fn accept(broker: Arc<Broker>, mut bound: BoundListener) -> io::Result
         tasks::spawn(tokens.revoke_with_keys(broker.security.sessions.clone()));
         tasks::spawn(tokens.keep_keys_current(&broker.metrics.observed.problems));
     }
+    if broker.config.open_controller_listeners.iter().any(|name| **name == *context.name) {
+        tasks::spawn(report_open_listener(broker.clone(), context.name.to_string()));
+    }
     let mut failures = LogSuppressor::default();
     loop {
         match listener.accept().await {
@@ -132,6 +138,16 @@ pub async fn accept(broker: Arc<Broker>, mut bound: BoundListener) -> io::Result
             }
         }
     }
+}
+
+/// Keeps a listener that bypasses the authentication of clients in the health check.
+async fn report_open_listener(broker: Arc<Broker>, name: String) {
+    // The previous release would take this kind of problem for a failure.
+    broker.metadata.until(MetadataImage::is_upgrade_finished).await;
+    let source = broker.metrics.observed.problems.source(ProblemKind::OpenController, "a listener");
+    drop(broker);
+    source.report(vec![Failure::new(&format!("{name} needs no credentials")).permanent()]);
+    std::future::pending::<()>().await;
 }
 
 fn is_for_nodes(config: &Config, name: &str) -> bool {

@@ -55,6 +55,7 @@ impl CaStatus {
                     .to_owned(),
             ];
         };
+        // The health check knows these by their wording, and fails.
         let exposed = ca.exposed_by.keys().map(|node| {
             format!("removed node {node} had the CA's key: run `milena cluster ca rotate`")
         });

@@ -6,11 +6,12 @@ use milena_protocol::ids::NodeId;
 
 use super::catalog::{
     BLOCKED_BALANCER, BLOCKED_CONSUMERS, BLOCKED_KEYS, CA_WARNINGS, CERTIFICATES, CLOCK_SKEW,
-    DEGRADED_DISKS, DISCARDED_RECORDS, EXHAUSTED_NODES, FAILING_COPIES, FULL_DISKS,
-    FULL_LOOK_AHEADS, HELD_DEAD_LETTERS, HUNG_NODES, JOINING_VOTERS, LONG_TRANSACTIONS, LOW_DISKS,
-    OFFLINE_DIRECTORIES, OFFLINE_LOGS, PENDING_BALANCE, QUARANTINED_FILES, REBALANCING_GROUPS,
-    REGISTRY_FAILURES, REGISTRY_WARNINGS, REMOVED_WAITING_RECORDS, SLOW_FOLLOWERS, STALLED_NODES,
-    STRAY_LOGS, UNBALANCED_CLUSTER, UNREPLICATED_RECORDS, ZOOKEEPER_OUTAGES,
+    DEGRADED_DISKS, DISCARDED_RECORDS, EXHAUSTED_NODES, EXPOSED_CA_KEYS, FAILING_COPIES,
+    FULL_DISKS, FULL_LOOK_AHEADS, HELD_DEAD_LETTERS, HUNG_NODES, JOINING_VOTERS, LONG_TRANSACTIONS,
+    LOW_DISKS, OFFLINE_DIRECTORIES, OFFLINE_LOGS, PENDING_BALANCE, QUARANTINED_FILES,
+    REBALANCING_GROUPS, REGISTRY_FAILURES, REGISTRY_WARNINGS, REMOVED_WAITING_RECORDS,
+    SLOW_FOLLOWERS, STALLED_NODES, STRAY_LOGS, UNBALANCED_CLUSTER, UNREPLICATED_RECORDS,
+    ZOOKEEPER_OUTAGES,
 };
 use super::clocks::skewed_clocks;
 use super::damage::ClusterDamage;
@@ -254,6 +255,10 @@ impl NodeCheck {
         failures.push(Finding::new(&ZOOKEEPER_OUTAGES, self.zookeeper_outages));
         failures.push(Finding::new(&REGISTRY_FAILURES, Vec::from_iter(self.registry_failures)));
         failures.push(Finding::new(&JOINING_VOTERS, self.joining_voters));
+        // Nodes report these among their warnings about the CA.
+        let (exposed_keys, ca_warnings): (Vec<String>, Vec<String>) =
+            self.ca_warnings.into_iter().partition(|it| it.contains("had the CA's key"));
+        failures.push(Finding::new(&EXPOSED_CA_KEYS, exposed_keys));
         let mirrors = self.mirrors.findings();
         failures.push(mirrors.failure);
         let slow = self.slow_followers.iter().filter(|((id, _), _)| !unavailable.contains(*id));
@@ -271,7 +276,7 @@ impl NodeCheck {
                 Finding::new(&REGISTRY_WARNINGS, Vec::from_iter(self.registry_warnings)),
                 Finding::new(&CLOCK_SKEW, skewed_clocks(self.clocks)),
                 Finding::new(&SLOW_FOLLOWERS, slow.collect()),
-                Finding::new(&CA_WARNINGS, self.ca_warnings.into_iter().collect()),
+                Finding::new(&CA_WARNINGS, ca_warnings),
                 Finding::new(&CERTIFICATES, self.certificates),
                 Finding::new(&LONG_TRANSACTIONS, self.long_transactions),
                 self.blocked_consumers.into_finding(&BLOCKED_CONSUMERS),

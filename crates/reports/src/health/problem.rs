@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::catalog::{
     BLOCKED_WRITES, CONNECTION_LIMITS, FAILING_AUXILIARY_JOBS, FAILING_JOBS, FAULTY_PATHS,
-    FindingKind, GROUP_SETBACKS, MEMORY_PRESSURE, OTHER_PROBLEMS, UNCHECKED_CONTROLLERS,
-    UNREADABLE_METADATA, UNREADY_NODES, WAITING_CLIENTS,
+    FindingKind, GROUP_SETBACKS, MEMORY_PRESSURE, OPEN_CONTROLLERS, OTHER_PROBLEMS,
+    OVERTAKEN_GROUPS, UNCHECKED_CONTROLLERS, UNREADABLE_METADATA, UNREADY_NODES, WAITING_CLIENTS,
 };
 use super::finding::Finding;
 
@@ -41,6 +41,10 @@ pub enum ProblemKind {
     MemoryPressure,
     /// A group had passed records that the log has lost. This is only a warning.
     GroupSetback,
+    /// Records were deleted before a group had consumed them. This is only a warning.
+    OvertakenGroup,
+    /// Clients must authenticate, but those who pose as nodes need not. This is only a warning.
+    OpenController,
     /// A kind of a later release.
     #[serde(other)]
     Other,
@@ -60,6 +64,8 @@ impl ProblemKind {
             Self::WaitingClients => &WAITING_CLIENTS,
             Self::MemoryPressure => &MEMORY_PRESSURE,
             Self::GroupSetback => &GROUP_SETBACKS,
+            Self::OvertakenGroup => &OVERTAKEN_GROUPS,
+            Self::OpenController => &OPEN_CONTROLLERS,
             Self::Other => &OTHER_PROBLEMS,
         }
     }
@@ -72,6 +78,8 @@ impl ProblemKind {
                 | Self::MemoryPressure
                 | Self::ConnectionLimit
                 | Self::GroupSetback
+                | Self::OpenController
+                | Self::OvertakenGroup
         )
     }
 }

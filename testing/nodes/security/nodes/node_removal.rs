@@ -77,8 +77,9 @@ async fn a_removed_voter_cannot_issue_itself_an_identity_and_a_rotation_is_reque
     let ca = Authority::read(&voter.read("authority.pem"), &voter.read("authority.key")).unwrap();
     let keystore = voter.read("node.pem");
     first.assert_prints("cluster remove 2", &["milena cluster ca rotate"]);
-    until("the warning", || {
-        first.run("cluster health").contains("removed node 2 had the CA's key")
+    until("health fails", || {
+        let (is_healthy, report) = milena_harness::command::outcome(first.output("cluster health"));
+        !is_healthy && report.contains("removed node 2 had the CA's key")
     });
 
     let (key, now, day) =
@@ -91,7 +92,7 @@ async fn a_removed_voter_cannot_issue_itself_an_identity_and_a_rotation_is_reque
     voter.await_exit();
     assert!(!voter.file("authority.key").exists());
     first.run("cluster ca rotate");
-    until("the end of the warning", || !first.run("cluster health").contains("CA"));
+    until("health passes", || first.succeeds("cluster health"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
