@@ -12,7 +12,10 @@ from secure import PASSWORD, VALUES, create_prerequisites
 URL = VALUES["tieredStorage"]["url"]
 KEPT = ["tls", "auth", "tieredStorage", "schemaRegistry", "extraVolumes", "extraVolumeMounts"]
 COMMON: Json = {key: VALUES[key] for key in KEPT} | {
-    "config": {"milena.zookeeper.listeners": "127.0.0.1:2181"}
+    "config": {
+        "milena.zookeeper.listeners": "127.0.0.1:2181",
+        "milena.zookeeper.allow.unauthenticated": "true",
+    }
 }
 
 

@@ -205,6 +205,7 @@ mod tests {
                 endpoint: local(9644),
                 is_encrypted: false,
                 requires_login: false,
+                has_local_api: false,
             }],
             registry: Vec::new(),
             zookeeper: Vec::new(),

@@ -34,6 +34,8 @@ pub struct ClientConnection {
     pub ends: SocketEndpoints,
     pub is_encrypted: bool,
     pub requires_login: bool,
+    /// Whether the metrics need no authentication, and everything else needs a loopback address.
+    pub has_local_api: bool,
     /// The principal of the client certificate, if the client sent one.
     pub certificate_owner: Option<Principal>,
     /// Notified when it must close, because others need the memory of its response.
@@ -50,6 +52,11 @@ pub struct Caller {
 }
 
 impl ClientConnection {
+    /// Whether the client may use nothing but the metrics and the probes.
+    pub fn is_for_monitoring(&self) -> bool {
+        self.has_local_api && !self.ends.local.ip().to_canonical().is_loopback()
+    }
+
     pub fn scheme(&self) -> &'static str {
         if self.is_encrypted { "https" } else { "http" }
     }

@@ -15,6 +15,7 @@ use axum::response::{IntoResponse, Response};
 use milena_auth::basic::BasicLogin;
 use milena_auth::sasl::SaslError;
 use milena_cluster::configs::broker_keys;
+use milena_cluster::liveness::ClientService;
 use tokio::time::Instant;
 
 use crate::context::connection::{Caller, ClientConnection, LISTENER};
@@ -32,6 +33,13 @@ const LIVENESS: &str = "/healthz";
 /// Also served without authentication, but then without details.
 const READINESS: [&str; 3] = ["/readyz", "/readyz/in-sync", "/v1/status/ready"];
 
+/// Served without authentication where the rest of the API is only for this machine.
+const METRICS: [&str; 2] = ["/metrics", "/public_metrics"];
+const ONLY_MONITORING: &str = "this node serves other machines only its metrics and probes; for \
+    the API and the console, connect to 127.0.0.1 on its machine, use https:// in http.listeners, \
+    or set http.allow.unauthenticated=true on a trusted network";
+const OUTDATED_USERS: &str = "this node cannot apply metadata, so its users and ACLs may be \
+    outdated; use another node";
 /// The authentication schemes offered in the `WWW-Authenticate` header.
 const BY_PASSWORD: &str = r#"Basic realm="Milena", charset="UTF-8""#;
 const BY_PASSWORD_OR_TOKEN: &str =
@@ -119,6 +127,14 @@ impl Logins {
         Ok(RequestUser { principal: Principal::user(&owner.name), credential })
     }
 
+    /// Whether a request rests on users or ACLs in metadata that this node knows to be outdated.
+    /// Kafka clients are sent to other brokers then.
+    fn may_miss_revocation(&self, credential: Option<&Credential>) -> bool {
+        self.broker.readiness.client_service() != ClientService::Full
+            && (self.broker.security.authorizer.is_enforced()
+                || matches!(credential, Some(Credential::Password { .. })))
+    }
+
     /// Builds the 401 response for a client that must authenticate or failed to.
     fn authentication_challenge(&self, message: String) -> Response {
         let ways = if self.tokens.is_empty() { BY_PASSWORD } else { BY_PASSWORD_OR_TOKEN };
@@ -156,6 +172,15 @@ pub async fn check<F: Future<Output = Response>>(
     if request.uri().path() == LIVENESS {
         request.headers_mut().remove(AUTHORIZATION);
         return next(request).await;
+    }
+    let is_probe = READINESS.contains(&request.uri().path());
+    let is_scrape = METRICS.contains(&request.uri().path());
+    if client.is_for_monitoring() {
+        if !is_probe && !is_scrape {
+            return Failure::plain(StatusCode::FORBIDDEN, ONLY_MONITORING).into_response();
+        }
+        // Passwords are not verified for a network that would see them.
+        request.headers_mut().remove(AUTHORIZATION);
     }
     // Python's `AvroProducer` sends an empty user and password if it has no credentials.
     let is_empty = |header: &HeaderValue| {
@@ -195,12 +220,16 @@ pub async fn check<F: Future<Output = Response>>(
         permit.succeeded();
     }
     let is_admitted = user.is_some() || !client.requires_login;
-    if !is_admitted && !READINESS.contains(&request.uri().path()) {
+    let is_public = is_probe || (is_scrape && client.has_local_api);
+    if !is_admitted && !is_public {
         let message = "authenticate with a user and a password, for example with curl -u USER";
         return logins.authentication_challenge(message.to_owned());
     }
     let RequestUser { principal, credential } =
         user.unwrap_or_else(|| Principal::anonymous().into());
+    if !is_probe && !is_scrape && logins.may_miss_revocation(credential.as_ref()) {
+        return Failure::not_ready(OUTDATED_USERS).into_response();
+    }
     request.extensions_mut().insert(Caller { principal, is_admitted });
     let response = revocation::while_valid(logins.sessions.open(credential), next(request));
     response.await.unwrap_or_else(|end| logins.authentication_challenge(end.to_string()))

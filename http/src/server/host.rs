@@ -23,7 +23,7 @@ const PRIVATE_DOMAINS: [&str; 4] = ["internal", "local", "localhost", "svc"];
 ///
 /// Any name is accepted with TLS, because the browser has matched it against this node's
 /// certificate, and when authentication is required, because the browser has no password for the
-/// page's host name.
+/// page's host name. Nor does it matter for metrics that are served to the whole network.
 pub fn check(broker: &Broker, request: &Request) -> Option<Failure> {
     rejection(request, &|name| is_own(broker, name), Failure::foreign_host)
 }
@@ -69,7 +69,8 @@ fn rejection(
         return Some(Failure::bad_request(message));
     }
     let client = request.extensions().get::<Arc<ClientConnection>>();
-    if client.is_some_and(|client| client.is_encrypted || client.requires_login) {
+    let needs_password = |it: &ClientConnection| it.requires_login && !it.has_local_api;
+    if client.is_some_and(|it| it.is_encrypted || needs_password(it) || it.is_for_monitoring()) {
         return None;
     }
     let host = request.headers().get(HOST).map(|host| host.to_str().unwrap_or("?"));

@@ -163,6 +163,7 @@ impl ListenerContext {
                     ends,
                     is_encrypted: self.listener.is_encrypted,
                     requires_login: self.listener.requires_login,
+                    has_local_api: self.listener.has_local_api,
                     certificate_owner,
                     evicted: evicted.clone(),
                 };

@@ -5,6 +5,7 @@ mod audit;
 mod audit_topic;
 mod certificate_files;
 mod certificate_renewal;
+mod closed_services;
 mod cluster_encryption;
 mod console_access;
 mod delegation_tokens;

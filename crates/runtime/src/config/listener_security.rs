@@ -18,8 +18,9 @@ use milena_auth::tls::{
 use milena_auth::token::{KeySetSchedule, TokenRules};
 use milena_cluster::configs::{ConfigKey, ConfigValue, Secret, broker_keys};
 
-use super::listeners::{SecurityProtocol, listener_prefix};
+use super::listeners::{ListenerConfig, SecurityProtocol, listener_prefix};
 use super::reading::ConfigReader;
+use super::secure::reserved_names;
 use crate::security::Credential;
 use crate::security::key_set_source::KeySetSource;
 use crate::security::sasl::{SaslMechanism, SaslSettings, ServedMechanism};
@@ -82,7 +83,7 @@ impl ListenerSecurity {
             let validity = Validity::of_chain(std::slice::from_ref(certificate));
             chain.first() == Some(certificate) || validity.is_some_and(|it| it.ends_at > now)
         });
-        Credential::certificate(&current, Arc::new(move |_| is_accepted()))
+        Credential::certificate(chain, &current, Arc::new(move |_| is_accepted()))
     }
 
     /// Reads the settings that a listener needs for its protocol. Errors are added to the problems.
@@ -125,6 +126,14 @@ pub(super) fn requests_certificates(
     protocol: SecurityProtocol,
 ) -> bool {
     ListenerReader::new(reading, listener).client_auth(protocol.has_login()) != ClientAuth::None
+}
+
+/// Whether a listener serves clients that have no credentials.
+pub(super) fn is_anonymous(reading: &mut ConfigReader<'_>, listener: &ListenerConfig) -> bool {
+    let protocol = listener.security_protocol;
+    let client_auth = ListenerReader::new(reading, &listener.name).client_auth(false);
+    let needs_certificate = protocol.is_encrypted() && client_auth == ClientAuth::Required;
+    !protocol.has_login() && !needs_certificate
 }
 
 impl<'r, 'a> ListenerReader<'r, 'a> {
@@ -383,7 +392,8 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
             self.get_for(of, broker_keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_RETRY_BACKOFF_MS),
             self.get_for(of, broker_keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_RETRY_BACKOFF_MAX_MS),
         );
-        Some(TokenVerifier::new(rules, source, schedule))
+        let is_reserved = reserved_names(self.reading.get(broker_keys::SUPER_USERS).as_deref());
+        Some(TokenVerifier::new(rules, source, schedule).reserving(is_reserved))
     }
 
     fn name_of_plain_users(&self) -> String {

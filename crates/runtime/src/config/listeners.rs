@@ -168,6 +168,9 @@ pub struct HttpListener {
     pub is_encrypted: bool,
     /// Whether clients must authenticate.
     pub requires_login: bool,
+    /// Whether it serves the metrics to everyone, and the API and the console only to clients that
+    /// connect to a loopback address.
+    pub has_local_api: bool,
 }
 
 impl HttpListener {
@@ -251,7 +254,7 @@ pub fn http_listeners(value: &str) -> Result<Vec<HttpListener>, String> {
             _ => return None,
         };
         let endpoint = HostPort::parse(rest.trim_end_matches('/'))?;
-        Some(HttpListener { endpoint, is_encrypted, requires_login: false })
+        Some(HttpListener { endpoint, is_encrypted, requires_login: false, has_local_api: false })
     };
     elements(value).map(|element| parse(element).ok_or_else(|| form.to_owned())).collect()
 }

@@ -10,6 +10,7 @@ use milena_auth::authority::{NODE_PRINCIPAL, common_secret};
 use milena_auth::node_certificate::NodeCertificate;
 
 use super::listeners::{self, HostPort};
+use crate::security::Principal;
 use crate::system::blocking_calls::off_worker;
 
 /// The client listener, named after its protocol.
@@ -175,7 +176,7 @@ impl SecureFiles {
             // The CA issues certificates only to nodes, and their addresses may change.
             ("listener.name.nodes.ssl.endpoint.identification.algorithm", String::new()),
             ("authorizer.class.name", STANDARD_AUTHORIZER.to_owned()),
-            ("super.users", format!("User:{ADMINISTRATOR};{NODE_PRINCIPAL}")),
+            ("super.users", built_in_super_users()),
         ]
     }
 
@@ -185,6 +186,22 @@ impl SecureFiles {
             ("http.listeners", format!("https://:{HTTP_PORT}")),
             ("delegation.token.secret.key", self.token_secret()),
         ]
+    }
+}
+
+fn built_in_super_users() -> String {
+    format!("User:{ADMINISTRATOR};{NODE_PRINCIPAL}")
+}
+
+/// The user names that no outside CA or identity provider can give a client. [`ADMINISTRATOR`] is
+/// among them if `super_users` has it from `--secure`, and not also from the operator.
+pub(super) fn reserved_names(super_users: Option<&str>) -> fn(&str) -> bool {
+    let added = super_users.and_then(|users| users.strip_prefix(built_in_super_users().as_str()));
+    let is_administrator = |user: &str| user.trim().strip_prefix("User:") == Some(ADMINISTRATOR);
+    if added.is_some_and(|users| !users.split(';').any(is_administrator)) {
+        |name: &str| name == ADMINISTRATOR || Principal::user(name).is_of_nodes()
+    } else {
+        |name: &str| Principal::user(name).is_of_nodes()
     }
 }
 
@@ -265,6 +282,15 @@ impl fmt::Display for SecureConflict {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_administrator_is_reserved_unless_the_operator_lists_it() {
+        let is_reserved =
+            |added: &str| reserved_names(Some(&(built_in_super_users() + added)))("admin");
+        assert!(is_reserved("") && is_reserved(";User:ops"));
+        assert!(!is_reserved(";User:ops; User:admin"));
+        assert!(!reserved_names(Some("User:admin"))("admin"));
+    }
 
     /// Connection limits are allowed with `--secure`, while a keystore setting is a conflict.
     #[test]

@@ -17,6 +17,7 @@ use milena_cluster::configs::{
     self, ConfigDeclaration, ConfigKey, ConfigValue, HIDDEN, ReplicaSelector, StaticValues,
     broker_keys,
 };
+use milena_cluster::identity::AddressBar;
 use milena_protocol::ids::NodeId;
 
 use super::cordoned::unknown_cordoned_dirs;
@@ -27,12 +28,12 @@ use super::listeners::{
 };
 use super::peer_security::PeerSecurity;
 use super::reading::ConfigReader;
-use super::secure::{NODE_LISTENER, SecureFiles};
+use super::secure::{NODE_LISTENER, SecureFiles, reserved_names};
 use super::settings::{ExplicitSettings, Setting, SettingSource, SettingValue, value_in};
 use super::sources::ConfigSources;
 use crate::limits::memory_plan;
+use crate::security::NodeDirectory;
 use crate::security::initial_users::InitialUser;
-use crate::security::{NodeDirectory, Principal};
 use crate::telemetry::otlp::settings::OtlpSettings;
 
 /// The roles of a node.
@@ -61,6 +62,8 @@ pub struct QuorumConfig {
     pub has_begun: bool,
     /// The server given in `--join`, even if its name resolved to this node at startup.
     pub join_server: Option<HostPort>,
+    /// The addresses that this node does not connect to, because it has moved. Clones share them.
+    pub barred: Arc<parking_lot::Mutex<AddressBar>>,
 }
 
 /// The configuration of a node.
@@ -96,6 +99,8 @@ pub struct Config {
     pub inter_broker_listener_name: String,
     /// The controller listeners. If empty, controllers share the brokers' listener.
     pub controller_listener_names: Vec<String>,
+    /// Those of them that other machines can use without credentials, although clients cannot.
+    pub open_controller_listeners: Vec<String>,
     /// The HTTP listeners; empty if HTTP is off.
     pub http_listeners: Vec<HttpListener>,
     /// The listeners of the built-in schema registry; empty if it is off.
@@ -268,6 +273,7 @@ impl Config {
                 wants_vote: false,
                 is_listed: false,
                 join_server: None,
+                barred: Arc::default(),
                 has_begun: false,
             },
             fetch_max_bytes: reading.get(broker_keys::FETCH_MAX_BYTES),
@@ -278,16 +284,18 @@ impl Config {
         config.read_zookeeper(reading);
         config.read_listeners(reading);
         config.read_http(reading);
-        config.reserve_node_principals();
+        config.read_open_controller_listeners(reading);
+        config.check_zookeeper_access(reading);
+        config.reserve_principals(reading);
         config.check_cordoned(reading);
         config.schema_registry = super::schema_registry::read(reading);
         config.otlp = super::otlp::read(reading, sources);
         config
     }
 
-    /// On a secure node, no certificate gives a client the identity of a node, whatever CA issued
-    /// it and however it is mapped.
-    fn reserve_node_principals(&mut self) {
+    /// On a secure node, no certificate gives a client a built-in identity, whatever CA issued it
+    /// and however it is mapped.
+    fn reserve_principals(&mut self, reading: &ConfigReader<'_>) {
         if self.secure.is_none() {
             return;
         }
@@ -295,7 +303,7 @@ impl Config {
         let of_clients = listeners.filter(|(name, _)| *name != NODE_LISTENER).map(|(_, it)| it);
         for security in of_clients.chain([&mut self.http_security]) {
             let rules = Arc::make_mut(&mut security.principal_rules);
-            rules.reserve(|name| Principal::user(name).is_of_nodes());
+            rules.reserve(reserved_names(reading.get(broker_keys::SUPER_USERS).as_deref()));
         }
     }
 

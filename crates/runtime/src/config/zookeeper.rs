@@ -13,8 +13,13 @@ use crate::limits::memory_plan::MemoryPart;
 
 const LISTENERS_FORM: &str = "a list of HOST:PORT or SSL://HOST:PORT, such as 127.0.0.1:2181";
 const PROTECTED: &str = "a loopback address such as 127.0.0.1:2181, or SSL://HOST:PORT with \
-    listener.name.zookeeper.ssl.client.auth=required; milena.zookeeper.allow.unauthenticated=true \
-    lets everyone who can reach this machine create nodes and sessions";
+    listener.name.zookeeper.ssl.client.auth=required";
+const NEEDS_CERTIFICATES: &str = "SSL://HOST:PORT with \
+    listener.name.zookeeper.ssl.client.auth=required, because Kafka clients must authenticate too";
+const NEEDS_AUTHORIZER: &str = "a loopback address unless authorizer.class.name is set, because \
+    any Kafka client could pose as a broker and act as any ZooKeeper user";
+const UNPROTECTED: &str = "milena.zookeeper.allow.unauthenticated=true lets everyone who can reach \
+    the listener create nodes and sessions";
 const DIGEST_FORM: &str = "USER:HASH, where HASH is the output of `printf USER:PASSWORD | openssl \
     sha1 -binary | base64`";
 /// The length of a SHA-1 hash in Base64.
@@ -32,19 +37,34 @@ impl Config {
             self.zookeeper_security =
                 ListenerSecurity::read(reading, ZOOKEEPER, SecurityProtocol::Ssl);
         }
+        check_settings(reading);
+    }
+
+    /// Rejects a listener that is more open than the Kafka listeners, or that they would bypass.
+    pub(super) fn check_zookeeper_access(&self, reading: &mut ConfigReader<'_>) {
+        if reading.get(broker_keys::MILENA_ZOOKEEPER_ALLOW_UNAUTHENTICATED) {
+            return;
+        }
         let client_auth = broker_keys::SSL_CLIENT_AUTH;
         let own = format!("{}{}", listener_prefix(ZOOKEEPER), client_auth.name());
         let name = if reading.is_set(&own) { own.as_str() } else { client_auth.name() };
         let needs_certificate = reading.get_as(client_auth, name) == "required";
-        let is_protected = |it: &ZooKeeperListener| {
-            it.endpoint.is_loopback() || it.is_encrypted && needs_certificate
+        let admits_anonymous_clients = self.admits_anonymous_clients(reading);
+        let can_be_bypassed = reading.get(broker_keys::AUTHORIZER_CLASS_NAME).is_none()
+            && self.listeners.iter().any(|it| !it.endpoint().is_loopback());
+        let problem = |it: &ZooKeeperListener| match (
+            it.is_encrypted && needs_certificate,
+            it.endpoint.is_loopback(),
+        ) {
+            (false, _) if !admits_anonymous_clients => Some(NEEDS_CERTIFICATES),
+            (false, false) => Some(PROTECTED),
+            (true, false) if can_be_bypassed => Some(NEEDS_AUTHORIZER),
+            _ => None,
         };
-        if !self.zookeeper_listeners.iter().all(is_protected)
-            && !reading.get(broker_keys::MILENA_ZOOKEEPER_ALLOW_UNAUTHENTICATED)
-        {
-            reading.reject(key.name(), PROTECTED.to_owned());
+        if let Some(expected) = self.zookeeper_listeners.iter().find_map(problem) {
+            let key = broker_keys::MILENA_ZOOKEEPER_LISTENERS.name();
+            reading.reject(key, format!("{expected}; {UNPROTECTED}"));
         }
-        check_settings(reading);
     }
 
     pub(super) fn has_zookeeper_tls(&self) -> bool {
@@ -127,6 +147,23 @@ mod tests {
         load(&[open, "milena.zookeeper.allow.unauthenticated=true"]).unwrap();
         let tls = load(&["milena.zookeeper.listeners=SSL://:2281"]).unwrap_err();
         assert!(tls.contains("ssl.client.auth=required"), "{tls}");
+    }
+
+    #[test]
+    fn a_listener_is_neither_more_open_than_kafkas_nor_bypassed_by_them() {
+        let local = "milena.zookeeper.listeners=127.0.0.1:2181";
+        let scram = ["listeners=SASL_PLAINTEXT://127.0.0.1:9092", local];
+        assert!(load(&scram).unwrap_err().contains("Kafka clients must authenticate too"));
+        let mut settings = vec![
+            "listeners=PLAINTEXT://:9092",
+            "milena.zookeeper.listeners=SSL://:2281",
+            "listener.name.zookeeper.ssl.client.auth=required",
+        ];
+        assert!(load(&settings).unwrap_err().contains("pose as a broker"));
+        settings
+            .push("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+        // The keystore is still missing.
+        assert!(!load(&settings).unwrap_err().contains("pose as a broker"));
     }
 
     #[test]

@@ -81,7 +81,7 @@ impl Process {
         let NodeAddresses { listeners, http, .. } =
             process.node.wait_until_ready().expect("the broker starts");
         // Secure and controller-only nodes have no plaintext listener for clients.
-        let names = ["PLAINTEXT", "SASL_SSL", "CONTROLLER"];
+        let names = ["PLAINTEXT", "SASL_SSL", "CONTROLLER", "SASL_PLAINTEXT"];
         let address = names.iter().find_map(|name| listeners.get(*name));
         let address = address.expect("the screen names the listener").clone();
         Self { address, http, listeners, ..process }

@@ -110,14 +110,17 @@ fn clients_and_http_get_the_companys_certificate() {
 fn client_certificates_name_users_and_never_a_node() {
     let mut machine = Machine::new();
     let ca = machine.start_with_company_ca(&[
-        "ssl.principal.mapping.rules=RULE:^CN=(?<name>ops|app)$/${name}/,\
+        "ssl.principal.mapping.rules=RULE:^CN=(?<name>ops|app|admin)$/${name}/,\
          RULE:^CN=mapped$/CN=milena-node/,DEFAULT",
         "super.users=User:ops",
         "ssl.client.auth=required",
     ]);
-    for (name, may_create, status) in
-        [("ops", true, "200"), ("milena-node", false, "403"), ("mapped", false, "403")]
-    {
+    for (name, may_create, status) in [
+        ("ops", true, "200"),
+        ("milena-node", false, "403"),
+        ("mapped", false, "403"),
+        ("admin", false, "403"),
+    ] {
         let certificate = ca.issue(name, tomorrow());
         assert_eq!(machine.certificate_may_create(&certificate, "SSL", "company.pem"), may_create);
         let found = machine.http_status(&["--cacert", "company.pem", "--cert", "client.pem"]);
@@ -162,7 +165,9 @@ fn bearer_tokens_name_users_and_never_a_node() {
         machine.port("SASL_SSL")
     );
     machine.write("oauth.conf", properties);
-    for (topic, user, status) in [("a", "ops", "200"), ("b", "CN=milena-node", "401")] {
+    for (topic, user, status) in
+        [("a", "ops", "200"), ("b", "CN=milena-node", "401"), ("d", "admin", "401")]
+    {
         let token = key.issue(user, tomorrow());
         machine.write("token", &token);
         let created = machine.output(&format!("topic create {topic} --command-config oauth.conf"));

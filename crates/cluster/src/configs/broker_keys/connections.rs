@@ -26,11 +26,13 @@ keys! { CONNECTIONS_KEYS =>
     HTTP_ALLOW_UNAUTHENTICATED: bool = boolean("http.allow.unauthenticated").default("false")
         .unlisted();
     /// Whether HTTP clients must authenticate. If unset, authentication is required when an
-    /// authorizer is configured or the address is not a loopback address.
+    /// authorizer is configured, Kafka clients must authenticate, or the address is not a loopback
+    /// address.
     HTTP_AUTHENTICATION: Option<String> = string("http.authentication")
         .one_of(&["required", "optional"]).unlisted();
     /// The HTTP listeners for administration, metrics and health checks, as http:// or
-    /// https://host:port. An empty value disables HTTP.
+    /// https://host:port. Without further settings, http:// serves other machines only the metrics
+    /// and health checks. An empty value disables HTTP.
     HTTP_LISTENERS: Vec<String> = list("http.listeners").default("http://127.0.0.1:9644")
         .unlisted();
     /// The listener used for communication between brokers.

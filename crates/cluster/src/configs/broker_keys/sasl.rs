@@ -157,9 +157,10 @@ keys! { SASL_KEYS =>
         .default("");
     /// The issuer that an OAuth token must name.
     SASL_OAUTHBEARER_EXPECTED_ISSUER: Option<String> = string("sasl.oauthbearer.expected.issuer");
-    /// How often the OAuth provider's key set (JWKS) is refreshed.
+    /// How often the OAuth provider's key set (JWKS) is refreshed, and so how long a key that
+    /// the provider has revoked stays valid. Apache Kafka's default is an hour.
     SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS: Duration =
-        long("sasl.oauthbearer.jwks.endpoint.refresh.ms").default("3600000");
+        long("sasl.oauthbearer.jwks.endpoint.refresh.ms").default("60000");
     /// The maximum backoff before retrying a failed JWKS request.
     SASL_OAUTHBEARER_JWKS_ENDPOINT_RETRY_BACKOFF_MAX_MS: Duration =
         long("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms").default("10000");

@@ -6,7 +6,7 @@ use super::super::key::keys;
 use super::super::secret::Secret;
 
 keys! { ZOOKEEPER_KEYS =>
-    /// Allows ZooKeeper listeners that other machines can reach without a client certificate.
+    /// Allows any ZooKeeper listener without client certificates, and without an authorizer.
     MILENA_ZOOKEEPER_ALLOW_UNAUTHENTICATED: bool = boolean("milena.zookeeper.allow.unauthenticated")
         .default("false").unlisted();
     /// How often empty container nodes and expired TTL nodes are deleted.
