@@ -146,6 +146,7 @@ class Cluster(launcher.Cluster):
             "replica.lag.time.max.ms": READY_SECONDS * 1000,
             "initial.broker.registration.timeout.ms": READY_SECONDS * 1000,
             "controller.quorum.fetch.timeout.ms": 10_000,
+            "milena.fault.detection.enable": "false",
         }
         # A dedicated controller does too little to repay the optimizing compiler.
         jvm = JVM if node in self.ids else [*JVM, "-XX:TieredStopAtLevel=1"]
@@ -173,7 +174,7 @@ class Cluster(launcher.Cluster):
 
     def librdkafka_settings(self) -> dict[str, object]:
         secure = security.librdkafka_settings(self.certificate) if self.certificate else {}
-        # Only Milena would request client metrics.
+        # Only Milena offers the APIs for client metrics.
         plain = {"bootstrap.servers": self.address(self.listener), "enable.metrics.push": False}
         return {**plain, "log_level": 3, **secure}
 

@@ -10,7 +10,6 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::configs::broker_keys;
 use milena_cluster::liveness::{DetectorInput, DetectorOutput, is_demotion_enabled};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
@@ -44,8 +43,7 @@ pub struct PeerWatch {
     listener: String,
     to_brokers: BrokerConnector,
     to_leader: NodeDialer,
-    watches_brokers: bool,
-    watches_leader: bool,
+    is_enabled: bool,
 }
 
 /// Watches this node's peers until the runtime shuts down. Sets no timer while there are none.
@@ -100,13 +98,10 @@ impl PeerWatch {
         metadata: Arc<MetadataCache>,
         listener: String,
     ) -> Self {
-        // An operator who sets a timeout expects no failover before it.
-        let is_default = |key| config.explicit::<Duration>(key).is_none();
         Self {
             to_brokers: BrokerConnector::new(PeerPurpose::BrokerProbe, config, metadata.clone()),
             to_leader: NodeDialer::new(PeerPurpose::ControllerProbe, config),
-            watches_brokers: is_demotion_enabled(config.static_values()),
-            watches_leader: is_default(broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS),
+            is_enabled: is_demotion_enabled(config.static_values()),
             controller,
             metadata,
             listener,
@@ -119,11 +114,11 @@ impl PeerWatch {
         image: &MetadataImage,
         before: &WatchedPeers,
     ) -> WatchedPeers {
-        if quorum.is_leading && self.watches_brokers {
+        if quorum.is_leading && self.is_enabled {
             let live = image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id);
             return WatchedPeers::Brokers(live.filter(|id| *id != self.controller.node).collect());
         }
-        if quorum.is_leading || !self.watches_leader {
+        if quorum.is_leading || !self.is_enabled {
             return WatchedPeers::None;
         }
         let address = listener_address(&quorum.leader_endpoints, &self.listener);

@@ -11,8 +11,8 @@ pub const SASL_LISTENERS: &str = "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTE
 pub const PLAIN_USERS: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.config=\
     org.apache.kafka.common.security.plain.PlainLoginModule required \
     user_alice=\"pw\" user_bob=\"pw\";";
-/// Kafka's default. Once it is set, a broker that stalls briefly stays in sync and keeps leading.
-pub const STABLE_LEADERS: &str = "replica.lag.time.max.ms=30000";
+/// A broker that stalls briefly stays in sync and keeps leading.
+pub const STABLE_LEADERS: &str = "milena.fault.detection.enable=false";
 /// For a test in which no node fails: a starved machine causes neither an election nor a failover.
 pub const NO_FAILOVER: [&str; 3] =
     [STABLE_LEADERS, "broker.session.timeout.ms=60000", "controller.quorum.fetch.timeout.ms=30000"];

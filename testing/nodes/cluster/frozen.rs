@@ -5,11 +5,11 @@
 
 use std::time::{Duration, Instant};
 
-use milena_harness::process::broker::{batch, in_parallel, software, until};
+use milena_harness::process::broker::{batch, software, until};
 use milena_harness::process::cluster::{Cluster, describe, quorum, sorted_ids};
 use milena_harness::process::moment;
 use milena_harness::rest_client::{call, cluster_path};
-use milena_harness::settings::HTTP;
+use milena_harness::settings::{HTTP, STABLE_LEADERS};
 use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::error_code::ErrorCode;
 
@@ -93,19 +93,25 @@ fn a_frozen_broker_stays_in_an_isr_that_needs_it() {
 }
 
 #[test]
-fn a_configured_timeout_keeps_a_frozen_broker_in_the_isr_until_it_is_fenced() {
-    in_parallel(["broker.session.timeout.ms=5000", "replica.lag.time.max.ms=30000"], |setting| {
-        let mut cluster = start(&[MIN_ISR, setting]);
-        let node = cluster.controller() % 3 + 1;
-        let _frozen = cluster.node(node).pause();
-        cluster.until_in_sync(TOPIC, 2);
-        assert!(!is_unfenced(&cluster, node), "{setting}");
-    });
+fn configured_timeouts_leave_fault_detection_on() {
+    let timeouts = ["broker.session.timeout.ms=60000", "replica.lag.time.max.ms=30000"];
+    let cluster = start(&timeouts);
+    let node = cluster.controller() % 3 + 1;
+    check_early_failover(cluster, node);
 }
 
 #[test]
-fn a_configured_fetch_timeout_delays_the_election() {
-    let mut cluster = start(&["controller.quorum.fetch.timeout.ms=5000"]);
+fn without_fault_detection_a_frozen_broker_stays_in_the_isr_until_it_is_fenced() {
+    let mut cluster = start(&[STABLE_LEADERS, "broker.session.timeout.ms=5000"]);
+    let node = cluster.controller() % 3 + 1;
+    let _frozen = cluster.node(node).pause();
+    cluster.until_in_sync(TOPIC, 2);
+    assert!(!is_unfenced(&cluster, node));
+}
+
+#[test]
+fn without_fault_detection_an_election_waits_for_the_fetch_timeout() {
+    let mut cluster = start(&[STABLE_LEADERS, "controller.quorum.fetch.timeout.ms=5000"]);
     let controller = cluster.controller();
     let frozen_at = Instant::now();
     let _frozen = cluster.node(controller).pause();

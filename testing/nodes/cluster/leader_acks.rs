@@ -4,6 +4,7 @@ use milena_harness::command::CommandLine;
 use milena_harness::files::files_ending;
 use milena_harness::process::broker::{batch, large, produce, until};
 use milena_harness::process::cluster::{Cluster, FindBy};
+use milena_harness::settings::STABLE_LEADERS;
 use milena_protocol::error_code::ErrorCode;
 
 const TOPIC: &str = "t";
@@ -11,9 +12,8 @@ const TOPIC: &str = "t";
 /// Returns a cluster in which broker 2 leads, and has four records. Broker 3 is in the ISR, but is
 /// frozen and lacks some.
 fn with_unreplicated_record(brokers: &[i32]) -> Cluster {
-    // With an explicit timeout, a frozen broker is not demoted.
-    let mut cluster =
-        Cluster::split(1, brokers.len(), FindBy::Voters, &["broker.session.timeout.ms=60000"]);
+    let settings = [STABLE_LEADERS, "broker.session.timeout.ms=60000"];
+    let mut cluster = Cluster::split(1, brokers.len(), FindBy::Voters, &settings);
     cluster.until_live(brokers);
     cluster.until_created(
         TOPIC,

@@ -7,7 +7,7 @@ use milena_harness::command::CommandLine;
 use milena_harness::process::broker::{large, produce_request, until};
 use milena_harness::process::cluster::{Cluster, FindBy, Node, topic};
 use milena_harness::rest_client::{Rest, call, cluster_path};
-use milena_harness::settings::{AUTHORIZER, HTTP};
+use milena_harness::settings::{AUTHORIZER, HTTP, STABLE_LEADERS};
 use milena_protocol::error_code::ErrorCode;
 
 use crate::rest::fixture::{assert_response, send_form};
@@ -183,8 +183,8 @@ fn a_certificate_that_ends_is_a_warning() {
 /// known.
 #[test]
 fn a_node_that_hangs_is_named() {
-    // With this timeout set, the node is not demoted while the page waits for its records.
-    let mut cluster = filled_with(&[HTTP, "broker.session.timeout.ms=10000"]);
+    // The node is not demoted while the page waits for its records.
+    let mut cluster = filled_with(&[HTTP, STABLE_LEADERS, "broker.session.timeout.ms=10000"]);
     page(cluster.node(1), "/console/nodes");
     let leader = cluster.leader("orders").id;
     let hung = cluster.node(leader).pause();

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_cluster::configs::broker_keys;
 use milena_cluster::liveness::{
     DegradedDirectory, DirectorySample, DiskMonitor, DiskOutput, DiskSample, is_demotion_enabled,
 };
@@ -107,15 +106,14 @@ impl DiskWatch {
     }
 
     async fn hand_over_if_due(&self) {
-        let (controllers, config) = (&self.broker.controllers, &self.broker.config);
+        let controllers = &self.broker.controllers;
         let is_due = |index| self.monitor.should_hand_over(index, &self.voters());
         if !controllers.local.is_active() || !self.metadata_index.is_some_and(is_due) {
             return;
         }
         let view = controllers.local.quorum();
         let has_resigned = *controllers.local.disks().resigned_in.lock() == Some(view.epoch);
-        let explicit_timeout = config.explicit(broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS);
-        if view.is_leading && !has_resigned && explicit_timeout.is_none() {
+        if view.is_leading && !has_resigned {
             warn!("resigning as active controller: the disk of the metadata log is degraded");
             controllers.active.hand_over(&view).await;
         }

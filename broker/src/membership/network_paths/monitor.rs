@@ -132,9 +132,7 @@ impl PathWatch {
         let (config, controllers) = (&self.broker.config, &self.broker.controllers);
         let view = controllers.local.quorum();
         let has_resigned = *controllers.local.disks().resigned_in.lock() == Some(view.epoch);
-        let explicit_timeout = config.explicit(broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS);
-        if !view.is_leading || view.members.len() < 3 || has_resigned || explicit_timeout.is_some()
-        {
+        if !view.is_leading || view.members.len() < 3 || has_resigned {
             return;
         }
         let is_blamed = holds.iter().any(|hold| hold.blames(self.broker.node_id));

@@ -9,10 +9,10 @@ use milena_protocol::ids::{NodeId, Offset, Uuid};
 use crate::configs::{StaticValues, broker_keys};
 use crate::metadata::image::{MetadataImage, PartitionImage};
 
-/// Whether brokers may be demoted. An operator who sets a timeout expects no failover before it.
+/// Whether nodes fail over from faulty peers before Kafka's timeouts have passed.
 pub fn is_demotion_enabled(values: &StaticValues) -> bool {
-    !values.contains_key(broker_keys::BROKER_SESSION_TIMEOUT_MS.name())
-        && !values.contains_key(broker_keys::REPLICA_LAG_TIME_MAX_MS.name())
+    let key = broker_keys::MILENA_FAULT_DETECTION_ENABLE.declaration;
+    values.get(key.name).and_then(|value| key.normalised(value)).is_none_or(|it| it == "true")
 }
 
 /// The state of a degraded directory, in order of severity. The numbers are part of the protocol.

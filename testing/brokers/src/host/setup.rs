@@ -183,6 +183,7 @@ pub(super) fn config(node: usize, root: &Path, setup: &ClusterSetup) -> Config {
         format!("unclean.leader.election.enable={unclean}"),
     ];
     if !setup.has_early_failover {
+        settings.push("milena.fault.detection.enable=false".to_owned());
         settings.push("broker.session.timeout.ms=3000".to_owned());
         settings.push("replica.lag.time.max.ms=4000".to_owned());
     }

@@ -166,6 +166,7 @@ fn setup(case: &Case) -> ClusterSetup {
         format!("metadata.log.max.record.bytes.between.snapshots={}", 1 << 30),
         // A full follower must leave the ISR long before it counts as slow.
         "replica.lag.time.max.ms=300000".to_owned(),
+        "milena.fault.detection.enable=false".to_owned(),
         "offsets.topic.num.partitions=1".to_owned(),
         "transaction.state.log.num.partitions=1".to_owned(),
         format!("transaction.state.log.min.isr={}", nodes.min(2)),

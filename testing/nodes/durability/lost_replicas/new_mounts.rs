@@ -10,7 +10,7 @@ use milena_harness::process::cluster::Cluster;
 use super::support::{SHORT_SESSIONS, cut_power, delete_files, filled, split, *};
 
 fn three_nodes() -> Cluster {
-    let settings = ["min.insync.replicas=2", SHORT_SESSIONS[0], SHORT_SESSIONS[1]];
+    let settings = [&SHORT_SESSIONS[..], &["min.insync.replicas=2"]].concat();
     // The usual temporary directory may be on a file system whose new mounts are not recognised.
     filled(Cluster::start_in(Path::new("/dev/shm"), 3, &settings), &[])
 }

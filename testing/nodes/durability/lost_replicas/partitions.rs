@@ -243,7 +243,7 @@ fn a_replica_that_takes_over_skips_what_the_leader_may_have_lost_with_its_write_
 
 /// Stops all brokers, and starts them again with an empty disk for broker 3, the last in sync.
 fn replace_disk_of_last_leader(min_isr: &str) -> Cluster {
-    let mut cluster = filled(split(2, &[min_isr, SHORT_SESSIONS[0], SHORT_SESSIONS[1]]), &[]);
+    let mut cluster = filled(split(2, &[&SHORT_SESSIONS[..], &[min_isr]].concat()), &[]);
     stop_brokers(&mut cluster, 3);
     empty_disk(&mut cluster, 3);
     cluster.node(2).start();

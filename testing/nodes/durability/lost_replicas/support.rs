@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 use milena_harness::files::{batch_position, files_ending, first_segment};
 use milena_harness::process::broker::{batch, fetch, fetch_request, records_of, until};
 use milena_harness::process::cluster::{Cluster, FindBy};
+use milena_harness::settings::STABLE_LEADERS;
 use milena_protocol::record::run::Batches;
 
 /// The number of records in each topic, one per batch.
 pub const RECORDS: i64 = 20;
 /// Sessions that end soon after a broker does, but not when one heartbeat is late.
-pub const SHORT_SESSIONS: [&str; 2] =
-    ["broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=300"];
+pub const SHORT_SESSIONS: [&str; 3] =
+    ["broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=300", STABLE_LEADERS];
 
 /// Creates a topic on all brokers and writes [`RECORDS`] records.
 pub fn fill(cluster: &Cluster, name: &str, configs: &[(&str, &str)]) {

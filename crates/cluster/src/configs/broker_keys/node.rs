@@ -19,8 +19,8 @@ keys! { NODE_KEYS =>
     /// their own.
     BROKER_RACK: Option<String> = string("broker.rack");
     /// A broker that sends no heartbeat for this long is fenced and leads no partitions until it
-    /// sends one again. If unset, partitions fail over from an unresponsive broker within two
-    /// seconds.
+    /// sends one again. With fault detection, partitions fail over from an unresponsive broker
+    /// within two seconds.
     BROKER_SESSION_TIMEOUT_MS: Duration = int("broker.session.timeout.ms").default("9000");
     /// The cluster id to use at the first start. If unset, one is generated.
     CLUSTER_ID: Option<String> = string("cluster.id").unlisted();

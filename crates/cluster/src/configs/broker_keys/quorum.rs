@@ -41,8 +41,8 @@ keys! { QUORUM_KEYS =>
     /// The maximum number of bytes in a snapshot fetch.
     CONTROLLER_QUORUM_FETCH_SNAPSHOT_MAX_BYTES: i32 =
         int("controller.quorum.fetch.snapshot.max.bytes").default("1048576").at_least(1);
-    /// A voter starts an election if it receives nothing from the leader for this long. If unset,
-    /// it does so sooner when the leader also fails to respond to probes.
+    /// A voter starts an election if it receives nothing from the leader for this long. With fault
+    /// detection, it does so sooner when the leader also fails to respond to probes.
     CONTROLLER_QUORUM_FETCH_TIMEOUT_MS: Duration = int("controller.quorum.fetch.timeout.ms")
         .default("2000").at_least(0);
     /// The timeout for requests between quorum members.

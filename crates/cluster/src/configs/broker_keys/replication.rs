@@ -28,7 +28,12 @@ keys! { REPLICATION_KEYS =>
     /// The maximum rate at which a leader sends to throttled replicas, in bytes per second.
     LEADER_REPLICATION_THROTTLED_RATE: i64 = long("leader.replication.throttled.rate")
         .default("9223372036854775807").at_least(0).at_run_time().unlisted();
-    /// The minimum number of in-sync replicas required for a write with acks=all to succeed.
+    /// Fails over from frozen nodes, degraded disks and faulty network paths within seconds. With
+    /// false, only Kafka's timeouts apply. Set it to the same value on all nodes.
+    MILENA_FAULT_DETECTION_ENABLE: bool = boolean("milena.fault.detection.enable").default("true")
+        .unlisted();
+    /// The minimum number of in-sync replicas required for a write with acks=all to succeed. If
+    /// unset, it is 2 for a partition with three or more replicas.
     MIN_INSYNC_REPLICAS: usize = int("min.insync.replicas").default("1").at_least(1).at_run_time();
     /// The number of replicas that can move between data directories concurrently. The default is
     /// one per directory.
@@ -58,8 +63,8 @@ keys! { REPLICATION_KEYS =>
     REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS: Duration =
         long("replica.high.watermark.checkpoint.interval.ms").default("5000")
         .without_effect(WITH_MARKS);
-    /// A follower that has not caught up for this long is removed from the in-sync replicas. If
-    /// unset, an unresponsive follower is removed within two seconds.
+    /// A follower that has not caught up for this long is removed from the in-sync replicas. Fault
+    /// detection removes an unresponsive follower within two seconds.
     REPLICA_LAG_TIME_MAX_MS: Duration = long("replica.lag.time.max.ms").default("30000");
     /// Selects the replica from which consumers read: the leader, or one in their own rack
     /// (KIP-392).
