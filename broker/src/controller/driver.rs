@@ -257,7 +257,7 @@ impl ControllerDriver {
         let is_new_cluster = controller.image().feature(features::METADATA_VERSION) == 0;
         if leads_in.is_some() && is_new_cluster {
             // Keep the records, because this node may lose leadership before they are committed.
-            let mut records = if self.first_records.is_empty() {
+            let records = if self.first_records.is_empty() {
                 controller.bootstrap()
             } else {
                 controller.bootstrap_formatted(self.first_records.clone())
@@ -265,7 +265,8 @@ impl ControllerDriver {
             let InitialRecords { alone, with_kafka } = &self.initial_records;
             let is_alone =
                 self.first_records.is_empty() && !self.has_met_kafka.load(Ordering::Acquire);
-            records.extend_from_slice(if is_alone { alone } else { with_kafka });
+            let own = if is_alone { alone } else { with_kafka };
+            let records = controller.bootstrap_with(records, own);
             self.propose(records)?;
         } else if let Some(record) = leads_in.and_then(|_| controller.raise_stored_level()) {
             self.propose(vec![record])?;

@@ -1,10 +1,12 @@
-//! Raises the replication factor of the brokers' own topics (coordinators, audit log, client
-//! metrics) as a cluster grows. In a cluster that starts with one node they have one replica, and
-//! all groups would be lost with that node. So a new node adds itself to each of their partitions
-//! that has too few replicas. The same goes for topics that were restored on too few brokers.
+//! Raises replication factors as a cluster grows. In a cluster that starts with one node, topics
+//! have one replica, and would be lost with that node. So a broker adds itself to each partition
+//! that has too few replicas.
 //!
-//! It does so only once, because any later removal of a replica is deliberate.
+//! The metadata lists the topics that were created without a replication factor, or restored on too
+//! few brokers. To the brokers' own topics (coordinators, audit log, client metrics) only a new
+//! node adds itself, because any later removal of a replica is deliberate.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +22,7 @@ use milena_protocol::api::alter_partition_reassignments::{
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_runtime::jobs::{Failure, Job, JobError, JobSpec, Step};
 use milena_runtime::system::entropy::new_uuid;
 use milena_schemas::topic::TOPIC as SCHEMAS_TOPIC;
@@ -41,11 +43,26 @@ const TIMEOUT_MS: i32 = 30_000;
 /// A topic, and the number of replicas that its partitions need.
 type ReplicationTarget<'a> = (&'a str, i16);
 
-/// Starts to add this node as a replica of the brokers' own topics where there are too few.
+/// Starts to add this node as a replica where there are too few. `is_new` says whether this is its
+/// first start.
 ///
 /// If several nodes are new at the same time, the last request for a partition wins. So each node
 /// checks again after its request.
-pub fn replicate_internal_topics(broker: &Arc<Broker>) {
+pub fn add_missing_replicas(broker: &Arc<Broker>, is_new: bool) {
+    let job = ReplicaAdditions {
+        broker: broker.clone(),
+        own_topics: if is_new { own_topics(broker) } else { BTreeMap::new() },
+        listed: BTreeMap::new(),
+        deadline: None,
+        last_error: None,
+        quiet_checks: 0,
+        pause: None,
+    };
+    broker.diagnostics.jobs.spawn(JobSpec::auxiliary("internal topic replication"), Box::new(job));
+}
+
+/// The brokers' own topics, with their replication factors.
+fn own_topics(broker: &Broker) -> BTreeMap<String, i16> {
     let config = &broker.config;
     let mut wanted: Vec<ReplicationTarget<'_>> = vec![
         (
@@ -77,30 +94,17 @@ pub fn replicate_internal_topics(broker: &Arc<Broker>) {
         let factor = config.get(broker_keys::MILENA_SCHEMA_REGISTRY_REPLICATION_FACTOR);
         wanted.push((SCHEMAS_TOPIC, factor));
     }
-    let restored = missing_replicas(&image).filter_map(|(id, factor)| {
-        Some((image.topic_by_id(id)?.name().as_str(), i16::try_from(factor).ok()?))
-    });
-    for (topic, factor) in restored {
-        match wanted.iter_mut().find(|(known, _)| *known == topic) {
-            Some((_, known)) => *known = factor.max(*known),
-            None => wanted.push((topic, factor)),
-        }
-    }
-    let job = ReplicaAdditions {
-        broker: broker.clone(),
-        wanted: wanted.into_iter().map(|(topic, copies)| (topic.to_owned(), copies)).collect(),
-        deadline: Instant::now() + TIMEOUT,
-        last_error: None,
-        quiet_checks: 0,
-        pause: None,
-    };
-    broker.diagnostics.jobs.spawn(JobSpec::auxiliary("internal topic replication"), Box::new(job));
+    wanted.into_iter().map(|(topic, factor)| (topic.to_owned(), factor)).collect()
 }
 
 struct ReplicaAdditions {
     broker: Arc<Broker>,
-    wanted: Vec<(String, i16)>,
-    deadline: Instant,
+    own_topics: BTreeMap<String, i16>,
+    /// Every topic that the metadata has listed. An outdated request of another new node can remove
+    /// a replica, and with it the topic from that list.
+    listed: BTreeMap<Uuid, i16>,
+    /// Set by the first request.
+    deadline: Option<Instant>,
     last_error: Option<ErrorCode>,
     quiet_checks: usize,
     pause: Option<Duration>,
@@ -118,12 +122,24 @@ impl Job for ReplicaAdditions {
 
 impl ReplicaAdditions {
     async fn add(&mut self) -> Result<(), JobError> {
+        let image = self.broker.metadata.image_owned();
+        if !image.is_live(self.broker.node_id) {
+            self.pause = Some(REST);
+            return Ok(());
+        }
         self.pause = None;
-        let wanted: Vec<_> = self.wanted.iter().map(|it| (it.0.as_str(), it.1)).collect();
-        let topics = additions(&self.broker.metadata.image(), self.broker.node_id, &wanted);
+        let listed = missing_replicas(&image);
+        self.listed.extend(listed.filter_map(|(id, it)| Some((id, i16::try_from(it).ok()?))));
+        let listed = self
+            .listed
+            .iter()
+            .filter_map(|(id, factor)| Some((image.topic_by_id(*id)?.name().as_str(), *factor)));
+        let own = self.own_topics.iter().map(|(name, factor)| (name.as_str(), *factor));
+        let wanted: BTreeMap<&str, i16> = listed.chain(own).collect();
+        let topics = additions(&image, self.broker.node_id, &Vec::from_iter(wanted));
         if topics.is_empty() {
             self.quiet_checks += 1;
-        } else if Instant::now() < self.deadline {
+        } else if Instant::now() < *self.deadline.get_or_insert_with(|| Instant::now() + TIMEOUT) {
             self.quiet_checks = 0;
             self.last_error = begin(&self.broker, topics).await.err();
         } else {
@@ -158,10 +174,7 @@ async fn begin(
     let codes: Vec<ErrorCode> = each.map(|partition| partition.error_code).collect();
     let partitions = codes.iter().filter(|code| code.is_none()).count();
     if partitions > 0 {
-        info!(
-            partitions,
-            "adding this node as a replica of internal topics that have too few replicas"
-        );
+        info!(partitions, "adding this node as a replica of topics that have too few replicas");
     }
     let rejected = codes.into_iter().chain([response.error_code]).find(|code| !code.is_none());
     rejected.map_or(Ok(()), Err)

@@ -42,9 +42,9 @@ pub(super) async fn warn_of_differences(broker: Arc<Broker>) {
     broker.readiness.ready().await;
     let image = broker.metadata.image_owned();
     let resolver = broker.resolver(&image);
-    // A cluster stores the value of its first controller, which overrides every node's file.
+    // As in Kafka, the value that the cluster has stored overrides every node's file.
     let effective = resolver.broker(broker_keys::MIN_INSYNC_REPLICAS);
-    if broker.config.get(broker_keys::MIN_INSYNC_REPLICAS) > effective {
+    if broker.config.explicit(broker_keys::MIN_INSYNC_REPLICAS).is_some_and(|own| own > effective) {
         warn!(
             effective,
             "this broker's min.insync.replicas is overridden by a lower cluster-wide value; raise \

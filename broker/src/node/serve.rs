@@ -26,6 +26,7 @@ use super::controller_settings;
 use super::debug;
 use super::debug::socket::DebugSocket;
 use super::error::ServeError;
+use super::expulsion::{await_claims, dismissal, ousting};
 use super::initial_levels::disabled_features;
 use super::log_export::LogSenders;
 use super::metadata_check::check_metadata;
@@ -119,6 +120,9 @@ impl Node {
         let lifecycle = lifecycle.map(Arc::new);
         let mut removal = pin!(removal(&broker, lifecycle.clone()));
         tasks.spawn("session expiry", broker.security.sessions.clone().end_expired());
+        if let Some(moved) = self.moved {
+            moved.admit(&broker).await.map_err(ServeError::Quorum)?;
+        }
         // Members of the quorum have to reach each other before there is a controller to join.
         let is_for_quorum = |bound: &BoundListener| bound.scope != ListenerScope::Brokers;
         let (for_quorum, for_clients): (Vec<_>, Vec<_>) =
@@ -142,9 +146,7 @@ impl Node {
             registration = Some((lifecycle, epoch));
             start_replication(&broker);
             start_background_tasks(&broker, &logs, deleted_topics);
-            if self.is_new {
-                membership::replicate_internal_topics(&broker);
-            }
+            membership::add_missing_replicas(&broker, self.is_new);
         } else if broker.controllers.local.quorum().is_leading {
             // The only voter syncs its first records with its first event, which on a combined node
             // is the registration.
@@ -153,7 +155,7 @@ impl Node {
         start_failure_detection(&broker);
         status::spawn_clock_check(&broker);
         let candidacy = quorum_member
-            .and_then(|member| member.take(broker.metadata.clone(), broker.metrics.clone(), jobs));
+            .map(|member| member.take(broker.metadata.clone(), broker.metrics.clone(), jobs));
         certificates::spawn_job(&broker);
         if let Some(files) = &broker.config.secure {
             tokio::select! {
@@ -177,6 +179,13 @@ impl Node {
             stop_directories(&broker).await;
             let error = std::io::Error::new(std::io::ErrorKind::Unsupported, reason);
             return Err(ServeError::System(error));
+        }
+        if self.is_new {
+            tokio::select! {
+                biased;
+                removed = &mut removal => return Err(removed),
+                () = await_claims(&broker) => {}
+            }
         }
         broker.readiness.declare();
         if broker.faults.get().is_none() {
@@ -290,7 +299,8 @@ impl Node {
 }
 
 /// Starts the task that keeps the identity of a secure node. The future completes when the node
-/// learns that it was removed: other nodes reject its heartbeats before they could say so.
+/// learns that it was removed, since other nodes reject its heartbeats before they could say so, or
+/// that it is in the wrong cluster.
 fn removal(
     broker: &Arc<Broker>,
     lifecycle: Option<Arc<BrokerLifecycle>>,
@@ -299,8 +309,14 @@ fn removal(
     let keep = |files| rotation::keep_identity(broker.clone(), files);
     let task = broker.config.secure.clone().map(|it| tasks.spawn("node identity", keep(it)));
     let (directory, node) = (broker.config.metadata_log_dir.clone(), broker.node_id);
+    let broker = broker.clone();
     async move {
-        outcome_of(task).await;
+        tokio::select! {
+            biased;
+            () = outcome_of(task) => {}
+            () = ousting(&broker) => {}
+            error = dismissal(&broker) => return error,
+        }
         let end = match lifecycle {
             Some(lifecycle) => lifecycle.write_removal_notice(),
             None => RemovalNotice::write(&directory, node)
@@ -369,6 +385,7 @@ fn start_background_tasks(
     tasks.spawn("isolation", membership::isolation::watch_isolation(broker.clone()));
     tasks::spawn(controller_settings::warn_of_differences(broker.clone()));
     orphaned_tokens::spawn_job(broker);
+    super::shared_settings::spawn_job(broker);
     maintenance::spawn_tasks(logs, tasks, jobs);
     let peers = broker.peers.questions.apart();
     let controller = active_controller(broker);
@@ -384,7 +401,8 @@ fn start_background_tasks(
 fn start_failure_detection(broker: &Arc<Broker>) {
     let (controller, metadata) = (&broker.controllers.local, &broker.metadata);
     let tasks = &broker.diagnostics.tasks;
-    let liveness = broker_liveness::check_all_brokers(controller.clone(), metadata.clone());
+    let barred = broker.config.quorum.barred.clone();
+    let liveness = broker_liveness::check_all_brokers(controller.clone(), metadata.clone(), barred);
     tasks.spawn("liveness of other brokers", liveness);
     let listener = broker.controllers.link.listener.clone();
     let watch = PeerWatch::new(&broker.config, controller.clone(), metadata.clone(), listener);

@@ -65,7 +65,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
     let shared = broker.replicas.shared();
     let (isr_changes, throttles, now) =
         (shared.isr_changes(), shared.throttles(), shared.clock().now());
-    let default_min_in_sync = broker.config.get(broker_keys::MIN_INSYNC_REPLICAS);
+    let resolver = broker.resolver(&image);
     let partitions: Vec<PartitionState> = broker
         .replicas
         .all()
@@ -75,7 +75,8 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
             let described = image.partition(partition.topic_id(), partition.index())?;
             let offsets = partition.reader().offsets();
             let lead = partition.lead_view();
-            let min_in_sync = lead.as_ref().map_or(default_min_in_sync, |lead| lead.min_in_sync);
+            let configured = || resolver.min_in_sync(partition.topic()).of(described);
+            let min_in_sync = lead.as_ref().map_or_else(configured, |lead| lead.min_in_sync);
             Some(PartitionState {
                 topic: partition.topic().to_string(),
                 partition: partition.index(),
@@ -131,6 +132,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
             broker.registry.clone(),
             broker.tiering.clone(),
             broker.coordinators.setbacks.clone(),
+            broker.coordinators.overtakes.clone(),
             broker.mirrors.metrics(),
             broker.share.metrics(),
             Arc::new(SpaceMetrics::of(broker)),

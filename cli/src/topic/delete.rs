@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::confirmation::Confirmation;
 use crate::connect::{Connect, with_suggestion};
 use crate::outage::await_controller;
-use crate::output::{CliError, CliResult, print_failure, print_stderr, write_json};
+use crate::output::{CliError, CliResult, print_failure, write_json};
 
 /// The arguments of `milena topic delete`.
 #[derive(Args, Clone, Debug)]
@@ -30,11 +30,6 @@ pub struct Delete {
 }
 
 pub fn run(arguments: &Delete, out: &mut impl Write) -> CliResult {
-    for name in &arguments.names {
-        if let Some(consequence) = consequence_of_deleting(name) {
-            print_stderr(format_args!("warning: deleting the internal topic {name} {consequence}"));
-        }
-    }
     let question = format!("Delete topic {} with all records", arguments.names.join(", "));
     arguments.confirmation.confirm(&arguments.connect, &question)?;
     let names: Vec<&str> = arguments.names.iter().map(String::as_str).collect();
@@ -65,20 +60,4 @@ pub fn run(arguments: &Delete, out: &mut impl Write) -> CliResult {
         write_json(&told, out)?;
     }
     if failed { Err(CliError::PartialFailure) } else { Ok(()) }
-}
-
-/// Describes what is lost with an internal topic. As in Kafka, one can be deleted as a last
-/// resort.
-fn consequence_of_deleting(topic: &str) -> Option<&'static str> {
-    match topic {
-        "__consumer_offsets" => Some("deletes all groups with their committed offsets"),
-        "__share_group_state" => Some("deletes the progress of all share groups"),
-        "__milena_zookeeper" => Some("deletes all znodes and locks"),
-        "_schemas" => Some("deletes all schemas, without which their records cannot be read"),
-        "__milena_dead_letters" => Some("lets all dead letters be sent back a second time"),
-        "__transaction_state" => {
-            Some("leaves all open transactions hanging; find them with `milena txn list --hanging`")
-        }
-        _ => None,
-    }
 }

@@ -9,7 +9,6 @@ use milena_broker::access::{AclOperation, AclResource, RequestedApi};
 use milena_broker::api::Broker;
 use milena_broker::monitoring::{controller_problems, health_report, request_health_report};
 use milena_client::admin::QuorumStatus;
-use milena_cluster::configs::topic_keys;
 use milena_protocol::ids::NodeId;
 use milena_reports::health::{
     BrokerReport, BrokerResponse, BrokerSurvey, ClusterHealthCheck, Diagnosis, ObservedName,
@@ -127,7 +126,7 @@ impl HttpRequestContext {
         let resolver = self.broker.resolver(&image);
         for topic in image.topics() {
             let name = self.may_see(AclResource::Topic(topic.name())).then_some(&**topic.name());
-            let min_in_sync = resolver.topic(topic.name(), topic_keys::MIN_INSYNC_REPLICAS);
+            let min_in_sync = resolver.min_in_sync(topic.name()).of_topic(topic);
             let partitions = topic.partitions().map(|(index, partition)| PartitionState {
                 index,
                 leader: Some(partition.leader)

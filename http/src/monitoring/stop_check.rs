@@ -2,7 +2,6 @@
 
 use axum::Json;
 use milena_broker::access::{AclResource, RequestedApi};
-use milena_cluster::configs::topic_keys;
 use milena_protocol::ids::NodeId;
 use milena_reports::health::{PartitionState, RESPONSE_TIMEOUT, StopCheck, StopVerdict};
 
@@ -29,8 +28,9 @@ pub async fn can_stop(request: ClusterRequest<BrokerPath>) -> Result<Json<StopVe
     let mut check = StopCheck::new(node, &survey);
     for topic in image.topics() {
         let name = request.may_see(AclResource::Topic(topic.name())).then_some(&**topic.name());
-        let min_in_sync = resolver.topic(topic.name(), topic_keys::MIN_INSYNC_REPLICAS);
+        let min_in_sync = resolver.min_in_sync(topic.name());
         for (index, partition) in topic.partitions() {
+            let min_in_sync = min_in_sync.of(partition);
             let partition = PartitionState {
                 index,
                 leader: Some(partition.leader).filter(|leader| *leader != NodeId::NONE),

@@ -9,7 +9,6 @@ use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::api::Broker;
 use milena_client::admin::OffsetSpec;
 use milena_client::consumer::Isolation;
-use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::api::metadata::{MetadataPartition, MetadataTopic};
 use milena_protocol::ids::{NodeId, PartitionIndex};
@@ -139,7 +138,9 @@ impl PartitionView {
             replicas: partition.replica_nodes.len(),
             adding,
             in_sync: partition.isr_nodes.len(),
-            min_in_sync: resolver.topic(topic, topic_keys::MIN_INSYNC_REPLICAS),
+            min_in_sync: resolver
+                .min_in_sync(topic)
+                .with_replicas(partition.replica_nodes.len().saturating_sub(adding)),
             is_moving,
         }
     }

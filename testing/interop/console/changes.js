@@ -37,6 +37,7 @@ async function checkRecreation(user, cluster) {
     await user.startTail("people", "?value=42");
     await produceAvro(cluster, "people", 42);
     await user.sees('{"price":42}');
+    await cluster.run("topic alter _schemas --set milena.deletion.protection=false");
     await cluster.run("topic delete _schemas --yes");
     await produceAvro(cluster, "people", 42);
     await user.sees("This search may miss records", "offset 1 of partition 0");

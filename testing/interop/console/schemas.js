@@ -34,6 +34,7 @@ module.exports = async (user, cluster) => {
     assert.equal((await cluster.consume("ages")).at(-1).payload, avroValue(43));
   });
 
+  await cluster.run("topic alter _schemas --set milena.deletion.protection=false");
   await cluster.run("topic delete _schemas --yes");
 };
 

@@ -4,6 +4,7 @@ mod addresses;
 mod balance;
 mod commands;
 mod copy_space;
+mod default_copies;
 mod disks;
 mod drain;
 mod frozen;

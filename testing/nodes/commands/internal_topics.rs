@@ -11,6 +11,8 @@ use milena_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence, 
 
 use crate::commands::zookeeper_node::ZooKeeperNode;
 
+const UNPROTECT: &str = "-s milena.deletion.protection=false";
+
 #[test]
 fn no_transaction_can_be_aborted_in_the_log_of_the_znodes() {
     let mut node = ZooKeeperNode::start();
@@ -59,11 +61,13 @@ fn with_open_transaction() -> Shell {
     shell
 }
 
-/// Sends each request that changes a topic, except its deletion.
+/// Sends each request that changes a topic.
 fn attempt_every_change(shell: &Shell, name: &'static str) {
     for (line, message) in [
         ("topic create TOPIC", "already exists"),
         ("topic alter TOPIC -p 2", "internal topic"),
+        ("topic delete TOPIC", "protected from deletion"),
+        ("topic alter TOPIC -s cleanup.policy=compact,delete", "its cleanup.policy must be"),
         ("topic trim TOPIC --all", "INVALID_TOPIC_EXCEPTION"),
         ("topic produce TOPIC -K :", "INVALID_TOPIC_EXCEPTION"),
         ("txn abort --topic TOPIC --partition 0 --start-offset 0", "no transaction is open"),
@@ -74,8 +78,9 @@ fn attempt_every_change(shell: &Shell, name: &'static str) {
     write_abort_marker(&mut shell.node.connect(), name, 7, 0);
     shell.run(&format!("topic move {name} --to 1"));
     shell.run(&format!("cluster leaders elect {name}"));
+    // As another controller may have accepted them.
     let settings = "-s cleanup.policy=delete -s retention.ms=1ms -s retention.bytes=1B";
-    shell.run(&format!("topic alter {name} {settings} -s max.message.bytes=10B"));
+    shell.run(&format!("topic alter {name} {UNPROTECT} {settings} --yes -s max.message.bytes=10B"));
 }
 
 /// Retention has passed over all logs once it has emptied a later topic twice.
@@ -108,7 +113,7 @@ fn groups_survive_every_change_of_their_coordinators_topics() {
 }
 
 #[test]
-fn znodes_survive_every_change_of_their_topic_and_its_deletion_warns() {
+fn znodes_survive_every_change_of_their_topic() {
     let mut node = ZooKeeperNode::start();
     node.run("milena zk set /a kept");
     for (command, code) in [
@@ -118,7 +123,9 @@ fn znodes_survive_every_change_of_their_topic_and_its_deletion_warns() {
         ("topic produce -K :", 1),
         ("topic move --to 1 --", 0),
         ("cluster leaders elect", 0),
-        ("topic alter -s cleanup.policy=compact -s max.message.bytes=10B", 0),
+        ("topic alter -s cleanup.policy=compact --yes", 1),
+        ("topic delete", 1),
+        ("topic alter -s max.message.bytes=10B", 0),
     ] {
         let output = node.output(&format!("echo a:b | milena {command} __milena_zookeeper"));
         assert_exit(&output, code, &[]);
@@ -130,7 +137,7 @@ fn znodes_survive_every_change_of_their_topic_and_its_deletion_warns() {
     node.restart();
     assert_eq!(node.run("milena zk get /a").trim(), "kept");
     node.run("milena zk set /b written");
-    assert_exit(&node.output("milena topic delete __milena_zookeeper"), 0, &["all znodes"]);
+    assert_exit(&node.output("milena topic delete __milena_zookeeper"), 1, &["all znodes"]);
 }
 
 #[test]
@@ -145,10 +152,10 @@ fn an_open_transaction_survives_every_change_of_its_coordinators_topic() {
 }
 
 #[test]
-fn deleting_the_topic_of_transactions_warns_and_leaves_a_way_out() {
+fn deleting_the_topic_of_transactions_leaves_a_way_out() {
     let shell = with_open_transaction();
-    let deleted = shell.output(&format!("topic delete {TRANSACTIONS}"));
-    assert_exit(&deleted, 0, &["milena txn list --hanging"]);
+    shell.run(&format!("topic alter {TRANSACTIONS} {UNPROTECT}"));
+    shell.run(&format!("topic delete {TRANSACTIONS}"));
     let aborted = shell.run("txn abort --topic t --partition 0 --start-offset 0");
     assert!(aborted.contains("aborted the transaction"), "{aborted}");
     until("the topic is gone", || !shell.run("topic list --internal").contains(TRANSACTIONS));

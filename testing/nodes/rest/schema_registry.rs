@@ -169,6 +169,7 @@ fn a_topic_that_is_created_again_gets_the_highest_id_without_a_change() {
     let mut cluster = Cluster::alone(&[REGISTRY]);
     let node = cluster.node(1).process();
     register(node, "a", 1);
+    node.run("topic alter _schemas --set milena.deletion.protection=false");
     node.run("topic delete _schemas");
     node.run("topic create _schemas --partitions 1");
     until_ids_are_recorded(node);
@@ -185,6 +186,7 @@ fn a_deleted_topic_is_reported_and_its_ids_are_not_reused() {
     let rest = Rest::start_with(&[REGISTRY]);
     let node = &rest.process;
     register(node, "a", 1);
+    node.run("topic alter _schemas --set milena.deletion.protection=false");
     node.run("topic delete _schemas");
     node.until_prints("cluster health --json", "_schemas was deleted");
     assert_eq!(call(node, "GET /schemas/ids/1")["error_code"], 40403);

@@ -28,6 +28,7 @@ fn create_schemas(rest: &Rest, field: &str) {
 }
 
 fn recreate_schemas(rest: &Rest, field: &str) {
+    rest.process.run("topic alter _schemas --set milena.deletion.protection=false");
     assert_eq!(rest.call("DELETE", &rest.at("/topics/_schemas"), "").status, 204);
     create_schemas(rest, field);
 }
@@ -131,8 +132,20 @@ fn an_export_has_the_stored_bytes_of_decoded_records() {
 }
 
 #[test]
+fn an_edit_of_a_decoded_export_is_not_dropped() {
+    let rest = start_with_schema();
+    let exported = rest.page(&format!("{RECORDS}/export"));
+    let copy = "topic produce copy --input json";
+    rest.process.run_with_input(copy, exported.replace("\"price\":", "\"price\": "));
+    let edited =
+        rest.process.output_with_input(copy, exported.replace("\"price\":42", "\"price\":0"));
+    milena_harness::command::assert_exit(&edited, 1, &["the value was edited"]);
+}
+
+#[test]
 fn a_search_warns_while_there_is_no_schemas_topic() {
     let rest = start_with_schema();
+    rest.process.run("topic alter _schemas --set milena.deletion.protection=false");
     assert_eq!(rest.call("DELETE", &rest.at("/topics/_schemas"), "").status, 204);
     let page = rest.page(&format!("{RECORDS}?where=price%3D42"));
     assert!(page.contains("This search may miss records"), "{page}");

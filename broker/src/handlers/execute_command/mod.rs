@@ -67,6 +67,10 @@ async fn run(
             Some(mirror::execute(&broker.controllers.local, &broker.cluster_id, command).await?)
         }
         Command::LinkStep(step) => mirror::apply_step(&broker.controllers.local, step).await?,
+        Command::StoreSettings(settings) => {
+            broker.controllers.local.call(move |it, _| it.store_file_settings(&settings)).await?;
+            None
+        }
         Command::SkipDamaged(command) => Some(skip_damaged::execute(broker, &command)?),
         Command::AlterJobs(command) => {
             response.records = Box::pin(alter_jobs::execute(broker, context, &command)).await?;
@@ -108,7 +112,7 @@ fn authorize(
                 |name: &Text| resolve::check(broker, context, AclOperation::Delete, name);
             deleted.iter().try_for_each(may_delete)
         }
-        Command::LinkStep(_) => {
+        Command::LinkStep(_) | Command::StoreSettings(_) => {
             let is_node =
                 authorizer.allows(origin, AclOperation::ClusterAction, AclResource::Cluster);
             is_node.then_some(()).ok_or(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)

@@ -9,9 +9,11 @@ use std::borrow::Cow;
 use milena_protocol::codec::Text;
 
 use super::declaration::ConfigDeclaration;
+use super::min_in_sync::fewest_replicas;
 use super::resolve::{ConfigResolver, PLACES};
 use super::source::ConfigValueSource;
 use super::table::{broker, of_brokers, of_client_metrics, of_groups, of_topics};
+use super::topic_keys::MIN_INSYNC_REPLICAS;
 use crate::metadata::image::ConfigResource;
 
 /// A source that sets the value, possibly overridden by one with higher precedence.
@@ -111,14 +113,16 @@ pub fn describe_topic(
 ) -> Vec<ConfigDescription> {
     let overrides = resolver.image.config(&ConfigResource::topic(Text::from(topic)));
     let own = |name: &str| overrides.and_then(|overrides| overrides.get(name));
-    describe_topic_with(resolver, own, wanted)
+    let replicas = resolver.image.topic(topic).map_or(0, |it| fewest_replicas(it));
+    describe_topic_with(resolver, own, replicas, wanted)
 }
 
 /// Describes a topic's keys with overrides that are not in the image, for a topic that is being
-/// created.
+/// created with this many replicas.
 pub fn describe_topic_with<'a>(
     resolver: &ConfigResolver<'_>,
     own: impl Fn(&str) -> Option<&'a Text>,
+    replicas: usize,
     wanted: Option<&[Text]>,
 ) -> Vec<ConfigDescription> {
     let displayed = |declaration: &&&'static ConfigDeclaration| {
@@ -134,6 +138,9 @@ pub fn describe_topic_with<'a>(
                 set.and_then(|value| own_synonym(declaration, value, ConfigValueSource::Topic));
             let value = match &set {
                 Some(synonym) => synonym.value.clone(),
+                None if declaration.name == MIN_INSYNC_REPLICAS.name() => {
+                    Some(resolver.min_in_sync_with(None).with_replicas(replicas).to_string())
+                }
                 None => resolver.inherited(declaration).map(Cow::into_owned),
             };
             let is_secret = set.is_none()
@@ -383,7 +390,7 @@ mod tests {
             (resolver.broker(key), described.source)
         };
         let untouched = StaticValues::new();
-        assert_eq!(displayed(2, &untouched), (1, ConfigValueSource::Default));
+        assert_eq!(displayed(2, &untouched), (2, ConfigValueSource::Default));
         assert_eq!(displayed(3, &untouched), (3, ConfigValueSource::Default));
         assert_eq!(displayed(5, &untouched), (3, ConfigValueSource::Default));
         let set = StaticValues::from([(key.name().to_owned(), "1".to_owned())]);

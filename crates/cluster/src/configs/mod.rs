@@ -2,7 +2,8 @@
 //!
 //! A broker's value comes from its own dynamic override, else from the override of all brokers,
 //! else from its static configuration, else from the default. A topic's value is its own override,
-//! else that of its broker synonym. Among keys with different units, milliseconds win over minutes,
+//! else that of its broker synonym, for which [`shared_settings`] rank above the default.
+//! Among keys with different units, milliseconds win over minutes,
 //! and minutes over hours.
 //!
 //! **To add a key**, add a row to the file for its subject: [`broker_keys`], [`topic_keys`],
@@ -26,13 +27,17 @@ mod describe;
 pub mod group_keys;
 mod key;
 mod kind;
+mod min_in_sync;
 mod offset_reset;
+pub mod protection;
 pub mod queues;
 mod reasons;
 mod resolve;
+mod retention;
 mod rules;
 mod schema_validation;
 mod secret;
+pub mod shared_settings;
 mod source;
 mod static_values;
 mod table;
@@ -48,8 +53,10 @@ pub use describe::{
 };
 pub use key::ConfigKey;
 pub use kind::ConfigType;
+pub use min_in_sync::{MinInSync, SAFE_REPLICATION_FACTOR, min_in_sync};
 pub use offset_reset::ShareOffsetReset;
-pub use resolve::{ConfigResolver, SAFE_REPLICATION_FACTOR, min_in_sync};
+pub use resolve::ConfigResolver;
+pub use retention::retains_after_write;
 pub use rules::{BrokenRule, broken_group_rules, broken_rules};
 pub use schema_validation::schema_validation;
 pub use secret::{HIDDEN, Secret};

@@ -4,18 +4,15 @@ use std::borrow::Cow;
 
 use milena_protocol::ids::NodeId;
 
-use super::broker_keys;
 use super::declaration::ConfigDeclaration;
 use super::key::ConfigKey;
+use super::min_in_sync::{MinInSync, SAFE_REPLICATION_FACTOR};
+use super::shared_settings::shared_value;
 use super::source::ConfigValueSource;
 use super::static_values::StaticValues;
 use super::values::ConfigValue;
-use crate::metadata::image::{ConfigResource, MetadataImage};
-
-/// With this many replicas a topic survives the loss of one broker while another restarts.
-pub const SAFE_REPLICATION_FACTOR: usize = 3;
-/// [`SAFE_REPLICATION_FACTOR`] as text.
-const SAFE_REPLICATION_FACTOR_TEXT: &str = "3";
+use super::{broker_keys, topic_keys};
+use crate::metadata::image::{ConfigResource, ELIGIBLE_LEADERS, MetadataImage};
 
 /// The sources of broker keys, in order of precedence.
 pub(super) const PLACES: [ConfigValueSource; 3] = [
@@ -40,15 +37,46 @@ impl<'a> ConfigResolver<'a> {
         key.typed(set.or_else(grown).or_else(|| key.declaration.default_value()).as_deref())
     }
 
-    /// The default of a key whose default depends on the size of the cluster: topics get three
-    /// replicas once there are three brokers. None if the declared default applies.
+    /// The default of a key whose default depends on the size of the cluster: topics get a replica
+    /// on each broker, up to three. None if the declared default applies.
     pub(super) fn grown_default(&self, declaration: &ConfigDeclaration) -> Option<&'static str> {
-        if declaration.name != broker_keys::DEFAULT_REPLICATION_FACTOR.name() {
-            return None;
+        // Cordoned and fenced brokers count, because they add no replica when they return.
+        let factor = || self.image.brokers().len().min(SAFE_REPLICATION_FACTOR);
+        let count = match declaration.name {
+            name if name == broker_keys::DEFAULT_REPLICATION_FACTOR.name() => factor(),
+            name if name == broker_keys::MIN_INSYNC_REPLICAS.name() => {
+                self.min_in_sync_with(None).with_replicas(factor())
+            }
+            _ => return None,
+        };
+        [None, None, Some("2"), Some("3")].get(count).copied().flatten()
+    }
+
+    /// A topic's `min.insync.replicas`.
+    pub fn min_in_sync(&self, topic: &str) -> MinInSync {
+        let key = topic_keys::MIN_INSYNC_REPLICAS.name();
+        self.min_in_sync_with(self.image.config_entry(ConfigResource::TOPIC, topic, key))
+    }
+
+    /// The `min.insync.replicas` of a topic with this override.
+    pub(crate) fn min_in_sync_with(&self, own: Option<&str>) -> MinInSync {
+        let is_unset = || {
+            let inherited = || self.broker_override(broker_keys::MIN_INSYNC_REPLICAS.declaration);
+            self.awaits_minimum() || self.image.is_upgrade_finished() && inherited().is_none()
+        };
+        if own.is_none() && is_unset() {
+            return MinInSync::ByReplicas;
         }
-        // Cordoned and fenced brokers count, or a topic would keep one replica for good.
-        let brokers = self.image.brokers().count();
-        (brokers >= SAFE_REPLICATION_FACTOR).then_some(SAFE_REPLICATION_FACTOR_TEXT)
+        MinInSync::Fixed(self.with_own(own, topic_keys::MIN_INSYNC_REPLICAS))
+    }
+
+    /// Whether a `min.insync.replicas` in a node's file applies only once the cluster has stored
+    /// it. Eligible leader replicas need the same value on all nodes (KIP-966).
+    pub(crate) fn awaits_minimum(&self) -> bool {
+        let key = broker_keys::MIN_INSYNC_REPLICAS.name();
+        self.image.is_upgrade_finished()
+            && self.image.feature(ELIGIBLE_LEADERS) > 0
+            && self.image.config_entry(ConfigResource::BROKER, "", key).is_none()
     }
 
     /// The effective value for one listener: what is set with the prefix
@@ -80,8 +108,10 @@ impl<'a> ConfigResolver<'a> {
 
     /// Returns the value that a topic or group key has when it is not overridden.
     pub fn inherited(&self, declaration: &'static ConfigDeclaration) -> Option<Cow<'a, str>> {
-        let inherited =
-            declaration.broker_synonym.and_then(|synonym| self.broker_override(synonym));
+        let inherited = declaration.broker_synonym.and_then(|synonym| {
+            let shared = || shared_value(self.image, synonym.name).map(Cow::Borrowed);
+            self.broker_override(synonym).or_else(shared)
+        });
         inherited.or_else(|| declaration.default_value())
     }
 
@@ -154,10 +184,4 @@ impl<'a> ConfigResolver<'a> {
     fn set_anywhere(&self, declaration: &ConfigDeclaration) -> Option<Cow<'a, str>> {
         PLACES.into_iter().find_map(|source| self.value_at(declaration, source))
     }
-}
-
-/// Returns the effective `min.insync.replicas` of a partition: at least one, and at most the number
-/// of replicas, because otherwise no producer could write to it.
-pub fn min_in_sync(min_insync_replicas: usize, replicas: usize) -> usize {
-    min_insync_replicas.clamp(1, replicas.max(1))
 }

@@ -110,19 +110,25 @@ keys! { ALL =>
         .one_of(&["CreateTime", "LogAppendTime"])
         .inherits(broker_keys::LOG_MESSAGE_TIMESTAMP_TYPE.declaration);
     /// Whether a record with the header milena.expected.offset is stored only at that offset. With
-    /// required, every record needs the header.
+    /// required, every record needs the header. With off, the header has no effect, which is the
+    /// default with milena.record.validation=batch.
     MILENA_CONDITIONAL_APPEND: ConditionalAppend = string("milena.conditional.append")
-        .default("off").one_of(&["off", "optional", "required"]).at_run_time().unlisted();
+        .default("optional").one_of(&["off", "optional", "required"]).at_run_time().unlisted();
     /// Whether every request to delete the topic is rejected. Retention, compaction and trimming
-    /// still delete its records.
+    /// still delete its records. If unset, it is true for internal topics.
     MILENA_DELETION_PROTECTION: bool = boolean("milena.deletion.protection").default("false")
         .at_run_time().unlisted();
     /// With id, a key that is not null must carry a schema id that is registered for its subject.
     /// With full, it must also decode with that schema.
     MILENA_KEY_SCHEMA_VALIDATION: SchemaValidationLevel = string("milena.key.schema.validation")
         .default("none").one_of(&["none", "id", "full"]).at_run_time().unlisted();
+    /// The share groups for which the topic is a queue. retention.ms deletes only records that all
+    /// of them have finished, and the topic cannot be compacted.
+    MILENA_QUEUE_GROUPS: Vec<String> = list("milena.queue.groups").default("").at_run_time()
+        .unlisted();
     /// How far ahead the time in a record's header milena.deliver.at may be. Share groups receive
-    /// the record from that time on. With 0, the header has no effect.
+    /// the record from that time on. If it is not set, a time in the future is rejected. If it is
+    /// set to 0, the header has no effect.
     MILENA_SCHEDULE_MAX_MS: Duration = long("milena.schedule.max.ms").default("0")
         .between(0, LONGEST_SCHEDULE_MS).at_run_time().unlisted();
     /// The topic to which each record is copied when it is due, at least once. Needs
@@ -140,7 +146,8 @@ keys! { ALL =>
     /// The minimum time that a record remains uncompacted.
     MIN_COMPACTION_LAG_MS: i64 = long("min.compaction.lag.ms").default("0").at_least(0)
         .inherits(broker_keys::LOG_CLEANER_MIN_COMPACTION_LAG_MS.declaration);
-    /// The minimum number of in-sync replicas required for a write with acks=all to succeed.
+    /// The minimum number of in-sync replicas required for a write with acks=all to succeed. If
+    /// unset, it is 2 for a partition with three or more replicas.
     MIN_INSYNC_REPLICAS: usize = int("min.insync.replicas").default("1").at_least(1)
         .inherits(broker_keys::MIN_INSYNC_REPLICAS.declaration);
     /// Preallocates the file of each new segment.

@@ -14,6 +14,7 @@ use milena_protocol::ids::NodeId;
 use milena_protocol::metadata_record::{ClearElrRecord, ConfigRecord, MetadataRecord};
 
 use super::features::ELIGIBLE_LEADERS;
+use super::internal_topics;
 use super::isr::renewed;
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::client_metrics::ClientPatterns;
@@ -135,6 +136,7 @@ impl Controller {
             let value = declaration.check_value(value).map_err(invalid_config)?;
             overrides.insert(name.clone(), Text::from(&*value));
         }
+        internal_topics::add_cleanup_policy(topic, &mut overrides);
         self.check_topic(topic, &ConfigOverrides::new(), &overrides)?;
         Ok(overrides)
     }
@@ -160,8 +162,9 @@ impl Controller {
             )));
         }
         self.check_own_keys(overrides)?;
+        internal_topics::check_settings(topic, before, overrides)?;
         // A conflict with a default from a node's file must not prevent unrelated changes.
-        let conflict = |overrides| queues::schedule_conflict(&resolver, topic, overrides);
+        let conflict = |overrides| queues::conflict(&resolver, topic, overrides);
         if let Some(why) = conflict(overrides).filter(|why| conflict(before).as_ref() != Some(why))
         {
             return Err(invalid_config(why));
@@ -177,7 +180,12 @@ impl Controller {
             topic_keys::MILENA_DELETION_PROTECTION.name(),
             group_keys::MILENA_DEADLETTERQUEUE_COPY_HEADERS_ENABLE.name(),
         ];
-        let own = keys.into_iter().chain(queues::SETTINGS).find(|it| overrides.contains_key(*it));
+        // Kafka protects no topic, so it does what `false` says.
+        let is_set = |key: &&str| {
+            let is_protection = *key == topic_keys::MILENA_DELETION_PROTECTION.name();
+            overrides.get(*key).is_some_and(|value| !is_protection || value != "false")
+        };
+        let own = keys.into_iter().chain(queues::SETTINGS).find(is_set);
         own.filter(|_| self.image.admits_kafka())
             .map_or(Ok(()), |key| Err(invalid_config(needs_own_formats(key))))
     }
@@ -320,7 +328,7 @@ impl Controller {
     /// leader sees the new value, it may shrink the ISR based on the old one, and the removed
     /// replicas must not become eligible under the new one. The new epoch ensures that its
     /// proposals are rejected until it has read the change.
-    fn renew_partitions(&self, resource: &ConfigResource) -> Vec<MetadataRecord> {
+    pub(super) fn renew_partitions(&self, resource: &ConfigResource) -> Vec<MetadataRecord> {
         let has_own = |topic: &TopicImage| {
             let min =
                 self.image.config_entry(ConfigResource::TOPIC, topic.name(), MIN_INSYNC_REPLICAS);
@@ -337,8 +345,8 @@ impl Controller {
         topics.filter(|topic| !has_own(topic)).flat_map(of_topic).collect()
     }
 
-    /// With eligible leader replicas `min.insync.replicas` cannot differ between brokers, and the
-    /// cluster-wide value cannot be removed.
+    /// With eligible leader replicas `min.insync.replicas` cannot differ between brokers, and
+    /// nodes of other releases need a cluster-wide value.
     fn check_min_insync_replicas(
         &self,
         resource: &ConfigResource,
@@ -354,7 +362,7 @@ impl Controller {
             );
             return Err(invalid_config(message));
         }
-        if !after.contains_key(MIN_INSYNC_REPLICAS) {
+        if !after.contains_key(MIN_INSYNC_REPLICAS) && !self.image.is_upgrade_finished() {
             let message = format!(
                 "Cluster-level {MIN_INSYNC_REPLICAS} cannot be removed while ELR is enabled. Set \
                  it to another value instead."

@@ -19,7 +19,7 @@ use crate::coordinator::placement::KAFKA_PLACEMENT_FLAG;
 use crate::metadata::image::{ConfigResource, NEWEST_LEVEL, STORAGE_VERSION, effective_level};
 
 /// The feature for eligible leader replicas (KIP-966).
-pub const ELIGIBLE_LEADERS: &str = "eligible.leader.replicas.version";
+pub use crate::metadata::image::ELIGIBLE_LEADERS;
 
 /// The feature for the consumer group protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
@@ -137,6 +137,24 @@ fn min_insync_record(resource_name: Text, value: Option<Text>) -> MetadataRecord
 }
 
 impl Controller {
+    /// Completes the `bootstrap` records of a new cluster with Milena's own. At the newest level, a
+    /// cluster stores no `min.insync.replicas` unless one is set.
+    pub fn bootstrap_with(
+        &self,
+        mut bootstrap: Vec<MetadataRecord>,
+        own: &[MetadataRecord],
+    ) -> Vec<MetadataRecord> {
+        let is_newest = own.iter().any(|record| {
+            matches!(record, MetadataRecord::FeatureLevel(it)
+                if it.name == MILENA_VERSION && it.feature_level >= NEWEST_LEVEL)
+        });
+        if is_newest && !self.static_values.contains_key(MIN_INSYNC_REPLICAS) {
+            bootstrap.retain(|it| *it != min_insync_record(Text::default(), Some("1".into())));
+        }
+        bootstrap.extend_from_slice(own);
+        bootstrap
+    }
+
     pub fn bootstrap(&self) -> Vec<MetadataRecord> {
         bootstrap(&self.static_values)
     }
@@ -189,17 +207,31 @@ impl Controller {
             name: update.name.as_str().into(),
             feature_level: update.level,
         })];
+        let all = ConfigResource::broker(Text::default());
+        let stored = self.image.config_entry(all.kind, &all.name, MIN_INSYNC_REPLICAS);
+        // Below the newest level, a cluster stores Kafka's default as if it had been set. One that
+        // comes from level 0 keeps it, because it may have been adopted from Kafka.
+        if update.name == MILENA_VERSION
+            && !self.image.admits_kafka()
+            && stored == Some("1")
+            && self.static_values.get(MIN_INSYNC_REPLICAS).is_none_or(|own| own != "1")
+        {
+            // Replicas that are eligible with a minimum of 1 remain so with a higher one.
+            records.push(min_insync_record(Text::default(), None));
+            records.extend(self.renew_partitions(&all));
+        }
         if update.name != ELIGIBLE_LEADERS || update.level == 0 {
             return records;
         }
-        let all = ConfigResource::broker(Text::default());
         for (resource, entries) in self.image.configs() {
             let is_one_broker = resource.kind == ConfigResource::BROKER && *resource != all;
             if is_one_broker && entries.contains_key(MIN_INSYNC_REPLICAS) {
                 records.push(min_insync_record(resource.name.clone(), None));
             }
         }
-        if self.image.config_entry(all.kind, &all.name, MIN_INSYNC_REPLICAS).is_none() {
+        let is_needed = !self.image.is_upgrade_finished()
+            || self.static_values.contains_key(MIN_INSYNC_REPLICAS);
+        if stored.is_none() && is_needed {
             records.push(min_insync_record(all.name, Some(min_insync(&self.static_values))));
         }
         records

@@ -15,10 +15,12 @@ const SOON: Duration = Duration::from_millis(500);
 impl Controller {
     /// Moves leadership back to the preferred replicas (`auto.leader.rebalance.enable`), and elects
     /// leaders for leaderless partitions if unclean elections are allowed
-    /// (`unclean.leader.election.enable`). Returns the number of partitions with a new leader.
+    /// (`unclean.leader.election.enable`). It also forgets the topics that have finished growing.
+    /// Returns the number of partitions with a new leader.
     pub fn run_maintenance(&self) -> ControllerDecision<usize> {
         let ControllerDecision { mut records, response: elected } =
             self.elect_where_unclean_is_allowed(MAX_CHANGES);
+        records.extend(self.end_finished_growth());
         let resolver = self.resolver();
         if !resolver.broker(broker_keys::AUTO_LEADER_REBALANCE_ENABLE) {
             return ControllerDecision { records, response: elected };

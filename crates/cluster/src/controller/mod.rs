@@ -16,13 +16,17 @@ pub mod directories;
 pub mod elections;
 pub mod features;
 mod full_directories;
+mod growth;
 pub mod heartbeats;
+mod internal_topics;
 pub mod isr;
 pub mod ledger;
 mod machine;
 mod maintenance;
 pub mod mirror;
+pub mod missing_directory;
 mod mutation_quota;
+mod overwrite_limit;
 mod placement;
 mod proposal;
 pub mod quotas;
@@ -31,6 +35,7 @@ mod reassignment_waits;
 mod schema_validation;
 pub mod scram;
 pub mod sessions;
+mod shared_settings;
 mod tier;
 pub mod tokens;
 pub mod topics;
@@ -38,8 +43,12 @@ pub mod topics;
 pub use append_timing::{IdleLogWatch, SyncLinger};
 pub use machine::{Controller, ControllerDecision, ControllerError, PRODUCER_ID_BLOCK};
 pub use mutation_quota::MutationQuota;
+pub use overwrite_limit::OverwriteLimit;
 pub use proposal::MetadataProposal;
 pub use sessions::BrokerSessions;
+pub use shared_settings::FileSettings;
 
 #[cfg(test)]
 pub(crate) mod fixture;
+#[cfg(test)]
+mod safe_defaults_tests;

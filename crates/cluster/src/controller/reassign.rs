@@ -12,7 +12,7 @@
 //! the ISR may have the only copy of a record. Every change that removes a replica starts a new
 //! leader epoch, so that the leader stops counting that replica.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -22,7 +22,7 @@ use milena_protocol::partition::TopicIdPartition;
 
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use super::sessions::BrokerSessions;
-use crate::configs::{self, topic_keys};
+use crate::configs;
 use crate::eligibility::Duty;
 use crate::metadata::batch::DIRECTORIES;
 use crate::metadata::image::{MetadataImage, PartitionImage, TopicImage};
@@ -114,7 +114,7 @@ impl Controller {
         for it in wanted {
             *counts.entry((it.topic.as_str(), it.partition)).or_default() += 1;
         }
-        let mut records = Vec::new();
+        let (mut records, mut reduced) = (Vec::new(), BTreeSet::new());
         let response = wanted
             .iter()
             .map(|it| {
@@ -123,10 +123,19 @@ impl Controller {
                     return Err(ControllerError::new(ErrorCode::INVALID_REQUEST, message));
                 }
                 records.extend(self.reassignment(it, may_change_factor)?);
+                reduced.extend(self.reduced_topic(it));
                 Ok(())
             })
             .collect();
+        records.extend(self.end_growth(reduced));
         ControllerDecision { records, response }
+    }
+
+    /// The topic whose replication factor a reassignment lowers.
+    fn reduced_topic(&self, wanted: &PartitionReassignment) -> Option<Uuid> {
+        let topic = self.image.topic(&wanted.topic)?;
+        let current = topic.partition(wanted.partition)?.target_replicas().count();
+        (wanted.replicas.as_ref()?.len() < current).then(|| topic.id())
     }
 
     fn reassignment(
@@ -246,7 +255,7 @@ impl Controller {
 
     /// The effective `min.insync.replicas` of a topic with these replicas.
     fn least_in_sync(&self, topic: &TopicImage, replicas: &[NodeId]) -> usize {
-        let min = self.resolver().topic(topic.name(), topic_keys::MIN_INSYNC_REPLICAS);
+        let min = self.resolver().min_in_sync(topic.name()).with_replicas(replicas.len());
         configs::min_in_sync(min, replicas.len())
     }
 
@@ -329,6 +338,10 @@ impl Controller {
         // The whole target is in sync, so no other replica has to stay eligible.
         let eligible_leader_replicas = (!partition.elr.is_empty()).then(Vec::new);
         let leader = self.leader_after(partition, after.leader, &target, &isr);
+        // In a new epoch, the leader cannot shrink the ISR before it has read the higher minimum.
+        let minimum = self.resolver().min_in_sync_with(None);
+        let is_stricter = minimum.with_replicas(target.len()) > minimum.of(partition);
+        let leader = if is_stricter && leader == LEADER_UNCHANGED { after.leader } else { leader };
         // Keeps an election that the change contains, even of the same leader.
         let is_renewed = record.leader != LEADER_UNCHANGED && leader == LEADER_UNCHANGED;
         let assignment = self.assignment(partition, target, Vec::new(), Vec::new());

@@ -80,8 +80,8 @@ impl Controller {
     }
 
     /// Takes the next steps that are due: gives the cluster the identity `fresh_id` if it has none,
-    /// starts and ends the grace periods of deleted topics, and forgets the `purged` topics and the
-    /// replication factors that have been regained. Grace periods wait while `now` is unknown.
+    /// starts and ends the grace periods of deleted topics, and forgets the `purged` topics. Grace
+    /// periods wait while `now` is unknown.
     pub fn maintain_tier(
         &self,
         now: Option<Timestamp>,
@@ -104,13 +104,6 @@ impl Controller {
                 }
                 Some(_) => None,
             });
-        }
-        for (id, factor) in tier::missing_replicas(&self.image) {
-            let mut partitions =
-                self.image.topic_by_id(id).into_iter().flat_map(|it| it.partitions());
-            if partitions.all(|(_, it)| !it.is_reassigning() && it.replicas.len() >= factor) {
-                records.push(tier::replicas_record(id, None));
-            }
         }
         records.truncate(MAX_RECORDS);
         ControllerDecision { records, response: () }

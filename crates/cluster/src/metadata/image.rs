@@ -49,6 +49,9 @@ pub const STORAGE_VERSION: &str = "milena.storage.version";
 
 /// The feature that determines which records may be written, and in which versions.
 pub const METADATA_VERSION: &str = "metadata.version";
+/// The feature for eligible leader replicas (KIP-966).
+pub const ELIGIBLE_LEADERS: &str = "eligible.leader.replicas.version";
+
 /// The level of `metadata.version` if no record sets one: 3.3-IV3.
 pub const MINIMUM_METADATA_VERSION: i16 = 7;
 pub const INTERNAL_TOPICS: [&str; 4] =

@@ -2,6 +2,7 @@
 
 pub mod batch;
 pub mod delta;
+pub(crate) mod growth;
 pub mod image;
 pub mod private;
 pub mod removals;

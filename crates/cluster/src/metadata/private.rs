@@ -20,6 +20,14 @@ use super::image::{ConfigOverrides, ConfigResource, MetadataImage};
 pub const BALANCER: PrivateResource<'_> = PrivateResource { kind: 101, name: "cluster" };
 /// The state of mirroring; see `mirror::ledger`, which has further resources of this type.
 pub const MIRROR: PrivateResource<'_> = PrivateResource { kind: 102, name: "cluster" };
+/// Each topic that grows with the cluster has a resource of this type; see `metadata::growth`.
+pub const GROWTH: PrivateResource<'_> = PrivateResource { kind: 103, name: "" };
+/// Settings from the brokers' files; see `configs::shared_settings`. With this type, a change
+/// reconfigures all topics.
+pub const SHARED_SETTINGS: PrivateResource<'_> =
+    PrivateResource { kind: ConfigResource::BROKER, name: "-2" };
+/// Who has set each schedule target; see `copy_grants`, which has another resource of this type.
+pub const COPY_GRANTS: PrivateResource<'_> = PrivateResource { kind: 113, name: "topics" };
 /// The cluster's bucket; see `tier::registry`.
 pub const BUCKET: PrivateResource<'_> = PrivateResource { kind: 120, name: "" };
 /// The CA, the nodes' keys and the join tokens; see `trust::registry`.

@@ -37,7 +37,8 @@ pub use registry::{
     missing_replicas, settings_revision,
 };
 pub(crate) use registry::{
-    failure_record, list_unreadable, replicas_record, revision_record, unused_record,
+    failure_record, forget_missing_replicas, list_unreadable, replicas_record, revision_record,
+    unused_record,
 };
 pub use saved_cluster::{SavedCluster, SavedMetadata, SavedOffset};
 pub use saved_topic::SavedTopic;

@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 
 use super::saved_topic::SavedTopic;
 use crate::configs::{BUCKET_OWNER_KEY, SWITCHED_OFF_KEY};
+use crate::metadata::growth;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::private::{BUCKET, UnreadableEntry};
 
@@ -139,12 +140,26 @@ impl DeletedTopic {
     }
 }
 
-/// The restored topics that had more replicas than there were brokers, with that number.
+/// The topics that have too few replicas because there were too few brokers when they were restored
+/// or created, with the number that they want.
 pub fn missing_replicas(image: &MetadataImage) -> impl Iterator<Item = (Uuid, usize)> {
-    entries(image, REPLICAS).filter_map(|(id, value)| Some((Uuid::parse(id)?, value.parse().ok()?)))
+    let restored = entries(image, REPLICAS);
+    let restored = restored.filter_map(|(id, value)| Some((Uuid::parse(id)?, value.parse().ok()?)));
+    restored.chain(growth::growing_topics(image))
 }
 
-/// Sets or removes a topic's entry in [`missing_replicas`].
+/// The record that removes a topic from [`missing_replicas`], if it is there.
+pub(crate) fn forget_missing_replicas(
+    image: &MetadataImage,
+    topic_id: Uuid,
+) -> Option<MetadataRecord> {
+    if growth::is_growing(image, topic_id) {
+        return Some(growth::growth_record(topic_id, None));
+    }
+    BUCKET.text(image, &format!("{REPLICAS}{topic_id}")).map(|_| replicas_record(topic_id, None))
+}
+
+/// Sets or removes a restored topic's entry in [`missing_replicas`].
 pub(crate) fn replicas_record(topic_id: Uuid, factor: Option<usize>) -> MetadataRecord {
     BUCKET.json_record(&format!("{REPLICAS}{topic_id}"), factor)
 }

@@ -3,19 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::configs::queues::schedule_limit;
+use milena_cluster::configs::protection::is_protected;
+use milena_cluster::configs::queues::{accepted_delay_ms, log_retention_ms};
 use milena_cluster::configs::{
-    CompressionType, ConfigKey, ConfigResolver, StaticValues, TopicTiering, broker_keys,
+    CompressionType, ConfigKey, ConfigResolver, MinInSync, StaticValues, TopicTiering, broker_keys,
     schema_validation, topic_keys as keys,
 };
 use milena_cluster::metadata::image::{
-    ConfigResource, MetadataImage, TRANSACTIONS_TOPIC, ZOOKEEPER_TOPIC,
+    ConfigResource, LETTER_NOTES_TOPIC, MetadataImage, PartitionImage, TRANSACTIONS_TOPIC,
+    ZOOKEEPER_TOPIC,
 };
 use milena_cluster::replica::{LeaderSettings, ThrottledPartitions};
 use milena_coordinators::share::coordinator as share_coordinator;
 use milena_protocol::ids::NodeId;
 use milena_protocol::record::Compression;
 use milena_protocol::record::batch::TimestampType;
+use milena_protocol::record::expected_offset::ConditionalAppend;
 use milena_storage::{
     LocalRetention, LogCleanupPolicy, LogCompression, LogConfig, LogTimestamps, RecordValidation,
 };
@@ -32,7 +35,8 @@ const SCHEMAS_TOPIC: &str = "_schemas";
 #[derive(Clone, Debug)]
 pub struct TopicConfig {
     pub log: LogConfig,
-    pub leader: LeaderSettings,
+    min_in_sync: MinInSync,
+    max_lag: Duration,
     /// Whether the topic is tiered, or its objects in the remote tier are to be deleted.
     pub uses_remote_tier: bool,
     /// Whether they are to be deleted. Its logs then count as tiered until their tasks end that.
@@ -43,6 +47,16 @@ pub struct TopicConfig {
     pub throttled_as_leader: Arc<ThrottledPartitions>,
     /// The partitions that this broker fetches at a limited rate.
     pub throttled_as_follower: Arc<ThrottledPartitions>,
+}
+
+impl TopicConfig {
+    /// The settings for the leader of one of its partitions.
+    pub fn leader(&self, partition: &PartitionImage) -> LeaderSettings {
+        LeaderSettings {
+            min_insync_replicas: self.min_in_sync.of(partition),
+            max_lag: self.max_lag,
+        }
+    }
 }
 
 /// Resolves the configuration of topics on one broker.
@@ -95,7 +109,8 @@ fn resolve(
         index_interval_bytes: resolver.topic(topic, keys::INDEX_INTERVAL_BYTES),
         segment_index_bytes: resolver.topic(topic, keys::SEGMENT_INDEX_BYTES),
         retention_bytes: resolver.topic(topic, keys::RETENTION_BYTES),
-        retention_ms: resolver.topic(topic, keys::RETENTION_MS),
+        retention_ms: log_retention_ms(resolver, topic),
+        retains_after_write: milena_cluster::configs::retains_after_write(resolver, topic),
         cleanup: LogCleanupPolicy { delete: cleanup.delete, compact: cleanup.compact },
         min_cleanable_dirty_ratio: resolver.topic(topic, keys::MIN_CLEANABLE_DIRTY_RATIO),
         min_compaction_lag_ms: resolver.topic(topic, keys::MIN_COMPACTION_LAG_MS),
@@ -117,8 +132,7 @@ fn resolve(
         producer_id_expiration_ms: resolver.broker(broker_keys::PRODUCER_ID_EXPIRATION_MS),
         record_validation,
         conditional_append: resolver.topic(topic, keys::MILENA_CONDITIONAL_APPEND),
-        schedule_max_ms: schedule_limit(resolver.image, topic)
-            .map_or(0, |it| it.as_millis() as i64),
+        schedule_max_ms: accepted_delay_ms(resolver.image, topic),
         schema_validation: overrides
             .and_then(|it| schema_validation(resolver, topic, it))
             .map(Arc::new),
@@ -127,20 +141,26 @@ fn resolve(
             ms: tiering.local_retention_ms,
         }),
     };
+    let has_mode =
+        overrides.is_some_and(|it| it.contains_key(keys::MILENA_CONDITIONAL_APPEND.name()));
+    if record_validation == RecordValidation::Batch && !has_mode {
+        // Finding the header would take the walk of the records that this node was told to skip.
+        log.conditional_append = ConditionalAppend::Off;
+    }
     let is_switched_off = TopicTiering::of_switched_off(resolver, topic).is_some();
     if is_switched_off {
         log.local_retention = Some(KEEP_ON_DISK);
     }
-    let mut leader = LeaderSettings {
-        min_insync_replicas: resolver.topic(topic, keys::MIN_INSYNC_REPLICAS),
-        max_lag: resolver.broker(broker_keys::REPLICA_LAG_TIME_MAX_MS),
-    };
+    let mut max_lag = resolver.broker(broker_keys::REPLICA_LAG_TIME_MAX_MS);
     if topic == share_coordinator::TOPIC {
         // Only the coordinator knows which records are obsolete.
         log.cleanup = LogCleanupPolicy { delete: true, compact: false };
         (log.retention_ms, log.retention_bytes) = (-1, -1);
     }
-    if matches!(topic, TRANSACTIONS_TOPIC | "__consumer_offsets") {
+    if matches!(topic, TRANSACTIONS_TOPIC | "__consumer_offsets")
+        || matches!(topic, SCHEMAS_TOPIC | LETTER_NOTES_TOPIC)
+            && is_protected(resolver.image, topic)
+    {
         // Without its record, a transaction stays open forever and a group loses its offset.
         log.cleanup = LogCleanupPolicy { delete: false, compact: true };
     }
@@ -154,7 +174,7 @@ fn resolve(
         log.flush_messages = 1;
     }
     if topic == ZOOKEEPER_TOPIC {
-        pin_zookeeper_settings(resolver, &mut log, &mut leader);
+        pin_zookeeper_settings(resolver, &mut log, &mut max_lag);
     }
     let throttled = |key: ConfigKey<String>| {
         lists.read(resolver.node, (topic, key.name()), resolver.topic(topic, key))
@@ -165,7 +185,8 @@ fn resolve(
         is_switched_off,
         is_tiering_ignored: TopicTiering::is_ignored(resolver, topic),
         log,
-        leader,
+        min_in_sync: resolver.min_in_sync(topic),
+        max_lag,
         throttled_as_leader: throttled(keys::LEADER_REPLICATION_THROTTLED_REPLICAS),
         throttled_as_follower: throttled(keys::FOLLOWER_REPLICATION_THROTTLED_REPLICAS),
     }
@@ -175,7 +196,7 @@ fn resolve(
 fn pin_zookeeper_settings(
     resolver: &ConfigResolver<'_>,
     log: &mut LogConfig,
-    leader: &mut LeaderSettings,
+    max_lag: &mut Duration,
 ) {
     log.flush_messages = 1;
     // Only a snapshot makes records obsolete.
@@ -185,7 +206,7 @@ fn pin_zookeeper_settings(
     log.max_message_bytes = milena_zookeeper::Round::MAX_RECORD_BYTES as u32;
     // A follower that stalls must leave the ISR before the clients' pings time out.
     let fetch_wait = resolver.broker(broker_keys::REPLICA_FETCH_WAIT_MAX_MS);
-    leader.max_lag = leader.max_lag.min((2 * fetch_wait).max(Duration::from_secs(1)));
+    *max_lag = (*max_lag).min((2 * fetch_wait).max(Duration::from_secs(1)));
 }
 
 fn compression(resolver: &ConfigResolver<'_>, topic: &str) -> LogCompression {

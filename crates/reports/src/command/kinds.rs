@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use milena_cluster::controller::FileSettings;
 use milena_cluster::controller::balance::BalanceCommand;
 use milena_cluster::mirror::commands::{LinkStep, MirrorCommand};
 use milena_protocol::api::execute_command::ExecuteCommandRequest;
@@ -20,6 +21,8 @@ pub enum Command {
     AlterJobs(AlterJobs),
     /// Only brokers send it.
     LinkStep(LinkStep),
+    /// Only brokers send it.
+    StoreSettings(FileSettings),
 }
 
 impl Command {
@@ -38,7 +41,8 @@ impl Command {
             | Self::Ca(_)
             | Self::RestoreTopic(_)
             | Self::Mirror(_)
-            | Self::LinkStep(_) => None,
+            | Self::LinkStep(_)
+            | Self::StoreSettings(_) => None,
         }
     }
 

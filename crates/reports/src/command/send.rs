@@ -23,6 +23,7 @@ pub async fn execute(
         Command::SkipDamaged(skip) => format!("broker {}", skip.broker),
         Command::RestoreTopic(restore) => format!("topic {}", restore.name),
         Command::AlterJobs(it) => format!("{}-{} of group {}", it.topic, it.partition, it.group),
+        Command::StoreSettings(settings) => format!("broker {}", settings.broker),
         Command::Mirror(_) | Command::LinkStep(_) => "mirroring".to_owned(),
     };
     Refused::check(response.error_code, response.error_message.as_deref())

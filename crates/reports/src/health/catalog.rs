@@ -201,6 +201,15 @@ pub(super) const GROUP_SETBACKS: FindingKind = FindingKind {
     command: Some("milena group seek GROUP --topic TOPIC --partition PARTITION --to OFFSET"),
 };
 
+pub(super) const OVERTAKEN_GROUPS: FindingKind = FindingKind {
+    id: "groups that retention has overtaken",
+    one: "1 partition has deleted records that a group had not consumed",
+    many: "partitions have deleted records that a group had not consumed",
+    advice: "The node's log names the groups. Start or add consumers, or raise the topic's \
+             retention. Delete a group that is no longer used.",
+    command: Some("milena group describe GROUP"),
+};
+
 pub(super) const MEMORY_PRESSURE: FindingKind = FindingKind {
     id: "nodes that are short of memory",
     one: "1 node is short of memory",
@@ -481,6 +490,24 @@ pub(super) const SLOW_FOLLOWERS: FindingKind = FindingKind {
     many: "followers do not keep up with their leaders",
     advice: "Check the network between the two nodes, then the follower's disk and CPU. Writes \
              with acks=all wait for the follower until it has lagged for replica.lag.time.max.ms.",
+    command: None,
+};
+
+pub(super) const EXPOSED_CA_KEYS: FindingKind = FindingKind {
+    id: "removed nodes with the key of the CA",
+    one: "1 removed node had the key of the CA",
+    many: "removed nodes had the key of the CA",
+    advice: "Anyone who has that key can pose as a broker. Rotate the CA, and give its new \
+             certificate to the clients.",
+    command: Some("milena cluster ca rotate"),
+};
+
+pub(super) const OPEN_CONTROLLERS: FindingKind = FindingKind {
+    id: "controller listeners without authentication",
+    one: "1 controller listener needs no authentication",
+    many: "controller listeners need no authentication",
+    advice: "Clients must authenticate, but whoever reaches this listener can act as a node. Give \
+             it certificates or PLAIN, and restart all nodes together.",
     command: None,
 };
 

@@ -2,7 +2,6 @@
 
 use maud::{Markup, html};
 use milena_broker::monitoring::OffsetRanges;
-use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::{PartitionImage, TopicImage};
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_reports::format::node_ids::join_ids;
@@ -60,8 +59,7 @@ pub async fn show(context: HttpRequestContext, name: PathName, query: TableQuery
 
 fn rows<'a>(context: &HttpRequestContext, topic: &'a TopicImage) -> Vec<PartitionRow<'a>> {
     let image = context.broker.metadata.image_owned();
-    let min_in_sync =
-        context.broker.resolver(&image).topic(topic.name(), topic_keys::MIN_INSYNC_REPLICAS);
+    let min_in_sync = context.broker.resolver(&image).min_in_sync(topic.name()).of_topic(topic);
     let row = |(index, partition)| {
         let local = context.broker.replicas.hosting(&topic.id(), index).ok();
         let local_bytes = local.map(|replica| replica.reader().size_bytes());

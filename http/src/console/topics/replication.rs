@@ -1,7 +1,7 @@
 //! The replication state of partitions and topics.
 
 use maud::Markup;
-use milena_cluster::configs::{ConfigResolver, topic_keys};
+use milena_cluster::configs::ConfigResolver;
 use milena_cluster::metadata::image::{PartitionImage, TopicImage};
 use milena_reports::health::PartitionHealth;
 
@@ -67,10 +67,10 @@ pub struct TopicReplication {
 impl TopicReplication {
     /// Examines all partitions of a topic.
     pub fn of(topic: &TopicImage, resolver: &ConfigResolver<'_>) -> Self {
-        let min_in_sync = resolver.topic(topic.name(), topic_keys::MIN_INSYNC_REPLICAS);
+        let min_in_sync = resolver.min_in_sync(topic.name());
         let mut found = Self::default();
         for (_, partition) in topic.partitions() {
-            let state = Replication::of(partition, min_in_sync);
+            let state = Replication::of(partition, min_in_sync.of(partition));
             if state > found.worst {
                 found = Self { worst: state, count: 0 };
             }

@@ -41,8 +41,8 @@ keys! { LOGS_KEYS =>
         .at_run_time();
     /// Data directories that get no new partitions; an asterisk means all (KIP-1066).
     CORDONED_LOG_DIRS: Vec<String> = list("cordoned.log.dirs").default("").per_broker();
-    /// The replication factor of topics created without one. If unset, it is 3 once the cluster has
-    /// three brokers.
+    /// The replication factor of topics created without one. If unset, such a topic has a replica
+    /// on each broker, up to three, and gains replicas as the cluster grows.
     DEFAULT_REPLICATION_FACTOR: i32 = int("default.replication.factor").default("1");
     /// Lets clients delete topics.
     DELETE_TOPIC_ENABLE: bool = boolean("delete.topic.enable").default("true");

@@ -14,11 +14,12 @@ use std::collections::BTreeMap;
 
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, PartitionChangeRecord};
 
 use super::features::ELIGIBLE_LEADERS;
 use super::machine::{Controller, ControllerDecision, ControllerError};
+use super::missing_directory::broker_without_directory;
 use crate::configs::{self, ConfigResolver, StaticValues, topic_keys};
 use crate::eligibility::{ConditionSet, Duty, ReplicaCondition, choose_leader, judge};
 use crate::metadata::image::{PartitionImage, TopicImage};
@@ -98,6 +99,12 @@ impl Controller {
         if self.has_leader(partition) && (unclean || partition.leader == preferred) {
             return Err(ControllerError::new(ErrorCode::ELECTION_NOT_NEEDED, NOT_NEEDED));
         }
+        if unclean
+            && self.unclean_target(found, partition).is_none()
+            && let Some(record) = self.restart_empty(found, index, partition)
+        {
+            return Ok(record);
+        }
         let target = if unclean {
             self.unclean_target(found, partition).ok_or_else(|| {
                 let message = "Eligible topic partition leaders are not available. Start a broker \
@@ -118,6 +125,28 @@ impl Controller {
         };
         let changed = change(found, index, partition, &target);
         changed.ok_or_else(|| ControllerError::new(ErrorCode::ELECTION_NOT_NEEDED, NOT_NEEDED))
+    }
+
+    /// Gives up the offline directory of a partition's only replica, whose broker then leads with
+    /// an empty log in another one.
+    fn restart_empty(
+        &self,
+        topic: &TopicImage,
+        index: PartitionIndex,
+        partition: &PartitionImage,
+    ) -> Option<MetadataRecord> {
+        let leader = broker_without_directory(&self.image, partition)?;
+        let mut directories = partition.directories.clone();
+        let own = partition.replicas.iter().position(|id| *id == leader)?;
+        *directories.get_mut(own)? = Uuid::UNASSIGNED_DIRECTORY;
+        let (isr, elr) = (vec![leader], Vec::new());
+        let renewed = PartitionTarget::renewed(partition);
+        let target = PartitionTarget { isr, elr, leader, is_unclean: true, ..renewed };
+        let MetadataRecord::PartitionChange(record) = change(topic, index, partition, &target)?
+        else {
+            return None;
+        };
+        Some(PartitionChangeRecord { directories: Some(directories), ..record }.into())
     }
 
     fn has_leader(&self, partition: &PartitionImage) -> bool {
@@ -328,7 +357,7 @@ impl Controller {
         topic: &TopicImage,
         partition: &PartitionImage,
     ) -> usize {
-        let min = self.resolver().topic(topic.name(), topic_keys::MIN_INSYNC_REPLICAS);
+        let min = self.resolver().min_in_sync(topic.name()).of(partition);
         configs::min_in_sync(min, partition.replicas.len())
     }
 

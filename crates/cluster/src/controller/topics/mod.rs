@@ -16,9 +16,7 @@ use super::machine::{Controller, ControllerDecision, ControllerError};
 use super::mutation_quota::MutationQuota;
 use crate::balance::ledger;
 use crate::configs::queues::ScheduleTargets;
-use crate::configs::{
-    ConfigDescription, TopicTiering, broker_keys, describe_topic_with, topic_keys,
-};
+use crate::configs::{ConfigDescription, TopicTiering, broker_keys, describe_topic_with};
 use crate::eligibility::{Duty, choose_leader};
 use crate::metadata::image::{ConfigOverrides, ConfigResource, INTERNAL_TOPICS, TopicImage};
 use crate::metadata::topic_names::{METADATA_TOPIC, ambiguous_metric_name};
@@ -183,7 +181,13 @@ impl Controller {
             let found = topic.configs.iter().find(|(key, _)| key == name);
             found.and_then(|(_, value)| value.as_ref())
         };
-        describe_topic_with(&self.resolver(), own, None)
+        let resolver = self.resolver();
+        let replicas = match (topic.assignments.first(), topic.replication_factor) {
+            (Some((_, replicas)), _) => replicas.len() as i32,
+            (None, -1) => resolver.broker(broker_keys::DEFAULT_REPLICATION_FACTOR),
+            (None, factor) => factor.into(),
+        };
+        describe_topic_with(&resolver, own, usize::try_from(replicas).unwrap_or(0), None)
     }
 
     fn partitions_wanted(&self, topics: &[NewTopic]) -> i64 {
@@ -238,23 +242,11 @@ impl Controller {
                 let record = RemoveTopicRecord { topic_id: topic.id() };
                 records.push(MetadataRecord::RemoveTopic(record));
                 records.extend(self.note_deleted_topic(topic));
+                records.extend(self.end_growth(BTreeSet::from([topic.id()])));
                 Ok((topic.name().clone(), topic.id()))
             })
             .collect();
         ControllerDecision { records, response }
-    }
-
-    fn check_unprotected(&self, topic: &str) -> Result<(), ControllerError> {
-        let key = topic_keys::MILENA_DELETION_PROTECTION;
-        if !self.resolver().topic(topic, key) {
-            return Ok(());
-        }
-        let message = format!(
-            "Topic {topic} is protected from deletion. To allow it, run `milena topic alter \
-             {topic} --unset {}`.",
-            key.name()
-        );
-        Err(ControllerError::new(ErrorCode::POLICY_VIOLATION, message))
     }
 
     pub fn create_partitions(
@@ -286,6 +278,7 @@ impl Controller {
                     return Err(named_twice());
                 }
                 self.check_not_mirror(&wanted.name)?;
+                self.check_partitions_may_change(&wanted.name)?;
                 let added = self.grow(wanted)?;
                 if !validate_only {
                     quota.spend(added.len())?;
@@ -501,6 +494,9 @@ impl TopicCreation<'_> {
         self.records.extend(is_tiered.then(|| self.controller.next_revision()));
         if !topic.assignments.is_empty() {
             self.records.extend(ledger::assignment_record(&self.controller.image, topic.id));
+        } else if topic.replication_factor == -1 {
+            let factor = created.replication_factor as usize;
+            self.records.extend(self.controller.begin_growth(topic.id, factor));
         }
         Ok(created)
     }

@@ -157,11 +157,11 @@ impl ReplicaManager {
             let Some(topic) = image.topic_by_id(*topic_id) else { continue };
             let config = self.configs.topic(image, topic.name());
             for partition in indexes.iter().filter_map(|it| self.registry.find(topic_id, *it)) {
+                let Some(placed) = topic.partition(partition.index()) else { continue };
                 partition.tier().set_switched_off(config.is_switched_off);
-                partition.configure(config.log.clone(), config.leader);
+                partition.configure(config.log.clone(), config.leader(placed));
                 partition.fence().note_configured(image.offset());
-                let placed = topic.partition(partition.index());
-                partition.update_synced_mark(placed.map_or(0, |it| it.replicas.len()));
+                partition.update_synced_mark(placed.replicas.len());
                 // Partitions whose records are all synced have lanes of their own.
                 self.lanes.reassign_lane(&partition);
                 self.throttle(&partition, &config);

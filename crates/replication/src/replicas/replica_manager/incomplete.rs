@@ -46,7 +46,7 @@ impl ReplicaManager {
         }
         hosted.completeness().accept_leaders_start();
         let resolver = self.configs.resolver(image);
-        let min_isr = resolver.topic(hosted.topic(), topic_keys::MIN_INSYNC_REPLICAS);
+        let min_isr = resolver.min_in_sync(hosted.topic()).of(partition);
         let (key, own) = (hosted.key(), hosted.completeness().own_log(min_isr));
         let unclean = resolver.topic(hosted.topic(), topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE);
         // A log that a cut has emptied is copied from its source. If its leader withdrew, only

@@ -205,7 +205,8 @@ impl ReplicaManager {
         }
         hosted.update_synced_mark(partition.replicas.len());
         self.throttle(hosted, config);
-        let min_in_sync = config.leader.min_insync_replicas;
+        let settings = config.leader(partition);
+        let min_in_sync = settings.min_insync_replicas;
         hosted.throttle().copy_pause.apply(partition, self.node, hosted.reader(), min_in_sync);
         let is_paced = partition.adding_replicas.contains(&self.node)
             && ledger::is_own_move(image, topic.id(), *index);
@@ -256,7 +257,7 @@ impl ReplicaManager {
             _ if incomplete.is_some() || awaits_bucket => {
                 hosted.follow(LeaderAndEpoch { leader: NodeId::NONE, epoch }).map(drop)
             }
-            Some(standing) => hosted.lead(standing, config.leader),
+            Some(standing) => hosted.lead(standing, settings),
             None => Ok(()),
         }
     }

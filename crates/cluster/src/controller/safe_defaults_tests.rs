@@ -1,0 +1,233 @@
+//! What a cluster does about replicas, retention and internal topics when nothing is set.
+
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
+use milena_protocol::metadata_record::{FeatureLevelRecord, MetadataRecord, PartitionChangeRecord};
+
+use super::alter_configs::{ConfigAlteration, ConfigOperation};
+use super::features::{FeatureUpdate, MILENA_VERSION};
+use super::fixture::broker_record;
+use super::reassign::PartitionReassignment;
+use super::topics::{NewTopic, TopicRef};
+use super::{Controller, ControllerDecision, FileSettings};
+use crate::configs::{ConfigResolver, MinInSync, StaticValues, describe_topic, topic_keys};
+use crate::metadata::image::{ConfigResource, MetadataImage, PartitionImage};
+use crate::tier::missing_replicas;
+
+const ID: Uuid = Uuid([7; 16]);
+const MINIMUM: &str = "min.insync.replicas";
+
+fn values(pairs: &[(&str, &str)]) -> StaticValues {
+    pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+}
+
+fn cluster(feature_level: i16, file: &[(&str, &str)], brokers: i32) -> Controller {
+    let mut controller = Controller::new(NodeId(1), values(file), MetadataImage::default());
+    let level = FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level }.into();
+    controller.replay_next(&controller.bootstrap_with(controller.bootstrap(), &[level]));
+    (1..=brokers).for_each(|id| controller.join(id));
+    controller
+}
+
+impl Controller {
+    fn join(&mut self, id: i32) {
+        self.replay_next(&[broker_record(id, id.into(), false)]);
+    }
+
+    fn commit<A>(&mut self, decide: impl FnOnce(&Self) -> ControllerDecision<A>) -> A {
+        let ControllerDecision { records, response } = decide(self);
+        self.replay_next(&records);
+        response
+    }
+
+    fn create_with(&mut self, name: &str, factor: i16) {
+        let topic = NewTopic::new(name.into(), ID, 1, factor);
+        self.commit(|it| it.create_topics(&[topic], false)).remove(0).unwrap();
+    }
+
+    fn move_to(&mut self, replicas: &[i32]) {
+        let replicas = Some(replicas.iter().copied().map(NodeId).collect());
+        let wanted =
+            PartitionReassignment { topic: "t".into(), partition: PartitionIndex(0), replicas };
+        self.commit(|it| it.reassign(&[wanted], true)).remove(0).unwrap();
+    }
+
+    fn catch_up(&mut self) {
+        let isr = Some(self.only_partition().replicas.clone());
+        let partition_id = PartitionIndex(0);
+        let change =
+            PartitionChangeRecord { topic_id: ID, partition_id, isr, ..Default::default() };
+        self.replay_next(&[self.completed(MetadataRecord::PartitionChange(change))]);
+    }
+
+    fn set_key(&mut self, topic: &str, key: &str, value: Option<&str>) -> Result<(), ErrorCode> {
+        let operation = value.map_or(ConfigOperation::Delete, |_| ConfigOperation::Set);
+        let alteration = ConfigAlteration {
+            resource: ConfigResource::topic(topic.into()),
+            changes: vec![(key.into(), Some(operation), value.map(Into::into))],
+        };
+        let mut results = self.commit(|it| it.incremental_alter_configs(&[alteration], false));
+        results.remove(0).map_err(|error| error.code)
+    }
+
+    fn raise_to_newest(&mut self) {
+        let brokers = self.image.brokers().len();
+        assert_eq!(brokers, 0, "the fixture's brokers support no level");
+        let update = FeatureUpdate { name: MILENA_VERSION.into(), level: 7, upgrade_type: 1 };
+        self.commit(|it| it.update_features(&[update], false)).remove(0).1.unwrap();
+    }
+
+    /// Does what a broker with this file does at its start.
+    fn start_with(&mut self, id: i32, file: &[(&str, &str)]) {
+        let unstored = |controller: &Self| {
+            let (node, image) = (NodeId(id), controller.image());
+            FileSettings::unstored(&ConfigResolver { node, static_values: &values(file), image })
+        };
+        if let Some(settings) = unstored(self) {
+            self.commit(|it| it.store_file_settings(&settings));
+        }
+        assert_eq!(unstored(self), None);
+    }
+
+    fn only_partition(&self) -> &PartitionImage {
+        self.image.partition(ID, PartitionIndex(0)).unwrap()
+    }
+
+    fn minimum(&self) -> usize {
+        self.resolver().min_in_sync("t").of(self.only_partition())
+    }
+}
+
+#[test]
+fn the_minimum_is_two_only_with_three_replicas() {
+    for (factor, expected) in [(1, 1), (2, 1), (3, 2), (5, 2)] {
+        let mut controller = cluster(7, &[], 5);
+        controller.create_with("t", factor);
+        assert_eq!(controller.minimum(), expected, "{factor} replicas");
+        let described = describe_topic(&controller.resolver(), "t", Some(&[MINIMUM.into()]));
+        assert_eq!(described[0].value, Some(expected.to_string()));
+    }
+}
+
+#[test]
+fn a_minimum_that_is_set_holds() {
+    let mut founded = cluster(7, &[(MINIMUM, "1")], 3);
+    founded.create_with("t", 3);
+    assert_eq!(founded.minimum(), 1);
+
+    let mut joined = cluster(7, &[], 3);
+    joined.create_with("t", 3);
+    joined.start_with(2, &[(MINIMUM, "3")]);
+    joined.start_with(3, &[(MINIMUM, "1")]);
+    assert_eq!(joined.minimum(), 3);
+    joined.set_key("t", MINIMUM, Some("1")).unwrap();
+    assert_eq!(joined.minimum(), 1);
+}
+
+#[test]
+fn the_newest_level_drops_a_stored_default_unless_it_is_set_or_may_be_kafkas() {
+    let cases: [(i16, &[(&str, &str)], MinInSync); 3] = [
+        (6, &[], MinInSync::ByReplicas),
+        (6, &[(MINIMUM, "1")], MinInSync::Fixed(1)),
+        (0, &[], MinInSync::Fixed(1)),
+    ];
+    for (level, file, expected) in cases {
+        let mut controller = cluster(level, file, 0);
+        assert_eq!(controller.resolver().min_in_sync("t"), MinInSync::Fixed(1));
+        controller.raise_to_newest();
+        assert_eq!(controller.resolver().min_in_sync("t"), expected, "level {level}, {file:?}");
+    }
+}
+
+#[test]
+fn the_minimum_rises_in_a_new_epoch_once_the_third_replica_is_in_sync() {
+    let mut controller = cluster(7, &[], 3);
+    controller.create_with("t", 1);
+    let first = controller.only_partition().leader.0;
+    controller.move_to(&[first, first % 3 + 1, (first + 1) % 3 + 1]);
+    assert_eq!(controller.minimum(), 1, "writes would wait for the copies");
+    controller.catch_up();
+    assert_eq!(controller.minimum(), 2);
+    assert_eq!(controller.only_partition().leader_epoch, LeaderEpoch(1));
+}
+
+#[test]
+fn only_a_topic_without_a_replication_factor_grows() {
+    let cases: [(i16, &[(&str, &str)], i32, usize); 5] = [
+        (-1, &[], 1, 1),
+        (-1, &[], 2, 1),
+        (-1, &[], 3, 0),
+        (1, &[], 1, 0),
+        (-1, &[("default.replication.factor", "1")], 1, 0),
+    ];
+    for (factor, file, brokers, expected) in cases {
+        let mut controller = cluster(7, file, brokers);
+        controller.create_with("t", factor);
+        assert_eq!(controller.only_partition().replicas.len(), brokers as usize);
+        assert_eq!(missing_replicas(controller.image()).count(), expected, "{factor}, {brokers}");
+    }
+}
+
+#[test]
+fn growth_ends_with_the_third_replica_the_removal_of_one_or_the_topic() {
+    let endings: [fn(&mut Controller); 3] = [
+        |it| {
+            it.join(3);
+            it.move_to(&[1, 2, 3]);
+            it.catch_up();
+            it.commit(Controller::run_maintenance);
+        },
+        |it| it.move_to(&[1]),
+        |it| drop(it.commit(|it| it.delete_topics(&[TopicRef::Id(ID)]))),
+    ];
+    for end in endings {
+        let mut controller = cluster(7, &[], 2);
+        controller.create_with("t", -1);
+        controller.commit(Controller::run_maintenance);
+        assert_eq!(Vec::from_iter(missing_replicas(controller.image())), [(ID, 3)]);
+        end(&mut controller);
+        assert_eq!(missing_replicas(controller.image()).count(), 0);
+    }
+}
+
+#[test]
+fn a_broker_without_a_retention_keeps_what_another_is_set_to_keep() {
+    let mut controller = cluster(7, &[], 3);
+    let retention = |it: &Controller| it.resolver().topic("t", topic_keys::RETENTION_MS);
+    let default = retention(&controller);
+    controller.start_with(2, &[("log.retention.hours", "1")]);
+    assert_eq!(retention(&controller), default);
+    controller.start_with(2, &[("log.retention.hours", "720")]);
+    assert_eq!(retention(&controller), 720 * 3_600_000);
+    controller.start_with(3, &[("log.retention.ms", "-1"), ("log.cleanup.policy", "compact")]);
+    assert_eq!(retention(&controller), -1);
+    assert!(!controller.resolver().topic("t", topic_keys::CLEANUP_POLICY).delete);
+    controller.start_with(2, &[]);
+    controller.start_with(3, &[]);
+    assert_eq!(retention(&controller), default);
+}
+
+#[test]
+fn internal_topics_keep_their_content_until_their_protection_is_lifted() {
+    for (name, key, value) in [
+        ("_schemas", "cleanup.policy", Some("delete")),
+        ("_schemas", "cleanup.policy", None),
+        ("__consumer_offsets", "cleanup.policy", Some("compact,delete")),
+        ("__transaction_state", "cleanup.policy", Some("delete")),
+        ("__milena_dead_letters", "cleanup.policy", Some("delete")),
+        ("__share_group_state", "retention.ms", Some("1000")),
+        ("__milena_zookeeper", "retention.bytes", Some("1000")),
+    ] {
+        let mut controller = cluster(7, &[], 1);
+        controller.create_with(name, 1);
+        let delete = |it: &Controller| {
+            it.delete_topics(&[TopicRef::Id(ID)]).response.remove(0).err().map(|error| error.code)
+        };
+        assert_eq!(controller.set_key(name, key, value), Err(ErrorCode::INVALID_CONFIG), "{name}");
+        assert_eq!(delete(&controller), Some(ErrorCode::POLICY_VIOLATION), "{name}");
+        controller.set_key(name, "segment.ms", Some("60000")).unwrap();
+        controller.set_key(name, "milena.deletion.protection", Some("false")).unwrap();
+        assert_eq!(controller.set_key(name, key, value), Ok(()), "{name}");
+        assert_eq!(delete(&controller), None, "{name}");
+    }
+}
