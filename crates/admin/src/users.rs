@@ -94,8 +94,7 @@ pub async fn set_password(
     mechanisms: &[(ScramMechanism, u32)],
     iterations: Option<u32>,
 ) -> Result<(), OperationError> {
-    // A replaced password ends for all mechanisms, so most clients need SCRAM-SHA-512 first.
-    let changes = mechanisms.iter().rev().map(|&(mechanism, previous)| UserChange::SetPassword {
+    let changes = mechanisms.iter().map(|&(mechanism, previous)| UserChange::SetPassword {
         user: user.to_owned(),
         mechanism,
         password: password.to_owned(),

@@ -64,7 +64,6 @@ impl Controller {
     /// Changes credentials, at most one for each user. An error for one user leaves the others
     /// alone. Users that are reserved get no credential: they log in in another way.
     /// Replacing or removing a credential also removes the user's delegation and join tokens.
-    /// Replacing one removes that of the other mechanism, with which the old password would work.
     pub fn alter_credentials(
         &self,
         changes: Vec<CredentialChange>,
@@ -81,14 +80,10 @@ impl Controller {
             let result = match (changes.pop(), changes.is_empty()) {
                 (Some(change), true) => {
                     self.check_credential(&change, is_reserved(&user)).map(|()| {
-                        let mut outdated = Vec::new();
                         if self.revokes_password(&change) {
                             revoked.insert(user.clone());
-                            outdated = self.remove_other_mechanisms(&change);
                         }
-                        // First, so that the user never ceases to exist.
                         records.push(change.into_record());
-                        records.extend(outdated);
                     })
                 }
                 _ => Err(ControllerError::new(
@@ -110,15 +105,6 @@ impl Controller {
         let CredentialChange::Set(new) = change else { return true };
         let old = self.image.credential(new.mechanism, &new.name);
         old.is_some_and(|old| old.stored_key != new.stored_key)
-    }
-
-    fn remove_other_mechanisms(&self, change: &CredentialChange) -> Vec<MetadataRecord> {
-        let CredentialChange::Set(new) = change else { return Vec::new() };
-        let mechanisms = self.image.credentials_of(&new.name).map(|old| old.mechanism);
-        let removal = |mechanism: i8| -> MetadataRecord {
-            RemoveUserScramCredentialRecord { name: new.name.clone(), mechanism }.into()
-        };
-        mechanisms.filter(|it| *it != new.mechanism).map(removal).collect()
     }
 
     /// Stores `random` as the [`decoy_secret`] if one is needed. An existing secret never changes.
@@ -228,20 +214,17 @@ mod tests {
         assert_eq!(cluster.code(remove("alice", 1)), ErrorCode::RESOURCE_NOT_FOUND);
     }
 
+    /// Tools send a request for each mechanism, and the hashes do not tell whether both are of
+    /// the same password.
     #[test]
-    fn a_replaced_password_does_not_go_on_in_the_other_mechanism() {
+    fn a_replaced_credential_leaves_the_one_that_was_just_added() {
         let mut cluster = Cluster::new();
-        let changed = |mechanism| {
-            let CredentialChange::Set(old) = set("alice", mechanism, 4096) else { unreachable!() };
-            let stored_key = b"new".to_vec().into();
-            CredentialChange::Set(UserScramCredentialRecord { stored_key, ..old })
-        };
-        let changes = [set("alice", 1, 4096), set("alice", 2, 4096), changed(2), changed(1)];
-        let counts = changes.map(|change| {
+        let CredentialChange::Set(old) = set("alice", 2, 4096) else { unreachable!() };
+        let new = UserScramCredentialRecord { stored_key: b"new".to_vec().into(), ..old };
+        for change in [set("alice", 2, 4096), set("alice", 1, 4096), CredentialChange::Set(new)] {
             assert_eq!(cluster.code(change), ErrorCode::NONE);
-            cluster.0.image().credentials().count()
-        });
-        assert_eq!(counts, [1, 2, 1, 2]);
+        }
+        assert_eq!(cluster.0.image().credentials().count(), 2);
     }
 
     /// Weak or unusable credentials must not be stored.
