@@ -77,8 +77,9 @@ impl SchemaSource {
                 CliError::Cannot(format!("the schema registry is unavailable: {why}"))
             });
         }
+        let (isolation, reset) = (Isolation::ReadUncommitted, Reset::Beginning);
         let options =
-            ConsumerOptions { reset: Reset::Beginning, max_wait: MAX_WAIT, ..Default::default() };
+            ConsumerOptions { isolation, reset, max_wait: MAX_WAIT, ..Default::default() };
         let mut log = SchemaTopic { consumer: Consumer::new(&self.client, options), offsets: 0..0 };
         if let Some(schemas) = &self.current {
             let lookup = schemas.find(query, &mut log).await?;
