@@ -18,12 +18,14 @@ const CLAIM_TIMEOUT: Duration = Duration::from_millis(250);
 
 impl Controllers {
     /// This node's key, if it is the whole of its cluster and its settings name no other node. The
-    /// members of another secure cluster cannot connect, and neither can its clients.
+    /// members of another secure cluster cannot connect, and neither can its clients. A node
+    /// whose port the system chooses is at a voter's address only by chance.
     fn lone_key(&self, config: &Config, image: &MetadataImage) -> Option<ReplicaKey> {
         let (quorum, node) = (&config.quorum, self.local.node());
         let is_alone = quorum.voters.is_empty()
             && quorum.bootstrap_servers.is_empty()
             && config.secure.is_none()
+            && config.listeners.iter().all(|listener| listener.port != 0)
             && image.brokers().all(|broker| broker.id == node);
         match self.local.quorum().members.as_slice() {
             [only] if is_alone && only.key.id == node => Some(only.key),

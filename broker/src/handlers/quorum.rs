@@ -36,7 +36,9 @@ pub async fn begin_epoch(
     request: BeginQuorumEpochRequest,
 ) -> BeginQuorumEpochResponse {
     let claim = broker.controllers.claim_in(&request, &broker.config, &broker.metadata.image());
+    // The nodes of `milena dev` have belonged to no other cluster.
     if let Some(claim) = claim
+        && broker.faults.get().is_none()
         && broker.allows(&context, AclOperation::ClusterAction, AclResource::Cluster)
     {
         broker.readiness.dismiss(Dismissal::Claimed(claim));

@@ -77,6 +77,7 @@ fn has_client_metadata(config: &Config) -> bool {
         !config.initial_users.is_empty() || config.get(broker_keys::INITIAL_USERS_FILE).is_some();
     image.topics().next().is_some()
         || !image.acls().is_empty()
+        || image.quotas().next().is_some()
         || !has_initial_users && image.credentials().next().is_some()
 }
 

@@ -26,6 +26,7 @@ use milena_runtime::config::{Config, HostPort};
 use milena_runtime::system::tasks;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::bootstrap_record::BootstrapRecord;
 use super::discovery::{CONTROLLERS, JoinError};
 use super::former_addresses::FormerAddresses;
 use crate::broker::Broker;
@@ -56,7 +57,7 @@ impl MovedNode {
     /// it returns a node. `endpoints` are those of its broker.
     ///
     /// # Errors
-    /// When `former-addresses` cannot be read.
+    /// When `former-addresses` or `bootstrap-servers` cannot be read.
     pub fn detect(
         config: &Config,
         (me, endpoints): (&Voter, &[EndpointImage]),
@@ -69,9 +70,13 @@ impl MovedNode {
         let moved = former_address(config, me, view, image).filter(|(it, _)| !own.contains(it));
         let mut seeds = given_addresses(config);
         seeds.retain(|seed| !own.contains(seed));
+        // The metadata may spell the server of an unchanged `--join` differently, or have lost it.
+        let joined = BootstrapRecord::read(&config.metadata_log_dir).map_err(JoinError::Io)?;
+        let joined = joined.and_then(|record| record.towards).map(|server| server.to_string());
+        let is_unchanged = seeds.iter().all(|seed| Some(seed) == joined.as_ref());
         let newly_replaced = moved.is_some().then(|| {
             // The log does not have the addresses of static voters, so they cannot be compared.
-            if view.kraft_version < DYNAMIC_VOTERS {
+            if is_unchanged || view.kraft_version < DYNAMIC_VOTERS {
                 return BTreeSet::new();
             }
             &replaced_addresses(recorded_addresses(view, image), &seeds) - &own

@@ -257,8 +257,10 @@ async fn learn_cluster(
     let wanted = config.node_id.or(joining.node_id);
     let mut search = ServerSearch::new(servers, config);
     let to_controller = NodeDialer::new(PeerPurpose::ActiveController, config);
-    // After an attempt without a response, the registration at its address may be its own.
-    let mut checks_address = config.get(broker_keys::MILENA_CLUSTER_CHECK_ENABLE);
+    // After an attempt without a response, the registration at its address may be its own. A port
+    // that the system has chosen is that of a former broker only by chance.
+    let mut checks_address = config.get(broker_keys::MILENA_CLUSTER_CHECK_ENABLE)
+        && config.listeners.iter().all(|listener| listener.port != 0);
     let (cluster, id) = loop {
         let cluster = search.cluster().await?;
         // This comes before the request for a node id, which the cluster would keep allocated.

@@ -1,6 +1,6 @@
-//! A voter of `controller.quorum.voters` restarts on an empty disk.
+//! A node restarts on an empty disk.
 
-use milena_harness::command::CommandLine;
+use milena_harness::command::{CommandLine, assert_contains};
 use milena_harness::process::cluster::voters_setting;
 
 use super::node::{Node, start_all};
@@ -30,4 +30,17 @@ fn a_configured_voter_votes_again() {
 #[test]
 fn a_voter_in_the_log_replaces_its_lost_directory() {
     replace_disk(|node| node.until_success("cluster features upgrade kraft.version=1"));
+}
+
+#[test]
+fn a_broker_without_an_id_does_not_join_under_a_second_one() {
+    let (mut first, mut second) = (Node::new(), Node::new());
+    first.start(&[]);
+    let mut words = vec![format!("--join={}", first.address()), "process.roles=broker".to_owned()];
+    second.start(&words);
+    second.lose_disk();
+    second.launch(&words);
+    assert_contains(&second.until_refused(), &["broker 2 is registered at", "--set node.id=2"]);
+    words.push("node.id=2".to_owned());
+    second.start(&words);
 }
