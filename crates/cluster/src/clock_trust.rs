@@ -50,6 +50,9 @@ pub struct TrustedTime {
     pub stamp: Timestamp,
     /// The time after a step that awaits its proof. It measures only what was written since.
     pub unproven: Option<Timestamp>,
+    /// If that step is the only doubt: from when to when the clock has run steadily. The step that
+    /// awaits its proof may be an earlier one, but this time has certainly passed.
+    pub steady: Option<[Timestamp; 2]>,
     /// Why the wall clock is not trusted.
     pub doubt: Option<ClockDoubt>,
 }
@@ -183,6 +186,8 @@ impl ClockTrust {
             let step = Duration::from_millis(compared.abs_diff(proven));
             time.expiry = time_of(proven);
             time.unproven = self.proven.pending().map(|it| time_of(it.min(compared)));
+            let since = Timestamp(compared.saturating_add_unsigned(self.steady_since.0));
+            time.steady = time.doubt.is_none().then_some([since, now.wall]);
             time.doubt = time.doubt.or(Some(ClockDoubt::Unproven(step)));
         }
         time
@@ -191,7 +196,8 @@ impl ClockTrust {
     fn judge_by_comparison(&self, now: ClockReading) -> TrustedTime {
         let Some(Comparison { medians: [low, high], accepted, .. }) = self.comparison else {
             let doubt = Some(ClockDoubt::Unconfirmed);
-            return TrustedTime { expiry: Timestamp(0), stamp: now.wall, unproven: None, doubt };
+            let (expiry, stamp) = (Timestamp(0), now.wall);
+            return TrustedTime { expiry, stamp, unproven: None, steady: None, doubt };
         };
         let own = origin(now);
         let beyond_tolerance = |earlier: i64, later: i64| {
@@ -206,6 +212,7 @@ impl ClockTrust {
             expiry: Timestamp(now.wall.0.saturating_sub_unsigned(ahead_ms.unwrap_or(0))),
             stamp: Timestamp(now.wall.0.saturating_add_unsigned(correction_ms)),
             unproven: None,
+            steady: None,
             doubt: ahead.or(behind_ms.map(Duration::from_millis).map(ClockDoubt::Behind)),
         }
     }
@@ -331,6 +338,14 @@ mod tests {
         let mut trust = resumed(stored, 9 * WEEK, &[]);
         compare(&mut trust, 1, 9 * WEEK, &[]);
         assert_eq!(trust.judge(at(1, 9 * WEEK)).expiry, at(WEEK / 8, WEEK).wall);
+    }
+
+    #[test]
+    fn the_running_time_counts_also_during_the_wait_of_an_earlier_step() {
+        let stored = after_a_week(&[]).stored(at(600, WEEK)).unwrap();
+        let time = resumed(stored, WEEK + DAY, &[]).judge(at(60, WEEK + DAY));
+        assert!(time.unproven < Some(at(0, WEEK + DAY).wall));
+        assert_eq!(time.steady, Some([0, 60].map(|second| at(second, WEEK + DAY).wall)));
     }
 
     #[test]

@@ -23,11 +23,13 @@ pub struct RetentionTime {
     /// The much later time of a clock that is in doubt. It still tells the age of the files that
     /// were written by it.
     pub unproven: Option<Timestamp>,
+    /// From when to when such a clock has run steadily. It tells the age of the files of that time.
+    pub steady: Option<[Timestamp; 2]>,
 }
 
 impl From<Timestamp> for RetentionTime {
     fn from(now: Timestamp) -> Self {
-        Self { now, unproven: None }
+        Self { now, unproven: None, steady: None }
     }
 }
 
@@ -80,7 +82,7 @@ pub(crate) fn plan(
     state: &LogState,
     tail: &LogTail,
     config: &LogConfig,
-    RetentionTime { now, unproven }: RetentionTime,
+    RetentionTime { now, unproven, steady }: RetentionTime,
 ) -> Result<Vec<RemovedSegment>, StorageError> {
     let segments = state.segments.load_full();
     let mut plan: Vec<RemovedSegment> = Vec::new();
@@ -100,23 +102,32 @@ pub(crate) fn plan(
         let is_older = |limit_ms: i64| -> Result<bool, StorageError> {
             Ok(limit_ms >= 0 && age(state, tail, segment, is_active, now)? > limit_ms)
         };
-        let file_age = || segment.modified_at().map_or(0, |at| now.0.saturating_sub(at.0));
+        let file_age_at =
+            |time: Timestamp| segment.modified_at().map_or(0, |at| time.0.saturating_sub(at.0));
+        let file_age = || file_age_at(now);
         // As in Kafka, a timestamp in the future must not keep an uploaded segment on the disk.
         let is_locally_older = |limit_ms: i64| -> Result<bool, StorageError> {
+            // The records stay in the bucket, so the time needs no proof.
+            let now = steady.map_or(now, |[_, later]| later);
             let age = || age(state, tail, segment, is_active, now);
-            Ok(limit_ms >= 0 && age().map(|age| if age < 0 { file_age() } else { age })? > limit_ms)
+            let or_of_file = |age: i64| if age < 0 { file_age_at(now) } else { age };
+            Ok(limit_ms >= 0 && age().map(or_of_file)? > limit_ms)
         };
         let is_expired = || -> Result<bool, StorageError> {
             let limit_ms = config.retention_ms;
             if is_older(limit_ms)? {
                 return Ok(!config.retains_after_write || bytes == 0 || file_age() > limit_ms);
             }
-            let Some(later) = unproven.filter(|_| limit_ms >= 0) else { return Ok(false) };
-            let is_old_by_later = |at: Timestamp| {
-                at.0 > now.0.midpoint(later.0) && later.0.saturating_sub(at.0) > limit_ms
-            };
-            Ok(segment.modified_at().is_some_and(is_old_by_later)
-                && age(state, tail, segment, is_active, later)? > limit_ms)
+            let stepped = unproven.map(|later| [Timestamp(now.0.midpoint(later.0)), later]);
+            for [since, later] in steady.into_iter().chain(stepped).filter(|_| limit_ms >= 0) {
+                let is_old = |at: Timestamp| at > since && later.0.saturating_sub(at.0) > limit_ms;
+                if segment.modified_at().is_some_and(is_old)
+                    && age(state, tail, segment, is_active, later)? > limit_ms
+                {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
         };
         let deletes = config.cleanup.delete && !has_remote_prefix;
         let is_uploaded = end <= state.remote.uploaded_end();

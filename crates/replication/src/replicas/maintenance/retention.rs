@@ -66,7 +66,7 @@ impl Job for Retention {
 
 fn apply_retention(context: &MaintenanceContext, directory: &LogDirectory) -> Vec<Failure> {
     let (time, mut pacer) = (context.metadata.clock().check(), directory.pacer());
-    let now = RetentionTime { now: time.expiry, unproven: time.unproven };
+    let now = RetentionTime { now: time.expiry, unproven: time.unproven, steady: time.steady };
     let (mut segments, mut partitions, mut failures) = (0, BTreeSet::new(), Vec::new());
     for partition in context.replicas.all() {
         if partition.directory_id() != directory.id() {
