@@ -16,6 +16,8 @@ use super::epoch_ends::EpochEnds;
 
 const EARLIEST: Timestamp = Timestamp(-2);
 const VERSION: i16 = 7;
+/// The replica id with which ClusterAction is sufficient. Nodes need no permission on topics.
+const DEBUGGING_REPLICA: NodeId = NodeId(-2);
 
 impl EpochEnds {
     /// Returns the starts from local replicas, or else from the leaders that respond.
@@ -46,7 +48,8 @@ impl EpochEnds {
         leader: NodeId,
         keys: &[TopicIdPartition],
     ) -> Option<LogStarts> {
-        let mut request = ListOffsetsRequest { replica_id: NodeId::NONE, ..Default::default() };
+        let mut request =
+            ListOffsetsRequest { replica_id: DEBUGGING_REPLICA, ..Default::default() };
         for of_topic in keys.chunk_by(|a, b| a.topic_id == b.topic_id) {
             let name = image.topic_by_id(of_topic.first()?.topic_id)?.name().clone();
             let partitions = of_topic.iter().map(|key| ListOffsetsPartition {

@@ -31,6 +31,7 @@ pub async fn show(context: HttpRequestContext, id: PathName, query: TableQuery) 
     context.add_blocked_keys(&mut progress.partitions).await;
     let keys = blocked_keys(&context, &id, &query.prefixed("keys."), &mut progress.partitions);
     let history = context.lag_series(&id, HISTORY_TIMEOUT).await.points(Metric::Lag);
+    let overtaken = context.overtaken(&progress.group).await;
     let group = &progress.group;
     let total = context.total_lag(&progress.partitions);
     let mut figures = vec![
@@ -64,6 +65,17 @@ pub async fn show(context: HttpRequestContext, id: PathName, query: TableQuery) 
         @if !warnings.is_empty() {
             @let lines = html! { @for warning in &warnings { p { (sentence(warning)) } } };
             (alert(Tone::Warning, "Some records are not delivered", &lines))
+        }
+        @if !overtaken.is_empty() {
+            @let lines = html! {
+                @for it in &overtaken {
+                    p {
+                        (user_text(&format!("{}-{}", it.topic, it.partition))) ": "
+                        (count(it.records, "record")) " before offset " (number(it.end_offset))
+                    }
+                }
+            };
+            (alert(Tone::Warning, "Records were deleted before the group had read them", &lines))
         }
         @if blocked > 0 { (section("Blocked keys", &html! {}, &keys)) }
         (Chart::new("Consumer lag", Unit::Count).series("Lag", history).render())

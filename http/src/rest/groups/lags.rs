@@ -10,12 +10,14 @@ use milena_admin::groups::blockers;
 use milena_admin::groups::lag::{self, LagTotal};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::api::Broker;
-use milena_broker::monitoring::{OffsetRanges, clear_marker_lags, local_range, read_age};
+use milena_broker::monitoring::{
+    OffsetRanges, clear_marker_lags, local_range, query_status, read_age,
+};
 use milena_client::admin::{Admin, DescribedGroup, GroupMember, TopicPartition};
 use milena_client::consumer::Isolation;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
-use milena_reports::lag::PartitionLag;
+use milena_reports::lag::{OvertakenPartition, OvertakesQuery, PartitionLag};
 use milena_runtime::system::blocking;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
@@ -31,6 +33,8 @@ use crate::context::resource::{
     List, Relationship, ResourceMetadata, check_repeated_ids, encode_path_segment,
 };
 
+/// How long the coordinator may take to count the records that were deleted unread.
+const OVERTAKES_TIMEOUT: Duration = Duration::from_millis(500);
 /// Limits how many groups have their lag measured at the same time, since each partition needs a
 /// batch of its log in memory.
 static MEASURE_PERMITS: Semaphore = Semaphore::const_new(4);
@@ -94,6 +98,9 @@ pub struct ConsumerGroupLagSummary {
     /// Present if the sum omits partitions with neither a consumer nor a committed offset.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     lag_is_partial: bool,
+    /// Present if records were deleted before the group had consumed them: their number.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    overtaken_records: Option<i64>,
     /// The age of the oldest record left to read in any partition, in seconds.
     max_lag_seconds: Option<f64>,
     /// A link to that member, or to all members if the partition is unassigned.
@@ -142,6 +149,21 @@ impl ConsumerLag {
 }
 
 impl HttpRequestContext {
+    /// Returns the records of visible topics that were deleted before a group had consumed them;
+    /// none if its coordinator does not respond. A share group counts its own.
+    pub async fn overtaken(&self, group: &DescribedGroup) -> Vec<OvertakenPartition> {
+        if group.kind == SHARE {
+            return Vec::new();
+        }
+        let query = OvertakesQuery(&group.group);
+        let report = Box::pin(query_status(&self.broker, group.coordinator, &query));
+        let Ok(Ok(Some(mut found))) = timeout(OVERTAKES_TIMEOUT, report).await else {
+            return Vec::new();
+        };
+        found.retain(|it| self.may_see(AclResource::Topic(&it.topic)));
+        found
+    }
+
     /// Returns a group's lag in each existing partition that has an offset or a consumer, or
     /// `only` in one. The largest lag comes first.
     ///
@@ -370,6 +392,7 @@ pub async fn summary(
 ) -> Result<Json<ConsumerGroupLagSummary>, Failure> {
     let id = at.path.consumer_group_id.as_str();
     let (group, lags) = requested_lags(&at, id, query, None).await?;
+    let overtaken = at.overtaken(&group).await;
     let (most, total) = (largest(&at, &group, &lags)?, at.total_lag(&lags));
     let path = format!("/consumer-groups/{}", encode_path_segment(id));
     let consumer = match most.consumer_id.as_str() {
@@ -386,6 +409,7 @@ pub async fn summary(
         total_lag: total.offsets.unwrap_or(0),
         lag_is_upper_bound: total.is_upper_bound(),
         lag_is_partial: total.is_partial(),
+        overtaken_records: overtaken.iter().map(|it| it.records).reduce(i64::saturating_add),
         max_lag_seconds: lag::oldest(&lags).map(|age| age.as_secs_f64()),
         max_lag_consumer: at.link(&consumer),
         max_lag_partition: at.link(&format!("/topics/{topic}/partitions/{index}")),
