@@ -9,6 +9,7 @@ use std::time::Duration;
 use milena_cluster::configs::queues::queue_groups;
 use milena_cluster::configs::{broker_keys, retains_after_write, topic_keys};
 use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::mirror::ledger;
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -63,7 +64,7 @@ impl Job for QueueRetention {
 async fn retain(context: &ShareContext, partition: &Arc<Partition>) -> Result<(), String> {
     let (image, topic) = (context.metadata.image_owned(), partition.topic());
     let groups: Vec<Text> = queue_groups(&image, topic).map(Text::from).collect();
-    if groups.is_empty() || !partition.is_leading() {
+    if groups.is_empty() || !partition.is_leading() || follows_source(&image, partition) {
         return Ok(());
     }
     let retention_ms = context.resolver(&image).topic(topic, topic_keys::RETENTION_MS);
@@ -99,6 +100,13 @@ async fn retain(context: &ShareContext, partition: &Arc<Partition>) -> Result<()
         Ok(raised) => raised.map_err(|error| error.to_string()),
         Err(error) => Err(error.to_string()),
     }
+}
+
+/// Whether a link moves the log start. Only the source knows the groups that are not copied.
+fn follows_source(image: &MetadataImage, partition: &Partition) -> bool {
+    let mirror = ledger::topic(image, partition.topic_id()).filter(|it| it.is_mirror());
+    let link = mirror.and_then(|it| ledger::link(image, &it.link));
+    link.is_some_and(|it| !it.settings.keeps_history)
 }
 
 fn has_same_settings(context: &ShareContext, before: &MetadataImage, topic: &Text) -> bool {

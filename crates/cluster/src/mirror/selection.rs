@@ -90,7 +90,11 @@ impl CopiedSettings {
             copied.overrides.insert(key.to_owned(), value.unwrap_or_else(|| lenient.to_owned()));
         }
         for (key, setting) in rest.into_iter().filter(|it| is_compared(link, it.0)) {
-            let (value, is_copied) = (canonical(key, &setting.value), is_copied(link, key));
+            // Below its feature level, this setting would make the controller reject all others.
+            let is_usable =
+                key != topic_keys::MILENA_QUEUE_GROUPS.name() || here.image.is_upgrade_finished();
+            let value = canonical(key, &setting.value).filter(|_| is_usable);
+            let is_copied = is_copied(link, key);
             let own = here.image.config_entry(ConfigResource::TOPIC, mirror, key);
             let own = own.filter(|_| !is_copied).and_then(|own| canonical(key, own));
             let own = own.or_else(|| Some(here.inherited(configs::topic(key)?)?.into_owned()));
@@ -102,6 +106,7 @@ impl CopiedSettings {
                     copied.overrides.insert(key.to_owned(), value);
                 }
                 // The defaults of another product's own settings are not worth a report.
+                _ if !is_usable && !setting.is_override => {}
                 _ if value == own && (value.is_some() || !setting.is_override) => {}
                 _ => copied.unsupported.push(format!("{key}={}", setting.value)),
             }
@@ -164,6 +169,13 @@ mod tests {
         assert_eq!(value(&copy(&source), "retention.ms"), Some("5"));
         let archive = LinkSettings { keeps_history: true, ..LinkSettings::default() };
         assert_eq!(value(&copy_only(&archive, &source), "retention.ms"), None);
+    }
+
+    #[test]
+    fn the_groups_of_a_queue_are_not_copied_below_their_feature_level() {
+        let copied = copy(&[("milena.queue.groups", "workers", true)]);
+        assert_eq!(value(&copied, "milena.queue.groups"), None);
+        assert_eq!(copied.unsupported, ["milena.queue.groups=workers"]);
     }
 
     #[test]
