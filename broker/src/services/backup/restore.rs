@@ -51,7 +51,7 @@ const OFFSET_COMMIT_VERSION: i16 = 8;
 pub async fn finish_restore(broker: &Broker) -> Result<bool, String> {
     let path = broker.config.metadata_log_dir.join(RestorePlan::FILE_NAME);
     let Some(plan) = read_plan(&path)? else { return Ok(false) };
-    let (owner, saved) = (plan.cluster.owner, plan.cluster.metadata);
+    let (owner, mut saved) = (plan.cluster.owner, plan.cluster.metadata);
     check_node(broker, owner)?;
     let store = broker.tiering.probed_store().await.map_err(describe)?;
     if load_cluster(&*store).await.map_err(describe)?.is_none_or(|it| it.owner != owner) {
@@ -60,6 +60,9 @@ pub async fn finish_restore(broker: &Broker) -> Result<bool, String> {
             .to_owned());
     }
     raise_level(broker, saved.required_level()).await?;
+    if broker.metadata.image().is_upgrade_finished() {
+        saved.remove_default_minimum();
+    }
     let controller = &broker.controllers.local;
     // The plan always has a record, that of the producer ids, and so sets the owner.
     for records in saved.records.chunks(BATCH_SIZE) {

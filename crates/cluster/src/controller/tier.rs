@@ -6,7 +6,8 @@ use milena_protocol::ids::{Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 
 use super::machine::{Controller, ControllerDecision, ControllerError};
-use crate::configs::{TopicTiering, broker_keys, topic_keys};
+use crate::configs::{SAFE_REPLICATION_FACTOR, TopicTiering, broker_keys, topic_keys};
+use crate::metadata::growth::is_growing;
 use crate::metadata::image::{ConfigOverrides, ConfigResource, TopicImage};
 use crate::tier::{self, BucketOwner, DeletedTopic, PendingSwitchOff, SavedTopic};
 
@@ -22,7 +23,10 @@ impl Controller {
         if BucketOwner::of(&self.image).is_none() {
             return Vec::new();
         }
-        let saved = SavedTopic::of(topic, &self.resolver());
+        let mut saved = SavedTopic::of(topic, &self.resolver());
+        if is_growing(&self.image, topic.id()) {
+            saved.replication_factor = saved.replication_factor.max(SAFE_REPLICATION_FACTOR);
+        }
         // A topic that is not tiered may have been, and then still has manifests.
         let is_purging = !saved.is_tiered();
         let deleted = DeletedTopic { topic: saved, deleted_at: None, is_purging };

@@ -11,7 +11,9 @@ use super::registry::{self, BucketOwner};
 use super::saved_topic::SavedTopic;
 use crate::configs::{self, ConfigResolver, broker_keys};
 use crate::finished_ranges::FinishedRanges;
-use crate::metadata::image::{ConfigResource, MILENA_VERSION, OWN_FORMATS_LEVEL, ZOOKEEPER_TOPIC};
+use crate::metadata::image::{
+    ConfigResource, MILENA_VERSION, NEWEST_LEVEL, OWN_FORMATS_LEVEL, ZOOKEEPER_TOPIC,
+};
 use crate::metadata::private::BUCKET;
 use crate::metadata::snapshot::image_records;
 use crate::mirror::ledger;
@@ -91,6 +93,17 @@ impl SavedMetadata {
     /// The level of `milena.version` that a restored cluster needs.
     pub fn required_level(&self) -> i16 {
         self.records.iter().find_map(level_in).unwrap_or(0).max(OWN_FORMATS_LEVEL)
+    }
+
+    /// Prepares a restore at the newest level. As a raise to that level does, it removes the
+    /// `min.insync.replicas` of 1 that a cluster below it stores by default.
+    pub fn remove_default_minimum(&mut self) {
+        if self.required_level() < NEWEST_LEVEL {
+            let key = broker_keys::MIN_INSYNC_REPLICAS.name();
+            let all = ConfigResource::broker(Text::default());
+            let default = all.record(key.into(), Some("1".into()));
+            self.records.retain(|record| *record != default);
+        }
     }
 
     /// Whether the backup says which dead letters were sent back. One below that level does not.

@@ -7,7 +7,7 @@ use milena_auth::sasl::scram::ScramMechanism;
 use milena_cluster::authorization::Acl;
 use milena_cluster::configs::{self, HIDDEN};
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
-use milena_cluster::metadata::private::{COPY_GRANTS, TRUST};
+use milena_cluster::metadata::private::{COPY_GRANTS, GROWTH, TRUST};
 use milena_protocol::acl::{AclPatternType, AclResourceType};
 use milena_protocol::ids::{PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::{ClientQuotaRecord, ConfigRecord, MetadataRecord};
@@ -88,6 +88,10 @@ fn change_in(
         MetadataRecord::Config(config)
             if COPY_GRANTS.sibling(&config.resource_name).owns(config) =>
         {
+            return None;
+        }
+        // It accompanies a topic's creation, deletion or reassignment.
+        MetadataRecord::Config(config) if GROWTH.sibling(&config.resource_name).owns(config) => {
             return None;
         }
         MetadataRecord::Config(config) => config_change(config),
