@@ -146,7 +146,6 @@ class Cluster(launcher.Cluster):
             "replica.lag.time.max.ms": READY_SECONDS * 1000,
             "initial.broker.registration.timeout.ms": READY_SECONDS * 1000,
             "controller.quorum.fetch.timeout.ms": 10_000,
-            "milena.fault.detection.enable": "false",
         }
         # A dedicated controller does too little to repay the optimizing compiler.
         jvm = JVM if node in self.ids else [*JVM, "-XX:TieredStopAtLevel=1"]

@@ -490,9 +490,12 @@ impl<'s> KafkaToolSession<'s> {
         self.checks.expect_contains(name, &expected, &eligible)?;
         let brokers = ["--entity-type", "brokers", "--entity-default", "--describe"];
         let said = self.run(CONFIGS, &brokers)?;
-        let expected = ["DYNAMIC_DEFAULT_BROKER_CONFIG:min.insync.replicas="];
-        let name = "the default of min.insync.replicas is set";
-        self.checks.expect_contains(name, &expected, &said)?;
+        // Only the files of the three nodes have the setting.
+        if self.replication_factor > 1 {
+            let expected = ["DYNAMIC_DEFAULT_BROKER_CONFIG:min.insync.replicas="];
+            let name = "the default of min.insync.replicas is set";
+            self.checks.expect_contains(name, &expected, &said)?;
+        }
         let said =
             self.run_expecting_failure(FEATURES, &["upgrade", "--feature", "metadata.version=99"])?;
         self.checks.expect_contains("kafka-features refuses", &["Could not upgrade"], &said)?;

@@ -33,7 +33,7 @@ const RUNTIME_THREADS: [usize; 2] = [2, 16];
 const TOPIC: &str = "orders";
 const WRITERS: usize = 250;
 const COMMITTERS: usize = 50;
-/// Less than `replica.lag.time.max.ms`. Raising that setting would turn early failover off.
+/// Less than `replica.lag.time.max.ms`.
 const BEFORE_LAG_TIMEOUT: Duration = Duration::from_secs(25);
 
 fn with_threads(mut command: Command, threads: usize) -> Command {

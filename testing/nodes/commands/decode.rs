@@ -19,7 +19,8 @@ fn produce(shell: &Shell, topic: &str, key: &str, value: &str) {
 fn with_document(document: &str) -> Shell {
     let shell = Shell::start();
     // Each schema gets a segment of its own.
-    shell.run("topic create t _schemas -c segment.ms=1");
+    let unprotected = "-c milena.deletion.protection=false -c cleanup.policy=delete";
+    shell.run(&format!("topic create t _schemas -c segment.ms=1 {unprotected}"));
     for id in 1..=3 {
         let key = json!({ "keytype": "SCHEMA", "subject": "t-value", "version": id });
         let value = json!({ "id": id, "schemaType": "JSON", "schema": "{}" });

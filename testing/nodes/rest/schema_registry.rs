@@ -96,7 +96,8 @@ fn web_pages_are_kept_out_and_every_error_has_the_usual_body() {
 fn the_topic_of_another_registry_is_taken_over_once_that_one_has_left_its_group() {
     let rest = Rest::start_with(&[REGISTRY, NO_DELAY]);
     let (node, mut other) = (&rest.process, rest.process.connect());
-    node.run("topic create _schemas --partitions 1");
+    let unprotected = "-c milena.deletion.protection=false -c cleanup.policy=delete";
+    node.run(&format!("topic create _schemas --partitions 1 {unprotected}"));
     let spaced = json!({"schema": schema(1)["schema"].as_str().unwrap().replace(',', ", ")});
     let compressed = BatchOptions { compression: Compression::Gzip, ..BatchOptions::default() };
     let batch = foreign_batch(compressed, "a", 41, &spaced);
@@ -149,7 +150,8 @@ fn a_schema_behind_damage_is_unavailable_but_not_denied() {
 fn a_trimmed_topic_fails_health_until_that_is_accepted_and_keeps_its_highest_id() {
     let mut cluster = Cluster::alone(&[REGISTRY]);
     let node = cluster.node(1).process();
-    node.run("topic create _schemas --partitions 1");
+    let unprotected = "-c milena.deletion.protection=false -c cleanup.policy=delete";
+    node.run(&format!("topic create _schemas --partitions 1 {unprotected}"));
     let batch = foreign_batch(BatchOptions::default(), "a", 41, &schema(1));
     assert_eq!(produce(&mut node.connect(), "_schemas", batch, -1).error_code, ErrorCode::NONE);
     assert_eq!(call(node, "GET /schemas/ids/41"), schema(1));

@@ -6,7 +6,7 @@ use milena_harness::command::{CommandLine, stdout};
 use milena_harness::process::broker::{create, delete_topics_request, until, until_some};
 use milena_harness::process::cluster::{Cluster, FindBy, made, quorum, topic};
 use milena_harness::rest_client::metric;
-use milena_harness::settings::HTTP;
+use milena_harness::settings::{HTTP, STABLE_LEADERS};
 use milena_protocol::api::delete_groups::DeleteGroupsRequest;
 use milena_protocol::api::delete_topics::DeleteTopicsRequest;
 use milena_protocol::error_code::ErrorCode;
@@ -93,7 +93,7 @@ fn nodes_that_join_become_replicas_of_the_topic() {
 /// Requests the deletion of a topic while the active controller, or else its followers, are
 /// frozen. Returns the event that says `possibly`.
 fn unconfirmed_deletion(is_leader_frozen: bool, resource: &str) -> Value {
-    let settings = [SETTING, "controller.quorum.fetch.timeout.ms=4000"];
+    let settings = [SETTING, STABLE_LEADERS, "controller.quorum.fetch.timeout.ms=4000"];
     let cluster = Cluster::split(3, 1, FindBy::Voters, &settings);
     let mut connection = cluster.connect();
     assert!(create(&mut connection, "t", 1, &[]).is_none());

@@ -11,12 +11,13 @@ pub(super) const TRANSACTIONAL: usize = 1;
 pub(super) const COMPACTED: usize = 2;
 
 /// Short timeouts, and background tasks that run many times in a run.
-const SETTINGS: [&str; 20] = [
+const SETTINGS: [&str; 21] = [
     "controller.listener.names=CONTROLLER",
     "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
     "http.listeners=",
     "auto.create.topics.enable=false",
     "auto.leader.rebalance.enable=false",
+    "milena.fault.detection.enable=false",
     "broker.session.timeout.ms=3000",
     "broker.heartbeat.interval.ms=1000",
     "replica.lag.time.max.ms=4000",
