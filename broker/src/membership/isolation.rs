@@ -125,7 +125,8 @@ async fn probe_brokers(
     for peer in image.brokers().filter(|it| !it.fenced && it.id != broker.node_id) {
         let endpoint = peer.endpoints.iter().find(|it| it.name == listener);
         let address = endpoint.map(|it| HostPort { host: it.host.to_string(), port: it.port });
-        let probe = probe_broker(connections, peer.id, address.map(|it| it.to_string()));
+        let address = address.map(|it| it.to_string()).filter(|it| !is_barred(broker, it));
+        let probe = probe_broker(connections, peer.id, address);
         probes.push(async move {
             let contact = timeout(RESPONSE_TIMEOUT, probe).await.unwrap_or_else(|_| {
                 connections.forget(peer.id);
@@ -165,7 +166,7 @@ async fn probe_broker(
 async fn probe_voters(broker: &Broker) -> Vec<(NodeId, bool)> {
     let mut probes = Vec::new();
     for (id, address) in voter_addresses(broker) {
-        let address = address.filter(|_| id != broker.node_id);
+        let address = address.filter(|it| id != broker.node_id && !is_barred(broker, it));
         probes.push(async move { (id, has_exited(address.as_deref()).await) });
     }
     join_all(probes).await
@@ -179,6 +180,10 @@ async fn has_firewall(witness: &FirewallWitness) -> bool {
     // A node that stops closes its listener first.
     sleep(RESPONSE_TIMEOUT).await;
     witness.address().is_some()
+}
+
+fn is_barred(broker: &Broker, address: &str) -> bool {
+    broker.config.quorum.barred.lock().covers(address)
 }
 
 async fn has_exited(address: Option<&str>) -> bool {

@@ -109,7 +109,9 @@ impl MovedNode {
                      in controller.quorum.bootstrap.servers or --join"
                 );
                 self.former.replaced.extend(replaced);
-            } else if self.is_original_running(broker).await {
+            } else if !self.former.replaced.contains(&self.former.own)
+                && self.is_original_running(broker).await
+            {
                 return Err(JoinError::Copy { original: self.former.own });
             }
         }

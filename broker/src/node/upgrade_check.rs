@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_cluster::coordinator::placement::has_first_placement;
+use milena_cluster::identity::replaced_addresses;
 use milena_cluster::metadata::image::MILENA_VERSION;
 use milena_cluster::release::UpgradeObstacle;
 use milena_replication::peers::{BrokerConnector, NodeDialer, PeerPurpose, release_of};
@@ -42,11 +43,7 @@ pub(super) async fn check_running_peers(config: &Config) -> Result<(), StartErro
     let listener = controller_listener(config);
     let stored = voters.iter().filter(|voter| voter.key.id != own_id);
     let stored = stored.filter_map(|voter| listener_address(&voter.endpoints, &listener));
-    let configured = config.quorum.voters.iter().filter(|voter| voter.id != own_id);
-    let configured =
-        configured.map(|voter| &voter.endpoint).chain(&config.quorum.bootstrap_servers);
-    let addresses = stored.chain(configured.map(ToString::to_string));
-    let mut peers: Vec<_> = addresses.map(|address| (&to_voters, address)).collect();
+    let mut peers: Vec<_> = stored.map(|address| (&to_voters, address)).collect();
 
     let metadata = Arc::new(MetadataCache::new(Arc::clone(&image)));
     let to_brokers = BrokerConnector::new(PeerPurpose::Reachability, config, metadata);
@@ -54,6 +51,16 @@ pub(super) async fn check_running_peers(config: &Config) -> Result<(), StartErro
         let (dialer, addresses) = to_brokers.route(broker);
         peers.extend(addresses.into_iter().map(|address| (dialer, address)));
     }
+
+    // The stored addresses of a copy are those of the original's cluster.
+    let given = config.quorum.bootstrap_servers.iter().chain(&config.join);
+    let given: Vec<String> = given.map(ToString::to_string).collect();
+    if !replaced_addresses(peers.iter().map(|it| it.1.clone()).collect(), &given).is_empty() {
+        peers.clear();
+    }
+    let voters = config.quorum.voters.iter().filter(|voter| voter.id != own_id);
+    let voters = voters.map(|voter| voter.endpoint.to_string());
+    peers.extend(voters.chain(given).map(|address| (&to_voters, address)));
 
     let has_first_placement = has_first_placement(&image);
     let checks = peers.iter().map(|(dialer, address)| async move {

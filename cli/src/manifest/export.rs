@@ -9,6 +9,7 @@ use milena_client::admin::{
     Acl, AclFilter, AclPatternType, AclPermission, AclResourceType, Admin, ConfigEntry,
     QuotaEntity, Quotas,
 };
+use milena_cluster::configs::SAFE_REPLICATION_FACTOR;
 use milena_protocol::acl::WILDCARD;
 use milena_protocol::error_code::ErrorCode;
 use milena_reports::format::setting::with_unit;
@@ -110,6 +111,7 @@ async fn write_schemas(arguments: &Export, admin: &Admin, text: &mut Vec<u8>) ->
 
 /// With `has_registry`, omits the topic that the registry creates.
 async fn write_topics(admin: &Admin, has_registry: bool, text: &mut Vec<u8>) -> CliResult {
+    let brokers = admin.describe_cluster().await?.brokers.len();
     for state::TopicState { topic, replication_factor } in state::topics(admin).await? {
         // Brokers create these themselves, but do not mark all of them as internal.
         if topic.is_internal
@@ -120,7 +122,10 @@ async fn write_topics(admin: &Admin, has_registry: bool, text: &mut Vec<u8>) -> 
         }
         writeln!(text, "\n[[topic]]\nname = {}", quote(&topic.name))?;
         writeln!(text, "partitions = {}", topic.partitions.len())?;
-        writeln!(text, "replication_factor = {}", replication_factor.end())?;
+        // A factor that only the size of this cluster has kept low must not pin a larger one.
+        if *replication_factor.end() != brokers || brokers >= SAFE_REPLICATION_FACTOR {
+            writeln!(text, "replication_factor = {}", replication_factor.end())?;
+        }
         if replication_factor.start() != replication_factor.end() {
             print_stderr(format_args!(
                 "warning: if {} is being reassigned, its replication_factor is too high; checking \

@@ -148,7 +148,7 @@ fn the_dead_letters_of_a_new_queue_fit_the_size_limit_of_the_brokers() {
 
 #[test]
 fn a_broker_warns_of_settings_that_the_controller_does_not_follow() {
-    let cluster = Cluster::alone(&[]);
+    let cluster = Cluster::alone(&["min.insync.replicas=1"]);
     let directory = tempfile::tempdir().unwrap();
     let settings =
         ["process.roles=broker", "min.insync.replicas=2", "unclean.leader.election.enable=true"];

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use milena_cluster::configs::protection::is_protected;
 use milena_cluster::configs::{ConfigResolver, TopicTiering, topic_keys};
 use milena_reports::health::RegistryProblems;
 use milena_runtime::telemetry::scrape::page::{FeatureMetrics, MetricsPage};
@@ -41,7 +42,7 @@ impl SchemaRegistry {
         problems.failures.extend(self.deleted_records());
         let warnings = &mut problems.warnings;
         let policy = resolver.topic(TOPIC, topic_keys::CLEANUP_POLICY);
-        if policy.delete || !policy.compact {
+        if (policy.delete || !policy.compact) && !is_protected(image, TOPIC) {
             warnings.push(format!(
                 "retention may delete schemas; run `milena topic alter {TOPIC} --set \
                  cleanup.policy=compact`"

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::settings::LinkSettings;
+use crate::configs::protection::{InternalContent, is_protected};
 use crate::configs::{self, ConfigResolver, topic_keys};
 use crate::metadata::image::ConfigResource;
 
@@ -109,6 +110,13 @@ impl CopiedSettings {
                 _ if !is_usable && !setting.is_override => {}
                 _ if value == own && (value.is_some() || !setting.is_override) => {}
                 _ => copied.unsupported.push(format!("{key}={}", setting.value)),
+            }
+        }
+        // The controller would reject the mirror of an internal topic that can lose its content.
+        let content = InternalContent::of(mirror).filter(|_| is_protected(here.image, mirror));
+        for (key, value) in content.into_iter().flat_map(|it| it.settings) {
+            if let Some(own) = copied.overrides.get_mut(*key) {
+                (*value).clone_into(own);
             }
         }
         copied
