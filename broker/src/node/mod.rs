@@ -4,6 +4,7 @@ mod audit_topic;
 mod broker_state;
 mod client_metrics_export;
 mod controller_settings;
+mod copy_check;
 pub mod debug;
 mod directory_check;
 mod downtime;

@@ -27,6 +27,7 @@ use milena_runtime::system::tasks;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::broker_state::{new_broker, publish_targets};
+use super::copy_check::check_own_addresses;
 use super::downtime::last_write;
 use super::error::StartError;
 use super::initial_levels::initial_levels;
@@ -95,9 +96,7 @@ impl Node {
         restore_identities(&config, &environment);
         locate_metadata(&mut config)?;
         check_not_removed(&config)?;
-        // Before the ports are bound, or nodes that start together would wait for each other.
-        tokio::runtime::Handle::current().block_on(check_running_peers(&config))?;
-        let mut ports = NodePorts::take(&mut config)?;
+        let mut ports = tokio::runtime::Handle::current().block_on(take_ports(&mut config))?;
         begin_with_valid_certificates(&config);
         let _guard = while_starting(&config, &ports.http);
         let joined = join_cluster(&mut config, &mut ports.bound);
@@ -114,8 +113,7 @@ impl Node {
         restore_identities(&config, &environment);
         locate_metadata(&mut config)?;
         check_not_removed(&config)?;
-        check_running_peers(&config).await?;
-        let mut ports = NodePorts::take(&mut config)?;
+        let mut ports = take_ports(&mut config).await?;
         begin_with_valid_certificates(&config);
         let incarnation_id = join_cluster(&mut config, &mut ports.bound).await?;
         Self::build(config, began, &environment, ports, incarnation_id)
@@ -248,6 +246,16 @@ impl Node {
         self.served_registry.extend(taken.iter().map(|bound| bound.listener.clone()));
         taken
     }
+}
+
+/// Checks the nodes that already run, and then binds the ports. In the other order, nodes that
+/// start together would wait for each other.
+async fn take_ports(config: &mut Config) -> Result<NodePorts, StartError> {
+    check_running_peers(config).await?;
+    let own_addresses = check_own_addresses(config).await;
+    // A second start of the same node fails here, and is no copy.
+    let ports = NodePorts::take(config)?;
+    own_addresses.map(|()| ports)
 }
 
 /// Warns if the metadata holds credentials and its directory is accessible to other users.

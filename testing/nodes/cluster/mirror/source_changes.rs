@@ -65,7 +65,8 @@ fn a_truncation_sets_groups_back_to_the_start_of_an_open_transaction() {
     });
     commit_without_membership(&mut destination.connect(), "local", ("t", 0, 2));
     link.truncate("t");
-    link.until_copied("t", 3);
+    // The source may already have aborted the transaction, with a marker at offset 3.
+    link.until_progress("t", "offset 3", |it| it.committed_offset >= 3 && it.stop.is_none());
     assert_eq!(committed_offset(&mut destination.connect(), "local", "t"), Some(0));
 }
 
