@@ -66,7 +66,7 @@ async fn check_start(broker: &Broker, group: &Text, topic_id: Uuid) -> Result<()
     }
     let key = SharePartitionKey { group: group.clone(), topic_id, partition: PartitionIndex(0) };
     let stored = timeout(JOIN_TIMEOUT, broker.share.states.summary(&key, LeaderEpoch::NONE)).await;
-    if stored.unwrap_or(Err(UNAVAILABLE)).map_err(|code| (code, None))?.exists() {
+    if stored.unwrap_or(Err(UNAVAILABLE)).map_err(|code| (code, None))?.is_stored() {
         return Ok(());
     }
     let topic = image.topic_by_id(topic_id).ok_or((ErrorCode::UNKNOWN_TOPIC_ID, None))?;

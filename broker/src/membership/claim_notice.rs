@@ -15,7 +15,7 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::identity::ClusterClaim;
 use milena_protocol::ids::NodeId;
 use milena_runtime::config::Config;
-use milena_runtime::system::blocking_calls::off_worker;
+use milena_runtime::system::blocking_calls::{check_may_block, off_worker};
 use milena_storage::state_files::{self, CLAIM_NOTICE, FileScope};
 
 use super::property_file;
@@ -87,6 +87,7 @@ fn name_of(path: &Path) -> &str {
 
 /// Whether an entry of a data directory is a partition's log, or the plan to restore some.
 fn holds_records(path: &Path) -> bool {
+    check_may_block("inspecting a data directory");
     let name = name_of(path);
     name == state_files::RESTORE_PLAN.name
         || name != DIRECTORY && name.contains('-') && path.is_dir()
@@ -94,6 +95,7 @@ fn holds_records(path: &Path) -> bool {
 
 /// Deletes an entry of a data directory if a node has written it.
 fn discard(path: &Path) -> io::Result<()> {
+    check_may_block("discarding an unused cluster");
     let name = name_of(path);
     let is_state = state_files::ALL
         .iter()

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use milena_cluster::clock_trust::StoredTime;
 use milena_protocol::ids::Timestamp;
+use milena_runtime::system::blocking_calls::{check_may_block, off_worker};
 use milena_runtime::system::trusted_clock::TrustedClock;
 use milena_storage::RealDisk;
 use milena_storage::state_files::TRUSTED_TIME;
@@ -27,17 +28,20 @@ impl ClockFile {
 
     /// Lets the clock continue from the file, or else from the directory's last write. Blocks.
     pub fn resume(&self, clock: &TrustedClock, written_at: Option<Timestamp>) {
-        if let Ok(Some(stored)) = TRUSTED_TIME.read(&RealDisk, &self.directory, StoredTime::parse) {
+        let stored =
+            off_worker(|| TRUSTED_TIME.read(&RealDisk, &self.directory, StoredTime::parse));
+        if let Ok(Some(stored)) = stored {
             clock.resume(stored);
         } else if let Some(written_at) = written_at {
             clock.resume(StoredTime::at(written_at));
             // The next start would find the writes of this one.
-            self.store(clock);
+            off_worker(|| self.store(clock));
         }
     }
 
     /// Writes the file. An operator who has deleted it confirms the time. Blocks.
     pub(super) fn store(&self, clock: &TrustedClock) {
+        check_may_block("storing the trusted time");
         let Some(mut is_written) = self.is_written.try_lock() else { return };
         if *is_written && matches!(self.path().try_exists(), Ok(false)) {
             info!(path = %self.path().display(), "the file was deleted, which confirms the time");

@@ -1,4 +1,4 @@
-//! Finds out which records the next program in a pipe has taken, so that a group finishes no others.
+//! Finds the records that the next program in a pipe has taken, so a group finishes no others.
 //!
 //! That a program has read a record proves little: `head -1` reads all that the pipe holds. It does
 //! not come back for more, though. So a record counts as taken once the program has read it, or a

@@ -25,7 +25,7 @@ impl Uncommitted {
     }
 }
 
-/// Warns if a `read_committed` consumer at the end of a partition has not reached the end of its log.
+/// Warns if a `read_committed` consumer has stopped before the end of the log.
 pub fn warn_of_open_transaction(topic: &str, partition: PartitionIndex, ends: Option<Ends>) {
     if let Some(ends) = ends.filter(|ends| ends.last_stable_offset < ends.high_watermark) {
         print_stderr(format_args!(

@@ -136,6 +136,8 @@ fn deleting_the_log_expires_its_sessions_and_fencing_tokens_still_grow() {
     let mut holder = ZooKeeperConnection::open(&broker.process);
     holder.create("/config", b"", CreateMode::Persistent).unwrap();
     let token = holder.create("/lock", b"", CreateMode::Ephemeral).unwrap().czxid;
+    let unprotected = [("milena.deletion.protection", "false")];
+    assert_eq!(broker.alter(TOPIC, LOG, &unprotected), KafkaError::NONE);
     assert_eq!(broker.delete_topic(LOG), KafkaError::NONE);
     until("the connection closes", || holder.call(&Request::Ping).is_err());
     let mut next = ZooKeeperConnection::open(&broker.process);

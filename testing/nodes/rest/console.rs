@@ -40,8 +40,10 @@ fn every_page_shows_names_and_records_as_text() {
     commit_without_membership(&mut rest.process.connect(), MARKUP, ("orders", 0, 0));
     // The list leaves out the groups of a coordinator that is slow to respond.
     until("the group is listed", || page(&rest, "/console/groups").contains("&lt;b onclick="));
+    // The overview does not wait long for a busy controller.
+    until("a verdict", || page(&rest, "/console").contains("The cluster is healthy."));
     for (path, expected) in [
-        ("/console", "The cluster is healthy."),
+        ("/console", "Brokers online"),
         ("/console/topics", "orders"),
         ("/console/topics?search=ord&sort=size&page=0", "orders"),
         ("/console/topics/orders", "Retention time"),

@@ -356,6 +356,7 @@ fn a_record_that_cannot_be_decoded_is_delivered_with_the_reason() {
 fn an_invalid_call_is_rejected_with_its_reason() {
     let cluster = start(1, 1);
     cluster.run("group seek readers --topic jobs --to beginning");
+    cluster.run("group config readers --set share.auto.offset.reset=earliest");
     configure(&cluster, "share.renew.acknowledge.enable=false");
     let [readers, reserved] =
         ["readers", "__milena_schedule"].map(|it| RECEIVE.replace("workers", it));

@@ -126,10 +126,10 @@ async fn first_unfinished(
     let topic_id = partition.topic_id();
     let mut key = SharePartitionKey { group, topic_id, partition: partition.index() };
     let stored = context.states.summary(&key, LeaderEpoch::NONE).await?;
-    if stored.exists() {
+    if stored.is_stored() {
         return Ok(Some(stored.start.unwrap_or(Offset::ZERO)));
     }
     // A partition that was added may have no state yet.
     key.partition = PartitionIndex(0);
-    Ok(context.states.summary(&key, LeaderEpoch::NONE).await?.exists().then_some(Offset::ZERO))
+    Ok(context.states.summary(&key, LeaderEpoch::NONE).await?.is_stored().then_some(Offset::ZERO))
 }

@@ -98,8 +98,8 @@ impl SchemaPlan {
         if let Some(line) = planner.other_ids.iter().min() {
             let message = format!(
                 "the registry has assigned ids to other schemas, so {} cannot keep the id in the \
-                 file, this one first; add --new-ids, and copy their records only with --decode and \
-                 --encode",
+                 file, this one first; add --new-ids, and copy their records only with --decode \
+                 and --encode",
                 counted(planner.other_ids.len(), "version")
             );
             planner.plan.problems.push(Problem::at(*line, message));

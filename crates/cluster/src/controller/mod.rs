@@ -51,4 +51,4 @@ pub use shared_settings::FileSettings;
 #[cfg(test)]
 pub(crate) mod fixture;
 #[cfg(test)]
-mod safe_defaults_tests;
+mod tests;

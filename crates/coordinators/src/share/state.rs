@@ -200,7 +200,7 @@ pub struct ShareStateSummary {
 
 impl ShareStateSummary {
     /// Whether the group has a state in the partition, even one without a start offset.
-    pub fn exists(&self) -> bool {
+    pub fn is_stored(&self) -> bool {
         self.start.is_some() || self.state_epoch > 0
     }
 

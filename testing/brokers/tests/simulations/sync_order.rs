@@ -406,7 +406,7 @@ fn a_schema_topic_that_another_registry_has_created_is_synced() {
         let admin = connect(0..1).await;
         create(&admin, NewTopic::new("_schemas")).await;
         machines.await_periodic_sync(0).await;
-        produce(&admin, "_schemas").await;
+        send(&admin, NewRecord::new("_schemas").key("key")).await;
         assert_eq!(record_count(&machines.power_cycle(0..1).await, "_schemas").await, 1);
     });
 }

@@ -24,7 +24,7 @@ const VALUE: [u8; 1_000] = [0; 1_000];
 
 #[tokio::test(start_paused = true)]
 async fn failing_retention_is_a_problem_until_it_succeeds() {
-    let node = MaintainedNode::start(&[]);
+    let node = MaintainedNode::start(&[("retention.ms", "604800000")]);
     // The segment that follows the expired one.
     node.fail("/t-0/00000000000000000002.log");
     node.until_problems(&[("retention", Some(0))]).await;

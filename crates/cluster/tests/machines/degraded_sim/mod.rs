@@ -140,11 +140,16 @@ fn a_controller_hands_over_only_to_a_fast_majority() {
 }
 
 #[test]
-fn an_explicit_timeout_disables_demotion() {
-    let mut world = World::new(3, 1, Some("broker.session.timeout.ms"));
-    world.nodes[2].sync_ms = HUNG;
-    world.run(20_000);
-    assert_eq!(world.demotions, 0);
+fn only_its_own_setting_disables_demotion() {
+    for (setting, demotions) in [
+        (("broker.session.timeout.ms", "9000"), 1),
+        (("milena.fault.detection.enable", "false"), 0),
+    ] {
+        let mut world = World::new(3, 1, Some(setting));
+        world.nodes[2].sync_ms = HUNG;
+        world.run(20_000);
+        assert_eq!(world.demotions, demotions, "{setting:?}");
+    }
 }
 
 #[test]

@@ -67,9 +67,9 @@ fn directory(id: NodeId) -> Uuid {
 }
 
 impl World {
-    pub fn new(brokers: i32, min_in_sync: usize, setting: Option<&str>) -> Self {
+    pub fn new(brokers: i32, min_in_sync: usize, setting: Option<(&str, &str)>) -> Self {
         let mut values =
-            StaticValues::from_iter(setting.map(|it| (it.to_owned(), "9000".to_owned())));
+            StaticValues::from_iter(setting.map(|it| (it.0.to_owned(), it.1.to_owned())));
         values.insert("min.insync.replicas".to_owned(), min_in_sync.to_string());
         let controller = Controller::new(NodeId(9), values, MetadataImage::default());
         let sessions = BrokerSessions::begin(

@@ -5,6 +5,7 @@ mod acknowledge;
 mod acknowledgement;
 mod acquire;
 mod backlog;
+mod closes;
 mod dead_letters;
 mod delay;
 mod drops;

@@ -11,6 +11,7 @@ use milena_protocol::ids::{
 };
 use milena_protocol::record::builder::BatchOptions;
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
+use milena_protocol::record::expected_offset::ConditionalAppend;
 use milena_storage::disk::{Disk, FaultDisk};
 use milena_storage::{
     AppendContext, AppendOrigin, CopySource, DirectoryOptions, Log, LogConfig, LogDirectory,
@@ -47,7 +48,9 @@ pub fn open_directory(root: &Path) -> Result<LogDirectory, OpenDirectoryError> {
 }
 
 fn config() -> LogConfig {
-    LogConfig { index_interval_bytes: 1, ..LogConfig::default() }
+    // The sample batch has the header of a conditional append.
+    let conditional_append = ConditionalAppend::Off;
+    LogConfig { index_interval_bytes: 1, conditional_append, ..LogConfig::default() }
 }
 
 fn open_log(directory: &LogDirectory, config: LogConfig) -> Result<Log, OpenLogError> {
