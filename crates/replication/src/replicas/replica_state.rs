@@ -41,6 +41,9 @@ pub(super) struct ReplicaState {
     pub(super) mirror: MirrorRole,
     /// The log end offset at which a reassignment began to rely on this replica to replace another.
     pub(super) replacement_from: Option<Offset>,
+    /// Whether nobody else has led since this replica was the last in sync. Only logs of
+    /// transactions track it.
+    pub(super) was_last_in_sync: bool,
 }
 
 impl ReplicaState {
@@ -51,6 +54,7 @@ impl ReplicaState {
         Self {
             barrier: FetchBarrier::new(log.log_end_offset()),
             replacement_from: None,
+            was_last_in_sync: false,
             log,
             gate,
             role: ReplicaRole::Following(FollowerState::default()),

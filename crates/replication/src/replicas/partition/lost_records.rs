@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use milena_cluster::metadata::image::{TRANSACTIONS_TOPIC, ZOOKEEPER_TOPIC};
-use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_cluster::metadata::image::{PartitionImage, TRANSACTIONS_TOPIC, ZOOKEEPER_TOPIC};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use milena_runtime::system::blocking_calls::check_may_block;
 use milena_runtime::system::clock::WallClock;
 use milena_runtime::system::disk_gate::DiskGate;
@@ -68,6 +68,15 @@ impl LostRecords<'_> {
         state.log_changed();
     }
 
+    /// Notes the state of a partition that this replica, on `node`, does not lead.
+    pub(crate) fn note_other_leader(&self, partition: &PartitionImage, node: NodeId) {
+        if &*self.name.topic == TRANSACTIONS_TOPIC {
+            let is_last = partition.last_known_elr == [node] || partition.isr == [node];
+            self.state.lock(Work::ChangeRole).was_last_in_sync =
+                is_last && partition.leader == NodeId::NONE;
+        }
+    }
+
     /// Leaves a gap in a log of transactions after an unclean election. Its coordinator then takes
     /// records to be lost, and lets no older decision commit a transaction that it does not know.
     pub(super) fn note_unclean_election(
@@ -75,7 +84,8 @@ impl LostRecords<'_> {
         state: &mut ReplicaState,
         epoch: LeaderEpoch,
     ) -> Result<(), StorageError> {
-        if &*self.name.topic != TRANSACTIONS_TOPIC {
+        // Its return after a power cut counts as unclean too, but this log is always synced.
+        if &*self.name.topic != TRANSACTIONS_TOPIC || state.was_last_in_sync {
             return Ok(());
         }
         let end = state.log.log_end_offset().plus(1);

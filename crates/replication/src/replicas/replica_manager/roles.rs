@@ -239,6 +239,7 @@ impl ReplicaManager {
         };
         hosted.tier().set_awaited_epoch(awaits_bucket.then_some(epoch));
         if leader != self.node {
+            hosted.lost_records().note_other_leader(partition, self.node);
             let is_in_sync = partition.isr.contains(&self.node);
             hosted.throttle().set_in_sync(is_in_sync);
             let is_new = hosted.follow(LeaderAndEpoch { leader, epoch })?;
