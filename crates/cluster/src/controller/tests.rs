@@ -14,6 +14,8 @@ use crate::configs::{ConfigResolver, MinInSync, StaticValues, describe_topic, to
 use crate::metadata::image::{ConfigResource, MetadataImage, PartitionImage};
 use crate::tier::missing_replicas;
 
+type Settings = &'static [(&'static str, &'static str)];
+
 const ID: Uuid = Uuid([7; 16]);
 const MINIMUM: &str = "min.insync.replicas";
 
@@ -126,7 +128,7 @@ fn a_minimum_that_is_set_holds() {
 
 #[test]
 fn the_newest_level_drops_a_stored_default_unless_it_is_set_or_may_be_kafkas() {
-    let cases: [(i16, &[(&str, &str)], MinInSync); 3] = [
+    let cases: [(i16, Settings, MinInSync); 3] = [
         (6, &[], MinInSync::ByReplicas),
         (6, &[(MINIMUM, "1")], MinInSync::Fixed(1)),
         (0, &[], MinInSync::Fixed(1)),
@@ -153,7 +155,7 @@ fn the_minimum_rises_in_a_new_epoch_once_the_third_replica_is_in_sync() {
 
 #[test]
 fn only_a_topic_without_a_replication_factor_grows() {
-    let cases: [(i16, &[(&str, &str)], i32, usize); 5] = [
+    let cases: [(i16, Settings, i32, usize); 5] = [
         (-1, &[], 1, 1),
         (-1, &[], 2, 1),
         (-1, &[], 3, 0),
