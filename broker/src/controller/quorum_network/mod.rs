@@ -72,6 +72,7 @@ impl QuorumNetwork {
             runtime: Handle::current(),
             context: SenderContext {
                 inbox: driver.inbox(),
+                quorum: driver.watch_quorum(),
                 me,
                 link,
                 dialer,

@@ -7,8 +7,9 @@ use milena_cluster::quorum::{CorrelationId, QuorumRequest, Voter};
 use milena_cluster::wire::WireContext;
 use milena_protocol::ids::NodeId;
 use milena_replication::peers::NodeDialer;
+use tokio::sync::watch;
 
-use crate::controller::ControllerInbox;
+use crate::controller::{ControllerInbox, QuorumView};
 
 pub(super) struct OutboundRequest {
     pub(super) to: NodeId,
@@ -21,6 +22,7 @@ pub(super) struct OutboundRequest {
 #[derive(Clone)]
 pub(super) struct SenderContext {
     pub(super) inbox: ControllerInbox,
+    pub(super) quorum: watch::Receiver<QuorumView>,
     pub(super) me: Voter,
     pub(super) link: WireContext,
     pub(super) dialer: NodeDialer,

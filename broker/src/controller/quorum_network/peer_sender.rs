@@ -15,7 +15,7 @@ use milena_runtime::system::tasks;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, timeout};
 
-use super::claim::{WATCH_INTERVAL, watch_address};
+use super::claim::{WATCH_INTERVAL, watch_address, watch_exits};
 use super::outbound_request::{OutboundRequest, SenderContext};
 
 /// How many times a lost member's address is probed: an exiting process does not close all its
@@ -53,7 +53,9 @@ impl PeerSender {
 
     /// Sends requests until the queue is closed.
     pub(super) async fn run(mut self, mut requests: Receiver<OutboundRequest>) {
-        while let Some(outbound) = requests.recv().await {
+        let mut member = NodeId::NONE;
+        while let Some(outbound) = self.next_request(&mut requests, member).await {
+            member = outbound.to;
             match self.send(&outbound).await {
                 Ok(response) => {
                     let (error, epoch) = (response.error, response.epoch.0);
@@ -87,6 +89,26 @@ impl PeerSender {
                 }
             }
         }
+    }
+
+    /// Waits for a request, and meanwhile watches the member's address if it closes the connection.
+    async fn next_request(
+        &self,
+        requests: &mut Receiver<OutboundRequest>,
+        member: NodeId,
+    ) -> Option<OutboundRequest> {
+        if let Some(connection) = &self.connection {
+            let watch = async {
+                connection.closed().await;
+                watch_exits(&self.context, member, connection.address()).await;
+            };
+            tokio::select! {
+                biased;
+                request = requests.recv() => return request,
+                () = watch => {}
+            }
+        }
+        requests.recv().await
     }
 
     fn watch_for_founder(&mut self, outbound: &OutboundRequest) {
