@@ -34,8 +34,9 @@ fn a_compacted_value_returns_to_every_replica_even_to_one_that_was_away() {
     old.node(away).start();
     old.until_in_sync("t", 3);
     for node in old.up() {
-        until("the last record", || has(&stored(node), "c=new"));
-        assert_eq!(texts(&stored(node)), expected, "node {}, with node {away} away", node.id);
+        // A single reading can miss the segments that compaction is replacing.
+        let what = format!("all records on node {}, with node {away} away", node.id);
+        until(&what, || texts(&stored(node)) == expected);
         assert!(has(&quarantined(node), "a=lost"), "node {}, with node {away} away", node.id);
     }
 }
