@@ -13,6 +13,7 @@ use milena_replication::peers::InterBrokerClients;
 use milena_replication::replicas::ReplicaManager;
 use milena_runtime::config::Config;
 use milena_runtime::limits::ClientLimits;
+use milena_runtime::limits::state_budget::StateBudgets;
 use milena_runtime::metadata::MetadataCache;
 use milena_runtime::request::RequestContext;
 use milena_runtime::request::tracer::Tracer;
@@ -82,6 +83,8 @@ pub struct Subsystems {
     pub security: SecurityState,
     /// Quotas, connection limits and memory budgets.
     pub limits: Arc<ClientLimits>,
+    /// The memory for the state that clients cause.
+    pub state_budgets: Arc<StateBudgets>,
     pub metrics: Metrics,
     /// Records request spans; `None` without a collector.
     pub tracer: Option<Arc<Tracer>>,

@@ -136,6 +136,7 @@ pub(super) fn new_broker(
             sessions: users,
             token_key: token_key(config.get(broker_keys::DELEGATION_TOKEN_SECRET_KEY)),
         },
+        state_budgets: limits.states().clone(),
         limits,
         tracer,
         diagnostics,

@@ -5,6 +5,7 @@
 //! DescribeNodeStatus.
 
 mod blocked_consumers;
+mod client_state;
 mod clock_check;
 mod clock_file;
 mod controller_report;

@@ -21,6 +21,7 @@ use milena_runtime::telemetry::scrape::state::{
 use milena_storage::FailureScope;
 use milena_storage::disk::DiskSpace;
 
+use super::client_state::StateMetrics;
 use super::disk_latency::LatencyMetrics;
 use super::network_metrics::NetworkMetrics;
 use super::space_metrics::SpaceMetrics;
@@ -135,6 +136,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
             broker.coordinators.overtakes.clone(),
             broker.mirrors.metrics(),
             broker.share.metrics(),
+            Arc::new(StateMetrics(broker.state_budgets.clone())),
             Arc::new(SpaceMetrics::of(broker)),
             Arc::new(LatencyMetrics::of(broker)),
             Arc::new(NetworkMetrics::of(broker)),

@@ -15,6 +15,7 @@ use milena_runtime::telemetry::topic_rates::TopicReading;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use super::blocked_consumers::BlockedConsumers;
+use super::client_state::StateCheck;
 use super::group_samples::sample_groups;
 use super::health_report::observe;
 use super::memory_pressure::MemoryPressure;
@@ -30,6 +31,7 @@ pub fn spawn_samplers(broker: &Arc<Broker>) {
         ticks: ticks_every(INTERVAL),
         blocked: BlockedConsumers::default(),
         memory: MemoryPressure::new(&broker.metrics.observed.problems),
+        states: StateCheck::new(&broker.metrics.observed.problems),
         previous: None,
     };
     jobs.spawn(JobSpec::essential("health sampling"), Box::new(node));
@@ -44,6 +46,7 @@ struct NodeSampler {
     ticks: Interval,
     blocked: BlockedConsumers,
     memory: MemoryPressure,
+    states: StateCheck,
     previous: Option<Counters>,
 }
 
@@ -63,6 +66,7 @@ impl Job for NodeSampler {
             // Finds a jump even if nothing is due to expire.
             broker.metadata.clock().check();
             self.memory.sample(broker.limits.requests());
+            self.states.sample(&broker.state_budgets);
             self.blocked.sample(broker);
             broker.coordinators.setbacks.report();
             observed.publish(observe(broker, &self.blocked));

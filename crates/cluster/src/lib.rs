@@ -19,6 +19,7 @@
 pub mod authorization;
 pub mod balance;
 pub mod client_metrics;
+pub mod client_state;
 pub mod clock_trust;
 pub mod configs;
 pub mod controller;

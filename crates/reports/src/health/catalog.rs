@@ -214,8 +214,17 @@ pub(super) const MEMORY_PRESSURE: FindingKind = FindingKind {
     id: "nodes that are short of memory",
     one: "1 node is short of memory",
     many: "nodes are short of memory",
-    advice: "Large requests wait, which slows their clients down. Give the node more memory, or \
-             raise queued.max.request.bytes if it has some to spare.",
+    advice: "Large requests wait, or the clients that cause most of the node's state may not add \
+             to it. Fix these clients, or give the node more memory.",
+    command: None,
+};
+
+pub(super) const FULL_CLIENT_STATE: FindingKind = FindingKind {
+    id: "nodes without memory for more client state",
+    one: "1 node has no memory for more client state",
+    many: "nodes have no memory for more client state",
+    advice: "The node rejects what would add to this state, such as new groups or producers. \
+             Remove some of it, or give the node more memory.",
     command: None,
 };
 

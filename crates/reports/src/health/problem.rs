@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::catalog::{
     BLOCKED_WRITES, CONNECTION_LIMITS, FAILING_AUXILIARY_JOBS, FAILING_JOBS, FAULTY_PATHS,
-    FindingKind, GROUP_SETBACKS, MEMORY_PRESSURE, OPEN_CONTROLLERS, OTHER_PROBLEMS,
-    OVERTAKEN_GROUPS, UNCHECKED_CONTROLLERS, UNREADABLE_METADATA, UNREADY_NODES, WAITING_CLIENTS,
+    FULL_CLIENT_STATE, FindingKind, GROUP_SETBACKS, MEMORY_PRESSURE, OPEN_CONTROLLERS,
+    OTHER_PROBLEMS, OVERTAKEN_GROUPS, UNCHECKED_CONTROLLERS, UNREADABLE_METADATA, UNREADY_NODES,
+    WAITING_CLIENTS,
 };
 use super::finding::Finding;
 
@@ -37,8 +38,10 @@ pub enum ProblemKind {
     ConnectionLimit,
     /// New clients get no connection, because busy ones hold all slots.
     WaitingClients,
-    /// Requests keep waiting for memory. This is only a warning.
+    /// Requests keep waiting for memory, or client state nears its limit. This is only a warning.
     MemoryPressure,
+    /// Client state is at its limit, so that no client can add to it.
+    FullClientState,
     /// A group had passed records that the log has lost. This is only a warning.
     GroupSetback,
     /// Records were deleted before a group had consumed them. This is only a warning.
@@ -63,6 +66,7 @@ impl ProblemKind {
             Self::ConnectionLimit => &CONNECTION_LIMITS,
             Self::WaitingClients => &WAITING_CLIENTS,
             Self::MemoryPressure => &MEMORY_PRESSURE,
+            Self::FullClientState => &FULL_CLIENT_STATE,
             Self::GroupSetback => &GROUP_SETBACKS,
             Self::OvertakenGroup => &OVERTAKEN_GROUPS,
             Self::OpenController => &OPEN_CONTROLLERS,
@@ -108,7 +112,7 @@ pub struct Problem {
     pub source: String,
     /// `None` if it affects the node as a whole, or is hidden.
     pub resource: Option<ProblemResource>,
-    /// The latest error. It names no group, transactional id or user.
+    /// The latest error. It names no group or transactional id, and a user only as a cause of load.
     pub cause: String,
 }
 

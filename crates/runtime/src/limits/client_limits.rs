@@ -16,6 +16,7 @@ use super::memory_budget::MemoryBudget;
 use super::memory_plan::{self, MemoryPart};
 use super::quota_meters::QuotaMeters;
 use super::response_budget::ResponseBudget;
+use super::state_budget::StateBudgets;
 use crate::request::ConnectionPeer;
 use crate::security::password_throttle::PasswordThrottle;
 use crate::system::blocking_calls::check_may_block;
@@ -37,6 +38,7 @@ pub struct ClientLimits {
     decompressions: Semaphore,
     responses: Arc<ResponseBudget>,
     node_responses: Arc<ResponseBudget>,
+    states: Arc<StateBudgets>,
     /// Counts changes, so that host names that were resolved for an older change are dropped.
     changes: Arc<AtomicU64>,
 }
@@ -75,6 +77,7 @@ impl ClientLimits {
             decompressions: Semaphore::new(memory_plan::max_decompressions()),
             responses: Arc::new(ResponseBudget::new(response_bytes)),
             node_responses: Arc::new(ResponseBudget::new(MemoryPart::NodeResponses.bytes())),
+            states: Arc::new(StateBudgets::new(client_state_bytes(resolver))),
             changes: Arc::default(),
         }
     }
@@ -82,6 +85,7 @@ impl ClientLimits {
     /// Applies the settings that can change while the broker runs, and the number of descriptors
     /// that logs leave for connections.
     pub fn follow(&self, resolver: &ConfigResolver<'_>, shares: DescriptorAllocation) {
+        self.states.resize(client_state_bytes(resolver));
         let mut allowed = allowed(resolver, &self.listeners, shares);
         let change = self.changes.fetch_add(1, Ordering::SeqCst) + 1;
         let hosts = resolver.broker(broker_keys::MAX_CONNECTIONS_PER_IP_OVERRIDES);
@@ -108,6 +112,11 @@ impl ClientLimits {
     /// The largest frame that this client may send.
     pub fn request_max_bytes(&self, _: &ConnectionPeer) -> usize {
         self.max_request_bytes
+    }
+
+    /// The memory for the state that clients cause.
+    pub fn states(&self) -> &Arc<StateBudgets> {
+        &self.states
     }
 
     /// How long a connection may be idle.
@@ -169,6 +178,12 @@ impl ClientLimits {
     pub fn quotas(&self) -> &Arc<QuotaMeters> {
         &self.quotas
     }
+}
+
+/// `milena.client.state.max.bytes`, where zero and negative values leave the limit to Milena.
+fn client_state_bytes(resolver: &ConfigResolver<'_>) -> usize {
+    let bytes = usize::try_from(resolver.broker(broker_keys::MILENA_CLIENT_STATE_MAX_BYTES));
+    bytes.ok().filter(|bytes| *bytes > 0).unwrap_or_else(|| MemoryPart::ClientState.bytes())
 }
 
 /// The limits, with overrides for hosts that are given as addresses.

@@ -1,8 +1,8 @@
 //! Divides a node's memory among everything that can take much of it.
 //!
-//! The budgets add up to at most seven eighths, even with every feature at its limit. The rest is
-//! for the program, the page cache, and state such as metadata. A node that serves ZooKeeper
-//! clients derives its buffers and caches from half of its memory, to leave room for the tree.
+//! The budgets fit even with every feature at its limit, and leave a sixth without tiering and
+//! mirrors. The rest is for the program and the page cache. A node that serves ZooKeeper clients
+//! derives the other parts from half of its memory, to leave room for the tree.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -60,6 +60,8 @@ pub enum MemoryPart {
     QueueIndexes,
     /// Parsed schemas.
     SchemaCache,
+    /// All rows of `milena_cluster::client_state`, which divides it.
+    ClientState,
     /// Responses and events that ZooKeeper clients have not read.
     ZooKeeperResponses,
     /// The ZooKeeper service's nodes. Only the leader applies this limit, and only to growth.
@@ -88,7 +90,8 @@ impl MemoryPart {
             Self::Responses => (16, 512),
             Self::NodeResponses => (8, 512),
             Self::Sockets => (24, usize::MAX),
-            Self::SocketBacklog => (48, usize::MAX),
+            Self::SocketBacklog => (16, usize::MAX),
+            Self::ClientState => (64, usize::MAX),
             Self::WriteBuffer | Self::Decompression => (8, usize::MAX),
             Self::SyncJournals => (32, usize::MAX),
             Self::Compaction => (8, 128),
@@ -205,7 +208,8 @@ mod tests {
             (MemoryPart::SocketBacklog, 1),
             (MemoryPart::Decompression, 1),
             (MemoryPart::TierObject, 1),
-            (MemoryPart::ZooKeeperResponses, 1),
+            (MemoryPart::ZooKeeperResponses, usize::from(has_zookeeper)),
+            (MemoryPart::ClientState, 1),
         ];
         let size = |part: MemoryPart| part.planned_bytes(bytes, has_zookeeper);
         let sum: usize = parts.into_iter().map(|(part, count)| size(part) * count).sum();
@@ -213,9 +217,9 @@ mod tests {
     }
 
     #[test]
-    fn buffers_and_caches_leave_an_eighth() {
+    fn all_parts_fit_at_once() {
         for bytes in [128 << 20, 256 << 20, 2 << 30] {
-            assert!(buffer_bytes(bytes, false) <= bytes / 8 * 7, "{bytes}");
+            assert!(buffer_bytes(bytes, false) <= bytes / 32 * 31, "{bytes}");
         }
     }
 
@@ -225,7 +229,7 @@ mod tests {
             // A backup takes two more copies.
             let trees = 3 * MemoryPart::ZooKeeperTree.planned_bytes(bytes, true);
             let watches = MemoryPart::ZooKeeperWatches.planned_bytes(bytes, true);
-            assert!(buffer_bytes(bytes, true) + trees + watches <= bytes / 8 * 7, "{bytes}");
+            assert!(buffer_bytes(bytes, true) + trees + watches <= bytes / 32 * 31, "{bytes}");
         }
     }
 

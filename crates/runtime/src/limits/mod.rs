@@ -8,5 +8,6 @@ pub mod memory_budget;
 pub mod memory_plan;
 pub mod quota_meters;
 pub mod response_budget;
+pub mod state_budget;
 
 pub use client_limits::ClientLimits;
