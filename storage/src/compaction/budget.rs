@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use milena_protocol::ids::Offset;
+
 /// The size of one entry in the offset map, in bytes.
 pub(super) const ENTRY_BYTES: u64 = 24;
 
@@ -11,7 +13,7 @@ pub(super) const ENTRY_BYTES: u64 = 24;
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct CompactionBudget {
     /// The size of the offset map in bytes: `log.cleaner.dedupe.buffer.size` divided by the number
-    /// of threads. A log with more keys needs more passes.
+    /// of threads. A pass over more keys takes several rounds.
     pub dedupe_buffer_bytes: u64,
     /// The maximum fill ratio of the offset map: `log.cleaner.io.buffer.load.factor`.
     pub load_factor: f64,
@@ -34,6 +36,15 @@ impl CompactionBudget {
         let wanted = ((keys_at_most as f64 / load) as u64).saturating_add(2);
         let entries = usize::try_from(affordable.min(wanted)).unwrap_or(usize::MAX);
         (entries, ((entries as f64 * load) as usize).clamp(1, entries - 1))
+    }
+
+    /// Returns the part of the buffer that is for the superseded offsets below `end`: none if all
+    /// keys fit into the map, and otherwise a good bit for each offset, up to a quarter.
+    pub(super) fn superseded_bytes(&self, keys_at_most: u64, end: Offset) -> u64 {
+        if self.entries(keys_at_most).1 as u64 >= keys_at_most {
+            return 0;
+        }
+        (end.0.unsigned_abs() / 7).min(self.dedupe_buffer_bytes / 4)
     }
 
     /// Returns the number of bytes to read or write at a time.

@@ -3,6 +3,9 @@
 //! The caller feeds the dirty batches to [`DetachedCompaction::learn`], and then all batches from
 //! the log's start to [`DetachedCompaction::filter`]. It must store the results in their order: a
 //! tombstone may go only after the older values of its key have gone.
+//!
+//! Whenever the map is full, the caller may feed all batches up to there to
+//! [`DetachedCompaction::mark`], and continue to learn in another round.
 
 use std::collections::HashMap;
 
@@ -45,6 +48,8 @@ pub struct FilteredBatches {
 pub struct DetachedCompaction {
     pass: DetachedPass,
     offsets: OffsetMap,
+    /// Where the keys of this round begin.
+    round_start: Offset,
     learning: TransactionTracker,
     walk: FilterState,
     buffers: FilterBuffers,
@@ -54,9 +59,9 @@ pub struct DetachedCompaction {
 impl DetachedCompaction {
     /// Begins a pass, with an offset map within the budget.
     pub fn new(pass: DetachedPass, budget: &CompactionBudget) -> Self {
-        let (entries, most) = budget.entries(pass.dirty.end.0.abs_diff(pass.dirty.start.0));
-        let mut offsets = OffsetMap::new(entries, most);
-        offsets.set_end(pass.dirty.start);
+        let (round_start, end) = (pass.dirty.start, pass.dirty.end);
+        let mut offsets = OffsetMap::within(budget, end.0.abs_diff(round_start.0), end);
+        offsets.set_end(round_start);
         let walk = FilterState {
             transactions: TransactionTracker::new(Vec::new()),
             expiry: ExpiryBounds::new(pass.dirty.end, pass.dirty.start),
@@ -64,7 +69,7 @@ impl DetachedCompaction {
             last_epoch: LeaderEpoch(i32::MAX),
         };
         let (learning, buffers) = (TransactionTracker::new(Vec::new()), FilterBuffers::default());
-        Self { pass, offsets, learning, walk, buffers, next_horizon: None }
+        Self { pass, offsets, round_start, learning, walk, buffers, next_horizon: None }
     }
 
     /// Notes the keys of the next dirty batches, with the aborted transactions that overlap them.
@@ -79,7 +84,7 @@ impl DetachedCompaction {
             if batch.attributes().is_control() {
                 self.learning.marker(&batch);
             } else if !self.learning.records(&batch) {
-                let from = self.pass.dirty.start;
+                let from = self.round_start;
                 let fits = self.buffers.record_key_offsets(&batch, from, &mut self.offsets);
                 if !fits.map_err(|UnreadableBatch| unreadable(&batch))? {
                     return Ok(false);
@@ -88,6 +93,32 @@ impl DetachedCompaction {
             self.offsets.set_end(batch.next_offset());
         }
         Ok(true)
+    }
+
+    /// Whether the limits of a pass allow another round.
+    pub fn may_begin_round(&self) -> bool {
+        self.offsets.may_begin_round()
+    }
+
+    /// Marks the records that the keys of this round supersede. Returns whether it needs the
+    /// batches after these.
+    pub fn mark(&mut self, batches: &[u8]) -> Result<bool, ReadError> {
+        for batch in Batches::new(batches) {
+            let marked = self.buffers.mark_superseded(&batch, &mut self.offsets);
+            if !marked.map_err(|UnreadableBatch| unreadable(&batch))? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Begins a round, which learns from [`Self::clean_end`] on. [`Self::mark`] must have got all
+    /// batches that it needs, and [`Self::may_begin_round`] must still hold.
+    pub fn begin_round(&mut self) {
+        assert!(self.may_begin_round(), "not all superseded records are marked");
+        self.offsets.begin_round();
+        self.round_start = self.offsets.end();
+        self.learning = TransactionTracker::new(Vec::new());
     }
 
     /// Notes that the dirty part has no further batch.

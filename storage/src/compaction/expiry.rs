@@ -5,7 +5,7 @@
 //!
 //! * every replica has it, and no copy of the log is being made in another directory,
 //! * an earlier pass covered it, so a replica that copies this log from now on gets no older value,
-//! * its key is in this pass's offset map, so the pass removes any older value that is left,
+//! * its key has been in this pass's offset map, so the pass removes any older value that is left,
 //! * and the pass has not kept an earlier batch without looking at its records.
 //!
 //! A marker needs the first condition, and that no batch of its transaction is left.
@@ -18,6 +18,8 @@ use milena_protocol::record::batch::Batch;
 pub(super) struct ExpiryBounds {
     /// Expired tombstones are retained from this offset on.
     pub(super) tombstones: Offset,
+    /// The expired tombstones below this offset were in the map in earlier rounds.
+    pub(super) mapped_end: Offset,
     /// Expired markers are retained from this offset on.
     pub(super) markers: Offset,
     /// The number of expired tombstones and markers that were retained.
@@ -27,7 +29,8 @@ pub(super) struct ExpiryBounds {
 impl ExpiryBounds {
     /// Creates the bounds for a log that every replica and future log has up to `replicated_end`.
     pub(super) fn new(replicated_end: Offset, first_dirty: Offset) -> Self {
-        Self { tombstones: replicated_end.min(first_dirty), markers: replicated_end, retained: 0 }
+        let tombstones = replicated_end.min(first_dirty);
+        Self { tombstones, mapped_end: Offset::ZERO, markers: replicated_end, retained: 0 }
     }
 
     pub(super) fn keep_tombstones_from(&mut self, offset: Offset) {

@@ -133,7 +133,7 @@ impl FilterBuffers {
         let is_complete = self.visit_summaries(batch, offsets, |record, offsets| {
             if let Some(key) = record.key
                 && !record.has_value
-                && record.offset < expiry.tombstones
+                && (expiry.mapped_end..expiry.tombstones).contains(&record.offset)
                 && (offsets.is_half_full() || !offsets.put(key, record.offset))
             {
                 expiry.keep_tombstones_from(record.offset);
@@ -143,6 +143,23 @@ impl FilterBuffers {
             expiry.keep_tombstones_from(batch.base_offset());
         }
         Ok(())
+    }
+
+    /// Marks the records of a batch that the map's keys supersede. Returns whether to go on with
+    /// the next batch: it may be covered by the map, and another round is still possible.
+    pub(super) fn mark_superseded(
+        &mut self,
+        batch: &Batch<'_>,
+        offsets: &mut OffsetMap,
+    ) -> Result<bool, UnreadableBatch> {
+        if !batch.attributes().is_control() && batch.record_count() > 0 {
+            self.visit_summaries(batch, offsets, |record, offsets| {
+                if let Some(key) = record.key {
+                    offsets.mark_if_superseded(key, record.offset);
+                }
+            })?;
+        }
+        Ok(batch.next_offset() < offsets.end() && offsets.may_begin_round())
     }
 
     /// Visits the records of a batch. Returns false if a record is too large to read.

@@ -5,6 +5,7 @@
 //! | `plan` | whether and how far to compact a log, as a pure function |
 //! | `budget` | memory and IO limits of a pass |
 //! | `offsets` | the latest offset of each key |
+//! | `offset_set` | the offsets of the records that are known to be superseded |
 //! | `transactions` | the transaction outcome of the current batch |
 //! | `expiry` | which tombstones and markers may be removed |
 //! | `selection` | which records of a batch are retained |
@@ -19,6 +20,7 @@ mod budget;
 mod detached;
 mod expiry;
 mod filter;
+mod offset_set;
 mod offsets;
 mod output;
 mod pass;

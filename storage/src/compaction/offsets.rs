@@ -7,10 +7,22 @@
 //!
 //! Entries are placed by Robin Hood hashing, so lookups of missing keys stay short even at 90%
 //! load.
+//!
+//! If the keys do not fit, a pass takes them in *rounds*. At the end of a round it reads the log
+//! and marks the records that the map supersedes, which takes about a bit for each. The map is then
+//! free for the next keys, and the log is written only once, after the last round.
 
 use std::hash::{BuildHasher, RandomState};
 
 use milena_protocol::ids::Offset;
+
+use super::budget::CompactionBudget;
+use super::offset_set::OffsetSet;
+
+/// Each round reads the log, while no space is freed and other logs wait.
+const MAX_ROUNDS: u32 = 16;
+/// Beyond the budget, so that a few blocks of superseded offsets always fit.
+const SPARE_SUPERSEDED_BYTES: u64 = 16 << 10;
 
 /// The hash and the offset plus one; zero marks a free entry.
 type OffsetMapEntry = [u64; 3];
@@ -27,12 +39,26 @@ pub(super) struct OffsetMap {
     most: usize,
     states: [RandomState; 2],
     end: Offset,
+    /// The records that the keys of earlier rounds supersede.
+    superseded: OffsetSet,
+    max_superseded_bytes: u64,
+    rounds: u32,
 }
 
 impl OffsetMap {
+    /// Creates a map for a pass that ends at `end`.
+    pub(super) fn within(budget: &CompactionBudget, keys_at_most: u64, end: Offset) -> Self {
+        let superseded_bytes = budget.superseded_bytes(keys_at_most, end);
+        let dedupe_buffer_bytes = budget.dedupe_buffer_bytes - superseded_bytes;
+        let (entries, most) =
+            CompactionBudget { dedupe_buffer_bytes, ..*budget }.entries(keys_at_most);
+        let max_superseded_bytes = superseded_bytes + SPARE_SUPERSEDED_BYTES;
+        Self { max_superseded_bytes, ..Self::new(entries, most) }
+    }
+
     /// Creates a map with `entries` slots, of which `most` may be used. `most` must be less than
     /// `entries`.
-    pub(super) fn new(entries: usize, most: usize) -> Self {
+    fn new(entries: usize, most: usize) -> Self {
         assert!(most < entries, "a search ends at an unused entry");
         Self {
             // Zeroed memory is allocated lazily, so unused pages never become resident.
@@ -41,10 +67,42 @@ impl OffsetMap {
             most,
             states: [RandomState::new(), RandomState::new()],
             end: Offset::ZERO,
+            superseded: OffsetSet::default(),
+            max_superseded_bytes: 0,
+            rounds: 1,
         }
     }
 
-    /// Returns the number of keys.
+    /// Whether a later record has the key of the one at `offset`.
+    pub(super) fn is_superseded(&self, key: KeyHash, offset: Offset) -> bool {
+        self.get(key).is_some_and(|last| offset < last) || self.superseded.contains(offset)
+    }
+
+    /// Remembers a record for later rounds if a key of this round supersedes it.
+    pub(super) fn mark_if_superseded(&mut self, key: KeyHash, offset: Offset) {
+        if self.get(key).is_some_and(|last| offset < last) {
+            self.superseded.insert(offset);
+        }
+    }
+
+    /// Whether the limits on rounds and on marked records allow another round.
+    pub(super) fn may_begin_round(&self) -> bool {
+        self.rounds < MAX_ROUNDS && self.superseded.heap_bytes() as u64 <= self.max_superseded_bytes
+    }
+
+    /// Forgets the keys. All records below [`Self::end`] must have been passed to
+    /// [`Self::mark_if_superseded`], or a value could outlive its tombstone.
+    pub(super) fn begin_round(&mut self) {
+        self.entries.fill([0; 3]);
+        self.used = 0;
+        self.rounds += 1;
+    }
+
+    pub(super) fn rounds(&self) -> u32 {
+        self.rounds
+    }
+
+    /// Returns the number of keys of this round.
     pub(super) fn len(&self) -> usize {
         self.used
     }
@@ -84,7 +142,7 @@ impl OffsetMap {
     }
 
     /// Returns the last offset of a key.
-    pub(super) fn get(&self, key: KeyHash) -> Option<Offset> {
+    fn get(&self, key: KeyHash) -> Option<Offset> {
         let KeyHash([first, second]) = key;
         let mut index = self.home_slot(first);
         let mut distance = 0;

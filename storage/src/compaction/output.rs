@@ -14,7 +14,7 @@ use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::Batch;
 
 use super::expiry::delete_horizon;
-use super::walk::{IoPacer, SegmentPosition};
+use super::walk::{IoPacer, SegmentPosition, visit_segment_batches};
 use crate::disk::OpenMode;
 use crate::disk::paths::with_suffix;
 use crate::environment::background::BackgroundPacer;
@@ -141,6 +141,26 @@ impl<'s> SegmentWriter<'s> {
         }
         self.buffer.extend_from_slice(bytes);
         Ok(())
+    }
+
+    /// Adds the batches of a segment that precede a position.
+    pub(super) fn push_all_before(
+        &mut self,
+        source: &Segment,
+        end_position: usize,
+        reins: &mut IoPacer<'_>,
+    ) -> Result<(), CompactError> {
+        if end_position == 0 {
+            return Ok(());
+        }
+        let state = self.state;
+        visit_segment_batches(state, source, 0, reins, |step, reins| {
+            self.push(step.batch.bytes(), reins, step.place)?;
+            Ok(step.place.position + step.batch.total_bytes() < end_position)
+        })?;
+        // The visit ends early if the segment has been truncated or deleted.
+        let is_whole = self.written + self.buffer.len() == end_position;
+        if is_whole { Ok(()) } else { Err(CompactError::Disturbed) }
     }
 
     /// Records a transaction whose abort marker was added.

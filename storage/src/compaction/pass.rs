@@ -1,10 +1,11 @@
 //! One pass over a log.
 //!
 //! 1. Learn: the tombstones that are about to expire are put into the map. Then the dirty part is
-//!    read, and the last offset of each key is put there, until the map's memory is used up. The
-//!    pass covers the log up to there.
+//!    read, and the last offset of each key is put there. If the map fills up, this is repeated in
+//!    rounds (`offsets.rs`). The pass covers the log up to where the last one ends.
 //! 2. Write: from the log's beginning to where the map ends, each group of segments is written into
-//!    one new segment without the records that are replaced.
+//!    one new segment without the records that are replaced. A single segment is written only if
+//!    it changes.
 //! 3. Swap: the new segment takes the place of the old ones, in memory and on the disk
 //!    (`segment/replacement.rs`). Readers keep the maps of the old.
 //! 4. Note in the ledger how far the log is clean.
@@ -45,9 +46,11 @@ use crate::space::Purpose;
 pub struct CompactionStats {
     /// Everything below has been compacted.
     pub first_dirty_offset: Offset,
-    /// The number of keys in the offset map.
+    /// The number of keys in the offset map at the end.
     pub keys: u64,
-    /// Bytes read, counting the dirty part twice.
+    /// How many times the offset map was filled.
+    pub rounds: u32,
+    /// Bytes read, counting each repetition.
     pub read_bytes: u64,
     /// The size of the input segments, in bytes.
     pub before_bytes: u64,
@@ -110,6 +113,7 @@ impl<'p> CompactionPass<'p> {
         let mut done = CompactionStats {
             first_dirty_offset: offsets.end(),
             keys: offsets.len() as u64,
+            rounds: offsets.rounds(),
             before_segments: segments.len(),
             ..CompactionStats::default()
         };
@@ -179,7 +183,7 @@ impl<'p> CompactionPass<'p> {
     }
 
     /// Puts the expired tombstones of a segment into the map. Those that do not fit into half of
-    /// the map are retained until a later pass.
+    /// the map are retained until a later round or pass.
     fn map_expired_tombstones(
         &mut self,
         segment: &Segment,
@@ -218,8 +222,6 @@ impl<'p> CompactionPass<'p> {
         budget: &CompactionBudget,
         expiry: &mut ExpiryBounds,
     ) -> Result<OffsetMap, CompactError> {
-        let state = self.state;
-        let environment = &*state.environment;
         let from = self.assessment.first_dirty_offset;
         let end = self.assessment.first_uncleanable_offset;
         let ends = segments.iter().skip(1).map(|next| next.base_offset).chain([end]);
@@ -231,14 +233,60 @@ impl<'p> CompactionPass<'p> {
         let expiring_offsets: i64 = expiring.iter().map(|(it, end)| end.0 - it.base_offset.0).sum();
         let dirty_offsets = end.0.saturating_sub(from.0).max(0);
         let keys_at_most = dirty_offsets.saturating_add(expiring_offsets.saturating_mul(2));
-        let (entries, most) = budget.entries(keys_at_most.unsigned_abs());
-        let mut offsets = OffsetMap::new(entries, most);
-        for (segment, end) in expiring {
-            if segment.base_offset < expiry.tombstones {
-                self.map_expired_tombstones(segment, end, &mut offsets, expiry)?;
-            }
-        }
+        let mut offsets = OffsetMap::within(budget, keys_at_most.unsigned_abs(), end);
         offsets.set_end(from);
+        let expired_end = expiry.tombstones;
+        loop {
+            for (segment, end) in &expiring {
+                if segment.base_offset.max(expiry.mapped_end) < expiry.tombstones.min(*end) {
+                    self.map_expired_tombstones(segment, *end, &mut offsets, expiry)?;
+                }
+            }
+            let has_more_tombstones = offsets.is_half_full()
+                && expiry.mapped_end < expiry.tombstones
+                && expiry.tombstones < expired_end;
+            self.map_dirty_keys(segments, &mut offsets)?;
+            let has_more = has_more_tombstones || offsets.end() < end;
+            if !has_more || !self.mark_superseded(segments, &mut offsets)? {
+                return Ok(offsets);
+            }
+            offsets.begin_round();
+            (expiry.mapped_end, expiry.tombstones) = (expiry.tombstones, expired_end);
+        }
+    }
+
+    /// Marks all records that the map's keys supersede, unless that or another round would exceed
+    /// a limit. Returns whether it has.
+    fn mark_superseded(
+        &mut self,
+        segments: &[Arc<Segment>],
+        offsets: &mut OffsetMap,
+    ) -> Result<bool, CompactError> {
+        let scratch = &mut self.scratch;
+        for segment in segments {
+            if segment.base_offset >= offsets.end() || !offsets.may_begin_round() {
+                break;
+            }
+            visit_segment_batches(self.state, segment, 0, &mut self.pacer, |step, _| {
+                let marked = scratch.mark_superseded(&step.batch, offsets);
+                marked.map_err(|UnreadableBatch| step.place.damaged())
+            })?;
+        }
+        Ok(offsets.may_begin_round())
+    }
+
+    /// Puts the keys from the map's end on into it, until it is full.
+    fn map_dirty_keys(
+        &mut self,
+        segments: &[Arc<Segment>],
+        offsets: &mut OffsetMap,
+    ) -> Result<(), CompactError> {
+        let state = self.state;
+        let environment = &*state.environment;
+        let (from, end) = (offsets.end(), self.assessment.first_uncleanable_offset);
+        if from >= end {
+            return Ok(());
+        }
         let first = segments.partition_point(|segment| segment.base_offset <= from);
         let dirty = segments.get(first.saturating_sub(1)..).unwrap_or_default();
         let mut transactions = self.transactions_from(from, end)?;
@@ -254,7 +302,7 @@ impl<'p> CompactionPass<'p> {
                 if batch.attributes().is_control() {
                     transactions.marker(batch);
                 } else if !transactions.records(batch) {
-                    let learnt = scratch.record_key_offsets(batch, from, &mut offsets);
+                    let learnt = scratch.record_key_offsets(batch, from, offsets);
                     has_room = learnt.map_err(|UnreadableBatch| step.place.damaged())?;
                 }
                 if has_room {
@@ -263,13 +311,13 @@ impl<'p> CompactionPass<'p> {
                 Ok(has_room)
             })?;
             if !has_room {
-                return Ok(offsets);
+                return Ok(());
             }
             let next = dirty.get(index + 1).map_or(end, |next| next.base_offset);
             offsets.set_end(next);
         }
         offsets.set_end(end);
-        Ok(offsets)
+        Ok(())
     }
 
     fn sizes(&self, segments: &[Arc<Segment>], end: Offset) -> Vec<SegmentSize> {
@@ -335,11 +383,16 @@ impl<'p> CompactionPass<'p> {
             visit_segment_batches(self.state, segment, 0, &mut self.pacer, |step, reins| {
                 let verdict = scratch.filter_batch(&step.batch, walk, &rules);
                 let verdict = verdict.map_err(|UnreadableBatch| step.place.damaged())?;
-                output.is_changed |= verdict.retention != BatchRetention::Retain;
+                if !output.is_changed && verdict.retention != BatchRetention::Retain {
+                    output.is_changed = true;
+                    output.push_all_before(segment, step.place.position, reins)?;
+                }
                 match verdict.retention {
-                    BatchRetention::Retain => output.push(step.batch.bytes(), reins, step.place)?,
+                    BatchRetention::Retain if output.is_changed => {
+                        output.push(step.batch.bytes(), reins, step.place)?;
+                    }
                     BatchRetention::Rewrite(bytes) => output.push(bytes, reins, step.place)?,
-                    BatchRetention::Delete => {}
+                    BatchRetention::Retain | BatchRetention::Delete => {}
                 }
                 if let Some(transaction) = verdict.aborts {
                     output.record_aborted_transaction(transaction);

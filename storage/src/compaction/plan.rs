@@ -47,13 +47,14 @@ pub struct CompactionAssessment {
     pub first_dirty_offset: Offset,
     /// Nothing from here on may be compacted now.
     pub first_uncleanable_offset: Offset,
-    /// The size of the segments with records below the first dirty offset, in bytes.
+    /// The size of the segments that end at or below the first dirty offset, in bytes.
     pub clean_bytes: u64,
     /// Bytes of segments to be compacted for the first time.
     pub cleanable_bytes: u64,
     /// Whether a record has waited longer than `max.compaction.lag.ms`.
     pub is_overdue: bool,
-    /// Whether the dirty ratio exceeds `min.cleanable.dirty.ratio`.
+    /// Whether the dirty ratio exceeds `min.cleanable.dirty.ratio`, or the last pass ended inside a
+    /// segment for lack of memory.
     pub is_dirty_enough: bool,
 }
 
@@ -94,8 +95,10 @@ pub(super) fn assess(
     let held_back = dirty.get(count).map_or(facts.active_base, |segment| segment.base_offset);
     let first_uncleanable_offset = held_back.max(first_dirty_offset);
     let cleanable_bytes = dirty.iter().take(count).map(|segment| segment.bytes).sum();
-    let is_clean = |segment: &&SegmentFacts| segment.base_offset < first_dirty_offset;
-    let clean_bytes = facts.sealed.iter().filter(is_clean).map(|segment| segment.bytes).sum();
+    let clean_bytes = facts.sealed.iter().take(clean_count).map(|segment| segment.bytes).sum();
+    let is_unfinished = dirty
+        .first()
+        .is_some_and(|segment| segment.base_offset.max(facts.log_start) < first_dirty_offset);
     let must_be_clean_before = now.0.saturating_sub(config.max_compaction_lag_ms.max(0));
     let is_overdue = dirty
         .iter()
@@ -109,7 +112,8 @@ pub(super) fn assess(
         is_overdue,
         is_dirty_enough: false,
     };
-    assessment.is_dirty_enough = assessment.dirty_ratio() > config.min_cleanable_dirty_ratio;
+    assessment.is_dirty_enough =
+        is_unfinished || assessment.dirty_ratio() > config.min_cleanable_dirty_ratio;
     assessment
 }
 
@@ -237,6 +241,20 @@ mod tests {
         old[2].first_timestamp = Some(Timestamp(NOW.0 - 1000));
         assert!(!assess(&facts(&old, Some(300)), &lag, NOW).is_due());
         assert!(!assess(&facts(&[], None), &lag, NOW).is_due());
+    }
+
+    #[test]
+    fn a_pass_that_ended_inside_a_segment_is_continued() {
+        let all = sealed();
+        let rarely = LogConfig { min_cleanable_dirty_ratio: 0.9, ..config() };
+        assert!(assess(&facts(&all, Some(399)), &rarely, NOW).is_due());
+        assert!(!assess(&facts(&all, Some(400)), &rarely, NOW).is_due());
+    }
+
+    #[test]
+    fn a_log_start_inside_a_segment_does_not_make_it_clean() {
+        let only = [segment(50, 10)];
+        assert!(assess(&facts(&only, None), &config(), NOW).is_due());
     }
 
     /// Small segments are merged without exceeding the segment size limits.

@@ -109,7 +109,6 @@ impl RecordSummary {
         }
         // Compaction may have been enabled after records without keys were written.
         let Some(key) = self.key else { return false };
-        (self.has_value || keeps_tombstones)
-            && offsets.get(key).is_none_or(|last| self.offset >= last)
+        (self.has_value || keeps_tombstones) && !offsets.is_superseded(key, self.offset)
     }
 }

@@ -323,7 +323,7 @@ fn time_and_size_only_count_where_the_policy_says_delete() {
 #[test]
 fn a_small_map_takes_more_passes() {
     let mut world = Replica::new(compacted());
-    for round in 0..4 {
+    for round in 0..10 {
         for number in 0..100 {
             let pairs =
                 [pair(&format!("k{number}"), Some(&round.to_string())), pair("hot", Some("x"))];
@@ -341,8 +341,83 @@ fn a_small_map_takes_more_passes() {
         passes += 1;
         assert_eq!(table(&all(&world.log)), expected);
     }
-    assert!(passes > 10, "{passes}");
+    assert!(passes > 2, "{passes}");
     assert_eq!(all(&world.log).len(), 101);
+}
+
+/// Runs passes while one is due, with a map for 200 keys. Returns the bytes that they wrote.
+fn compact_while_due(log: &Log) -> u64 {
+    let budget = CompactionBudget { dedupe_buffer_bytes: 24 * 240, ..CompactionBudget::default() };
+    let (compaction, mut moved_bytes, mut read_bytes) = (log.compaction(), 0, 0);
+    while compaction.assess(after(0)).unwrap().unwrap().is_due() {
+        let mut count = |bytes| {
+            moved_bytes += bytes;
+            true
+        };
+        let done = compaction.compact(&budget, after(0), &mut count).unwrap().unwrap();
+        read_bytes += done.read_bytes;
+    }
+    moved_bytes - read_bytes
+}
+
+/// One sealed segment that has a value for each key in each of `versions`.
+fn segment_of_keys(keys: usize, versions: usize) -> Replica {
+    let (segment_bytes, min_cleanable_dirty_ratio) = (1 << 20, 0.5);
+    let mut world =
+        Replica::new(LogConfig { segment_bytes, min_cleanable_dirty_ratio, ..compacted() });
+    for version in 0..versions {
+        let value = version.to_string();
+        let pairs = Vec::from_iter((0..keys).map(|key| pair(&format!("k{key}"), Some(&value))));
+        for batch in pairs.chunks(50) {
+            write(&mut world.log, NO_PRODUCER, batch);
+        }
+    }
+    world.seal();
+    world
+}
+
+#[test]
+fn a_segment_with_more_keys_than_the_map_is_written_once() {
+    let world = segment_of_keys(1000, 2);
+    let expected = all(&world.log).split_off(1000);
+    let written_bytes = compact_while_due(&world.log);
+    assert_eq!(all(&world.log), expected);
+    assert_eq!(written_bytes, batches(&world.log).concat().len() as u64);
+}
+
+#[test]
+fn a_segment_that_takes_several_passes_is_finished() {
+    let world = segment_of_keys(1000, 5);
+    let expected = all(&world.log).split_off(4000);
+    compact_while_due(&world.log);
+    assert_eq!(all(&world.log), expected);
+}
+
+#[test]
+fn a_segment_without_superseded_records_is_not_written() {
+    let world = segment_of_keys(1000, 1);
+    assert_eq!(compact_while_due(&world.log), 0);
+    assert_eq!(compact(&world.log, after(0)), None);
+}
+
+/// Offsets that are far apart take the most.
+#[test]
+fn a_pass_ends_early_if_the_superseded_offsets_exceed_their_memory() {
+    let mut world = Replica::new(LogConfig { segment_bytes: 1 << 20, ..compacted() });
+    for number in 0..800_i64 {
+        let key = (number % 400).to_string();
+        let mut bytes = keyed_batch(NO_PRODUCER, NOW, &[pair(&key, Some("value"))]);
+        bytes[..8].copy_from_slice(&(number << 16).to_be_bytes());
+        bytes[12..16].fill(0);
+        world.log.append_as_follower(&bytes, NOW).unwrap();
+    }
+    world.seal();
+    let expected = all(&world.log).split_off(400);
+    let budget = CompactionBudget { dedupe_buffer_bytes: 24 * 240, ..CompactionBudget::default() };
+    let done = world.log.compaction().compact(&budget, after(0), &mut |_| true).unwrap().unwrap();
+    assert!(done.rounds < 5 && done.first_dirty_offset < world.log.log_end_offset(), "{done:?}");
+    compact_while_due(&world.log);
+    assert_eq!(all(&world.log), expected);
 }
 
 /// A restart resumes from a valid checkpoint and ignores an invalid one.

@@ -99,15 +99,15 @@ fn a_cleaner_checkpoint_that_skips_a_tombstone_brings_nothing_back() {
 }
 
 #[test]
-fn expired_tombstones_that_do_not_fit_into_the_map_go_in_later_passes() {
+fn expired_tombstones_that_do_not_fit_into_the_map_go_in_later_rounds_and_passes() {
     let mut world = new_replica();
-    let tombstones: Vec<Pair> = (0..12).map(|key| pair(&format!("k{key}"), None)).collect();
+    let tombstones: Vec<Pair> = (0..140).map(|key| pair(&format!("k{key}"), None)).collect();
     write(&mut world.log, NO_PRODUCER, &tombstones);
     pass(&mut world, ALL_REPLICATED);
-    let small = CompactionBudget { dedupe_buffer_bytes: 24 * 10, ..CompactionBudget::default() };
+    let small = CompactionBudget { dedupe_buffer_bytes: 24 * 11, ..CompactionBudget::default() };
     let retained =
         [(); 3].map(|()| pass_within(&mut world, ALL_REPLICATED, &small).retained_expired);
-    assert_eq!(retained, [8, 4, 0]);
+    assert_eq!(retained, [76, 12, 0], "four in each of 16 rounds");
 }
 
 #[test]

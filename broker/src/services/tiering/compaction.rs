@@ -49,6 +49,8 @@ struct Pass {
     compaction: DetachedCompaction,
     /// The objects whose keys are not in the map yet, oldest last.
     dirty: Vec<TierObject>,
+    /// While the map is full, the objects whose superseded records are not marked yet, oldest last.
+    unmarked: Vec<TierObject>,
     /// The objects that are not filtered yet, oldest last.
     unfiltered: Vec<TierObject>,
     /// The filtered objects that are not replaced yet, and what is left of them.
@@ -56,6 +58,19 @@ struct Pass {
     result: FilteredBatches,
     /// Its shares of the broker's memory for compaction.
     _turn: OwnedSemaphorePermit,
+}
+
+impl Pass {
+    /// Ends the pass with the object in which the map has filled up, unless another round fits.
+    fn stop_learning_at_limit(&mut self) {
+        if !self.compaction.may_begin_round()
+            && let Some(last) = self.dirty.pop()
+        {
+            self.dirty.clear();
+            self.unmarked.clear();
+            self.unfiltered.retain(|object| object.end_offset <= last.end_offset);
+        }
+    }
 }
 
 impl Compactor {
@@ -118,6 +133,7 @@ impl Compactor {
         self.pass = Some(Pass {
             compaction: DetachedCompaction::new(pass, &budget),
             dirty: unfiltered.iter().copied().filter(|object| object.end_offset > start).collect(),
+            unmarked: Vec::new(),
             unfiltered,
             merged: Vec::new(),
             result: FilteredBatches::default(),
@@ -161,13 +177,23 @@ impl Compactor {
         if !is_compacted || oldest.is_none_or(|object| object.end_offset <= manifest.log_start) {
             return Ok(());
         }
-        if let Some(object) = pass.dirty.pop() {
+        if let Some(object) = pass.unmarked.pop() {
+            let mark: Visit = |pass, records, _| pass.compaction.mark(records);
+            (pass, _) = visit(tiering, log, &manifest, &object, pass, mark).await?;
+            if pass.unmarked.is_empty() && pass.compaction.may_begin_round() {
+                pass.compaction.begin_round();
+            } else {
+                pass.stop_learning_at_limit();
+            }
+        } else if let Some(object) = pass.dirty.pop() {
             let learn: Visit = |pass, records, aborted| pass.compaction.learn(records, aborted);
             let has_room;
             (pass, has_room) = visit(tiering, log, &manifest, &object, pass, learn).await?;
             if !has_room {
-                pass.dirty.clear();
-                pass.unfiltered.retain(|later| later.end_offset <= object.end_offset);
+                pass.dirty.push(object);
+                pass.unmarked.clone_from(&pass.unfiltered);
+                pass.unmarked.retain(|earlier| earlier.end_offset <= object.end_offset);
+                pass.stop_learning_at_limit();
             } else if pass.dirty.is_empty() {
                 pass.compaction.finish_learning();
             }

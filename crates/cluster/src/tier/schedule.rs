@@ -251,7 +251,12 @@ impl RemoteCompaction {
             &objects[objects.partition_point(|it| it.end_offset <= manifest.compacted_end)..];
         let bytes =
             |objects: &[TierObject]| objects.iter().map(|it| it.records_bytes as f64).sum::<f64>();
+        // The last pass ended inside an object for lack of memory.
+        let is_unfinished = dirty.first().is_some_and(|object| {
+            object.base_offset.max(manifest.log_start) < manifest.compacted_end
+        });
         let is_due = has_expired
+            || is_unfinished
             || bytes(dirty) > self.min_dirty_ratio * bytes(objects)
             || dirty.iter().any(|object| age(object) > self.max_lag_ms);
         if is_due { objects } else { &[] }
@@ -385,6 +390,27 @@ mod tests {
         assert_eq!((plan(by_time, 400, 5000), plan(by_time, 440, 1)), (None, Some((10, 1000))));
         let by_size = TopicTiering { copy_lag_bytes: 4000, ..by_time };
         assert_eq!((plan(by_size, 2, 4999), plan(by_size, 2, 5000)), (None, Some((20, 1000))));
+    }
+
+    #[test]
+    fn a_compaction_that_ended_inside_an_object_is_continued() {
+        let object = |base: i64| TierObject {
+            base_offset: Offset(base),
+            end_offset: Offset(base + 10),
+            records_bytes: 100,
+            ..TierObject::default()
+        };
+        let policy = RemoteCompaction {
+            min_dirty_ratio: 0.5,
+            min_lag_ms: 0,
+            max_lag_ms: i64::MAX,
+            delete_retention_ms: 0,
+        };
+        for (end, planned) in [(10, 0), (15, 2), (20, 0)] {
+            let (objects, compacted_end) = ([0, 10].map(object).into(), Offset(end));
+            let manifest = Manifest { objects, compacted_end, ..Manifest::default() };
+            assert_eq!(policy.plan(&manifest, Offset(20), false, Timestamp(0)).len(), planned);
+        }
     }
 
     #[test]

@@ -55,6 +55,20 @@ fn old_values_go_and_tombstones_stay_for_their_retention() {
     until("merged objects", || tiered.objects().len() == 1);
 }
 
+/// The smallest buffer has room for about 39,000 keys.
+#[test]
+fn more_keys_than_fit_into_the_map_are_compacted_to_the_end() {
+    let tiered = Tiered::start(1, &["log.cleaner.dedupe.buffer.size=1048577"]);
+    tiered.create(&OFFLOADED);
+    let records = Vec::from_iter((0..45_000).map(|key| format!("{key}=")));
+    for _ in 0..2 {
+        tiered.offload(keyed(&records));
+    }
+    tiered.set(&[("cleanup.policy", "compact")]);
+    until("compaction", || content(&tiered).len() == records.len());
+    assert_eq!(content(&tiered)[0], "45000:0=");
+}
+
 #[test]
 fn a_deleted_key_never_returns() {
     let mut tiered = compacted("300");

@@ -441,6 +441,7 @@ fn log_compaction(compaction: &CompactionHandle, done: &CompactionStats, took: D
         partition = %PartitionName(compaction.topic(), compaction.partition()),
         first_dirty_offset = done.first_dirty_offset.0,
         keys = done.keys,
+        rounds = done.rounds,
         before_bytes = done.before_bytes,
         after_bytes = done.after_bytes,
         before_segments = done.before_segments,
