@@ -23,6 +23,7 @@ use milena_protocol::release;
 use socket2::SockRef;
 use tokio::time::{Instant, timeout};
 
+use crate::arrivals::Arrivals;
 use crate::error::{BoxedResult, CLOSED_AFTER_HANDSHAKE, ClientError, Refused};
 use crate::interceptor::SharedInterceptor;
 use crate::security::Security;
@@ -42,7 +43,7 @@ pub struct ConnectionOptions {
     pub client_id: String,
     /// The timeout for connecting and for the first response.
     pub connect_timeout: Duration,
-    /// The timeout for a response.
+    /// The timeout for a response. It starts again with every 16 KiB that arrive of a response.
     pub request_timeout: Duration,
     /// The maximum size of a response, in bytes.
     pub max_answer_bytes: usize,
@@ -272,6 +273,12 @@ impl Connection {
     /// Returns the address that was dialled.
     pub fn address(&self) -> &str {
         self.wire.address()
+    }
+
+    /// Returns the progress of its large responses.
+    #[doc(hidden)]
+    pub fn arrivals(&self) -> &Arrivals {
+        self.wire.arrivals()
     }
 
     /// Whether the connection is lost, or the broker is about to close it. Further requests need a
@@ -554,7 +561,16 @@ impl Drop for PendingResponse {
 impl PendingResponse {
     async fn receive(&mut self, limit: Duration) -> Result<Bytes, ClientError> {
         self.awaited_for = Some(limit);
-        let outcome = self.throttle.within(limit, &mut self.outcome).await;
+        let mut time_left = limit;
+        let outcome = loop {
+            if let Some(outcome) = self.throttle.within(time_left, &mut self.outcome).await {
+                break Some(outcome);
+            }
+            match self.wire.arrivals().time_left(limit) {
+                Some(more) => time_left = more,
+                None => break None,
+            }
+        };
         self.awaited_for = None;
         let address = || self.wire.address().to_owned();
         match outcome {

@@ -9,6 +9,7 @@ use milena_protocol::api::{Request, request_header_version};
 use milena_protocol::codec::Writer;
 use tokio::time::{Instant, Sleep};
 
+use crate::arrivals::Arrivals;
 use crate::connection::{Connection, Feature, garbled, read_response};
 use crate::error::ClientError;
 use crate::wire::DirectSocket;
@@ -77,17 +78,26 @@ impl<R: Request> ExclusiveConnection<R> {
     /// # Errors
     /// When the response does not arrive in time, or cannot be decoded.
     pub async fn receive(&mut self) -> Result<R::Response, ClientError> {
-        let frame = tokio::select! {
-            biased;
-            frame = self.socket.response_to(self.awaited) => frame?,
-            () = &mut self.timeout => return Err(ClientError::TimedOut {
-                address: self.connection.address().to_owned(),
-                api: R::KEY,
-                after: self.connection.options.request_timeout,
-            }),
+        let frame = loop {
+            tokio::select! {
+                biased;
+                frame = self.socket.response_to(self.awaited) => break frame?,
+                () = &mut self.timeout => {}
+            }
+            let after = self.connection.options.request_timeout;
+            let Some(time_left) = self.arrivals().time_left(after) else {
+                let address = self.connection.address().to_owned();
+                return Err(ClientError::TimedOut { address, api: R::KEY, after });
+            };
+            self.timeout.as_mut().reset(Instant::now() + time_left);
         };
         read_response::<R>(frame, self.header.api_version)
             .map_err(|why| garbled(&self.connection.wire, R::KEY, &why))
+    }
+
+    /// See [`Connection::arrivals`].
+    pub fn arrivals(&self) -> &Arrivals {
+        self.connection.arrivals()
     }
 
     /// See [`Connection::features`].

@@ -54,6 +54,8 @@
 #[cfg(feature = "tls")]
 pub mod access_tokens;
 pub mod admin;
+#[doc(hidden)]
+pub mod arrivals;
 pub mod client;
 pub mod connection;
 pub mod consumer;

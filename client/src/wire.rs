@@ -22,6 +22,7 @@ use tokio::sync::{Mutex as AsyncMutex, Notify, OwnedMutexGuard, mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
+use crate::arrivals::Arrivals;
 use crate::error::ClientError;
 use crate::response_buffer::ResponseBuffer;
 use crate::stream::{ReadHalf, WriteHalf};
@@ -57,6 +58,7 @@ struct TransportShared {
     max_answer_bytes: usize,
     state: Mutex<PipelineState>,
     closed: Notify,
+    arrivals: Arrivals,
 }
 
 #[derive(Debug, Default)]
@@ -106,6 +108,10 @@ impl FramedTransport {
     /// Returns the address that was dialled.
     pub fn address(&self) -> &str {
         &self.shared.address
+    }
+
+    pub fn arrivals(&self) -> &Arrivals {
+        &self.shared.arrivals
     }
 
     /// Returns whether the connection is lost, so that every further request fails.
@@ -275,7 +281,8 @@ fn id_after(correlation_id: i32) -> i32 {
 
 impl TransportShared {
     fn new(address: String, max_answer_bytes: usize) -> Arc<Self> {
-        Arc::new(Self { address, max_answer_bytes, state: Mutex::default(), closed: Notify::new() })
+        let (state, closed, arrivals) = (Mutex::default(), Notify::new(), Arrivals::new());
+        Arc::new(Self { address, max_answer_bytes, state, closed, arrivals })
     }
 
     fn state(&self) -> std::sync::MutexGuard<'_, PipelineState> {
@@ -396,7 +403,7 @@ async fn fill(
         let count = poll_fn(|context| pin!(read.read_buf(buffer.space_for(needed))).poll(context));
         match count.await {
             Ok(0) => return Err(shared.disconnected(CLOSED)),
-            Ok(_) => {}
+            Ok(count) => shared.arrivals.note(buffer.len() - count..buffer.len(), needed),
             // Brokers close TLS connections without a close_notify.
             Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
                 return Err(shared.disconnected(CLOSED));

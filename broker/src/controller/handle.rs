@@ -75,6 +75,8 @@ pub(super) enum ControllerEvent {
     Answered(QuorumEnvelope),
     /// Another member did not respond to a request.
     Unanswered(NodeId, CorrelationId),
+    /// More of another member's response has arrived.
+    Arriving(NodeId, CorrelationId),
     ProcessEnded(NodeId),
     /// A broker is frozen or partitioned.
     BrokerUnresponsive(NodeId),
@@ -183,6 +185,11 @@ impl ControllerInbox {
     /// Reports that another member did not respond to a request.
     pub fn on_no_response(&self, node: NodeId, correlation: CorrelationId) {
         self.notify(ControllerEvent::Unanswered(node, correlation));
+    }
+
+    /// Reports that more of another member's response has arrived.
+    pub fn on_arriving(&self, node: NodeId, correlation: CorrelationId) {
+        self.notify(ControllerEvent::Arriving(node, correlation));
     }
 
     /// Reports that another node's process has exited.

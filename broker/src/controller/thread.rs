@@ -185,6 +185,9 @@ impl ControllerDriver {
             ControllerEvent::Unanswered(node, correlation) => {
                 self.step(QuorumInput::Unanswered(node, correlation)).map(drop)
             }
+            ControllerEvent::Arriving(node, correlation) => {
+                self.step(QuorumInput::Arriving(node, correlation)).map(drop)
+            }
             ControllerEvent::ProcessEnded(node) => self.step(QuorumInput::Gone(node)).map(drop),
             ControllerEvent::BrokerUnresponsive(broker) => self.demote_broker(broker),
         }

@@ -19,5 +19,6 @@ mod mirror;
 mod roles;
 mod schema_registry;
 mod set_aside;
+mod slow_links;
 mod three_nodes;
 mod zookeeper;

@@ -1,5 +1,6 @@
 //! Sends requests to one member: one connection, one request at a time.
 
+use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -139,12 +140,12 @@ impl PeerSender {
             self.connected_at = Instant::now();
         }
         match &outbound.request {
-            QuorumRequest::Vote(message) => self.exchange(message).await,
-            QuorumRequest::BeginQuorumEpoch(message) => self.exchange(message).await,
-            QuorumRequest::EndQuorumEpoch(message) => self.exchange(message).await,
-            QuorumRequest::Fetch(message) => self.exchange(message).await,
-            QuorumRequest::FetchSnapshot(message) => self.exchange(message).await,
-            QuorumRequest::UpdateVoter(message) => self.exchange(message).await,
+            QuorumRequest::Vote(message) => self.exchange(outbound, message).await,
+            QuorumRequest::BeginQuorumEpoch(message) => self.exchange(outbound, message).await,
+            QuorumRequest::EndQuorumEpoch(message) => self.exchange(outbound, message).await,
+            QuorumRequest::Fetch(message) => self.exchange(outbound, message).await,
+            QuorumRequest::FetchSnapshot(message) => self.exchange(outbound, message).await,
+            QuorumRequest::UpdateVoter(message) => self.exchange(outbound, message).await,
             QuorumRequest::AddVoter(_)
             | QuorumRequest::RemoveVoter(_)
             | QuorumRequest::DescribeQuorum => Err(PeerRequestError::NotCarried),
@@ -153,11 +154,33 @@ impl PeerSender {
 
     async fn exchange<M: WireMessage>(
         &self,
+        outbound: &OutboundRequest,
         message: &M,
     ) -> Result<QuorumResponse, PeerRequestError> {
         let connection = self.connection.as_ref().ok_or(PeerRequestError::NotCarried)?;
-        let response = connection.ask(&message.to_api_request(&self.context.link)).await?;
+        let request = message.to_api_request(&self.context.link);
+        let response = tokio::select! {
+            biased;
+            response = connection.ask(&request) => response?,
+            never = self.report_arrivals(connection, outbound) => match never {},
+        };
         M::from_api_response(response, &self.context.link).map_err(PeerRequestError::Reply)
+    }
+
+    /// Notifies the quorum while a large response is arriving. By default, an idle fetch ends
+    /// before the first check, so that it costs no wake-up.
+    async fn report_arrivals(
+        &self,
+        connection: &Connection,
+        outbound: &OutboundRequest,
+    ) -> Infallible {
+        let interval = self.context.dialer.timeout() / 3;
+        loop {
+            tokio::time::sleep(interval).await;
+            if connection.arrivals().time_left(interval).is_some() {
+                self.context.inbox.on_arriving(outbound.to, outbound.correlation);
+            }
+        }
     }
 
     /// Notifies the quorum that the member's process has exited if its machine refuses connections,

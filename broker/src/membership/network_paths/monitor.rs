@@ -110,7 +110,7 @@ impl PathWatch {
                 }
                 PathOutput::Reconnect(leader) => {
                     info!(leader = leader.0, "reconnecting: a leader responds, but not to a fetch");
-                    lanes.retry_leader(leader);
+                    lanes.retry_overdue(leader, now, self.fetch_wait);
                     lanes.announce();
                 }
             }

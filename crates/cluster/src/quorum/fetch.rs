@@ -108,6 +108,23 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
+    /// Keeps waiting for a response of the leader that is slow to cross the network.
+    pub(super) fn on_arriving(
+        &mut self,
+        now: ClockReading,
+        node: NodeId,
+        correlation: CorrelationId,
+    ) {
+        let give_up_at = now.instant.plus(self.timing.request_timeout);
+        if let Some(following) = self.role.following_mut()
+            && following.leader == node
+            && following.awaited() == Some(correlation)
+        {
+            following.postpone_giving_up(give_up_at);
+            self.record_leader_contact(now);
+        }
+    }
+
     /// Looks for another leader immediately, because the leader's process has exited. A new leader
     /// still needs the votes of a majority.
     pub(super) fn leader_gone(&mut self, now: ClockReading, node: NodeId) {
@@ -245,7 +262,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         let is_due = matches!(following.exchange, ReplicationPhase::Idle(at) if at <= now.instant);
         if is_due && is_flushed {
             let leader = following.leader;
-            let correlation = self.send_fetch(leader, self.timing.fetch_max_wait, outputs);
+            let (max_wait, max_bytes) = (self.timing.fetch_max_wait, self.timing.fetch_max_bytes);
+            let correlation = self.send_fetch(leader, max_wait, max_bytes, outputs);
             let give_up_at = now.instant.plus(self.timing.request_timeout);
             if let Some(following) = self.role.following_mut() {
                 following.exchange =
@@ -259,6 +277,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         &mut self,
         to: NodeId,
         max_wait: Duration,
+        max_bytes: usize,
         outputs: &mut Vec<QuorumOutput>,
     ) -> CorrelationId {
         let fetch_offset = self.log.flushed();
@@ -269,7 +288,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             last_epoch: self.log.epoch_before(fetch_offset),
             high_watermark: self.high_watermark,
             max_wait,
-            max_bytes: self.timing.fetch_max_bytes,
+            max_bytes,
         };
         self.send(to, QuorumRequest::Fetch(request), outputs)
     }
@@ -288,7 +307,9 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         let others: Vec<NodeId> =
             self.voters().ids().filter(|id| *id != me).chain(bootstrap).collect();
         let requested = others.get(seeking.requested_count % others.len().max(1)).copied();
-        let awaited = requested.map(|peer| (peer, self.send_fetch(peer, Duration::ZERO, outputs)));
+        // The batches of the response are dropped, and would only delay it.
+        let awaited =
+            requested.map(|peer| (peer, self.send_fetch(peer, Duration::ZERO, 1, outputs)));
         let ask_at = now.instant.plus(self.timing.election_timeout / 2);
         if let Some(seeking) = self.role.seeking_mut() {
             seeking.requested_count += 1;

@@ -86,6 +86,15 @@ impl FollowedLeader {
         }
     }
 
+    /// Moves the time at which the request in flight is given up.
+    pub fn postpone_giving_up(&mut self, until: MonotonicTime) {
+        if let ReplicationPhase::Fetching(pending)
+        | ReplicationPhase::Downloading { pending: Ok(pending), .. } = &mut self.exchange
+        {
+            pending.give_up_at = until;
+        }
+    }
+
     pub fn give_up(&mut self, now: MonotonicTime) {
         match &mut self.exchange {
             ReplicationPhase::Fetching(pending) if pending.give_up_at <= now => {

@@ -49,6 +49,8 @@ pub enum QuorumInput {
     /// The connection broke before this request got its response. Without this input the request
     /// would time out.
     Unanswered(NodeId, CorrelationId),
+    /// More of the response to this request has arrived, so its timeouts start again.
+    Arriving(NodeId, CorrelationId),
     /// A node's process has exited or is [unresponsive](crate::liveness), so its followers need not
     /// wait for the fetch timeout.
     Gone(NodeId),

@@ -37,6 +37,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             QuorumInput::Unanswered(node, correlation) => {
                 self.on_request_failed(now, node, correlation)
             }
+            QuorumInput::Arriving(node, correlation) => self.on_arriving(now, node, correlation),
             QuorumInput::Gone(node) => self.leader_gone(now, node),
             QuorumInput::Stalled => self.restart_timeouts(now),
             QuorumInput::Located(key, endpoints) => self.locate(now, key, endpoints),

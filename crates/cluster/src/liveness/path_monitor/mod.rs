@@ -75,7 +75,8 @@ impl ProbeRound {
 pub struct PathSample {
     /// The other unfenced brokers.
     pub peers: Vec<NodeId>,
-    /// By how much the oldest fetch from each leader exceeds `replica.fetch.wait.max.ms`.
+    /// By how much the longest wait for the bytes of a fetch from each leader exceeds
+    /// `replica.fetch.wait.max.ms`.
     pub overdue: BTreeMap<NodeId, Duration>,
     /// The same for both ends of the fetches that the probes of other brokers have named.
     pub hints: BTreeMap<NodeId, Duration>,
@@ -88,7 +89,7 @@ pub struct PathSample {
 pub enum PathOutput {
     /// Run a round of probes, and put its result into a later sample.
     Probe(NodeId),
-    /// Replace the connections that fetch from this broker.
+    /// Replace the connections whose fetches from this broker are overdue.
     Reconnect(NodeId),
 }
 
@@ -267,8 +268,8 @@ impl PathState {
         }
     }
 
-    /// Whether to give up an overdue fetch. The limit doubles each time, so that a response that is
-    /// only slow arrives in the end.
+    /// Whether to give up an overdue fetch. The limit doubles each time, so that a leader that is
+    /// only slow responds in the end.
     fn try_reconnect(&mut self, now: MonotonicTime, overdue: Duration) -> bool {
         let limit = RECONNECT_AFTER * 2_u32.saturating_pow(self.reconnections);
         let is_due = overdue.min(now.since(self.reconnected_at)) >= limit;

@@ -16,6 +16,25 @@ use super::fixture::{
     restored, sent, voters,
 };
 
+#[test]
+fn a_follower_waits_for_a_snapshot_chunk_only_while_it_arrives() {
+    let (mut member, fetch) = follower();
+    let snapshot = SnapshotId { end_offset: Offset(50), epoch: LeaderEpoch(5) };
+    let too_far = ResponseBody::Fetch(QuorumFetchResult::Snapshot(snapshot));
+    let outputs = member.respond(&fetch, 5, 1, ErrorCode::NONE, too_far);
+    let (leader, correlation) =
+        sent(&outputs, |request| matches!(request, QuorumRequest::FetchSnapshot(_)))[0];
+    for _ in 0..10 {
+        assert!(member.wait(Duration::from_secs(1)).is_empty());
+        assert!(member.step(QuorumInput::Arriving(leader, correlation)).is_empty());
+    }
+    for _ in 0..3 {
+        member.wait(Duration::from_millis(900));
+        member.step(QuorumInput::Arriving(fetch.0, fetch.1));
+    }
+    assert_eq!(member.role(), "prospective", "an earlier request shows nothing");
+}
+
 /// A duplicate of an old response must not truncate committed records.
 #[test]
 fn a_stale_response_truncates_nothing() {

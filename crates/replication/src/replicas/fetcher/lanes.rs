@@ -179,8 +179,17 @@ impl FetcherManager {
 
     /// Makes the lanes that fetch from a broker retry, after it came, went or changed its address.
     pub fn retry_leader(&self, leader: NodeId) {
+        self.retry_lanes(|lane| lane.key.leader == leader);
+    }
+
+    /// As [`Self::retry_leader`], for the lanes that [`Self::sample_overdue`] would count.
+    pub fn retry_overdue(&self, leader: NodeId, now: MonotonicTime, max_wait: Duration) {
+        self.retry_lanes(|lane| lane.key.leader == leader && lane.wait.sample(now) > max_wait);
+    }
+
+    fn retry_lanes(&self, is_affected: impl Fn(&FetcherLane) -> bool) {
         let places = self.places.lock();
-        for lane in places.lanes.values().filter(|lane| lane.key.leader == leader) {
+        for lane in places.lanes.values().filter(|lane| is_affected(lane)) {
             lane.changes.lock().must_reconnect = true;
             lane.mark();
         }
@@ -203,7 +212,7 @@ impl FetcherManager {
 
     /// Returns the leaders for whose response a lane has waited longer than `max_wait`, each with
     /// the largest excess. A wait counts from the first call that sees it, so all calls must use
-    /// one clock.
+    /// one clock. It starts again whenever a part of the response arrives.
     pub fn sample_overdue(
         &self,
         now: MonotonicTime,

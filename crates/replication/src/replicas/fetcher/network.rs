@@ -2,6 +2,7 @@
 
 use std::future::Future;
 
+use milena_client::arrivals::Arrivals;
 use milena_client::error::ClientError;
 use milena_client::exclusive::ExclusiveConnection;
 use milena_protocol::api::fetch::{FetchRequest, FetchResponse};
@@ -53,6 +54,11 @@ pub trait LeaderChannel: Send + 'static {
     fn is_retired(&self) -> bool {
         false
     }
+
+    /// The progress of its responses, if they arrive in parts.
+    fn arrivals(&self) -> Option<Arrivals> {
+        None
+    }
 }
 
 impl LeaderConnector for BrokerConnector {
@@ -83,5 +89,9 @@ impl LeaderChannel for ExclusiveConnection<FetchRequest> {
 
     fn is_retired(&self) -> bool {
         Self::is_retired(self)
+    }
+
+    fn arrivals(&self) -> Option<Arrivals> {
+        Some(Self::arrivals(self).clone())
     }
 }

@@ -30,7 +30,8 @@ use super::response;
 use super::session::{FetchSessionHandler, interruption};
 
 /// How long a new partition waits for the response to a fetch that cannot be interrupted, before
-/// the connection is replaced. A lane with traffic gets it sooner.
+/// the connection is replaced. A lane with traffic gets it sooner, and a response that is arriving
+/// is awaited.
 const UNINTERRUPTED_WAIT: Duration = Duration::from_millis(25);
 /// The same for an interrupted fetch, whose connection is then probably broken.
 const INTERRUPTED_WAIT: Duration = Duration::from_secs(5);
@@ -221,7 +222,9 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
             () = abandoned(&self.lane, due) => Err(FetchFailure::Abandoned),
             opened = opening => opened.map_err(FetchFailure::Lost),
         };
-        self.channel = Some(opened?);
+        let channel = opened?;
+        self.lane.wait.watch(channel.arrivals());
+        self.channel = Some(channel);
         self.shared.absent().mark_found(self.leader());
         Ok(())
     }
@@ -246,12 +249,19 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
         self.session.fill(due, rules.partition_max_bytes, &mut request);
         let _stage = stages::begin("wait for the leader");
         channel.send(&request).map_err(FetchFailure::Lost)?;
-        let (mut deadline, mut is_interrupted) = (None, false);
+        let (mut deadline, mut wait, mut is_interrupted) = (None, INTERRUPTED_WAIT, false);
         loop {
             tokio::select! {
                 biased;
                 responded = channel.receive() => return responded.map_err(FetchFailure::Lost),
-                () = reached(deadline) => return Err(FetchFailure::Abandoned),
+                () = reached(deadline) => {
+                    if self.lane.wait.silence() >= wait {
+                        return Err(FetchFailure::Abandoned);
+                    }
+                    wait = INTERRUPTED_WAIT;
+                    deadline = Some(Instant::now() + wait);
+                    continue;
+                }
                 () = self.lane.changed() => {}
                 () = due.settled() => {
                     // A leader that cannot be interrupted has been given a short wait.
@@ -265,7 +275,7 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
                 ChangeEffect::Interrupt if deadline.is_none() => {
                     is_interrupted =
                         is_interrupted || channel.interrupt(&interruption(&request, due));
-                    let wait = if is_interrupted { INTERRUPTED_WAIT } else { UNINTERRUPTED_WAIT };
+                    wait = if is_interrupted { INTERRUPTED_WAIT } else { UNINTERRUPTED_WAIT };
                     deadline = Some(Instant::now() + wait);
                 }
                 ChangeEffect::Interrupt | ChangeEffect::None => {}
