@@ -1,6 +1,6 @@
 //! A hash map for integer keys that is cheap enough for every append.
 //!
-//! Clients choose producer ids. Each map therefore has its own random key, which enters both of
+//! Clients may choose the ids. Each map therefore has its own random key, which enters both of
 //! its two folded multiplications, so that colliding ids cannot be computed in advance.
 
 use std::collections::HashMap;

@@ -9,6 +9,7 @@
 //! | module | what |
 //! |---|---|
 //! | `config`, `error`, `planted` | settings, errors, and the bugs that a simulation plants |
+//! | `producer_budget` | counts the memory of producer state |
 //! | `id_map`, `use_time` | a hash map and a time of last use that are cheap enough for appends |
 //! | `work_queue` | threads that start on demand |
 //! | `disk` | system calls, mapped files (the only unsafe code), small files |
@@ -51,6 +52,7 @@ mod meta_guards;
 mod migrations;
 mod mirrored;
 mod planted;
+mod producer_budget;
 mod recovery;
 mod relocation;
 mod repair;
@@ -92,7 +94,7 @@ pub use fast_writes::write_options::WriteOptions;
 pub use group_commit::{GroupCommit, LogSyncs, NotSynced, SyncJob, SyncListener};
 pub use index::AbortedTransaction;
 pub use index::leader_epochs::EpochEntry;
-pub use index::producers::{ActiveProducer, ProducerBatch};
+pub use index::producers::{ActiveProducer, PRODUCER_ENTRY_BYTES, ProducerBatch};
 pub use log::admission::{AdmittedBatch, AppendOrigin, ContentCheck, single_batch};
 pub use log::copy_source::CopySource;
 pub use log::cut::{LogCut, OpenOutcomes, ProducerSnapshot};
@@ -107,6 +109,7 @@ pub use log::retention::{RemovedSegment, RetentionReason, RetentionTime};
 pub use log::start_offset::StartHandle;
 pub use log::writer::{AppendContext, AppendInfo, Log};
 pub use planted::SpaceBug;
+pub use producer_budget::ProducerBudget;
 pub use recovery::{RecoveryRules, SafeRecoveryRules};
 pub use relocation::{LogLocation, LogRelocation, MoveError, locate_log};
 pub use repair::fill::is_placeholder;

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use milena_cluster::client_state::ClientState;
 use milena_cluster::configs::{ConfigResolver, RecordValidation, broker_keys};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::wire::WireContext;
@@ -59,9 +60,12 @@ pub(super) fn publish_targets(config: &Config, resources: &NodeResources) -> Pub
     )
     .with_unusable_directories(resources.unusable_directories.clone())
     .with_metadata_directory(resources.separate_metadata_directory().cloned());
+    let metadata = Arc::new(MetadataCache::new(image));
+    let producers = limits.states().of(ClientState::Producers);
+    replicas.limit_producers(producers.clone(), metadata.clock().clone());
     PublishTargets {
         replicas: Arc::new(replicas),
-        metadata: Arc::new(MetadataCache::new(image)),
+        metadata,
         limits: Arc::new(limits),
         users: Arc::default(),
         metrics: Metrics::new(),

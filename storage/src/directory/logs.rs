@@ -23,6 +23,7 @@ use crate::log::evidence::ReachedOffset;
 use crate::log::state::PARTITION_METADATA;
 use crate::log::writer::Log;
 use crate::marks::StoredMarks;
+use crate::producer_budget::ProducerBudget;
 use crate::recovery::{self, RecoveryRules, RecoveryTarget, SafeRecoveryRules};
 use crate::space::Purpose;
 
@@ -155,6 +156,11 @@ impl LogDirectory {
         self.known.lock().insert(TopicPartition::new(&*topic, partition), Some(topic_id));
         self.registry.add(&log.state);
         Ok(log)
+    }
+
+    /// Counts the producers of the logs that are opened from now on. Only the first call counts.
+    pub fn set_producer_budget(&self, budget: Arc<dyn ProducerBudget>) {
+        self.registry.environment.producer_budget.get_or_init(|| budget);
     }
 
     /// Takes over the marks of a log that an operator has moved here from `other`. Call it before

@@ -27,6 +27,7 @@ use crate::fast_writes::write_buffer::WriteBuffer;
 use crate::fast_writes::write_options::WriteOptions;
 use crate::health::DirectoryHealth;
 use crate::marks::MarkStore;
+use crate::producer_budget::{ProducerAccount, ProducerBudget};
 use crate::space::{Purpose, SpaceMonitor};
 use crate::wait_timer::WaitTimer;
 
@@ -67,6 +68,7 @@ pub(crate) struct DirectoryEnvironment {
     /// The syncs for which acknowledgements wait.
     pub(crate) awaited_syncs: WaitTimer,
     pub(crate) configs: SharedConfigs,
+    pub(crate) producer_budget: OnceLock<Arc<dyn ProducerBudget>>,
     /// A device that is known to have a unified cache. A linked log may be on another.
     unified_device: OnceLock<u64>,
     started: Instant,
@@ -107,6 +109,7 @@ impl DirectoryEnvironment {
             suspected_logs: SuspectedLogs::default(),
             awaited_syncs: WaitTimer::default(),
             configs: SharedConfigs::default(),
+            producer_budget: OnceLock::new(),
             unified_device: OnceLock::new(),
             started: Instant::now(),
             next_log: AtomicU64::new(0),
@@ -129,6 +132,11 @@ impl DirectoryEnvironment {
             writer.has_unified_cache = true;
         }
         Ok(writer)
+    }
+
+    /// Returns an empty account for the producers of a log.
+    pub(crate) fn producer_account(&self, expiration_ms: i64) -> ProducerAccount {
+        ProducerAccount::new(self.producer_budget.get().cloned(), expiration_ms)
     }
 
     /// Seconds since the directory was opened.

@@ -296,7 +296,7 @@ impl LogState {
         tail.created_at = now;
         tail.bytes_since_index = 0;
         if tail.producers.doubt().is_none() {
-            tail.snapshots.push((base_offset, tail.producers.encode()));
+            tail.queue_snapshot(base_offset);
         }
         self.update_written_mark(tail, |mark| {
             (mark.segment, mark.position, mark.end) = (base_offset, 0, base_offset);

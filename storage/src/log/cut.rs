@@ -18,6 +18,7 @@ use crate::log::reader::{LogReader, ReadLimit};
 use crate::log::start_change::StartChange;
 use crate::log::truncate::{LogSeed, Truncation};
 use crate::log::writer::Log;
+use crate::producer_budget::ProducerAccount;
 
 const SCAN_BYTES: usize = 1 << 20;
 
@@ -38,7 +39,8 @@ enum ProducerOrigin {
 impl ProducerSnapshot {
     /// Decodes the result of [`ProducerSnapshot::encode`]; `None` if it is damaged.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        window::decode(bytes).map(|producers| Self(producers, ProducerOrigin::Foreign))
+        let producers = window::decode(bytes, ProducerAccount::default())?;
+        Some(Self(producers, ProducerOrigin::Foreign))
     }
 
     /// Whether it lacks the producers from before the first local segment, because their saved

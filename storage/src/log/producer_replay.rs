@@ -16,6 +16,7 @@ use crate::index::producers::{ProducerChange, ProducerStateManager, window};
 use crate::log::admission;
 use crate::log::intact_batches::{self, SegmentPart};
 use crate::log::state::LogState;
+use crate::producer_budget::ProducerAccount;
 use crate::segment::{Segment, SegmentFileKind};
 
 /// The offsets of a log's `.producers` and `.snapshot` files.
@@ -25,6 +26,8 @@ pub(crate) struct SavedProducers<'a> {
     pub(crate) is_hole: HoleCheck<'a>,
     /// Whether to read the batches before a snapshot too, which has only each producer's last one.
     pub(crate) reads_before_snapshot: bool,
+    /// Empty. The result is counted in a copy of it.
+    pub(crate) account: ProducerAccount,
 }
 
 /// The offset, kind and content of one such file.
@@ -54,8 +57,10 @@ impl SavedProducers<'_> {
         segments: &[Arc<Segment>],
         end: Offset,
     ) -> Result<ProducerStateManager, StorageError> {
-        let (from, kind, mut producers) =
-            newest.unwrap_or((Offset(i64::MIN), SegmentFileKind::Producers, Default::default()));
+        let (from, kind, mut producers) = newest.unwrap_or_else(|| {
+            let none = ProducerStateManager::new(self.account.clone());
+            (Offset(i64::MIN), SegmentFileKind::Producers, none)
+        });
         if self.reads_before_snapshot && kind == SegmentFileKind::Snapshot {
             let last_two = segments.iter().rev().filter(|it| it.base_offset < from).take(2);
             let start = last_two.last().map_or(from, |segment| segment.base_offset);
@@ -90,7 +95,7 @@ impl SavedProducers<'_> {
         // Stable, so `.producers` comes before the snapshot of the same offset, which has less.
         files.sort_by_key(|(offset, _)| Reverse(*offset));
         files.into_iter().find_map(|(offset, kind)| {
-            Some((offset, kind, load(&segment.directory, kind, offset)?))
+            Some((offset, kind, load(&segment.directory, kind, offset, &self.account)?))
         })
     }
 }
@@ -122,11 +127,16 @@ pub(crate) fn visit_log(
 }
 
 /// Reads a saved state; `None` if it is damaged, or the file is of another kind.
-fn load(directory: &Path, kind: SegmentFileKind, offset: Offset) -> Option<ProducerStateManager> {
+fn load(
+    directory: &Path,
+    kind: SegmentFileKind,
+    offset: Offset,
+    account: &ProducerAccount,
+) -> Option<ProducerStateManager> {
     let read = || small_file::read(&kind.path(directory, offset)).ok();
     match kind {
-        SegmentFileKind::Producers => window::decode(&read()?),
-        SegmentFileKind::Snapshot => ProducerStateManager::decode(&read()?),
+        SegmentFileKind::Producers => window::decode(&read()?, account.clone()),
+        SegmentFileKind::Snapshot => ProducerStateManager::decode_for(&read()?, account.clone()),
         _ => None,
     }
 }
@@ -142,8 +152,10 @@ pub(crate) fn first_known_from(
         entries.iter().filter_map(|it| SegmentFileKind::parse(&it.name)).collect();
     files.retain(|(offset, _)| (from..=state.log_end()).contains(offset));
     files.sort_by_key(|(offset, _)| *offset);
-    let saved =
-        files.into_iter().find_map(|(at, kind)| Some((at, load(&state.directory, kind, at)?)));
+    let account = environment.producer_account(state.config.load().producer_id_expiration_ms);
+    let saved = files
+        .into_iter()
+        .find_map(|(at, kind)| Some((at, load(&state.directory, kind, at, &account)?)));
     Ok(saved.or_else(|| {
         let tail = state.tail.lock();
         tail.producers.doubt().is_none().then(|| (state.log_end(), tail.producers.clone()))
@@ -171,7 +183,9 @@ pub(crate) fn saved_since(
     let windows = &offsets_of(SegmentFileKind::Producers);
     let snapshots = &offsets_of(SegmentFileKind::Snapshot);
     let is_hole: HoleCheck<'_> = &|segment, gap| state.is_hole(segment, gap);
-    let saved = SavedProducers { windows, snapshots, is_hole, reads_before_snapshot: true };
+    let account = environment.producer_account(state.config.load().producer_id_expiration_ms);
+    let saved =
+        SavedProducers { windows, snapshots, is_hole, reads_before_snapshot: true, account };
     let segments = state.segments.load_full();
     let newest = saved.load_newest(&segments, end);
     let is_found = newest.is_some();

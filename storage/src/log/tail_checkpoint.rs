@@ -10,6 +10,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use milena_protocol::ids::Offset;
 use parking_lot::MutexGuard;
 
@@ -17,7 +18,7 @@ use crate::disk::OpenMode;
 use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::environment::checkpoint_store::{CheckpointFile, TailMark};
 use crate::error::StorageError;
-use crate::index::producers::{ProducerStateManager, window};
+use crate::index::producers::window;
 use crate::log::derived::transaction_check;
 use crate::log::state::{LogState, SavedSnapshots, SegmentList};
 use crate::segment::{Segment, SegmentFileKind};
@@ -40,13 +41,16 @@ pub(crate) enum SaveScope {
 }
 
 struct LogSnapshot {
-    scope: SaveScope,
     mark: TailMark,
     /// As of the mark: every segment before the mark's must be finished with it.
     segments: Arc<SegmentList>,
     unsaved_bytes: u64,
-    producers: Option<ProducerStateManager>,
-    rolled: Vec<(Offset, Vec<u8>)>,
+    /// The content of `.producers`, unless that file need not be written.
+    window: Option<Vec<u8>>,
+    /// The same for the producer snapshot.
+    snapshot: Option<Vec<u8>>,
+    has_transactions: bool,
+    rolled: Vec<(Offset, Bytes)>,
     epochs_changed: bool,
     /// Whether the producer state is in doubt, so that neither it nor the mark is saved.
     is_doubted: bool,
@@ -78,6 +82,7 @@ impl LogState {
             || !self.segments.unfinished().is_empty()
             || self.tail.try_lock().is_none_or(|tail| {
                 !tail.snapshots.is_empty()
+                    || tail.are_saved_producers_outdated
                     || bytes > 0 && tail.producers.has_transactional_producers()
             })
     }
@@ -122,12 +127,13 @@ impl LogState {
         environment.check_io("write a checkpoint", written)
     }
 
-    /// Writes the snapshot of a roll at `offset`, if no save has done so. Call it before the
-    /// segments below it are removed, or a start would take an older snapshot for the newest state.
+    /// Writes the first snapshot of a roll from `offset` on, if no save has done so. Call it before
+    /// the segments below it are removed, or a start would take an older snapshot for the newest
+    /// state.
     pub(crate) fn write_queued_snapshot(&self, offset: Offset) -> io::Result<()> {
         let save = LogSave::begin(self);
-        let queued = self.tail.lock().snapshots.iter().find(|(at, _)| *at == offset).cloned();
-        queued.map_or(Ok(()), |(_, bytes)| save.write_rolled_snapshot(offset, &bytes))
+        let queued = self.tail.lock().snapshots.iter().find(|(at, _)| *at >= offset).cloned();
+        queued.map_or(Ok(()), |(at, bytes)| save.write_rolled_snapshot(at, &bytes))
     }
 }
 
@@ -193,8 +199,12 @@ impl<'a> LogSave<'a> {
         let is_doubted = tail.producers.doubt().is_some();
         let has_producers = tail.producers.len() > 0 && !is_doubted;
         tail.producers_changed = false;
+        let is_outdated = std::mem::take(&mut tail.are_saved_producers_outdated);
+        let end = self.log.log_end();
+        let needs_window = is_outdated || self.saved.windows.last() != Some(&end);
+        let needs_snapshot =
+            is_outdated || scope == SaveScope::Complete && self.saved.loose_snapshot != Some(end);
         LogSnapshot {
-            scope,
             segments: self.log.segments.load_full(),
             mark: TailMark {
                 topic_id: self.log.topic_id,
@@ -207,7 +217,9 @@ impl<'a> LogSave<'a> {
                 epochs_checksum: Some(self.log.epochs.read().checksum_below(self.log.log_end())),
             },
             unsaved_bytes: self.log.unsaved.bytes(),
-            producers: has_producers.then(|| tail.producers.clone()),
+            window: (has_producers && needs_window).then(|| window::encode(&tail.producers)),
+            snapshot: (has_producers && needs_snapshot).then(|| tail.producers.encode()),
+            has_transactions: has_producers && tail.producers.has_transactional_producers(),
             rolled: std::mem::take(&mut tail.snapshots),
             epochs_changed: tail.epochs_changed,
             is_doubted,
@@ -216,10 +228,8 @@ impl<'a> LogSave<'a> {
 
     fn save_captured(&mut self, captured: &LogSnapshot) -> Result<(), StorageError> {
         let (environment, mark) = (&self.log.environment, captured.mark);
-        let producers = captured.producers.as_ref();
-        let has_transactions = producers.is_some_and(|it| it.has_transactional_producers());
         for segment in captured.segments.iter() {
-            self.save_segment(segment, has_transactions, Some(mark))?;
+            self.save_segment(segment, captured.has_transactions, Some(mark))?;
         }
         let written = self.write_captured(captured);
         environment.check_io("save a log", written)?;
@@ -295,28 +305,20 @@ impl<'a> LogSave<'a> {
             self.write_rolled_snapshot(*offset, bytes)?;
         }
         let offset = captured.mark.offset;
-        if let Some(producers) = &captured.producers
-            && self.saved.windows.last() != Some(&offset)
-        {
+        if let Some(bytes) = &captured.window {
             let path = SegmentFileKind::Producers.path(&self.log.directory, offset);
             // In place: it has a checksum, and a reader falls back to the previous one.
             let file = disk.open(&path, OpenMode::Replace)?;
-            disk.write_at(&file, &window::encode(producers), 0)
-                .inspect_err(|_| _ = disk.remove_file(&path))?;
+            self.saved.windows.pop_if(|last| *last == offset);
+            disk.write_at(&file, bytes, 0).inspect_err(|_| _ = disk.remove_file(&path))?;
             self.saved.windows.push(offset);
         }
-        if let Some(producers) = &captured.producers
-            && captured.scope == SaveScope::Complete
-            && self.saved.loose_snapshot != Some(offset)
-        {
+        if let Some(bytes) = &captured.snapshot {
             let path = SegmentFileKind::Snapshot.path(&self.log.directory, offset);
-            checkpoint::replace_atomically(
-                disk,
-                &path,
-                &producers.encode(),
-                DurabilityLevel::ProcessCrash,
-            )?;
-            self.remove_loose_snapshot()?;
+            checkpoint::replace_atomically(disk, &path, bytes, DurabilityLevel::ProcessCrash)?;
+            if self.saved.loose_snapshot != Some(offset) {
+                self.remove_loose_snapshot()?;
+            }
             let is_loose = offset != captured.mark.segment;
             self.saved.loose_snapshot = is_loose.then_some(offset);
         }

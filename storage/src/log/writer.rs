@@ -229,11 +229,19 @@ impl Log {
         self.state.config.load_full()
     }
 
-    /// Changes the settings, from the next append on.
+    /// Changes the settings, from the next append on. A shorter expiry of producers applies at
+    /// once, if the directory has a budget for them.
     pub fn set_config(&mut self, config: LogConfig) {
         self.state.set_tiered(config.local_retention.is_some());
         let config = self.state.environment.configs.share(config);
-        self.state.set_config(&mut self.state.tail.lock(), config);
+        let mut tail = self.state.tail.lock();
+        if tail.producers.set_expiration(config.producer_id_expiration_ms) {
+            // Or they would return with the next start, if the setting is raised again.
+            tail.are_saved_producers_outdated = true;
+            self.state.environment.maintenance.mark_active(self.state.number);
+            self.state.environment.maintenance.request_save(self.state.number);
+        }
+        self.state.set_config(&mut tail, config);
     }
 
     /// Returns the log's active producers, ordered by id.
@@ -351,7 +359,7 @@ impl Log {
             purpose: self.purpose_of(&batch),
         };
         state.append(&mut tail, incoming, context.now)?;
-        update_producer_state(state, &mut tail, change, log_append_time);
+        update_producer_state(state, &mut tail, change, log_append_time, context.now);
         state.tail.unlock(tail);
         let log_start_offset = state.earliest_offset();
         Ok(AppendInfo {
@@ -419,7 +427,7 @@ impl Log {
             };
             state.append(&mut tail, incoming, now)?;
             let change = admission::producer_change(&batch, batch.base_offset());
-            update_producer_state(state, &mut tail, change, None);
+            update_producer_state(state, &mut tail, change, None, Timestamp(0));
         }
         state.tail.unlock(tail);
         Ok(state.log_end())
@@ -538,11 +546,13 @@ fn update_producer_state(
     tail: &mut LogTail,
     change: ProducerChange,
     log_append_time: Option<Timestamp>,
+    received_at: Timestamp,
 ) {
     match change {
         ProducerChange::Nothing => return,
         ProducerChange::Write(mut write) => {
             write.timestamp = log_append_time.unwrap_or(write.timestamp);
+            write.received_at = received_at;
             tail.producers.record_append(&write);
         }
         ProducerChange::Marker { marker, aborts } => {

@@ -57,6 +57,7 @@ impl ScannedLog {
         let plan = ScanPlan::new::<R>(environment, target, files, &segments, &mut headers);
         files.drop_windows(environment, directory, plan.start.mark.map(|mark| mark.offset))?;
         let mut scanned = plan.run(files, segments, headers)?;
+        scanned.producers.sweep_if_scarce();
         if !R::DOUBTS_PRODUCERS {
             scanned.producers.accept_doubt();
         }
@@ -240,13 +241,15 @@ impl<'a> ScanPlan<'a> {
         segments: &[Arc<Segment>],
         is_hole: HoleCheck<'_>,
     ) -> Result<ProducerStateManager, StorageError> {
+        let expiration_ms = self.target.config.producer_id_expiration_ms;
+        let account = self.environment.producer_account(expiration_ms);
         if self.start.mark.is_some_and(|mark| !mark.has_producers) {
-            return Ok(ProducerStateManager::default());
+            return Ok(ProducerStateManager::new(account));
         }
         let (windows, snapshots) = (&files.windows, &files.snapshots);
         // With a tail mark there should be `.producers`. Without one, the scan reads those batches.
         let reads_before_snapshot = self.start.mark.is_some();
-        let saved = SavedProducers { windows, snapshots, is_hole, reads_before_snapshot };
+        let saved = SavedProducers { windows, snapshots, is_hole, reads_before_snapshot, account };
         saved.replay(self.environment, segments, self.start.offset)
     }
 }

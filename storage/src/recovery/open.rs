@@ -187,6 +187,7 @@ fn initial_tail(config: Arc<LogConfig>, scanned: &mut ScannedLog, extent: &LogEx
         is_parked: false,
         producers: std::mem::take(&mut scanned.producers),
         producers_changed: scanned.scanned_bytes > 0,
+        are_saved_producers_outdated: false,
         // The file may lack the newest epochs, or not be durable.
         epochs_changed: scanned.are_epochs_rebuilt
             || scanned.epochs.entries().last().is_some_and(|last| last.start_offset >= saved_end),

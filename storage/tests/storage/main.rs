@@ -26,6 +26,7 @@ mod mapping_faults;
 mod migrations;
 mod mirrored;
 mod model;
+mod producer_memory;
 mod producers;
 mod recent_reads;
 mod recovery;

@@ -1,6 +1,10 @@
 //! Idempotent producers, against a real broker process over a raw socket.
 
-use milena_harness::process::broker::{Broker, idempotent};
+use bytes::Bytes;
+use milena_harness::process::broker::{
+    BROKER, Broker, batch, batch_with, idempotent, idempotent_options, now_ms, produce_request,
+    until, write_abort_marker,
+};
 use milena_protocol::api::init_producer_id::InitProducerIdRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
@@ -55,4 +59,66 @@ fn a_producer_that_is_not_known_may_begin_anywhere() {
     let skipped = broker.produce("t", idempotent(3, 5, 1));
     assert_eq!(skipped.error_code, ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
     assert_eq!(broker.produce("t", idempotent(3, 5, 0)).base_offset, Offset(2));
+}
+
+/// Leaves producers the memory for 400 entries.
+const SMALL: &str = "milena.client.state.max.bytes=153600";
+/// The 300th entry would begin the last quarter.
+const ADMITTED: i64 = 299;
+const REJECTED: ErrorCode = ErrorCode::NOT_ENOUGH_REPLICAS;
+
+fn recent(id: i64, sequence: i32) -> Bytes {
+    batch_with(idempotent_options(id, 0, sequence), &[now_ms()])
+}
+
+fn send(broker: &mut Broker, client: &str, batch: Bytes) -> ErrorCode {
+    let response = broker.connection.ask_as(client, &produce_request("t", batch, -1), 9);
+    response.responses[0].partition_responses[0].error_code
+}
+
+/// Returns a broker on which the client `jobs` has used up its part of the memory for producers.
+fn filled() -> Broker {
+    let mut broker = Broker::start(&[SMALL]);
+    assert_eq!(broker.create("t", &[]), ErrorCode::NONE);
+    for id in 0..ADMITTED {
+        assert_eq!(send(&mut broker, "jobs", recent(id, 0)), ErrorCode::NONE, "producer {id}");
+    }
+    broker
+}
+
+#[test]
+fn only_new_producers_of_the_client_that_has_filled_the_memory_are_rejected() {
+    let mut broker = filled();
+    assert_eq!(send(&mut broker, "jobs", recent(1000, 0)), REJECTED);
+    assert_eq!(send(&mut broker, "jobs", recent(1, 1)), ErrorCode::NONE);
+    assert_eq!(send(&mut broker, "jobs", recent(1001, 77)), REJECTED);
+    assert_eq!(broker.produce("t", recent(5, 0)).base_offset, Offset(5), "a retry");
+    assert_eq!(send(&mut broker, "jobs", batch(&[1])), ErrorCode::NONE);
+    assert_eq!(send(&mut broker, "shop", recent(2000, 0)), ErrorCode::NONE);
+    assert_eq!(broker.list("t", -1).offset, Offset(ADMITTED + 3));
+}
+
+#[test]
+fn a_shorter_expiry_frees_memory_at_once_and_no_batch_overtakes_the_rejected_one() {
+    let mut broker = filled();
+    assert_eq!(send(&mut broker, "jobs", recent(1000, 0)), REJECTED);
+    assert_eq!(broker.alter(BROKER, "", &[("producer.id.expiration.ms", "1")]), ErrorCode::NONE);
+    until("memory for a producer", || send(&mut broker, "jobs", recent(1001, 0)).is_none());
+    assert_eq!(send(&mut broker, "jobs", recent(1000, 1)), REJECTED);
+    for sequence in [0, 1] {
+        assert_eq!(send(&mut broker, "jobs", recent(1000, sequence)), ErrorCode::NONE);
+    }
+}
+
+#[test]
+fn a_node_starts_on_more_state_than_its_limit_and_applies_a_shorter_expiry_while_it_loads() {
+    let tiny = "milena.client.state.max.bytes=20000";
+    let mut broker = filled().restart(&[tiny]);
+    assert_eq!(broker.produce("t", recent(5, 0)).base_offset, Offset(5), "a retry");
+    assert_eq!(send(&mut broker, "shop", recent(1000, 0)), REJECTED);
+    assert_eq!(write_abort_marker(&mut broker.connection, "t", 6, 0), ErrorCode::NONE);
+    assert_eq!(write_abort_marker(&mut broker.connection, "t", 1001, 0), REJECTED);
+
+    let mut broker = broker.restart(&[tiny, "producer.id.expiration.ms=1"]);
+    assert_eq!(send(&mut broker, "shop", recent(1000, 0)), ErrorCode::NONE);
 }

@@ -38,8 +38,9 @@ use milena_protocol::record::expansion::ExpansionBudget;
 use milena_protocol::record::{Batch, Compression, SharedBatch};
 use milena_replication::replicas::error_codes::{AppendFault, append_fault};
 use milena_replication::replicas::partition::{
-    AckRequirement, AppendReceipt, NotAcknowledged, Partition, ProduceError,
+    AckRequirement, AppendReceipt, NO_PRODUCER_MEMORY, NotAcknowledged, Partition, ProduceError,
 };
+use milena_runtime::limits::state_budget::Origin;
 use milena_runtime::request::{ConnectionPeer, RequestContext};
 use milena_runtime::security::AclOperation;
 use milena_runtime::system::blocking::{run_blocking_in_place, run_in_place_if};
@@ -614,6 +615,9 @@ impl<'a> ProduceAppender<'a> {
         let verified = producer.and_then(|_| self.progress.verified.get(&batch.at).copied());
         let guard =
             verified.transpose().map_err(|it| AppendFault::explained(it, NO_TRANSACTION))?;
+        if batch.sequences.is_some() && partition.needs_admission(&records) {
+            admit_producer(self.context, partition, &records)?;
+        }
         let (acks, now, context) = (self.progress.acks, self.now, self.context);
         let append = |check: Option<ContentCheck<'_>>| match producer {
             Some(producer) => {
@@ -739,6 +743,19 @@ fn add_endpoints(response: &mut ProduceResponse, hints: LeaderHints<'_>) {
             response.node_endpoints.push(ProduceNodeEndpoint { node_id, host, port, rack });
         }
     }
+}
+
+/// Rejects a producer's first batch in a partition if there is no memory for its state.
+#[cold]
+fn admit_producer(
+    context: &RequestContext,
+    partition: &Partition,
+    batch: &Batch<'_>,
+) -> Result<(), AppendFault> {
+    partition.admit_producers(&Origin::of(context), &[batch.producer_id()]).map_err(|refusal| {
+        let message = Some(refusal.to_string());
+        AppendFault { message, ..AppendFault::from(NO_PRODUCER_MEMORY) }
+    })
 }
 
 fn is_compressed(batch: &Batch<'_>) -> bool {

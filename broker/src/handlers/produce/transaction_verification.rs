@@ -220,11 +220,17 @@ async fn verify_once(
         results.map(|it| ((&topic.name, it.partition_index), it.partition_error_code))
     });
     let codes: BTreeMap<(&Text, PartitionIndex), ErrorCode> = codes.collect();
+    let producer =
+        ProducerIdentity { id: transaction.producer_id, epoch: transaction.producer_epoch };
     let verify = |place: &UnverifiedPartition| {
         let code = codes.get(&(&place.topic, place.partition.index())).copied();
         let code = code.unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR);
         let verified =
             if code.is_none() { Ok(place.guard) } else { Err(producer_error_code(code, context)) };
+        // After a retriable error, another request may still rely on the guard.
+        if verified.is_err_and(|code| !code.is_retriable()) {
+            place.partition.producer_states().deny_verification(producer, place.guard);
+        }
         (place.at, verified)
     };
     places.iter().map(verify).collect()

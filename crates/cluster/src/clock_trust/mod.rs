@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use milena_protocol::ids::Timestamp;
 
-use self::proven::ProvenTime;
 pub use self::proven::StoredTime;
+use self::proven::{MAX_FREE_STEP_MS, ProvenTime};
 use crate::time::{ClockReading, MonotonicTime};
 
 /// Clocks that differ by no more than this agree, and a smaller correction is no jump.
@@ -107,6 +107,15 @@ impl ClockTrust {
     /// Returns the state for the next process; `None` if no time is known yet.
     pub fn stored(&self, now: ClockReading) -> Option<StoredTime> {
         self.proven.stored(now.instant)
+    }
+
+    /// Returns the expiry time for state that cannot wait for the first comparison. Until then,
+    /// that is the wall clock, as far as its step from the previous process needs no proof.
+    pub fn presumed_time(&self, now: ClockReading) -> Timestamp {
+        match self.stored(now).filter(|_| self.comparison.is_none() && !self.has_jumped) {
+            Some(it) => Timestamp(now.wall.0.min(it.proven.0.saturating_add(MAX_FREE_STEP_MS))),
+            None => self.judge(now).expiry,
+        }
     }
 
     /// Takes an operator's word that the time of the last comparison is right.
@@ -261,6 +270,17 @@ mod tests {
             compare(&mut trust, second, WEEK, &[0, 0]);
         }
         assert_eq!(errors(&trust, 2001, 0), (0, 0, true));
+    }
+
+    #[test]
+    fn the_presumed_time_stays_near_that_of_the_previous_process() {
+        for (error, presumed) in [(0, 0), (-WEEK, -WEEK), (WEEK, 3600 - 60)] {
+            let mut trust = ClockTrust::new(at(0, error));
+            assert_eq!(trust.presumed_time(at(0, error)), Timestamp(0));
+            trust.resume(at(0, error), StoredTime::at(at(0, -60).wall));
+            assert_eq!(trust.presumed_time(at(0, error)), at(0, presumed).wall);
+        }
+        assert_eq!(started(WEEK, &[0, 0]).presumed_time(at(1, WEEK)), at(1, 0).wall);
     }
 
     #[test]

@@ -125,7 +125,7 @@ impl StopReason {
             Self::InvalidResponse { .. } => {
                 "check the disks of the source's leader of the partition, or elect another".into()
             }
-            Self::Storage { .. } => "run `milena cluster health` to check the disks".into(),
+            Self::Storage { .. } => "run `milena cluster health` to check disks and memory".into(),
             Self::Damaged => format!(
                 "if `milena cluster health` shows that no replica has them, run {delete} to copy \
                  it again, {loss}"

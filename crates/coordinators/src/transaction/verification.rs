@@ -73,6 +73,13 @@ impl VerificationGuards {
         guard.is_some_and(|guard| known == Some(&(producer.epoch, guard)))
     }
 
+    /// The coordinator has denied the transaction, so no marker will end this verification.
+    pub fn denied(&mut self, producer: ProducerIdentity, guard: VerificationGuard) {
+        if self.holds(producer, Some(guard)) {
+            self.by_producer.remove(&producer.id);
+        }
+    }
+
     /// The producer's transaction is open in this partition, so no verification is pending.
     pub fn opened(&mut self, producer: ProducerIdentity) {
         if self.by_producer.get(&producer.id).is_some_and(|(epoch, _)| *epoch == producer.epoch) {
@@ -113,6 +120,16 @@ mod tests {
         assert!(verifications.holds(producer(3), next) && !verifications.holds(producer(3), guard));
         verifications.opened(producer(3));
         assert!(!verifications.holds(producer(3), next));
+    }
+
+    #[test]
+    fn a_denied_verification_leaves_nothing_and_spares_a_later_one() {
+        let mut verifications = VerificationGuards::default();
+        let (old, new) = (verifications.begin(producer(3)), verifications.begin(producer(4)));
+        verifications.denied(producer(3), old);
+        assert!(verifications.holds(producer(4), Some(new)));
+        verifications.denied(producer(4), new);
+        assert!(verifications.by_producer.is_empty());
     }
 
     /// The first batch of a transaction must not be rejected because the previous one has just

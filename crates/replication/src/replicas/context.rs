@@ -1,8 +1,8 @@
 //! State shared by all partitions of a broker.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use milena_cluster::controller::directories::DirectoryAssignment;
 use milena_cluster::replica::IsrProposal;
@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::event_digest::PartitionEventDigest;
+use super::producer_budget::ProducerMemory;
 use super::tier_link::TierChanges;
 use crate::replicas::follower::unreachable_leaders::UnreachableLeaders;
 use crate::replicas::throttle::replication_quotas::ReplicationQuotas;
@@ -60,6 +61,8 @@ pub struct ReplicaContext {
     pub(super) is_handing_over: AtomicBool,
     /// Whether `milena.version` lets logs store their use of `acks=1`.
     pub(super) stores_leader_acks: AtomicBool,
+    /// Without it, producer state has no limit.
+    pub(super) producers: OnceLock<Arc<ProducerMemory>>,
 }
 
 /// How often the ISRs of this broker's partitions have changed.
@@ -95,6 +98,7 @@ impl ReplicaContext {
             gates: DiskGate::for_directories(directories.len() + 1),
             is_handing_over: AtomicBool::new(false),
             stores_leader_acks: AtomicBool::new(false),
+            producers: OnceLock::new(),
             directories,
             group_commit: GroupCommit::new(simulated_waits::spawn_sync),
             has_synced_topic: AtomicBool::new(false),

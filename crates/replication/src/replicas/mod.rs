@@ -18,6 +18,7 @@ pub mod maintenance;
 pub mod partition;
 pub mod partition_waiters;
 pub mod planted;
+mod producer_budget;
 pub mod registry;
 pub mod replay;
 mod replica_manager;

@@ -38,6 +38,15 @@ impl TrustedClock {
         self.check().expiry
     }
 
+    /// See [`ClockTrust::presumed_time`].
+    pub fn presumed_time(&self) -> Timestamp {
+        let (mut trust, now) = (self.trust.lock(), read_both(self.began));
+        if trust.observe(now) {
+            self.jumped.notify_one();
+        }
+        trust.presumed_time(now)
+    }
+
     /// Returns the time unless it is in doubt, for work that both sets and tests deadlines.
     pub fn undoubted_time(&self) -> Option<Timestamp> {
         let time = self.check();

@@ -16,6 +16,7 @@
 //! The snapshot holds only a producer's last batch. All five are in the [`window`] file, which is
 //! used after a restart under the same kernel.
 
+mod entry;
 mod spent_sequences;
 pub(crate) mod window;
 
@@ -24,37 +25,16 @@ use std::collections::{BTreeMap, HashMap};
 use milena_protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use milena_protocol::record::batch::{Batch, crc32c};
 
+use self::entry::{NO_BATCH, ProducerStateEntry};
+pub use self::entry::{PRODUCER_ENTRY_BYTES, ProducerBatch};
 use self::spent_sequences::SpentSequences;
 use crate::error::AppendError;
-use crate::id_map::IdMap;
 use crate::index::AbortedTransaction;
+use crate::producer_budget::ProducerAccount;
 
-const RETAINED_BATCHES: usize = 5;
 const SNAPSHOT_VERSION: i16 = 1;
 const SNAPSHOT_HEADER_BYTES: usize = 10;
 const SNAPSHOT_ENTRY_BYTES: usize = 46;
-
-/// The retained metadata of one batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ProducerBatch {
-    pub last_sequence: Sequence,
-    pub last_offset: Offset,
-    /// Its record count minus one.
-    pub offset_delta: i32,
-    /// Its largest timestamp.
-    pub timestamp: Timestamp,
-}
-
-impl ProducerBatch {
-    pub fn first_sequence(&self) -> Sequence {
-        let first = i64::from(self.last_sequence.0) - i64::from(self.offset_delta);
-        Sequence((first & 0x7fff_ffff) as i32)
-    }
-
-    pub fn first_offset(&self) -> Offset {
-        self.last_offset.plus(-i64::from(self.offset_delta))
-    }
-}
 
 /// A producer as reported by DescribeProducers (KIP-664).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,6 +62,8 @@ pub(crate) struct ProducerWrite {
     pub(crate) last_offset_delta: i32,
     pub(crate) timestamp: Timestamp,
     pub(crate) is_transactional: bool,
+    /// When this replica took the batch from its client; 0 if it did not.
+    pub(crate) received_at: Timestamp,
 }
 
 impl ProducerWrite {
@@ -95,6 +77,7 @@ impl ProducerWrite {
             last_offset_delta: batch.last_offset_delta(),
             timestamp: batch.max_timestamp(),
             is_transactional: batch.attributes().is_transactional(),
+            received_at: Timestamp(0),
         }
     }
 
@@ -140,71 +123,15 @@ pub(crate) enum LastTrace {
     Marker { epoch: ProducerEpoch },
 }
 
-#[derive(Clone, Debug)]
-struct ProducerStateEntry {
-    epoch: ProducerEpoch,
-    /// Oldest first; the first `batch_count` are in use.
-    batches: [ProducerBatch; RETAINED_BATCHES],
-    batch_count: u8,
-    coordinator_epoch: i32,
-    last_timestamp: Timestamp,
-    transaction_start: Option<Offset>,
-}
-
-const NO_BATCH: ProducerBatch = ProducerBatch {
-    last_sequence: Sequence::NONE,
-    last_offset: Offset::NONE,
-    offset_delta: 0,
-    timestamp: Timestamp::NONE,
-};
-
-impl ProducerStateEntry {
-    fn new(epoch: ProducerEpoch) -> Self {
+impl ActiveProducer {
+    fn of(producer_id: ProducerId, entry: &ProducerStateEntry) -> Self {
         Self {
-            epoch,
-            batches: [NO_BATCH; RETAINED_BATCHES],
-            batch_count: 0,
-            coordinator_epoch: -1,
-            last_timestamp: Timestamp::NONE,
-            transaction_start: None,
-        }
-    }
-
-    fn recent_batches(&self) -> &[ProducerBatch] {
-        self.batches.get(..usize::from(self.batch_count)).unwrap_or_default()
-    }
-
-    fn last_sequence(&self) -> Sequence {
-        self.recent_batches().last().map_or(Sequence::NONE, |batch| batch.last_sequence)
-    }
-
-    fn describe(&self, producer_id: ProducerId) -> ActiveProducer {
-        ActiveProducer {
             producer_id,
-            producer_epoch: self.epoch,
-            last_sequence: self.last_sequence(),
-            last_timestamp: self.last_timestamp,
-            coordinator_epoch: self.coordinator_epoch,
-            transaction_start_offset: self.transaction_start,
-        }
-    }
-
-    fn remember(&mut self, batch: ProducerBatch) {
-        if usize::from(self.batch_count) == RETAINED_BATCHES {
-            self.batches.copy_within(1.., 0);
-        } else {
-            self.batch_count += 1;
-        }
-        if let Some(last) = self.batches.get_mut(usize::from(self.batch_count) - 1) {
-            *last = batch;
-        }
-        self.last_timestamp = batch.timestamp;
-    }
-
-    fn bump(&mut self, epoch: ProducerEpoch) {
-        if epoch != self.epoch {
-            self.epoch = epoch;
-            self.batch_count = 0;
+            producer_epoch: entry.epoch,
+            last_sequence: entry.last_sequence(),
+            last_timestamp: entry.last_timestamp(),
+            coordinator_epoch: entry.coordinator_epoch(),
+            transaction_start_offset: entry.transaction_start(),
         }
     }
 }
@@ -212,11 +139,13 @@ impl ProducerStateEntry {
 /// The producers of one log.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ProducerStateManager {
-    by_id: IdMap<ProducerId, ProducerStateEntry>,
+    /// Not a hash table, which would double at once in all logs that the same producers write to.
+    by_id: BTreeMap<ProducerId, ProducerStateEntry>,
     /// Open transactions by first offset: the first of them bounds the last stable offset.
     open: BTreeMap<Offset, ProducerId>,
     doubt: Option<ProducerDoubt>,
     spent: SpentSequences,
+    account: ProducerAccount,
 }
 
 /// The state was derived without some damaged batches: see `log/producer_doubt.rs`.
@@ -231,6 +160,49 @@ pub(crate) struct ProducerDoubt {
 }
 
 impl ProducerStateManager {
+    pub(crate) fn new(account: ProducerAccount) -> Self {
+        Self { account, ..Self::default() }
+    }
+
+    /// Changes a producer, which is created in `epoch` if it is not known.
+    #[inline]
+    fn update<T>(
+        &mut self,
+        id: ProducerId,
+        epoch: ProducerEpoch,
+        change: impl FnOnce(&mut ProducerStateEntry) -> T,
+    ) -> T {
+        let mut created = None;
+        let producer = match self.by_id.get_mut(&id) {
+            Some(known) => known,
+            None => created.insert(ProducerStateEntry::new(epoch)),
+        };
+        let before = producer.memory_bytes();
+        producer.bump(epoch);
+        let result = change(producer);
+        let growth = producer.memory_bytes() - before;
+        match created {
+            Some(producer) => self.insert(id, producer),
+            None if growth > 0 => self.account.add(growth),
+            None => {}
+        }
+        result
+    }
+
+    #[cold]
+    fn insert(&mut self, id: ProducerId, producer: ProducerStateEntry) {
+        if self.account.is_sweep_due() {
+            self.sweep();
+        }
+        self.account.add(producer.memory_bytes());
+        if let Some(start) = producer.transaction_start() {
+            self.open.insert(start, id);
+        }
+        if let Some(repeated) = self.by_id.insert(id, producer) {
+            self.account.release(repeated.memory_bytes());
+        }
+    }
+
     /// How many producers are known.
     pub(crate) fn len(&self) -> usize {
         self.by_id.len()
@@ -238,7 +210,7 @@ impl ProducerStateManager {
 
     /// Whether a known producer has used transactions.
     pub(crate) fn has_transactional_producers(&self) -> bool {
-        !self.open.is_empty() || self.by_id.values().any(|it| it.coordinator_epoch >= 0)
+        !self.open.is_empty() || self.by_id.values().any(|it| it.coordinator_epoch() >= 0)
     }
 
     /// Where the oldest open transaction begins.
@@ -256,7 +228,7 @@ impl ProducerStateManager {
         // An unknown producer may begin with any sequence: its state may have expired (KIP-360).
         let Some(known) = self.by_id.get(&producer_id) else { return Ok(None) };
         if write.producer_epoch == known.epoch {
-            let retried = known.recent_batches().iter().find(|batch| {
+            let retried = known.find_batch(|batch| {
                 batch.last_sequence == write.last_sequence()
                     && batch.first_sequence() == write.base_sequence
             });
@@ -264,7 +236,7 @@ impl ProducerStateManager {
             // records for a retry of those would let their transaction commit without them.
             let is_current = |batch: &&ProducerBatch| {
                 !write.is_transactional
-                    || known.transaction_start.is_some_and(|start| start <= batch.last_offset)
+                    || known.transaction_start().is_some_and(|start| start <= batch.last_offset)
             };
             if let Some(batch) = retried.filter(is_current) {
                 return Ok(Some(*batch));
@@ -291,7 +263,7 @@ impl ProducerStateManager {
                 found: write.base_sequence,
             });
         }
-        if known.transaction_start.is_some() && !write.is_transactional {
+        if known.transaction_start().is_some() && !write.is_transactional {
             return Err(AppendError::InvalidTransactionState { producer_id });
         }
         Ok(None)
@@ -311,7 +283,7 @@ impl ProducerStateManager {
         // The epoch of a transactional producer fences its predecessors, so it must not fall.
         let uses_transactions = write.is_transactional
             || self.by_id.get(&write.producer_id).is_some_and(|known| {
-                known.coordinator_epoch >= 0 || known.transaction_start.is_some()
+                known.coordinator_epoch() >= 0 || known.transaction_start().is_some()
             });
         if uses_transactions || write.base_sequence != Sequence(0) {
             return checked;
@@ -329,11 +301,16 @@ impl ProducerStateManager {
     /// Takes each producer's batches from `recent`, if they end with the same one.
     pub(crate) fn adopt_recent_batches(&mut self, recent: &Self) {
         let last = |it: &ProducerStateEntry| {
-            (it.epoch, it.recent_batches().last().map(|it| (it.last_offset, it.last_sequence)))
+            (it.epoch, it.newest_batch().map(|it| (it.last_offset, it.last_sequence)))
         };
-        for (id, known) in &mut self.by_id {
-            if let Some(found) = recent.by_id.get(id).filter(|found| last(found) == last(known)) {
-                (known.batches, known.batch_count) = (found.batches, found.batch_count);
+        for (id, found) in &recent.by_id {
+            if self.by_id.get(id).is_some_and(|known| last(found) == last(known)) {
+                self.update(*id, found.epoch, |known| {
+                    let last_timestamp = known.last_timestamp();
+                    known.forget_batches();
+                    found.batches().for_each(|batch| known.remember(*batch));
+                    known.set_last_timestamp(last_timestamp);
+                });
             }
         }
     }
@@ -344,7 +321,7 @@ impl ProducerStateManager {
 
     /// The last offset of a producer's newest batch in its current epoch.
     pub(crate) fn last_offset_of(&self, id: ProducerId) -> Option<Offset> {
-        Some(self.by_id.get(&id)?.recent_batches().last()?.last_offset)
+        Some(self.by_id.get(&id)?.newest_batch()?.last_offset)
     }
 
     pub(crate) fn has_open_transaction(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
@@ -352,7 +329,7 @@ impl ProducerStateManager {
     }
 
     pub(crate) fn open_transaction_epoch(&self, id: ProducerId) -> Option<ProducerEpoch> {
-        self.by_id.get(&id).filter(|known| known.transaction_start.is_some()).map(|it| it.epoch)
+        self.by_id.get(&id).filter(|known| known.transaction_start().is_some()).map(|it| it.epoch)
     }
 
     /// Checks a marker before it is appended. If ending a transaction bumps the epoch, a marker
@@ -364,8 +341,9 @@ impl ProducerStateManager {
     ) -> Result<(), AppendError> {
         let producer_id = marker.producer_id;
         let Some(known) = self.by_id.get(&producer_id) else { return Ok(()) };
-        let is_of_before =
-            is_raised && marker.producer_epoch == known.epoch && known.transaction_start.is_some();
+        let is_of_before = is_raised
+            && marker.producer_epoch == known.epoch
+            && known.transaction_start().is_some();
         if marker.producer_epoch < known.epoch || is_of_before {
             return Err(AppendError::InvalidProducerEpoch {
                 producer_id,
@@ -373,7 +351,7 @@ impl ProducerStateManager {
                 found: marker.producer_epoch,
             });
         }
-        if marker.coordinator_epoch < known.coordinator_epoch {
+        if marker.coordinator_epoch < known.coordinator_epoch() {
             return Err(AppendError::TransactionCoordinatorFenced { producer_id });
         }
         Ok(())
@@ -381,23 +359,26 @@ impl ProducerStateManager {
 
     /// Records an appended batch.
     pub(crate) fn record_append(&mut self, write: &ProducerWrite) {
-        let producer = self
-            .by_id
-            .entry(write.producer_id)
-            .or_insert_with(|| ProducerStateEntry::new(write.producer_epoch));
-        producer.bump(write.producer_epoch);
-        // Batches from before a restart of the sequence must not be taken for later ones.
-        if write.base_sequence == Sequence(0) && producer.last_sequence().plus(1) != Sequence(0) {
-            producer.batch_count = 0;
-        }
-        producer.remember(ProducerBatch {
-            last_sequence: write.last_sequence(),
-            last_offset: write.base_offset.plus(i64::from(write.last_offset_delta)),
-            offset_delta: write.last_offset_delta,
-            timestamp: write.timestamp,
+        let begins_transaction = self.update(write.producer_id, write.producer_epoch, |producer| {
+            // Batches from before a restart of the sequence must not be taken for later ones.
+            let first = Sequence(0);
+            if write.base_sequence == first && producer.last_sequence().plus(1) != first {
+                producer.forget_batches();
+            }
+            producer.remember(ProducerBatch {
+                last_sequence: write.last_sequence(),
+                last_offset: write.base_offset.plus(i64::from(write.last_offset_delta)),
+                offset_delta: write.last_offset_delta,
+                timestamp: write.timestamp,
+            });
+            producer.set_received_at(write.received_at);
+            let begins = write.is_transactional && producer.transaction_start().is_none();
+            if begins {
+                producer.set_transaction_start(write.base_offset);
+            }
+            begins
         });
-        if write.is_transactional && producer.transaction_start.is_none() {
-            producer.transaction_start = Some(write.base_offset);
+        if begins_transaction {
             self.open.insert(write.base_offset, write.producer_id);
         }
         self.spent.forget(write.producer_id);
@@ -406,14 +387,13 @@ impl ProducerStateManager {
     /// Records an appended marker and returns the first offset of the transaction that it ended.
     pub(crate) fn record_marker(&mut self, marker: &TransactionMarker) -> Option<Offset> {
         self.spent.end_transaction(marker.producer_id);
-        let producer = self
-            .by_id
-            .entry(marker.producer_id)
-            .or_insert_with(|| ProducerStateEntry::new(marker.producer_epoch));
-        producer.bump(marker.producer_epoch);
-        producer.coordinator_epoch = marker.coordinator_epoch;
-        producer.last_timestamp = marker.timestamp;
-        let start = producer.transaction_start.take()?;
+        let start = self.update(marker.producer_id, marker.producer_epoch, |producer| {
+            let start = producer.transaction_start();
+            producer.set_transaction_start(Offset::NONE);
+            producer.set_coordinator_epoch(marker.coordinator_epoch);
+            producer.set_last_timestamp(marker.timestamp);
+            start
+        })?;
         self.open.remove(&start);
         Some(start)
     }
@@ -435,16 +415,18 @@ impl ProducerStateManager {
     }
 
     pub(crate) fn check_invariants(&self) {
-        let starts = self.by_id.iter().filter_map(|(id, it)| Some((it.transaction_start?, id)));
+        let starts = self.by_id.iter().filter_map(|(id, it)| Some((it.transaction_start()?, id)));
         assert_eq!(starts.clone().count(), self.open.len(), "the number of open transactions");
         for (start, id) in starts {
             assert_eq!(self.open.get(&start), Some(id), "the transaction at {start}");
         }
+        let bytes: usize = self.by_id.values().map(ProducerStateEntry::memory_bytes).sum();
+        assert_eq!(bytes, self.account.bytes(), "the memory of the producers");
     }
 
     pub(crate) fn forget_open_transactions(&mut self) {
         self.open.clear();
-        self.by_id.values_mut().for_each(|producer| producer.transaction_start = None);
+        self.by_id.values_mut().for_each(|producer| producer.set_transaction_start(Offset::NONE));
     }
 
     /// Restores the epoch of a producer that has nothing else left in the log.
@@ -454,16 +436,13 @@ impl ProducerStateManager {
         epoch: ProducerEpoch,
         timestamp: Timestamp,
     ) {
-        let producer =
-            self.by_id.entry(producer_id).or_insert_with(|| ProducerStateEntry::new(epoch));
-        producer.bump(epoch);
-        producer.last_timestamp = timestamp;
+        self.update(producer_id, epoch, |producer| producer.set_last_timestamp(timestamp));
     }
 
     /// Returns the batch that compaction must retain for each producer, so that its state survives
     /// a restart.
     pub(crate) fn last_traces(&self) -> HashMap<ProducerId, LastTrace> {
-        let trace = |producer: &ProducerStateEntry| match producer.recent_batches().last() {
+        let trace = |producer: &ProducerStateEntry| match producer.newest_batch() {
             Some(batch) => LastTrace::Data { last_offset: batch.last_offset },
             None => LastTrace::Marker { epoch: producer.epoch },
         };
@@ -473,11 +452,42 @@ impl ProducerStateManager {
     /// Removes producers that wrote nothing for `expiration_ms`, unless they have an open
     /// transaction.
     pub(crate) fn expire(&mut self, now: Timestamp, expiration_ms: i64) {
+        let mut freed_bytes = 0;
         self.by_id.retain(|_, producer| {
-            producer.transaction_start.is_some()
-                || now.0.saturating_sub(producer.last_timestamp.0) < expiration_ms
+            let stays = producer.transaction_start().is_some()
+                || now.0.saturating_sub(producer.idle_since().0) < expiration_ms;
+            if !stays {
+                freed_bytes += producer.memory_bytes();
+            }
+            stays
         });
+        self.account.release(freed_bytes);
+        self.account.note_sweep();
         self.spent.retain(|id| self.by_id.contains_key(&id));
+    }
+
+    /// Removes the producers that have expired by the budget's time.
+    fn sweep(&mut self) {
+        if let Some(now) = self.account.expiry_time() {
+            self.expire(now, self.account.expiration_ms);
+        }
+    }
+
+    pub(crate) fn sweep_if_scarce(&mut self) {
+        if self.account.is_scarce() {
+            self.sweep();
+        }
+    }
+
+    /// Takes a new `producer.id.expiration.ms`, and applies a shorter one at once. Returns whether
+    /// that has removed producers.
+    #[must_use]
+    pub(crate) fn set_expiration(&mut self, expiration_ms: i64) -> bool {
+        let count = self.len();
+        if expiration_ms < std::mem::replace(&mut self.account.expiration_ms, expiration_ms) {
+            self.sweep();
+        }
+        self.len() < count
     }
 
     /// Notes that the next batches, from `from` on, cannot be applied because they are damaged.
@@ -514,15 +524,12 @@ impl ProducerStateManager {
     }
 
     pub(crate) fn describe(&self, id: ProducerId) -> Option<ActiveProducer> {
-        self.by_id.get(&id).map(|producer| producer.describe(id))
+        self.by_id.get(&id).map(|producer| ActiveProducer::of(id, producer))
     }
 
     /// Returns the producers for DescribeProducers, ordered by id.
     pub(crate) fn active(&self) -> Vec<ActiveProducer> {
-        let mut active: Vec<ActiveProducer> =
-            self.by_id.iter().map(|(id, producer)| producer.describe(*id)).collect();
-        active.sort_by_key(|producer| producer.producer_id);
-        active
+        self.by_id.iter().map(|(id, producer)| ActiveProducer::of(*id, producer)).collect()
     }
 
     /// Encodes a snapshot file.
@@ -534,15 +541,15 @@ impl ProducerStateManager {
         bytes.extend_from_slice(&[0; 4]);
         bytes.extend_from_slice(&count.to_be_bytes());
         for (producer_id, producer) in &self.by_id {
-            let last = producer.recent_batches().last().copied().unwrap_or(NO_BATCH);
-            let start = producer.transaction_start.unwrap_or(Offset::NONE);
+            let last = producer.newest_batch().copied().unwrap_or(NO_BATCH);
+            let start = producer.transaction_start().unwrap_or(Offset::NONE);
             bytes.extend_from_slice(&producer_id.0.to_be_bytes());
             bytes.extend_from_slice(&producer.epoch.0.to_be_bytes());
             bytes.extend_from_slice(&last.last_sequence.0.to_be_bytes());
             bytes.extend_from_slice(&last.last_offset.0.to_be_bytes());
             bytes.extend_from_slice(&last.offset_delta.to_be_bytes());
-            bytes.extend_from_slice(&producer.last_timestamp.0.to_be_bytes());
-            bytes.extend_from_slice(&producer.coordinator_epoch.to_be_bytes());
+            bytes.extend_from_slice(&producer.last_timestamp().0.to_be_bytes());
+            bytes.extend_from_slice(&producer.coordinator_epoch().to_be_bytes());
             bytes.extend_from_slice(&start.0.to_be_bytes());
         }
         let checksum = crc32c(bytes.get(6..).unwrap_or_default());
@@ -554,6 +561,11 @@ impl ProducerStateManager {
 
     /// Decodes a snapshot file, or returns `None` if it is damaged.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        Self::decode_for(bytes, ProducerAccount::default())
+    }
+
+    /// As [`Self::decode`], and counts the result in `account`.
+    pub(crate) fn decode_for(bytes: &[u8], account: ProducerAccount) -> Option<Self> {
         let (version, rest) = bytes.split_first_chunk::<2>()?;
         let (crc, body) = rest.split_first_chunk::<4>()?;
         if i16::from_be_bytes(*version) != SNAPSHOT_VERSION
@@ -566,7 +578,7 @@ impl ProducerStateManager {
         if !rest.is_empty() || u32::from_be_bytes(*count) as usize != entries.len() {
             return None;
         }
-        let mut producers = Self::default();
+        let mut producers = Self::new(account);
         for entry in entries {
             let mut fields = SnapshotFieldReader(entry);
             let producer_id = ProducerId(i64::from_be_bytes(fields.take()?));
@@ -578,17 +590,13 @@ impl ProducerStateManager {
                 offset_delta: i32::from_be_bytes(fields.take()?),
                 timestamp: Timestamp(i64::from_be_bytes(fields.take()?)),
             };
-            producer.coordinator_epoch = i32::from_be_bytes(fields.take()?);
-            let start = Offset(i64::from_be_bytes(fields.take()?));
             if batch.last_sequence.0 >= 0 {
                 producer.remember(batch);
             }
-            producer.last_timestamp = batch.timestamp;
-            if start.0 >= 0 {
-                producer.transaction_start = Some(start);
-                producers.open.insert(start, producer_id);
-            }
-            producers.by_id.insert(producer_id, producer);
+            producer.set_last_timestamp(batch.timestamp);
+            producer.set_coordinator_epoch(i32::from_be_bytes(fields.take()?));
+            producer.set_transaction_start(Offset(i64::from_be_bytes(fields.take()?)));
+            producers.insert(producer_id, producer);
         }
         Some(producers)
     }
@@ -617,6 +625,7 @@ mod tests {
             last_offset_delta: count - 1,
             timestamp: Timestamp(1000),
             is_transactional: false,
+            received_at: Timestamp(0),
         }
     }
 

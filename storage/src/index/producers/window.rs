@@ -25,9 +25,9 @@
 
 use milena_protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use super::{
-    ProducerBatch, ProducerStateEntry, ProducerStateManager, RETAINED_BATCHES, SnapshotFieldReader,
-};
+use super::entry::{ProducerStateEntry, RETAINED_BATCHES};
+use super::{ProducerBatch, ProducerStateManager, SnapshotFieldReader};
+use crate::producer_budget::ProducerAccount;
 
 const VERSION: i16 = 1;
 const HEADER_BYTES: usize = 10;
@@ -37,34 +37,36 @@ const BATCH_BYTES: usize = 24;
 /// Encodes the file.
 pub(crate) fn encode(producers: &ProducerStateManager) -> Vec<u8> {
     let count = u32::try_from(producers.by_id.len()).unwrap_or(u32::MAX);
-    let mut body = Vec::with_capacity(
-        HEADER_BYTES + producers.by_id.len() * (PRODUCER_BYTES + RETAINED_BATCHES * BATCH_BYTES),
-    );
-    body.extend_from_slice(&count.to_be_bytes());
+    let batches: usize = producers.by_id.values().map(|it| usize::from(it.batch_count())).sum();
+    let mut bytes =
+        Vec::with_capacity(HEADER_BYTES + producers.len() * PRODUCER_BYTES + batches * BATCH_BYTES);
+    bytes.extend_from_slice(&VERSION.to_be_bytes());
+    bytes.extend_from_slice(&[0; 4]);
+    bytes.extend_from_slice(&count.to_be_bytes());
     for (producer_id, producer) in &producers.by_id {
-        let start = producer.transaction_start.unwrap_or(Offset::NONE);
-        body.extend_from_slice(&producer_id.0.to_be_bytes());
-        body.extend_from_slice(&producer.epoch.0.to_be_bytes());
-        body.extend_from_slice(&producer.last_timestamp.0.to_be_bytes());
-        body.extend_from_slice(&producer.coordinator_epoch.to_be_bytes());
-        body.extend_from_slice(&start.0.to_be_bytes());
-        body.push(producer.batch_count);
-        for batch in producer.recent_batches() {
-            body.extend_from_slice(&batch.last_sequence.0.to_be_bytes());
-            body.extend_from_slice(&batch.last_offset.0.to_be_bytes());
-            body.extend_from_slice(&batch.offset_delta.to_be_bytes());
-            body.extend_from_slice(&batch.timestamp.0.to_be_bytes());
+        let start = producer.transaction_start().unwrap_or(Offset::NONE);
+        bytes.extend_from_slice(&producer_id.0.to_be_bytes());
+        bytes.extend_from_slice(&producer.epoch.0.to_be_bytes());
+        bytes.extend_from_slice(&producer.last_timestamp().0.to_be_bytes());
+        bytes.extend_from_slice(&producer.coordinator_epoch().to_be_bytes());
+        bytes.extend_from_slice(&start.0.to_be_bytes());
+        bytes.push(producer.batch_count());
+        for batch in producer.batches() {
+            bytes.extend_from_slice(&batch.last_sequence.0.to_be_bytes());
+            bytes.extend_from_slice(&batch.last_offset.0.to_be_bytes());
+            bytes.extend_from_slice(&batch.offset_delta.to_be_bytes());
+            bytes.extend_from_slice(&batch.timestamp.0.to_be_bytes());
         }
     }
-    let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
-    bytes.extend_from_slice(&VERSION.to_be_bytes());
-    bytes.extend_from_slice(&crc32fast::hash(&body).to_be_bytes());
-    bytes.append(&mut body);
+    let checksum = crc32fast::hash(bytes.get(6..).unwrap_or_default());
+    if let Some(field) = bytes.get_mut(2..6) {
+        field.copy_from_slice(&checksum.to_be_bytes());
+    }
     bytes
 }
 
 /// Decodes the file, or returns `None` if it is damaged.
-pub(crate) fn decode(bytes: &[u8]) -> Option<ProducerStateManager> {
+pub(crate) fn decode(bytes: &[u8], account: ProducerAccount) -> Option<ProducerStateManager> {
     let mut fields = SnapshotFieldReader(bytes);
     if i16::from_be_bytes(fields.take()?) != VERSION
         || u32::from_be_bytes(fields.take()?) != crc32fast::hash(fields.0)
@@ -72,13 +74,10 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<ProducerStateManager> {
         return None;
     }
     let count = u32::from_be_bytes(fields.take()?);
-    let mut producers = ProducerStateManager::default();
+    let mut producers = ProducerStateManager::new(account);
     for _ in 0..count {
         let (producer_id, producer) = decode_producer(&mut fields)?;
-        if let Some(start) = producer.transaction_start {
-            producers.open.insert(start, producer_id);
-        }
-        producers.by_id.insert(producer_id, producer);
+        producers.insert(producer_id, producer);
     }
     fields.0.is_empty().then_some(producers)
 }
@@ -89,9 +88,8 @@ fn decode_producer(
     let producer_id = ProducerId(i64::from_be_bytes(fields.take()?));
     let mut producer = ProducerStateEntry::new(ProducerEpoch(i16::from_be_bytes(fields.take()?)));
     let last_timestamp = Timestamp(i64::from_be_bytes(fields.take()?));
-    producer.coordinator_epoch = i32::from_be_bytes(fields.take()?);
-    let start = Offset(i64::from_be_bytes(fields.take()?));
-    producer.transaction_start = (start.0 >= 0).then_some(start);
+    producer.set_coordinator_epoch(i32::from_be_bytes(fields.take()?));
+    producer.set_transaction_start(Offset(i64::from_be_bytes(fields.take()?)));
     let [count] = fields.take()?;
     if usize::from(count) > RETAINED_BATCHES {
         return None;
@@ -104,7 +102,7 @@ fn decode_producer(
             timestamp: Timestamp(i64::from_be_bytes(fields.take()?)),
         });
     }
-    producer.last_timestamp = last_timestamp;
+    producer.set_last_timestamp(last_timestamp);
     Some((producer_id, producer))
 }
 
@@ -126,6 +124,7 @@ mod tests {
             last_offset_delta: 0,
             timestamp: Timestamp(77),
             is_transactional,
+            received_at: Timestamp(0),
         };
         for sequence in 0..8 {
             producers.record_append(&write(1, sequence, false));
@@ -133,7 +132,7 @@ mod tests {
         producers.record_append(&write(2, 0, true));
         let bytes = encode(&producers);
         assert_eq!(bytes.len(), HEADER_BYTES + 2 * PRODUCER_BYTES + 6 * BATCH_BYTES);
-        let back = decode(&bytes).unwrap();
+        let back = decode(&bytes, ProducerAccount::default()).unwrap();
         assert_eq!(back.active(), producers.active());
         assert_eq!(back.first_open_offset(), Some(Offset(200)));
         for sequence in 3..8 {
@@ -144,7 +143,7 @@ mod tests {
         for bit in 0..bytes.len() * 8 {
             let mut bytes = bytes.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            assert!(decode(&bytes).is_none(), "bit {bit}");
+            assert!(decode(&bytes, ProducerAccount::default()).is_none(), "bit {bit}");
         }
     }
 }

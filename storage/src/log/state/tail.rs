@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::Bytes;
 use milena_protocol::ids::{Offset, Timestamp};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -16,6 +17,9 @@ use crate::log::growth_rate::{GrowthPace, NextSegment};
 use crate::log::published::PublishedWriter;
 use crate::marks::LogMark;
 use crate::segment::{Segment, TimestampOffset};
+
+/// The size from which the queue of a log's snapshots does not become longer.
+const MAX_QUEUED_SNAPSHOT_BYTES: usize = 256 << 10;
 
 /// The lock of a [`LogTail`], which remembers that no transaction is open until it is taken again.
 #[derive(Debug)]
@@ -114,6 +118,8 @@ pub(crate) struct LogTail {
     pub(crate) is_parked: bool,
     pub(crate) producers: ProducerStateManager,
     pub(crate) producers_changed: bool,
+    /// The next save must replace the files of the log end, which have removed producers.
+    pub(crate) are_saved_producers_outdated: bool,
     pub(crate) epochs_changed: bool,
     pub(crate) bytes_since_index: usize,
     pub(crate) largest: TimestampOffset,
@@ -123,5 +129,17 @@ pub(crate) struct LogTail {
     pub(crate) pace: GrowthPace,
     pub(crate) next: NextSegment,
     /// Producer snapshots of rolls that are not in their files yet.
-    pub(crate) snapshots: Vec<(Offset, Vec<u8>)>,
+    pub(crate) snapshots: Vec<(Offset, Bytes)>,
+}
+
+impl LogTail {
+    /// Queues the producer snapshot of a roll. If rolls outrun the disk, it replaces the previous
+    /// one, whose state can be derived from the snapshot before.
+    pub(crate) fn queue_snapshot(&mut self, offset: Offset) {
+        let queued_bytes: usize = self.snapshots.iter().map(|(_, bytes)| bytes.len()).sum();
+        if queued_bytes > MAX_QUEUED_SNAPSHOT_BYTES {
+            self.snapshots.pop();
+        }
+        self.snapshots.push((offset, self.producers.encode().into()));
+    }
 }

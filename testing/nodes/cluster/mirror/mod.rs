@@ -15,6 +15,7 @@ mod offsets;
 mod other_sources;
 mod over_http;
 mod permissions;
+mod producer_memory;
 mod proxy;
 mod queues;
 mod reversal;

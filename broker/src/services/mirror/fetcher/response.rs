@@ -1,5 +1,6 @@
 //! Applies the source's response for one partition.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use milena_cluster::mirror::partition::{BatchHeader, CopyAction, SourceResponse};
@@ -11,9 +12,12 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::Batch;
 use milena_protocol::record::batch::BatchError;
+use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::ProduceError;
 use milena_replication::replicas::partition::mirror::MirrorAppend;
 use milena_replication::replicas::throttle::copy_pause::space_for_copies;
+use milena_runtime::limits::state_budget::{Origin, StateRefusal};
+use milena_runtime::security::{Principal, Requester};
 use milena_runtime::system::blocking::run_in_place_if;
 use milena_storage::{AppendError, StorageError};
 use tokio::time::Instant;
@@ -188,6 +192,22 @@ impl ResponseStep<'_> {
         }
     }
 
+    /// Admits the new producers among the batches. They count as the growth of this link.
+    fn admit_producers(&self, records: &[u8]) -> Result<(), StateRefusal> {
+        let partition = &self.copy.partition;
+        let batches = Batches::new(records).filter(|batch| partition.needs_admission(batch));
+        let mut producers: Vec<_> = batches.map(|batch| batch.producer_id()).collect();
+        if producers.is_empty() {
+            return Ok(());
+        }
+        producers.sort_unstable();
+        producers.dedup();
+        let principal = Principal::new("Mirror", &self.link.name);
+        let requester = Requester { principal, address: Ipv4Addr::UNSPECIFIED.into() };
+        let origin = Origin { requester: &requester, client_id: "" };
+        partition.admit_producers(&origin, &producers)
+    }
+
     /// Returns whether all batches were appended.
     fn append(&mut self, records: &[u8], at: MirrorAppend, last: Option<BatchHeader>) -> bool {
         let partition = &self.copy.partition;
@@ -198,6 +218,13 @@ impl ResponseStep<'_> {
         if is_backlog && at.restart_at.is_none() && !partition.gate().run(fits) {
             let detail = "the disk has too little free space for the backlog".to_owned();
             self.stop(StopReason::Storage { detail });
+            self.state.machine = None;
+            return false;
+        }
+        if at.restart_at.is_none()
+            && let Err(refusal) = self.admit_producers(records)
+        {
+            self.stop(StopReason::Storage { detail: refusal.to_string() });
             self.state.machine = None;
             return false;
         }

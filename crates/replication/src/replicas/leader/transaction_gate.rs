@@ -57,6 +57,11 @@ impl TransactionGate {
         self.guards.holds(producer, Some(guard))
     }
 
+    /// Records that the coordinator has denied the transaction under this guard.
+    pub(crate) fn denied(&mut self, producer: ProducerIdentity, guard: VerificationGuard) {
+        self.guards.denied(producer, guard);
+    }
+
     /// Checks that a log may accept a batch.
     ///
     /// # Errors

@@ -8,7 +8,7 @@ use milena_cluster::configs::broker_keys;
 use milena_runtime::jobs::{Failure, Job, JobBoard, JobError, JobSpec, Step, Wake};
 use milena_runtime::system::blocking;
 use milena_runtime::telemetry::names::TruncatedList;
-use milena_storage::{LogDirectory, RetentionTime, SpaceState, StorageError};
+use milena_storage::{LogDirectory, ProducerBudget as _, RetentionTime, SpaceState, StorageError};
 use tokio::time::{Instant, sleep_until};
 
 use super::context::MaintenanceContext;
@@ -17,6 +17,8 @@ use super::context::MaintenanceContext;
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
 /// The same on a low disk, and how often the others are checked, so that an idle node can sleep.
 const FREE_DISK_INTERVAL: Duration = Duration::from_secs(5);
+/// How often retention, which also expires producers, is applied while their memory is scarce.
+const SCARCE_MEMORY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Applies retention to all logs every `log.retention.check.interval.ms`. Logs on a full disk are
 /// checked every second, so that deleted records and changed settings free space immediately. No
@@ -51,12 +53,16 @@ impl Job for Retention {
 
     fn woken(&mut self) -> Wake<'_> {
         Box::pin(async move {
+            let began = Instant::now();
             loop {
                 let is_full = self.directory.is_full();
                 let pause = if is_full { FULL_DISK_INTERVAL } else { FREE_DISK_INTERVAL };
                 sleep_until(self.space_checked_at + pause).await;
                 self.space_checked_at = Instant::now();
-                if self.directory.space().state != SpaceState::Fine {
+                let producers = self.context.replicas.shared().producers.get();
+                let is_expiry_due = began.elapsed() >= SCARCE_MEMORY_INTERVAL
+                    && producers.is_some_and(|memory| memory.is_scarce());
+                if is_expiry_due || self.directory.space().state != SpaceState::Fine {
                     return;
                 }
             }

@@ -18,7 +18,9 @@ use milena_storage::{
 };
 
 use super::super::partition_waiters::PartitionWaiters;
-use super::{AckRequirement, AppendReceipt, Partition, ProduceError, TxnMarker};
+use super::{
+    AckRequirement, AppendReceipt, NO_PRODUCER_MEMORY, Partition, ProduceError, TxnMarker,
+};
 use crate::replicas::leader::transaction_gate::TransactionalWrite;
 
 /// The value of `acks` for appends that are acknowledged once every in-sync replica has them.
@@ -130,6 +132,9 @@ impl Partition {
         marker: TxnMarker,
         now: Timestamp,
     ) -> Result<AppendReceipt, ProduceError> {
+        if self.lacks_memory_for_marker(marker.producer.id) {
+            return Err(NO_PRODUCER_MEMORY.into());
+        }
         self.append_marker_if(marker, None, now)
     }
 

@@ -57,6 +57,11 @@ impl ProducerStates<'_> {
         self.state.lock(Work::CheckTransaction).transactions.holds(producer, guard)
     }
 
+    /// Ends a verification that the coordinator has denied for good.
+    pub fn deny_verification(&self, producer: ProducerIdentity, guard: VerificationGuard) {
+        self.state.lock(Work::CheckTransaction).transactions.denied(producer, guard);
+    }
+
     /// Whether a transaction in the log has no marker.
     pub fn has_undecided_records(&self) -> bool {
         self.state.lock(Work::Describe).log.first_open_transaction_offset().is_some()

@@ -15,6 +15,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use milena_reports::health::SlowFollower;
+use milena_runtime::limits::state_budget::StateBudget;
+use milena_runtime::system::trusted_clock::TrustedClock;
 use milena_storage::{LogDirectory, RecordValidation, StorageError};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
@@ -25,6 +27,7 @@ use super::fetcher::{FetcherManager, LaneSizing};
 use super::incomplete_replicas::IncompleteReplicas;
 use super::log_config::TopicConfigs;
 use super::partition::Partition;
+use super::producer_budget::ProducerMemory;
 use super::registry::{HostedPartitions, PartitionRegistry};
 use crate::replicas::disks::data_directories::DataDirectories;
 use crate::replicas::disks::directory_moves::{ActiveMoves, RequestedDirectories};
@@ -162,6 +165,15 @@ impl ReplicaManager {
             incomplete: IncompleteReplicas::default(),
             reassigning: Mutex::default(),
             scan_due: Notify::new(),
+        }
+    }
+
+    /// Counts the producer state of all logs in `budget`. Call it before any log is opened.
+    pub fn limit_producers(&self, budget: Arc<StateBudget>, clock: Arc<TrustedClock>) {
+        let create = || Arc::new(ProducerMemory::new(budget, clock));
+        let memory = self.shared.producers.get_or_init(create);
+        for directory in self.directories() {
+            directory.set_producer_budget(memory.clone());
         }
     }
 
