@@ -117,6 +117,19 @@ impl ClientStream {
         system.and_then(|it| rustix::io::ioctl_fionread(it).ok()).map_or(0, |bytes| bytes as usize)
     }
 
+    /// The memory of the bytes that the client has not acknowledged; 0 in a simulation.
+    pub fn send_queue_bytes(&self) -> usize {
+        tcp::of_system(self.socket()).map_or(0, platform::send_queue_bytes)
+    }
+
+    /// Ends the stream for the client, after the bytes that the kernel has accepted.
+    pub fn shut_down_writes(&self) {
+        if let Some(system) = tcp::of_system(self.socket()) {
+            // This fails only if the connection has ended already.
+            let _ = rustix::net::shutdown(system, rustix::net::Shutdown::Write);
+        }
+    }
+
     /// The socket's descriptor; `None` in a simulation.
     pub fn descriptor(&self) -> Option<RawFd> {
         Some(tcp::of_system(self.socket())?.as_raw_fd())
@@ -168,10 +181,16 @@ impl ClientStream {
     }
 
     /// Sends as much of `rest` from its file as fits. Returns `None` if it must be written instead.
-    pub fn try_send_file(&mut self, file: &FileView, rest: &[u8]) -> io::Result<Option<usize>> {
+    /// See [`FileView::send`].
+    pub fn try_send_file(
+        &mut self,
+        file: &FileView,
+        rest: &[u8],
+        may_pin: impl FnOnce(usize) -> bool,
+    ) -> io::Result<Option<usize>> {
         let Self::Plain(stream) = self else { return Ok(None) };
         let Some(system) = tcp::of_system(stream) else { return Ok(None) };
-        system.try_io(Interest::WRITABLE, || file.send(rest, system.as_fd()))
+        system.try_io(Interest::WRITABLE, || file.send(rest, system.as_fd(), may_pin))
     }
 
     /// Whether encrypted bytes wait for the socket.

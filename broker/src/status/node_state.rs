@@ -160,6 +160,8 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
         request_bytes_held: broker.limits.requests().held_bytes(),
         request_bytes_limit: broker.limits.requests().limit_bytes(),
         request_memory_waits: broker.limits.requests().waits(),
+        pinned_bytes_held: broker.limits.pinned_pages().held_bytes(),
+        pinned_bytes_limit: broker.limits.pinned_pages().limit_bytes(),
         memory_limit_bytes: milena_runtime::limits::memory_plan::node_bytes(),
     }
 }

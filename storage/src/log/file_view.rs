@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use milena_protocol::ids::Offset;
 
+use crate::disk::map::page_cache::LOAD_BLOCK_BYTES;
 use crate::disk::platform;
 use crate::log::reader::LogReader;
 use crate::log::state::LogState;
@@ -39,9 +40,16 @@ impl FileView {
     /// number of bytes. Returns `None` if the caller must write them instead: they are not in an
     /// open segment file, as in the write buffer, or sending has failed.
     ///
+    /// `may_pin` gets the most page cache that `rest` can pin, in whole folios, and may decline.
+    ///
     /// # Errors
     /// [`io::ErrorKind::WouldBlock`] if the socket is full.
-    pub fn send(&self, rest: &[u8], socket: BorrowedFd<'_>) -> io::Result<Option<usize>> {
+    pub fn send(
+        &self,
+        rest: &[u8],
+        socket: BorrowedFd<'_>,
+        may_pin: impl FnOnce(usize) -> bool,
+    ) -> io::Result<Option<usize>> {
         let state = self.reader.state();
         let segments = state.segments.load();
         let source = segments.get(LogState::segment_index(&segments, self.from));
@@ -51,7 +59,12 @@ impl FileView {
             let (residency, end) = (&map.residency, position + rest.len());
             (residency.is_in_file(end) || residency.is_past_buffer(position)).then_some(())?;
             let file = state.environment.descriptors.get(segment.file_id)?;
-            map.is_of(&file).then_some((segment, file, position as u64))
+            let folios = end.div_ceil(LOAD_BLOCK_BYTES) - position / LOAD_BLOCK_BYTES;
+            (map.is_of(&file) && may_pin(folios * LOAD_BLOCK_BYTES)).then_some((
+                segment,
+                file,
+                position as u64,
+            ))
         });
         let Some((segment, file, position)) = source else { return Ok(None) };
         segment.sent_end.fetch_max(position + rest.len() as u64, Ordering::SeqCst);

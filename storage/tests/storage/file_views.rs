@@ -21,8 +21,12 @@ fn records_in_a_socket_survive_the_truncation_of_their_log() {
     assert!(!reader.may_block(Offset(1), limit));
     let expected = records.to_vec();
     let view = FileView::new(reader, Offset(1), records.clone());
-    assert_eq!(view.send(&expected, sender.as_fd()).unwrap(), None, "a copy is not in the file");
-    assert_eq!(view.send(&records, sender.as_fd()).unwrap(), Some(expected.len()));
+    assert_eq!(
+        view.send(&expected, sender.as_fd(), |_| true).unwrap(),
+        None,
+        "a copy is not in the file"
+    );
+    assert_eq!(view.send(&records, sender.as_fd(), |_| true).unwrap(), Some(expected.len()));
     drop((view, records, sender));
 
     log.truncate_to(Offset(1), NOW).unwrap();

@@ -20,6 +20,7 @@ mod idempotence;
 mod metadata;
 mod misuse;
 mod offsets;
+mod pinned_pages;
 mod produce;
 mod quotas;
 mod rejected_batches;

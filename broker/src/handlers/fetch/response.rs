@@ -1,5 +1,7 @@
 //! Builds the fetch response: all partitions or, in a session, those that have changed (KIP-227).
 
+use std::sync::atomic::Ordering;
+
 use milena_protocol::api::fetch::{
     FetchCurrentLeader, FetchEpochEndOffset, FetchNodeEndpoint, FetchPartitionResponse,
     FetchTopicResponse,
@@ -46,7 +48,7 @@ impl FetchOperation<'_> {
                 let slot = session.slot(id);
                 if let Ok(partition) = &slot.partition {
                     self.count_sent(metrics, partition, &found);
-                    if found.records.len() >= MIN_FILE_VIEW_BYTES {
+                    if found.records.len() >= MIN_FILE_VIEW_BYTES && !self.is_pipelined() {
                         files.extend(file_view(partition, slot.params.fetch_offset, &found));
                     }
                 }
@@ -63,6 +65,11 @@ impl FetchOperation<'_> {
             self.add_leader_hints(&mut response);
         }
         FetchOutcome { response, span, files, accounting }
+    }
+
+    /// Whether the next request has arrived, which then cannot show that this response was read.
+    fn is_pipelined(&self) -> bool {
+        self.context.peer.has_next_request.load(Ordering::Relaxed)
     }
 
     fn count_sent(&self, metrics: &Metrics, partition: &Partition, found: &PartitionReadResult) {

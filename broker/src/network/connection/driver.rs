@@ -14,6 +14,7 @@ use milena_reports::dev::node_channel::Verdict;
 use milena_runtime::limits::ClientLimits;
 use milena_runtime::limits::connection_quotas::ConnectionPermit;
 use milena_runtime::limits::memory_plan::{MemoryPart, SocketLimits};
+use milena_runtime::limits::pinned_pages::PinnedPages;
 use milena_runtime::request::{
     ConnectionPeer, IncomingRequest, ListenerScope, ResponseAction, StartedRequest,
 };
@@ -85,12 +86,13 @@ impl<'a> ClientConnection<'a> {
         permit: &'a ConnectionPermit,
     ) -> Self {
         let activity = broker.diagnostics.requests.connected();
+        let pins = PinnedPages::new(broker.limits.pinned_pages());
         Self {
             broker,
             limits: &broker.limits,
             readiness: &broker.readiness,
             recorder: &broker.diagnostics.requests,
-            socket: ClientSocket::new(stream, &peer, &activity),
+            socket: ClientSocket::new(stream, pins, &peer, &activity),
             peer,
             session,
             reader,
@@ -229,6 +231,7 @@ impl<'a> ClientConnection<'a> {
         let request =
             dispatch::read_header(&self.peer, frame).map_err(DisconnectReason::BadRequest)?;
         self.reader.note_request();
+        self.socket.note_request();
         if self.order.activity().is_disconnected()
             || dispatch::is_redirected(self.readiness, &request)
         {
@@ -240,6 +243,11 @@ impl<'a> ClientConnection<'a> {
     /// Whether the node has disconnected its clients, to make them use another one.
     pub(super) fn is_redirected(&self) -> bool {
         self.order.activity().is_disconnected()
+    }
+
+    /// Drops all but the stream, and the pages that it may have pinned.
+    pub(super) fn into_stream(self) -> (ClientStream, PinnedPages) {
+        (self.socket.stream, self.socket.pins)
     }
 
     /// Lets a redirect reach a client whose acknowledgements may not arrive. On a network that only

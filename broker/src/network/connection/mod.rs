@@ -15,6 +15,7 @@
 //! | `order` | keeps the responses in the order of their requests |
 //! | `writer` | sends finished responses, within their budgets |
 //! | `socket` | holds the stream, and the ways in which others can end it |
+//! | `closing` | keeps counting a connection whose responses the kernel still holds |
 //! | `share_sessions` | releases the records of share group members |
 //! | `transfer_time` | limits the duration of a transfer |
 
@@ -33,6 +34,7 @@ use super::rejected_clients::RejectedClients;
 use crate::broker::Broker;
 use crate::controller::broker_liveness;
 
+mod closing;
 mod driver;
 mod order;
 mod reader;
@@ -72,9 +74,9 @@ pub async fn serve(
         connection.reset_if_unreachable();
     }
     let client_id = connection.client_id.take();
-    drop(connection);
-    drop(permit);
-    broker.metrics.connection_closed();
+    // A redirect must reach its client at once.
+    let is_redirected = connection.is_redirected();
+    let stream = Some(connection.into_stream()).filter(|_| !is_redirected);
     if matches!(closed, DisconnectReason::Displaced) {
         broker.metrics.connection_displaced();
     }
@@ -92,4 +94,9 @@ pub async fn serve(
     } else {
         debug!(%address, listener = &*listener, "connection closed: {closed}");
     }
+    if let Some((stream, pins)) = stream {
+        Box::pin(closing::close(stream, pins, &permit)).await;
+    }
+    drop(permit);
+    broker.metrics.connection_closed();
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use milena_runtime::limits::pinned_pages::PinnedPages;
 use milena_runtime::request::{ConnectionPeer, ListenerScope};
 use milena_runtime::security::SessionWatch;
 
@@ -12,6 +13,8 @@ pub(super) struct ClientSocket {
     /// Declared before the stream, so that it is dropped before the descriptor can be reused.
     _closable: ClosableSocket,
     pub(super) stream: ClientStream,
+    /// The page cache that responses may have pinned since the client last caught up.
+    pub(super) pins: PinnedPages,
     /// Reports the revocation of the client's credentials.
     pub(super) revocation: SessionWatch,
 }
@@ -19,6 +22,7 @@ pub(super) struct ClientSocket {
 impl ClientSocket {
     pub(super) fn new(
         stream: ClientStream,
+        pins: PinnedPages,
         peer: &ConnectionPeer,
         activity: &Arc<ConnectionActivity>,
     ) -> Self {
@@ -26,7 +30,16 @@ impl ClientSocket {
         Self {
             _closable: ClosableSocket::new(activity, descriptor),
             stream,
+            pins,
             revocation: peer.session.as_ref().map(|it| it.watch()).unwrap_or_default(),
+        }
+    }
+
+    /// Notes a request. If the client has received all responses before it, it has read them too.
+    #[inline]
+    pub(super) fn note_request(&mut self) {
+        if !self.pins.is_empty() && self.stream.send_queue_bytes() == 0 {
+            self.pins.release();
         }
     }
 }

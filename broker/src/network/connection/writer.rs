@@ -21,7 +21,7 @@ use crate::network::outbox::Outbox;
 /// run.
 const SEND_AT_BYTES: usize = 64 * 1024;
 /// How long a client may take to receive its responses, plus time for their bytes.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The write half of a connection.
 #[derive(Default)]
@@ -109,7 +109,7 @@ impl ResponseWriter {
     fn try_send(&mut self, socket: &mut ClientSocket) -> Result<bool, DisconnectReason> {
         let error = loop {
             if self.ready.bytes() > 0 {
-                match self.ready.try_send(&mut socket.stream) {
+                match self.ready.try_send(&mut socket.stream, &mut socket.pins) {
                     Ok(0) => return Err(self.abandon_responses(DisconnectReason::ByPeer)),
                     Ok(sent) => self.sent_bytes += sent,
                     Err(error) => break error,

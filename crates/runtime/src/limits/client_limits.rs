@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 use super::connection_quotas::{ConnectionCap, ConnectionLimits, ConnectionQuotas};
 use super::memory_budget::MemoryBudget;
 use super::memory_plan::{self, MemoryPart};
+use super::pinned_pages::PinBudget;
 use super::quota_meters::QuotaMeters;
 use super::response_budget::ResponseBudget;
 use super::state_budget::StateBudgets;
@@ -38,6 +39,7 @@ pub struct ClientLimits {
     decompressions: Semaphore,
     responses: Arc<ResponseBudget>,
     node_responses: Arc<ResponseBudget>,
+    pinned_pages: Arc<PinBudget>,
     states: Arc<StateBudgets>,
     /// Counts changes, so that host names that were resolved for an older change are dropped.
     changes: Arc<AtomicU64>,
@@ -77,6 +79,7 @@ impl ClientLimits {
             decompressions: Semaphore::new(memory_plan::max_decompressions()),
             responses: Arc::new(ResponseBudget::new(response_bytes)),
             node_responses: Arc::new(ResponseBudget::new(MemoryPart::NodeResponses.bytes())),
+            pinned_pages: Arc::new(PinBudget::new(memory_plan::node_bytes() / 8)),
             states: Arc::new(StateBudgets::new(client_state_bytes(resolver))),
             changes: Arc::default(),
         }
@@ -173,6 +176,11 @@ impl ClientLimits {
     /// The memory for responses that other nodes have not read.
     pub fn node_responses(&self) -> &Arc<ResponseBudget> {
         &self.node_responses
+    }
+
+    /// The page cache that unread responses may pin.
+    pub fn pinned_pages(&self) -> &Arc<PinBudget> {
+        &self.pinned_pages
     }
 
     pub fn quotas(&self) -> &Arc<QuotaMeters> {

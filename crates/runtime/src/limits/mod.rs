@@ -6,6 +6,7 @@ pub mod connection_quotas;
 mod connection_rate;
 pub mod memory_budget;
 pub mod memory_plan;
+pub mod pinned_pages;
 pub mod quota_meters;
 pub mod response_budget;
 pub mod state_budget;

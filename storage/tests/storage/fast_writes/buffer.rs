@@ -157,7 +157,7 @@ fn buffered_records_are_not_sent_from_the_file() {
     let records = log.reader().read(Offset(39), ReadLimit::new(Offset(40), 1)).unwrap().records;
     let view = FileView::new(log.reader(), Offset(39), records.clone());
     let (sender, _receiver) = UnixStream::pair().unwrap();
-    assert_eq!(view.send(&records, sender.as_fd()).unwrap(), None);
+    assert_eq!(view.send(&records, sender.as_fd(), |_| true).unwrap(), None);
 }
 
 /// The table is on the disk with its entries when the log is truncated, as after a writeback.

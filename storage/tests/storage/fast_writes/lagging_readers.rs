@@ -26,7 +26,7 @@ fn is_sent_from_file(log: &Log, offset: Offset) -> bool {
     let records = log.reader().read(offset, ReadLimit::new(offset.plus(1), 1)).unwrap().records;
     let (sender, _receiver) = UnixStream::pair().unwrap();
     let view = FileView::new(log.reader(), offset, records.clone());
-    view.send(&records, sender.as_fd()).unwrap().is_some()
+    view.send(&records, sender.as_fd(), |_| true).unwrap().is_some()
 }
 
 #[test]

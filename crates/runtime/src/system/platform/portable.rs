@@ -94,6 +94,10 @@ pub fn set_receive_low_water(_socket: &TcpStream, _bytes: usize) -> bool {
 
 pub fn limit_unsent_bytes(_socket: &TcpStream, _bytes: usize) {}
 
+pub fn send_queue_bytes(_socket: &TcpStream) -> usize {
+    0
+}
+
 pub fn limit_retransmissions(_socket: &TcpStream) {}
 
 pub fn abstract_address(_name: &[u8]) -> io::Result<SocketAddr> {

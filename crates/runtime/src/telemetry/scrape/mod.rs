@@ -305,6 +305,16 @@ impl MetricsCollector {
             self.state.request_memory_waits,
         )?;
         page.gauge(
+            "milena_pinned_bytes_held",
+            "Page cache that unread responses may have pinned",
+            self.state.pinned_bytes_held,
+        )?;
+        page.gauge(
+            "milena_pinned_bytes_limit",
+            "Pinned page cache from which records are copied",
+            self.state.pinned_bytes_limit,
+        )?;
+        page.gauge(
             "milena_memory_limit_bytes",
             "Memory of the cgroup or the machine",
             self.state.memory_limit_bytes,

@@ -87,6 +87,10 @@ pub struct NodeState {
     pub request_bytes_limit: usize,
     /// How often a request has waited for memory.
     pub request_memory_waits: u64,
+    /// The page cache that unread responses may have pinned.
+    pub pinned_bytes_held: usize,
+    /// The budget for those bytes.
+    pub pinned_bytes_limit: usize,
     /// The memory from which the node derives its budgets.
     pub memory_limit_bytes: usize,
 }

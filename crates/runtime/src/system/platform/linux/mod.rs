@@ -15,7 +15,7 @@ use rustix::rand::{GetRandomFlags, getrandom};
 pub use self::addresses::local_addresses;
 pub use self::sockets::{
     abstract_address, bind_for_owner, limit_retransmissions, limit_unsent_bytes, send_flags,
-    set_receive_low_water, short_path,
+    send_queue_bytes, set_receive_low_water, short_path,
 };
 
 /// Whether this is the Linux side, which has `/proc` and can identify a page cache.

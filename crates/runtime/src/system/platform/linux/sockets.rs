@@ -7,14 +7,18 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use nix::sys::socket::setsockopt;
-use nix::{libc, setsockopt_impl, sockopt_impl};
+use nix::sys::socket::{getsockopt, setsockopt};
+use nix::{getsockopt_impl, libc, setsockopt_impl, sockopt_impl};
 use rustix::fs::Mode;
 use rustix::net::{SendFlags, SocketAddrUnix};
 use tokio::net::TcpStream;
 
 sockopt_impl!(ReceiveLowWater, SetOnly, libc::SOL_SOCKET, libc::SO_RCVLOWAT, usize);
 sockopt_impl!(UnsentLowWater, SetOnly, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, usize);
+sockopt_impl!(MemoryCounters, GetOnly, libc::SOL_SOCKET, libc::SO_MEMINFO, Counters);
+
+/// The counters of a socket's memory, up to `SK_MEMINFO_WMEM_QUEUED`.
+type Counters = [u32; 6];
 
 /// The flags of a send that raises no SIGPIPE. With `has_more`, its last packet may wait for the
 /// next send.
@@ -32,6 +36,12 @@ pub fn set_receive_low_water(socket: &TcpStream, bytes: usize) -> bool {
 /// Limits the bytes that wait to be sent, not counting those in flight. Best effort.
 pub fn limit_unsent_bytes(socket: &TcpStream, bytes: usize) {
     let _ = setsockopt(socket, UnsentLowWater, &bytes);
+}
+
+/// Returns the size of what the peer has not acknowledged, with the kernel's overhead. It is 0 if
+/// the system does not report it.
+pub fn send_queue_bytes(socket: &TcpStream) -> usize {
+    getsockopt(socket, MemoryCounters).map_or(0, |[.., queued]| queued as usize)
 }
 
 /// Makes a connection fail once sent data has been unacknowledged for 3 seconds. The peer's kernel
