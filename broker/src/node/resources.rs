@@ -10,7 +10,7 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::brokers::BrokerRegistration;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
 use milena_runtime::config::Config;
-use milena_runtime::limits::memory_plan::MemoryPart;
+use milena_runtime::limits::memory_plan::{self, MemoryPart};
 use milena_runtime::request::ListenerScope;
 use milena_runtime::system::descriptors::DescriptorAllocation;
 use milena_runtime::system::entropy::{new_uuid, uuid_of};
@@ -176,6 +176,7 @@ fn open_directories(
         let mut options = directory_options(node_id, cluster_id, environment);
         // The number of logs is not known yet, so logs get the most that they may ever have.
         options.descriptor_budget = DescriptorAllocation::with_logs(usize::MAX).logs / count;
+        options.page_table_bytes = memory_plan::node_bytes() / 64;
         options.writes = environment.writes;
         options.writes.buffer_bytes = write_buffer_bytes(config) / count;
         options.writes.journal_bytes =

@@ -22,6 +22,7 @@ use milena_protocol::partition::TopicPartition;
 use parking_lot::Mutex;
 
 use super::idle_logs::{self, IDLE_SECONDS, IdleBudget, UNCHANGED_SECONDS};
+use super::page_tables::PageTableLimit;
 use super::slow_logs::SlowLogs;
 use super::sync_pace::{SYNC_EACH_LOGS, SyncPace};
 use crate::disk::checkpoint::DurabilityLevel;
@@ -62,6 +63,7 @@ pub(crate) struct LogRegistry {
     unlinks: Mutex<PendingUnlinks>,
     slow_logs: SlowLogs,
     saved: Mutex<SavedLogs>,
+    page_tables: Mutex<PageTableLimit>,
     /// All records that were appended before are durable.
     durable_at: Mutex<Instant>,
 }
@@ -92,7 +94,7 @@ struct PendingUnlinks {
 }
 
 impl LogRegistry {
-    pub(crate) fn new(environment: Arc<DirectoryEnvironment>) -> Self {
+    pub(crate) fn new(environment: Arc<DirectoryEnvironment>, page_table_bytes: usize) -> Self {
         let (logs, unlinks, slow_logs, saved) = Default::default();
         Self {
             environment,
@@ -100,6 +102,7 @@ impl LogRegistry {
             unlinks,
             slow_logs,
             saved,
+            page_tables: Mutex::new(PageTableLimit::new(page_table_bytes)),
             durable_at: Mutex::new(Instant::now()),
         }
     }
@@ -441,6 +444,10 @@ impl LogRegistry {
     fn unmap_idle(&self) {
         let attention = &self.environment.maintenance;
         let mapped = self.by_numbers(&attention.take_mapped());
+        if !mapped.is_empty() || !attention.active_logs().is_empty() {
+            let release = || self.open_logs().iter().for_each(|it| it.release_page_tables());
+            self.page_tables.lock().enforce(platform::page_table_bytes, release);
+        }
         let idle_seconds = idle_logs::idle_seconds(excess_maps());
         let now = self.environment.seconds();
         for state in mapped {

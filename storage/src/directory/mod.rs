@@ -71,6 +71,7 @@ pub(crate) mod maintenance;
 mod marks;
 pub(crate) mod move_progress;
 mod names;
+mod page_tables;
 pub(crate) mod previous_process;
 pub(crate) mod replay;
 mod restart;
@@ -98,6 +99,8 @@ pub struct DirectoryOptions {
     pub node_id: NodeId,
     /// The maximum number of descriptors that all logs together may hold open.
     pub descriptor_budget: usize,
+    /// By how much the page tables of the process may grow before the logs free theirs.
+    pub page_table_bytes: usize,
     /// Whether the directory runs its own background threads. Without them, as in tests, the caller
     /// must run [`LogDirectory::maintain`].
     pub runs_threads: bool,
@@ -109,7 +112,14 @@ impl DirectoryOptions {
     /// Returns Kafka-like defaults for a node.
     pub fn new(node_id: NodeId) -> Self {
         let writes = WriteOptions::default();
-        Self { cluster_id: None, node_id, descriptor_budget: 1024, runs_threads: true, writes }
+        Self {
+            cluster_id: None,
+            node_id,
+            descriptor_budget: 1024,
+            page_table_bytes: usize::MAX,
+            runs_threads: true,
+            writes,
+        }
     }
 }
 
@@ -244,7 +254,8 @@ impl LogDirectory {
         if replayed.has_kept_journal {
             environment.sync_journal.inherit();
         }
-        let registry = Arc::new(LogRegistry::new(Arc::clone(&environment)));
+        let registry =
+            Arc::new(LogRegistry::new(Arc::clone(&environment), options.page_table_bytes));
         let mut directory = Self {
             registry,
             id: meta.directory_id,

@@ -25,12 +25,40 @@ impl LogState {
     /// Enlarges the writer's map, unless it reaches `end` already. Best effort: an append that
     /// does not fit opens a new writer.
     pub(super) fn extend_map(&self, tail: &mut LogTail, segment: &Arc<Segment>, end: usize) {
-        let Some(old) = &tail.writer else { return };
-        if end <= old.capacity() || tail.buffering.has_chunk() {
-            return;
+        if tail.writer.as_ref().is_some_and(|it| end > it.capacity()) {
+            let capacity = map_bytes(&tail.config, end);
+            self.replace_map(tail, segment, capacity);
         }
+    }
+
+    /// Frees the page tables of large segments. Only `munmap` does that on every kernel, so their
+    /// maps are dropped, and the writer's is replaced. Blocks; best effort.
+    pub(crate) fn release_page_tables(&self) {
+        let is_large = |it: &Segment| it.size() > MIN_MAP_BYTES as u64 && !it.is_buffered();
+        // A truncation holds the lock for long.
+        let Some(mut tail) = self.tail.try_lock() else { return };
+        let (segments, active) = (self.segments.load_full(), self.active());
+        let maps = Vec::from_iter(segments.iter().filter_map(|it| it.current_map()));
+        let capacity = tail.writer.as_ref().map(|it| it.capacity());
+        if let Some(capacity) = capacity.filter(|_| is_large(&active)) {
+            self.replace_map(&mut tail, &active, capacity);
+            self.repeat_allocation(&tail);
+        }
+        let unwritten = segments.iter().take(segments.len() - usize::from(capacity.is_some()));
+        for segment in unwritten.filter(|it| is_large(it)) {
+            segment.unmap_idle(self.environment.seconds(), 0);
+        }
+        // Appends must not wait for the unmapping.
+        drop(tail);
+        drop(maps);
+    }
+
+    fn replace_map(&self, tail: &mut LogTail, segment: &Arc<Segment>, capacity: usize) {
+        let Some(old) = tail.writer.as_ref().filter(|_| !tail.buffering.has_chunk()) else {
+            return;
+        };
         let Ok(file) = segment.file(&self.environment) else { return };
-        let Some(writer) = old.enlarged(&file, map_bytes(&tail.config, end)) else { return };
+        let Some(writer) = old.enlarged(&file, capacity) else { return };
         // The last view of a map leaves the unmapping to another thread.
         let _view = old.map().view(0..0);
         tail.writer = None;
@@ -52,7 +80,11 @@ impl LogState {
             return;
         }
         self.extend_map(tail, segment, whole);
-        // An allocation that is running counts only for the previous map.
+        self.repeat_allocation(tail);
+    }
+
+    /// An allocation that is running counts only for the previous map.
+    fn repeat_allocation(&self, tail: &LogTail) {
         if tail.pace.low_bytes == 0 {
             self.environment.maintenance.request_pages(PageRequest::Space(self.number));
         }

@@ -1,16 +1,17 @@
 //! Idle logs in a directory that has many.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-use milena_protocol::ids::{NodeId, Offset, PartitionIndex, ProducerId, Uuid};
+use milena_protocol::ids::{NodeId, Offset, PartitionIndex, ProducerId, Timestamp, Uuid};
 
 use super::{append_bytes, count_files};
 use crate::config::LogConfig;
 use crate::directory::{DirectoryOptions, LogDirectory, idle_logs};
-use crate::disk::FaultDisk;
+use crate::disk::{FaultDisk, platform};
 use crate::environment::Shrinking;
 use crate::index::AbortedTransaction;
+use crate::log::reader::ReadLimit;
 use crate::log::tail_checkpoint::FEW_LOGS;
 use crate::log::writer::Log;
 
@@ -45,6 +46,33 @@ fn parking_and_unmapping_touch_no_file() {
     assert_eq!(park(&directory), [Shrinking::Needless]);
     log.state.unmap_if_parked().unwrap();
     assert_eq!((disk.steps(), map.strong_count()), (steps, 0));
+}
+
+#[test]
+fn a_log_in_use_frees_its_page_tables_at_the_limit() {
+    let root = tempfile::tempdir().unwrap();
+    let mut options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
+    options.page_table_bytes = 0;
+    let directory = LogDirectory::open(root.path(), options, Arc::new(FaultDisk::new())).unwrap();
+    let (id, config) = (Uuid::from_u128(9 << 64), LogConfig::default());
+    let mut log = directory.open_log("t", id, PartitionIndex(0), config).unwrap();
+    (0..5).for_each(|_| write(&directory, &mut log, 900_000));
+    log.roll(Timestamp(1)).unwrap();
+    (0..5).for_each(|_| write(&directory, &mut log, 900_000));
+    let read = |log: &Log, offset| {
+        let limit = ReadLimit::new(log.log_end_offset(), 1);
+        log.reader().read_blocking(Offset(offset), limit).unwrap().records.to_vec()
+    };
+    let before = [read(&log, 0), read(&log, 9)];
+    let segments = log.state.segments.load_full();
+    let maps = Vec::from_iter(segments.iter().map(|it| Arc::downgrade(&it.current_map().unwrap())));
+    directory.registry.save(&[]).unwrap();
+    if platform::page_table_bytes().is_some() {
+        assert_eq!(Vec::from_iter(maps.iter().map(Weak::strong_count)), [0, 0]);
+    }
+    write(&directory, &mut log, 100);
+    log.check_invariants();
+    assert!([read(&log, 0), read(&log, 9)] == before && !read(&log, 10).is_empty());
 }
 
 #[test]

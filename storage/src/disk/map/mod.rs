@@ -450,11 +450,11 @@ impl MapWriter {
         })
     }
 
-    /// Returns a writer with a larger map of the same file, which must replace this one. `None` if
+    /// Returns a writer with a new map of the same file, which must replace this one. `None` if
     /// the system has no room for it, or if this map shows anything other than the file.
     pub(crate) fn enlarged(&self, file: &File, capacity: usize) -> Option<Self> {
         let old = &*self.map;
-        assert!(capacity > old.capacity(), "a map only grows");
+        assert!(capacity >= old.capacity(), "a map never shrinks");
         if old.residency.buffered_from().is_some() || !self.is_intact() || !old.is_of(file) {
             return None;
         }

@@ -68,6 +68,10 @@ pub(crate) fn max_map_count() -> Option<usize> {
     None
 }
 
+pub(crate) fn page_table_bytes() -> Option<usize> {
+    None
+}
+
 pub(crate) fn path_of(_file: &File) -> Option<PathBuf> {
     None
 }

@@ -97,6 +97,13 @@ pub(crate) fn max_map_count() -> Option<usize> {
     fs::read_to_string("/proc/sys/vm/max_map_count").ok()?.trim().parse().ok()
 }
 
+/// Returns the size of this process's page tables.
+pub(crate) fn page_table_bytes() -> Option<usize> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let value = status.lines().find_map(|line| line.strip_prefix("VmPTE:"))?;
+    value.split_whitespace().next()?.parse::<usize>().ok()?.checked_mul(1024)
+}
+
 pub(crate) fn path_of(file: &File) -> Option<PathBuf> {
     fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd())).ok()
 }
