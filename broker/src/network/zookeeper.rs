@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use milena_client::tcp::TcpStream;
 use milena_runtime::limits::connection_quotas::DISPLACED;
+use milena_runtime::limits::memory_plan::{MemoryPart, SocketLimits};
 use milena_runtime::system::log_suppressor::LogSuppressor;
 use milena_runtime::system::{descriptors, retries, tasks};
 use milena_zookeeper::Client;
@@ -85,7 +86,7 @@ async fn serve(
     let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
     let security = &broker.config.zookeeper_security;
     let (mut subject, mut credential) = (None, None);
-    let stream = match security.tls.as_ref().filter(|_| is_encrypted) {
+    let mut stream = match security.tls.as_ref().filter(|_| is_encrypted) {
         None => ClientStream::Plain(stream),
         Some(tls) => {
             // Boxed, so that the task of every connection need not have room for the handshake.
@@ -104,6 +105,9 @@ async fn serve(
             ClientStream::Tls(stream)
         }
     };
+    let own = broker.zookeeper.traffic.connections.load(Relaxed);
+    let open = usize::try_from(own).unwrap_or(0) + broker.metrics.connections();
+    stream.limit_buffers(SocketLimits::new(MemoryPart::Sockets.bytes(), open));
     let session = broker.security.sessions.open(credential);
     let revocation = session.as_ref().map(|session| session.watch()).unwrap_or_default();
     let client = Client { address, subject };

@@ -29,7 +29,7 @@ use milena_runtime::config::{HttpListener, ListenerSecurity};
 use milena_runtime::system::descriptors::{self, DescriptorAllocation};
 use milena_runtime::system::log_suppressor::LogSuppressor;
 use milena_runtime::system::retries::ACCEPT_PAUSE;
-use milena_runtime::system::tasks;
+use milena_runtime::system::{platform, tasks};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
@@ -45,6 +45,9 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// The size of a connection's read buffer in bytes, which also limits the size of a request head.
 const BUFFER_BYTES: usize = 64 << 10;
+/// What the kernel may hold for a client that does not read, where it would allow 4 MiB. Bytes in
+/// flight do not count, so this does not limit the throughput.
+const UNSENT_BYTES: usize = 32 << 10;
 /// The timeout for the last response on a connection that is evicted for a new client.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -152,6 +155,7 @@ impl ListenerContext {
             // The client has already disconnected.
             return;
         };
+        platform::limit_unsent_bytes(&stream, UNSENT_BYTES);
         let Some(opened) = self.open(stream, &place).await else {
             self.record_close(ends.remote, &"the TLS handshake did not finish in time");
             return;

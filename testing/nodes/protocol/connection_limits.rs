@@ -113,6 +113,28 @@ fn unread_responses_do_not_pile_up() {
     assert!(grown < 40 * 1024, "{grown} KiB for {} connections", stalled.len());
 }
 
+/// A container's memory includes its socket buffers.
+#[cfg(target_os = "linux")]
+#[test]
+fn the_kernel_holds_little_for_an_http_client_that_does_not_read() {
+    let rest = Rest::start();
+    let mut connection = rest.process.connect();
+    create(&mut connection, "t", 1, &[]);
+    produce(&mut connection, "t", compressed(1, &vec![b'a'; 2 << 20], &[]), -1);
+    let mut client = TcpStream::connect(&rest.address).unwrap();
+    let (path, host) = (rest.at("/topics/t/partitions/0/records"), &rest.address);
+    write!(client, "GET {path} HTTP/1.1\r\nHost: {host}\r\n\r\n").unwrap();
+    let mut start = [0; 20_000];
+    client.read_exact(&mut start).unwrap();
+    assert!(start.starts_with(b"HTTP/1.1 200"));
+    let port = format!(":{:04X}", client.local_addr().unwrap().port());
+    let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
+    let mut rows = sockets.lines().map(|line| Vec::from_iter(line.split_whitespace()));
+    let node = rows.find(|row| row[2].ends_with(&port) && row[3] == "01").unwrap();
+    let queued = usize::from_str_radix(node[4].split_once(':').unwrap().0, 16).unwrap();
+    assert!(queued < 400_000, "{queued} bytes");
+}
+
 /// Covers idle connections, those stuck within a frame, and those whose client reads nothing.
 #[test]
 fn connections_without_progress_are_closed() {
