@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use milena_cluster::client_state::ClientState;
 use milena_cluster::configs::{ConfigResolver, StaticValues};
 use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
@@ -13,6 +14,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
 use milena_replication::replicas::ReplicaManager;
 use milena_runtime::limits::ClientLimits;
+use milena_runtime::limits::state_budget::StateMeter;
 use milena_runtime::metadata::{MetadataCache, UncleanElection};
 use milena_runtime::security::{CredentialKind, Sessions};
 use milena_runtime::system::descriptors::DescriptorAllocation;
@@ -35,6 +37,7 @@ pub struct MetadataPublisher {
     incarnation_id: Option<Uuid>,
     static_values: StaticValues,
     targets: PublishTargets,
+    memory: StateMeter,
     deleted_topics: UnboundedSender<Vec<Text>>,
     /// The allocation of file descriptors, once an image has taken effect.
     descriptors: Option<DescriptorAllocation>,
@@ -57,6 +60,7 @@ impl MetadataPublisher {
             node,
             incarnation_id,
             static_values,
+            memory: targets.limits.states().of(ClientState::Metadata).meter(),
             targets,
             deleted_topics,
             descriptors: None,
@@ -116,6 +120,7 @@ impl MetadataPublisher {
     /// Brings everything but the partitions up to date, and publishes the image to handlers.
     fn update(&mut self, image: &Arc<MetadataImage>, changes: &MetadataChanges) {
         let PublishTargets { replicas, metadata, limits, users, metrics } = &self.targets;
+        self.memory.set(image.usage().bytes_on(self.node));
         for topic in changes.removed_topics.values() {
             metrics.forget_topic(topic);
         }

@@ -22,12 +22,11 @@ pub async fn handle(
     context: RequestContext,
     request: AlterClientQuotasRequest,
 ) -> AlterClientQuotasResponse {
-    let reject = |code: ErrorCode| {
-        let rejected = Err(ControllerError::new(code, ""));
-        response(&request, request.entries.iter().map(|_| rejected.clone()))
+    let reject = |error: ControllerError| {
+        response(&request, request.entries.iter().map(|_| Err(error.clone())))
     };
     if !broker.allows(&context, AclOperation::AlterConfigs, AclResource::Cluster) {
-        return reject(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+        return reject(ControllerError::new(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, ""));
     }
     let alterations: Vec<QuotaAlteration> = request.entries.iter().map(alteration).collect();
     let dry = request.validate_only;
@@ -36,7 +35,7 @@ pub async fn handle(
     });
     match decided.await {
         Ok(results) => response(&request, results.into_iter()),
-        Err(code) => reject(code),
+        Err(error) => reject(error),
     }
 }
 

@@ -62,7 +62,7 @@ async fn decide(
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
     if !broker.allows(&context, AclOperation::Alter, AclResource::Cluster) {
-        return rejected(&request, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+        return rejected(&request, ErrorCode::CLUSTER_AUTHORIZATION_FAILED, None);
     }
     let changes = changes(&request);
     let is_reserved = |user: &str| Principal::user(user).is_of_nodes();
@@ -71,7 +71,9 @@ async fn decide(
     });
     let results = match decided.await {
         Ok(results) => results,
-        Err(code) => return rejected(&request, code),
+        Err(error) => {
+            return rejected(&request, error.code, client_change::message_of(&error).as_deref());
+        }
     };
     let result = |(user, result): (Text, Result<(), ControllerError>)| {
         let rejected = result.err();
@@ -120,6 +122,7 @@ fn new_credential(upsertion: &AlterUserScramCredentialsUpsertion) -> CredentialC
 fn rejected(
     request: &AlterUserScramCredentialsRequest,
     error_code: ErrorCode,
+    message: Option<&str>,
 ) -> AlterUserScramCredentialsResponse {
     let removed = request.deletions.iter().map(|deletion| &deletion.name);
     let users: BTreeSet<&Text> =
@@ -127,7 +130,7 @@ fn rejected(
     let result = |user: &Text| AlterUserScramCredentialsResult {
         user: user.clone(),
         error_code,
-        ..Default::default()
+        error_message: message.map(Text::from),
     };
     AlterUserScramCredentialsResponse {
         results: users.into_iter().map(result).collect(),

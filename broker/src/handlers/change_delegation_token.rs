@@ -97,5 +97,6 @@ async fn try_change(
     let decided = client_change::decide(broker, context, move |controller, now| {
         decide(controller, now, &id, &requester)
     });
-    decided.await?.map(|token| token.expiration_timestamp).map_err(|rejected| rejected.code)
+    let token = decided.await.flatten().map_err(|rejected| rejected.code)?;
+    Ok(token.expiration_timestamp)
 }

@@ -42,7 +42,7 @@ pub async fn handle(
         client_change::decide(&broker, &context, move |controller, _| controller.create_acls(acls));
     let results = match decided.await {
         Ok(results) => results,
-        Err(code) => return rejected(code, None),
+        Err(error) => return rejected(error.code, client_change::message_of(&error).as_deref()),
     };
     let result = |result: Result<AclCreation, ControllerError>| match result {
         Ok(_) => CreateAclsResult::default(),

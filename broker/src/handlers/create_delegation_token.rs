@@ -130,7 +130,7 @@ async fn create(
     let decided = client_change::decide(broker, context, |controller, now| {
         controller.create_token(now, token)
     });
-    let token = decided.await?.map_err(|rejected: ControllerError| rejected.code)?;
+    let token = decided.await.flatten().map_err(|rejected: ControllerError| rejected.code)?;
     let secret = SecretBytes::from(key.secret_of(&token.token_id));
     Ok((token, secret))
 }

@@ -62,7 +62,10 @@ pub async fn handle(
                 Err(rejected) => result(name, rejected.code, Some(rejected.message)),
             })
             .collect(),
-        Err(code) => names.into_iter().map(|name| result(name, code, None)).collect(),
+        Err(error) => {
+            let fail = |name| result(name, error.code, client_change::message_of(&error));
+            names.into_iter().map(fail).collect()
+        }
     };
     let denied = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
     results.extend(rejected.into_iter().map(|topic| result(topic.name, denied, None)));

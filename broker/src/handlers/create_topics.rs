@@ -128,7 +128,10 @@ async fn decide(
                 respond(name, result, may_see_configs.then_some(described))
             })
             .collect(),
-        Err(code) => names.into_iter().map(|name| fault(name, code, None)).collect(),
+        Err(error) => {
+            let fail = |name| fault(name, error.code, client_change::message_of(&error));
+            names.into_iter().map(fail).collect()
+        }
     };
     if !validate_only && topics.iter().any(|topic| topic.error_code.is_none()) {
         without_effect.iter().for_each(ConfigWarning::log);

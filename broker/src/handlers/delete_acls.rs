@@ -46,7 +46,7 @@ pub async fn handle(
     let deleted = match decided {
         Ok(Ok(deleted)) => deleted,
         Ok(Err(error)) => return rejected(error.code, Some(&error.message)),
-        Err(code) => return rejected(code, None),
+        Err(error) => return rejected(error.code, None),
     };
     let result = |acls: Vec<Acl>| DeleteAclsFilterResult {
         matching_acls: acls.iter().map(matching).collect(),

@@ -100,7 +100,7 @@ async fn decide(
     let wait = decided.as_ref().map_or(Duration::ZERO, |(_, wait)| *wait);
     let open = results.iter_mut().filter(|result| result.error_code.is_none());
     match decided {
-        Err(code) => open.for_each(|result| result.error_code = code),
+        Err(error) => open.for_each(|result| result.error_code = error.code),
         Ok((responses, _)) => {
             for (result, response) in open.zip(responses) {
                 match response {

@@ -333,7 +333,10 @@ pub(super) async fn alter_authorized<C: Send + 'static>(
     .await;
     let open = results.iter_mut().filter(|(_, code, _)| code.is_none());
     match decided {
-        Err(error) => open.for_each(|(_, code, _)| *code = error),
+        Err(error) => {
+            let text = client_change::message_of(&error).map(Text::from);
+            open.for_each(|(_, code, message)| (*code, *message) = (error.code, text.clone()));
+        }
         Ok(replies) => {
             for ((_, code, message), reply) in open.zip(replies) {
                 if let Err(error) = reply {

@@ -92,7 +92,8 @@ async fn change(
         decision.response.extend(rejected);
         decision
     })
-    .await?;
+    .await
+    .map_err(|error| error.code)?;
     let is_good = results.iter().all(|(_, result)| result.is_ok());
     let Some(checked) = checked else { return Ok(results) };
     let outcome = match (checked, of_quorum.first()) {

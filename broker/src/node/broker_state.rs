@@ -91,7 +91,7 @@ pub(super) fn new_broker(
     };
     let has_topic = config.get(broker_keys::MILENA_AUDIT_TOPIC).is_some();
     let audit = if has_topic {
-        AuditLog::with_queue(metrics.clone())
+        AuditLog::with_queue(metrics.clone(), MemoryPart::AuditEvents.bytes())
     } else {
         AuditLog::new(metrics.clone())
     };

@@ -12,6 +12,7 @@ use milena_client::producer::NewRecord;
 use milena_cluster::configs::broker_keys;
 use milena_replication::peers::PeerPurpose;
 use milena_runtime::jobs::{Job, JobError, Step, Wake};
+use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_runtime::telemetry::client_metrics::PushedMetrics;
 use milena_runtime::telemetry::otlp::exporter::OtlpExporter;
 use tokio::time::{Instant, sleep_until};
@@ -27,17 +28,19 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The retention of an auto-created metrics topic, in milliseconds: one day.
 const RETENTION_MS: &str = "86400000";
 
-/// Starts a job for each destination that is configured.
+/// Limits the memory of clients' metrics, and starts a job for each destination that is configured.
 pub fn spawn_jobs(broker: &Arc<Broker>) {
     let (jobs, clients) = (&broker.diagnostics.jobs, &broker.metrics.observed.clients);
+    let max_bytes = MemoryPart::ClientMetrics.bytes();
+    clients.limit(max_bytes);
     if let Some(topic) = broker.config.get(broker_keys::MILENA_CLIENT_METRICS_TOPIC) {
-        clients.for_topic.open();
+        clients.for_topic.open(max_bytes / 4);
         let topic = OwnTopic::new(broker, &topic, RETENTION_MS, PeerPurpose::Metrics);
         let job = TopicWriter { broker: broker.clone(), topic, batch: Vec::new() };
         jobs.spawn(export_spec("client metrics topic"), Box::new(job));
     }
     if let Some(exporter) = broker.config.otlp.metrics.clone() {
-        clients.for_collector.open();
+        clients.for_collector.open(max_bytes / 4);
         let (batch, due_at) = (Vec::new(), Instant::now());
         let job = CollectorSender { broker: broker.clone(), exporter, batch, due_at };
         jobs.spawn(export_spec("client metrics export"), Box::new(job));

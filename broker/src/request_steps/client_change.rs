@@ -1,14 +1,18 @@
-//! Changes requested by clients. All of them pass through here, so that each is audited.
+//! Changes requested by clients. All of them pass through here, so that each is audited, and
+//! none makes the metadata outgrow the memory of a node.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use milena_cluster::controller::{Controller, ControllerDecision};
+use milena_cluster::client_state::ClientState;
+use milena_cluster::controller::{Controller, ControllerDecision, ControllerError};
 use milena_cluster::metadata::image::ConfigResource;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::metadata_record::MetadataRecord;
+use milena_runtime::limits::state_budget::{Origin, StateBudget};
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::audit::{AuditLog, AuditedChange, changes_in};
 use milena_runtime::system::erased::Erased;
@@ -25,16 +29,55 @@ const GROUP_CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a decision on the active controller for a client. Returns once it is committed and has
 /// taken effect on this node's broker.
+///
+/// # Errors
+/// POLICY_VIOLATION if a node has no memory for it; nothing is changed then. Only that error has a
+/// message.
 pub async fn decide<A: Send + 'static>(
     broker: &Broker,
     context: &RequestContext,
     decide: impl FnOnce(&Controller, Timestamp) -> ControllerDecision<A> + Send + 'static,
-) -> Result<A, ErrorCode> {
-    let decision = erase_decision(move |it| decide(it.controller, it.now.wall));
-    decide_and_audit(broker, context, decision).await.map(Erased::into_inner)
+) -> Result<A, ControllerError> {
+    let budget = Arc::clone(broker.state_budgets.of(ClientState::Metadata));
+    let client = context.clone();
+    let decided = decide_with(broker, context, move |it| {
+        let ControllerDecision { records, response } = decide(it.controller, it.now.wall);
+        match admit(&budget, &client, it.controller, &records) {
+            Ok(()) => ControllerDecision { records, response: Ok(response) },
+            Err(error) => ControllerDecision { records: Vec::new(), response: Err(error) },
+        }
+    });
+    decided.await.map_err(|code| ControllerError::new(code, ""))?
 }
 
-/// As [`decide`], for decisions that also need the brokers' sessions.
+fn admit(
+    budget: &StateBudget,
+    context: &RequestContext,
+    controller: &Controller,
+    records: &[MetadataRecord],
+) -> Result<(), ControllerError> {
+    let Some(growth) = controller.tightest_growth(records, budget.level().limit_bytes) else {
+        return Ok(());
+    };
+    let (origin, node) = (Origin::of(context), growth.node);
+    budget.admit_at(growth.level, &origin, growth.bytes).map_err(|refusal| {
+        let message = format!("Node {node} cannot hold this change. {refusal}");
+        // The health check of a broker cannot name the origin, which only the controller knows.
+        if budget.rejections().is_power_of_two() {
+            let origin = origin.to_string();
+            warn!(?origin, reason = %message, "rejected a change of the metadata");
+        }
+        ControllerError::new(ErrorCode::POLICY_VIOLATION, message)
+    })
+}
+
+/// The message of an error from [`decide`], if it has one.
+pub fn message_of(error: &ControllerError) -> Option<String> {
+    (!error.message.is_empty()).then(|| error.message.clone())
+}
+
+/// As [`decide`], for the operator's decisions about existing partitions and nodes. They get the
+/// brokers' sessions, and pass whatever memory they take.
 pub async fn decide_with<A: Send + 'static>(
     broker: &Broker,
     context: &RequestContext,

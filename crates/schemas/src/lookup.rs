@@ -1,6 +1,7 @@
 //! The request for a schema and its result, which are the same for every kind of registry.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::context::{self, Contexts};
 use crate::decode_failure::DecodeFailure;
@@ -12,6 +13,18 @@ use crate::sources::SchemaSources;
 pub(crate) const MAX_CACHE_BYTES: usize = 32 << 20;
 /// The approximate memory use of a cache entry without its schema, in bytes.
 const ENTRY_BYTES: usize = 2_000;
+
+/// Like the memory, this belongs to the process.
+static CACHE_LIMIT_BYTES: AtomicUsize = AtomicUsize::new(MAX_CACHE_BYTES);
+
+/// Lowers the limit of each cache that outlasts a request.
+pub fn limit_caches(bytes: usize) {
+    CACHE_LIMIT_BYTES.fetch_min(bytes, Ordering::Relaxed);
+}
+
+pub(crate) fn cache_limit_bytes() -> usize {
+    CACHE_LIMIT_BYTES.load(Ordering::Relaxed)
+}
 
 /// A schema that a key or a value references.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

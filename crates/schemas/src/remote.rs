@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use crate::context::{self, Contexts};
-use crate::lookup::{FoundSchema, Lookup, MAX_CACHE_BYTES, SchemaQuery};
+use crate::lookup::{FoundSchema, Lookup, SchemaQuery, cache_limit_bytes};
 use crate::payload::{SchemaId, format_uuid};
 use crate::sources::{MAX_SUBJECT_BYTES, SchemaSources};
 use crate::stored::choice::{self, Candidate};
@@ -77,7 +77,7 @@ impl RemoteRegistry {
         {
             let mut cache = self.cache();
             let is_fresh = cache.created_at.is_some_and(|at| now < at + CACHE_LIFETIME);
-            if !is_fresh || cache.bytes > MAX_CACHE_BYTES {
+            if !is_fresh || cache.bytes > cache_limit_bytes() {
                 *cache = Cache { created_at: Some(now), ..Cache::default() };
             }
             if let Some(known) = cache.lookups.get(query) {

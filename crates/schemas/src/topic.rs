@@ -5,7 +5,7 @@ use std::future::Future;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::lookup::{FoundSchema, Lookup, MAX_CACHE_BYTES, SchemaQuery};
+use crate::lookup::{FoundSchema, Lookup, SchemaQuery, cache_limit_bytes};
 use crate::sources::SchemaSources;
 use crate::stored::index::SchemaIndex;
 
@@ -144,7 +144,7 @@ impl TopicRegistry {
         let lookup = Lookup::Found(found);
         let mut state = self.state();
         if state.index.next_offset == indexed {
-            if state.parsed_bytes > MAX_CACHE_BYTES {
+            if state.parsed_bytes > cache_limit_bytes() {
                 state.forget_parsed();
             }
             state.parsed_bytes += lookup.bytes();

@@ -1,12 +1,13 @@
 //! Creates missing topics that a client names (`auto.create.topics.enable`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::metadata::image::INTERNAL_TOPICS;
 use milena_protocol::api::create_topics::CreateTopicsTopic;
 use milena_protocol::codec::Text;
+use milena_protocol::error_code::ErrorCode;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 use tokio::time::timeout;
@@ -22,13 +23,13 @@ const MAX_WAIT: Duration = Duration::from_secs(2);
 const TIMEOUT_MS: i32 = 30_000;
 
 /// Creates the named topics that are missing, with the cluster's defaults. Returns those that the
-/// client may not create. Topics that it may not describe are skipped, so as not to reveal whether
-/// they exist.
+/// client may not create, with the reason. Topics that it may not describe are skipped, so as not
+/// to reveal whether they exist.
 pub async fn create_missing(
     broker: &Arc<Broker>,
     context: &RequestContext,
     names: impl Iterator<Item = &Text>,
-) -> BTreeSet<Text> {
+) -> BTreeMap<Text, ErrorCode> {
     let image = broker.metadata.image_owned();
     let allows = |operation, resource| broker.allows(context, operation, resource);
     let missing: BTreeSet<&Text> = names
@@ -36,7 +37,7 @@ pub async fn create_missing(
         .filter(|name| allows(AclOperation::Describe, AclResource::Topic(name)))
         .collect();
     if missing.is_empty() {
-        return BTreeSet::new();
+        return BTreeMap::new();
     }
     let requester = &context.peer.requester;
     let may_create_all =
@@ -44,16 +45,25 @@ pub async fn create_missing(
     let (missing, denied): (BTreeSet<&Text>, BTreeSet<&Text>) = missing
         .into_iter()
         .partition(|name| may_create_all || allows(AclOperation::Create, AclResource::Topic(name)));
+    let deny = |name: &Text| (name.clone(), ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+    let mut rejected: BTreeMap<Text, ErrorCode> = denied.into_iter().map(deny).collect();
     if !missing.is_empty() {
         let (broker, context) = (Arc::clone(broker), context.clone());
         let missing: BTreeSet<Text> = missing.into_iter().map(Text::detach).collect();
         let creation = async move { create(&broker, &context, missing).await };
-        let _ = timeout(MAX_WAIT, client_change::to_its_end(creation)).await;
+        if let Ok(Some(names)) = timeout(MAX_WAIT, client_change::to_its_end(creation)).await {
+            rejected.extend(names.into_iter().map(|name| (name, ErrorCode::POLICY_VIOLATION)));
+        }
     }
-    denied.into_iter().cloned().collect()
+    rejected
 }
 
-async fn create(broker: &Arc<Broker>, context: &RequestContext, missing: BTreeSet<Text>) {
+/// Returns the topics that exceed a limit.
+async fn create(
+    broker: &Arc<Broker>,
+    context: &RequestContext,
+    missing: BTreeSet<Text>,
+) -> Vec<Text> {
     // The coordinators create their topics with settings of their own.
     let is_missing = |name: &'static str| missing.contains(&Text::from_static(name));
     let (groups, transactions) = (&broker.coordinators.groups, &broker.coordinators.transactions);
@@ -84,7 +94,7 @@ async fn create(broker: &Arc<Broker>, context: &RequestContext, missing: BTreeSe
         })
         .collect();
     if topics.is_empty() {
-        return;
+        return Vec::new();
     }
     let response = create_topics::create_implicitly(broker, context, topics, TIMEOUT_MS).await;
     for topic in &response.topics {
@@ -95,4 +105,6 @@ async fn create(broker: &Arc<Broker>, context: &RequestContext, missing: BTreeSe
             debug!(topic = %topic.name, %code, "topic not auto-created");
         }
     }
+    let results = response.topics.into_iter();
+    results.filter(|it| it.error_code == ErrorCode::POLICY_VIOLATION).map(|it| it.name).collect()
 }

@@ -8,7 +8,7 @@ pub mod auto_create;
 mod fenced_brokers;
 mod listed_response;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -83,7 +83,7 @@ pub fn handle(
                 requested.iter().filter(|topic| !is_by_id(topic)).filter_map(|t| t.name.as_ref());
             auto_create::create_missing(&broker, &context, names).await
         } else {
-            BTreeSet::new()
+            BTreeMap::new()
         };
         // A response without topics names no leader.
         if all || !requested.is_empty() {
@@ -222,7 +222,7 @@ struct TopicDescriber<'a> {
     image: &'a MetadataImage,
     with_operations: bool,
     /// Missing topics that the client wants to create, and may not.
-    not_creatable: &'a BTreeSet<Text>,
+    not_creatable: &'a BTreeMap<Text, ErrorCode>,
 }
 
 impl TopicDescriber<'_> {
@@ -243,8 +243,11 @@ impl TopicDescriber<'_> {
             name: Some(name.clone()),
             ..Default::default()
         };
-        if !self.may_describe(name) || self.not_creatable.contains(name) {
+        if !self.may_describe(name) {
             return fault(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+        }
+        if let Some(code) = self.not_creatable.get(name) {
+            return fault(*code);
         }
         if !milena_cluster::controller::topics::is_valid_name(name) {
             return fault(ErrorCode::INVALID_TOPIC_EXCEPTION);

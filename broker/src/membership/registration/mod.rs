@@ -12,6 +12,7 @@ use failed_directories::UnreportedFailures;
 use milena_cluster::configs::{ConfigResolver, StaticValues, broker_keys};
 use milena_cluster::controller::brokers::{BrokerRegistration, UncheckedRegistration};
 use milena_cluster::controller::heartbeats::{BrokerHeartbeat, HeartbeatAnswer};
+use milena_cluster::controller::memory::announce_memory;
 use milena_cluster::controller::{Controller, ControllerDecision, features};
 use milena_cluster::coordinator::placement::has_first_placement;
 use milena_cluster::eligibility::BrokerReport;
@@ -26,6 +27,7 @@ use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::planted::DurabilityBug;
 use milena_runtime::config::{is_cordoned, unknown_cordoned_dirs};
+use milena_runtime::limits::memory_plan::client_state_bytes;
 use milena_runtime::metadata::MetadataCache;
 use milena_runtime::system::blocking_calls::off_worker;
 use milena_runtime::system::retries::ADMISSION_PAUSE;
@@ -267,9 +269,13 @@ impl BrokerLifecycle {
     fn unchecked_registration(&self) -> UncheckedRegistration {
         let ignores_case = self.directories.iter().any(|directory| directory.ignores_case());
         let flag = ignores_case.then(|| (Text::from_static(features::IGNORES_CASE_FLAG), 0, 0));
+        // The controller applies what is set at run time.
+        let (static_values, image) = (&self.static_values, &MetadataImage::default());
+        let at_start = ConfigResolver { node: self.registration.id, static_values, image };
+        let memory = announce_memory(client_state_bytes(&at_start));
         UncheckedRegistration {
             registration: self.registration.clone(),
-            features: self.features.iter().cloned().chain(flag).collect(),
+            features: self.features.iter().cloned().chain(flag).chain([memory]).collect(),
             is_migrating: false,
         }
     }

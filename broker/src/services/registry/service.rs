@@ -9,8 +9,10 @@ use milena_coordinators::group::GroupCoordinator;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Uuid};
 use milena_replication::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
 use milena_runtime::config::Config;
+use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_runtime::security::{AuditLog, Authorizer};
 use milena_runtime::system::blocking;
+use milena_schemas::lookup::limit_caches;
 use milena_schemas::registry::forwarding::LogEnd;
 use milena_schemas::registry::{
     IdEvidence, LookupCache, Registry, RegistryError, TextMemo, Work, code,
@@ -100,6 +102,7 @@ impl SchemaRegistry {
         groups: Arc<CoordinatorShards<GroupCoordinator>>,
         audit: &AuditLog,
     ) -> Arc<Self> {
+        limit_caches(MemoryPart::SchemaCache.bytes());
         let metadata = &resources.metadata;
         let connector = BrokerConnector::new(PeerPurpose::SchemaRegistry, config, metadata.clone());
         Arc::new(Self {
@@ -112,7 +115,9 @@ impl SchemaRegistry {
             queries: BrokerConnectionPool::new(connector.clone()),
             changes: BrokerConnectionPool::new(connector.clone()),
             connector,
-            max_bytes: config.get(broker_keys::MILENA_SCHEMA_REGISTRY_MAX_BYTES),
+            max_bytes: config
+                .explicit(broker_keys::MILENA_SCHEMA_REGISTRY_MAX_BYTES)
+                .unwrap_or_else(|| MemoryPart::Schemas.bytes()),
             replication_factor: config.get(broker_keys::MILENA_SCHEMA_REGISTRY_REPLICATION_FACTOR),
             has_listeners: !config.registry_listeners.is_empty(),
             is_started: AtomicBool::new(false),

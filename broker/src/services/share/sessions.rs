@@ -14,6 +14,7 @@ use milena_protocol::api::share_fetch::ShareFetchRequest;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::partition::TopicIdPartition;
+use milena_runtime::limits::memory_plan::MemoryPart;
 use parking_lot::Mutex;
 
 use super::partitions::{GroupHold, SharePartitions};
@@ -22,8 +23,8 @@ use super::partitions::{GroupHold, SharePartitions};
 pub const FIRST_EPOCH: i32 = 0;
 /// The epoch that ends a session.
 pub const FINAL_EPOCH: i32 = -1;
-/// Upper bound on the partitions of all sessions together.
-const MAX_PARTITIONS: usize = 200_000;
+/// The memory of a partition in both maps of a session.
+const PARTITION_BYTES: usize = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ShareMember {
@@ -36,10 +37,17 @@ impl ShareMember {
         let group = request.group_id.clone().unwrap_or_default();
         Self { group, id: request.member_id.clone().unwrap_or_default() }
     }
+
+    /// The number of partitions that take as much memory as its names.
+    fn weight(&self) -> usize {
+        (self.group.len() + self.id.len()) / PARTITION_BYTES
+    }
 }
 
 pub struct ShareSessions {
     slots: usize,
+    /// The limit of [`SessionTable::partitions`].
+    max_partitions: usize,
     partitions: Arc<SharePartitions>,
     table: Mutex<SessionTable>,
 }
@@ -47,7 +55,7 @@ pub struct ShareSessions {
 #[derive(Default)]
 struct SessionTable {
     sessions: BTreeMap<ShareMember, ShareSession>,
-    /// The partitions of all sessions together.
+    /// The partitions of all sessions together, and the weights of their members.
     partitions: usize,
     last_connection: u64,
 }
@@ -87,7 +95,8 @@ impl ShareSessions {
     /// Creates a table for up to `slots` sessions, whose members hold records of these share
     /// partitions.
     pub fn new(slots: usize, partitions: Arc<SharePartitions>) -> Self {
-        Self { slots, partitions, table: Mutex::default() }
+        let max_partitions = MemoryPart::ShareSessions.bytes() / PARTITION_BYTES;
+        Self { slots, max_partitions, partitions, table: Mutex::default() }
     }
 
     pub fn count(&self) -> usize {
@@ -114,18 +123,20 @@ impl ShareSessions {
         if epoch == FIRST_EPOCH {
             // The member keeps the records of its last session.
             let last_session = table.remove(member);
-            if table.sessions.len() >= self.slots {
+            let partitions = table.partitions + member.weight();
+            if table.sessions.len() >= self.slots || partitions > self.max_partitions {
                 if last_session.is_some() {
                     self.partitions
                         .step_all(&member.group, &ShareInput::MemberLeft(member.id.clone()));
                 }
                 return Err(ErrorCode::SHARE_SESSION_LIMIT_REACHED);
             }
+            table.partitions = partitions;
             let hold = self.partitions.hold(&member.group);
             table.sessions.insert(member.clone(), ShareSession::new(connection, hold));
             assert!(table.sessions.len() <= self.slots, "more share sessions than slots");
         }
-        let room = MAX_PARTITIONS - table.partitions;
+        let room = self.max_partitions - table.partitions;
         let session = table.sessions.get_mut(member).ok_or(ErrorCode::SHARE_SESSION_NOT_FOUND)?;
         if epoch == FINAL_EPOCH {
             return Ok(SessionPartitions::default());
@@ -144,7 +155,7 @@ impl ShareSessions {
         let all: Vec<TopicIdPartition> = session.order.values().copied().collect();
         assert_eq!(all.len(), session.places.len(), "a partition has no turn, or two");
         table.partitions = table.partitions - before + all.len();
-        assert!(table.partitions <= MAX_PARTITIONS, "too many partitions in share sessions");
+        assert!(table.partitions <= self.max_partitions, "too many partitions in share sessions");
         Ok(SessionPartitions { all, new })
     }
 
@@ -165,7 +176,7 @@ impl ShareSessions {
     pub fn extend(&self, request: &ShareFetchRequest, partitions: &[TopicIdPartition]) {
         let member = &ShareMember::of(request);
         let mut table = self.table.lock();
-        let capacity = MAX_PARTITIONS - table.partitions;
+        let capacity = self.max_partitions - table.partitions;
         let Some(session) = table.sessions.get_mut(member) else { return };
         let added = partitions.iter().take(capacity).filter(|it| session.add(**it)).count();
         table.partitions += added;
@@ -259,7 +270,7 @@ impl ShareSession {
 impl SessionTable {
     fn remove(&mut self, member: &ShareMember) -> Option<ShareSession> {
         let removed = self.sessions.remove(member);
-        self.partitions -= removed.as_ref().map_or(0, |session| session.places.len());
+        self.partitions -= removed.as_ref().map_or(0, |it| it.places.len() + member.weight());
         assert!(self.partitions == 0 || !self.sessions.is_empty(), "partitions without a session");
         removed
     }

@@ -16,8 +16,6 @@ use super::subscription::RequestedMetrics;
 use crate::time::MonotonicTime;
 
 pub const MAX_CLIENTS: usize = 16_384;
-/// The memory budget for the metrics of all clients.
-const MAX_REPORT_BYTES: usize = 64 << 20;
 /// The minimum time before an inactive client expires.
 const MIN_LIFETIME: Duration = Duration::from_secs(60);
 /// The number of push intervals after which an inactive client expires.
@@ -77,8 +75,15 @@ impl ClientTable {
         }
     }
 
-    /// Stores a client's metrics, replacing its earlier ones.
-    pub fn keep(&mut self, now: MonotonicTime, id: Uuid, mut report: ClientReport) {
+    /// Stores a client's metrics, replacing its earlier ones. Those of all clients stay within
+    /// `max_bytes`.
+    pub fn keep(
+        &mut self,
+        now: MonotonicTime,
+        id: Uuid,
+        mut report: ClientReport,
+        max_bytes: usize,
+    ) {
         let Some(client) = self.clients.get_mut(&id) else { return };
         if let Some((_, earlier)) = client.report.take() {
             self.report_bytes -= earlier.size_bytes();
@@ -86,7 +91,7 @@ impl ClientTable {
         }
         self.report_bytes += report.size_bytes();
         client.report = Some((now, Arc::new(report)));
-        while self.report_bytes > MAX_REPORT_BYTES && !self.clients.is_empty() {
+        while self.report_bytes > max_bytes && !self.clients.is_empty() {
             self.forget_oldest();
         }
     }
@@ -194,7 +199,7 @@ mod tests {
         let id = |number: usize| Uuid::from_u128(number as u128);
         for number in 0..MAX_CLIENTS {
             table.subscribe(at(1), id(number), &wanted).unwrap();
-            table.keep(at(1), id(number), report("a", PointKind::Gauge, 1.0));
+            table.keep(at(1), id(number), report("a", PointKind::Gauge, 1.0), usize::MAX);
         }
         assert!(table.subscribe(at(2), id(0), &wanted).is_err(), "it is known");
         table.subscribe(at(2), id(MAX_CLIENTS), &wanted).unwrap();
@@ -207,15 +212,26 @@ mod tests {
         assert_eq!(table.report_bytes, 0);
     }
 
+    #[test]
+    fn the_oldest_metrics_make_way_for_new_ones() {
+        let (mut table, one) = (ClientTable::default(), || report("a", PointKind::Gauge, 1.0));
+        let ids = [1, 2, 3].map(Uuid::from_u128);
+        for id in ids {
+            table.subscribe(at(1), id, &wanted()).unwrap();
+            table.keep(at(1), id, one(), 2 * one().size_bytes());
+        }
+        assert!(table.reports(at(1)).iter().map(|it| &it.0).eq(&ids[1..]));
+    }
+
     /// Deltas accumulate across pushes, and values that the client no longer reports are dropped.
     #[test]
     fn changes_are_summed_up() {
         let (mut table, wanted, id) = (ClientTable::default(), wanted(), Uuid::from_u128(1));
         table.subscribe(at(1), id, &wanted).unwrap();
-        table.keep(at(1), id, report("sum", PointKind::Delta, 2.0));
-        table.keep(at(2), id, report("sum", PointKind::Delta, 3.0));
-        table.keep(at(3), id, report("now", PointKind::Gauge, 1.0));
-        table.keep(at(4), id, report("then", PointKind::Gauge, 1.0));
+        table.keep(at(1), id, report("sum", PointKind::Delta, 2.0), usize::MAX);
+        table.keep(at(2), id, report("sum", PointKind::Delta, 3.0), usize::MAX);
+        table.keep(at(3), id, report("now", PointKind::Gauge, 1.0), usize::MAX);
+        table.keep(at(4), id, report("then", PointKind::Gauge, 1.0), usize::MAX);
         let known = table.reports(at(5)).remove(0);
         let metrics = known.2.figures.iter().map(|one| (one.name.as_str(), one.value));
         assert_eq!(metrics.collect::<Vec<_>>(), [("sum", 5.0), ("then", 1.0)]);

@@ -25,6 +25,8 @@ pub struct StateRow {
     pub unit: &'static str,
     /// Its part of `milena.client.state.max.bytes`, in 32nds.
     pub share: usize,
+    /// What happens to a client that would exceed it, for the manual.
+    pub at_limit: &'static str,
     /// How an operator makes it smaller, as a clause.
     pub remedy: &'static str,
 }
@@ -46,6 +48,7 @@ impl ClientState {
                 name: "idempotent producers",
                 unit: "A producer in a partition",
                 share: 8,
+                at_limit: "`NOT_ENOUGH_REPLICAS` for new producers",
                 remedy: "reuse producers, or lower `producer.id.expiration.ms`",
             },
             Self::Offsets => StateRow {
@@ -53,6 +56,7 @@ impl ClientState {
                 name: "groups and their offsets",
                 unit: "A group, or its offset in a partition",
                 share: 6,
+                at_limit: "`INVALID_COMMIT_OFFSET_SIZE` for new offsets",
                 remedy: "delete unused groups, or commit less metadata",
             },
             Self::Members => StateRow {
@@ -60,6 +64,7 @@ impl ClientState {
                 name: "group members",
                 unit: "A member with its subscription and assignment",
                 share: 4,
+                at_limit: "`GROUP_MAX_SIZE_REACHED` for new members",
                 remedy: "stop unused consumers",
             },
             Self::Transactions => StateRow {
@@ -67,6 +72,7 @@ impl ClientState {
                 name: "transactional ids",
                 unit: "A transactional id",
                 share: 3,
+                at_limit: "`THROTTLING_QUOTA_EXCEEDED` for new ids",
                 remedy: "reuse the ids, or lower `transactional.id.expiration.ms`",
             },
             Self::SharePartitions => StateRow {
@@ -74,6 +80,7 @@ impl ClientState {
                 name: "partitions of share groups",
                 unit: "A share group in a partition",
                 share: 3,
+                at_limit: "`GROUP_MAX_SIZE_REACHED` for a new topic",
                 remedy: "delete unused share groups",
             },
             Self::Metadata => StateRow {
@@ -81,6 +88,7 @@ impl ClientState {
                 name: "topics and other metadata",
                 unit: "A topic, partition, setting, ACL, user, quota or token",
                 share: 8,
+                at_limit: "`POLICY_VIOLATION` for the whole request",
                 remedy: "delete unused topics, settings, ACLs or users",
             },
         }

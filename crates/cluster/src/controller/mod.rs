@@ -23,6 +23,7 @@ pub mod isr;
 pub mod ledger;
 mod machine;
 mod maintenance;
+pub mod memory;
 pub mod mirror;
 pub mod missing_directory;
 mod mutation_quota;

@@ -204,6 +204,18 @@ impl MetadataImage {
         record: &MetadataRecord,
         changes: &mut MetadataChanges,
     ) -> Result<(), ReplayError> {
+        let before = self.footprint(record);
+        self.change_entries(record, changes)?;
+        let after = self.footprint(record);
+        self.usage.replace(&before, &after);
+        Ok(())
+    }
+
+    fn change_entries(
+        &mut self,
+        record: &MetadataRecord,
+        changes: &mut MetadataChanges,
+    ) -> Result<(), ReplayError> {
         match record {
             MetadataRecord::Topic(record) => self.create_topic(record, changes)?,
             MetadataRecord::RemoveTopic(record) => self.remove_topic(record.topic_id, changes)?,

@@ -16,6 +16,7 @@ use milena_protocol::metadata_record::{
     RegisterControllerRecord, UserScramCredentialRecord,
 };
 
+use super::usage::MetadataUsage;
 use crate::authorization::AclIndex;
 
 /// The feature that enables Milena's own changes to the meaning of stored or exchanged data.
@@ -119,6 +120,7 @@ pub struct MetadataImage {
     pub(super) tokens: SortedMap<Text, Arc<DelegationTokenRecord>>,
     /// The records of a metadata transaction that has not ended (KIP-868).
     pub(super) transaction: Option<Arc<Vec<MetadataRecord>>>,
+    pub(super) usage: MetadataUsage,
 }
 
 impl Default for MetadataImage {
@@ -138,6 +140,7 @@ impl Default for MetadataImage {
             credentials: SortedMap::default(),
             tokens: SortedMap::default(),
             transaction: None,
+            usage: MetadataUsage::default(),
         }
     }
 }
@@ -156,6 +159,11 @@ impl MetadataImage {
     /// Whether a metadata transaction is open. A snapshot must not end inside one.
     pub fn is_in_transaction(&self) -> bool {
         self.transaction.is_some()
+    }
+
+    /// The memory that the replayed records take.
+    pub fn usage(&self) -> &MetadataUsage {
+        &self.usage
     }
 
     /// All topics, ordered by name.

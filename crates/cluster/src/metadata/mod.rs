@@ -2,6 +2,7 @@
 
 pub mod batch;
 pub mod delta;
+mod footprint;
 pub(crate) mod growth;
 pub mod image;
 pub mod private;
@@ -9,3 +10,4 @@ pub mod removals;
 pub mod reporter;
 pub mod snapshot;
 pub mod topic_names;
+pub mod usage;

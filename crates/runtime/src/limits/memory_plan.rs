@@ -1,13 +1,13 @@
 //! Divides a node's memory among everything that can take much of it.
 //!
-//! The budgets fit even with every feature at its limit, and leave a sixth without tiering and
-//! mirrors. The rest is for the program and the page cache. A node that serves ZooKeeper clients
+//! The budgets fit even if all are at their limits, except those of either tiering and mirrors, or
+//! of sessions, schemas and telemetry. The rest is for the program and the page cache. A node that serves ZooKeeper clients
 //! derives the other parts from half of its memory, to leave room for the tree.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use milena_cluster::configs::broker_keys;
+use milena_cluster::configs::{ConfigResolver, broker_keys};
 
 use crate::system::platform::memory;
 
@@ -58,8 +58,18 @@ pub enum MemoryPart {
     TierObject,
     /// The indexes of blocked and scheduled records.
     QueueIndexes,
-    /// Parsed schemas.
+    /// One cache of parsed schemas: for validation, for the registry's lookups, or for HTTP.
     SchemaCache,
+    /// The registered schemas. Only the registry's leader applies this limit, and only to growth.
+    Schemas,
+    /// The topics and partitions of fetch sessions.
+    FetchSessions,
+    /// The partitions of share sessions.
+    ShareSessions,
+    /// The latest metrics of clients. Each of their two queues takes a quarter of that on top.
+    ClientMetrics,
+    /// Denials and failed authentications that wait for the audit topic.
+    AuditEvents,
     /// All rows of `milena_cluster::client_state`, which divides it.
     ClientState,
     /// Responses and events that ZooKeeper clients have not read.
@@ -87,7 +97,7 @@ impl MemoryPart {
             Self::Requests | Self::ZooKeeperTree => (32, 1024),
             Self::LargestRequest => (64, 100),
             Self::Logins => (2, 16),
-            Self::Responses => (16, 512),
+            Self::Responses | Self::Schemas => (16, 512),
             Self::NodeResponses => (8, 512),
             Self::Sockets => (24, usize::MAX),
             Self::SocketBacklog => (16, usize::MAX),
@@ -101,6 +111,10 @@ impl MemoryPart {
             Self::TierObject => (8, 64),
             Self::QueueIndexes => (6, 512),
             Self::SchemaCache => (2, 64),
+            Self::FetchSessions => (4, 100),
+            Self::ShareSessions => (2, 20),
+            Self::ClientMetrics => (4, 64),
+            Self::AuditEvents => (4, 32),
             Self::ZooKeeperResponses => (8, 256),
         };
         (node_bytes.max(MIN_PLANNED_BYTES) / WHOLE * share).min(max_mib.saturating_mul(1 << 20))
@@ -130,6 +144,7 @@ pub fn lowered_defaults(
         (broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE.name(), MemoryPart::Compaction),
         (broker_keys::REPLICA_FETCH_RESPONSE_MAX_BYTES.name(), MemoryPart::ReplicaFetch),
         (broker_keys::MILENA_TIER_CACHE_BYTES.name(), MemoryPart::TierCache),
+        (broker_keys::MILENA_SCHEMA_REGISTRY_MAX_BYTES.name(), MemoryPart::Schemas),
         (broker_keys::MILENA_ZOOKEEPER_MAX_TREE_BYTES.name(), MemoryPart::ZooKeeperTree),
         (broker_keys::MILENA_ZOOKEEPER_MAX_WATCH_BYTES.name(), MemoryPart::ZooKeeperWatches),
     ];
@@ -137,6 +152,12 @@ pub fn lowered_defaults(
         let bytes = part.planned_bytes(node_bytes, has_zookeeper);
         (bytes < part.bytes_of(usize::MAX)).then_some((name, bytes))
     })
+}
+
+/// `milena.client.state.max.bytes`, where zero and negative values leave the limit to Milena.
+pub fn client_state_bytes(resolver: &ConfigResolver<'_>) -> usize {
+    let bytes = usize::try_from(resolver.broker(broker_keys::MILENA_CLIENT_STATE_MAX_BYTES));
+    bytes.ok().filter(|bytes| *bytes > 0).unwrap_or_else(|| MemoryPart::ClientState.bytes())
 }
 
 /// Returns how many arenas the allocator may have.
@@ -188,6 +209,10 @@ impl SocketLimits {
 
 #[cfg(test)]
 mod tests {
+    use std::fmt::Write as _;
+
+    use milena_cluster::client_state::ClientState;
+
     use super::*;
 
     /// The sum on a node with two listeners, four fetchers and two mirror lanes.
@@ -224,6 +249,42 @@ mod tests {
     }
 
     #[test]
+    fn sessions_schemas_and_telemetry_fit_in_place_of_tiering_and_mirrors() {
+        use MemoryPart as Part;
+        for bytes in [128 << 20, 256 << 20, 2 << 30] {
+            let sum = |parts: &[Part]| parts.iter().map(|it| it.bytes_of(bytes)).sum::<usize>();
+            let tiering = sum(&[Part::TierCache, Part::TierObject, Part::Compaction]);
+            let sessions = sum(&[Part::FetchSessions, Part::ShareSessions]);
+            let schemas = sum(&[Part::Schemas, Part::SchemaCache, Part::SchemaCache]);
+            let telemetry = sum(&[Part::ClientMetrics]) / 2 * 3 + sum(&[Part::AuditEvents]);
+            assert!(sessions + schemas + telemetry <= tiering + 2 * sum(&[Part::MirrorFetch]));
+        }
+    }
+
+    #[test]
+    fn the_table_of_client_state_is_fresh() {
+        let head =
+            "| `state` | Unit | Share | With 256 MiB | With 2 GiB | At the limit | To free it |\n";
+        let mut table = format!("{head}{}|\n", "| --- ".repeat(7));
+        for state in ClientState::ALL {
+            let mib = |node| state.limit_bytes(MemoryPart::ClientState.bytes_of(node)) >> 20;
+            let (row, small, large) = (state.row(), mib(256 << 20), mib(2 << 30));
+            let sizes = format!("{}/32 | {small} MiB | {large} MiB", row.share);
+            let (label, unit, at_limit, remedy) = (row.label, row.unit, row.at_limit, row.remedy);
+            writeln!(table, "| `{label}` | {unit} | {sizes} | {at_limit} | {remedy} |").unwrap();
+        }
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/memory.md");
+        let written = std::fs::read_to_string(path).unwrap();
+        let (before, rest) = written.split_once(head).expect("the table's head");
+        let page = format!("{before}{table}\n{}", rest.split_once("\n\n").unwrap().1);
+        if std::env::var_os("UPDATE").is_some() {
+            std::fs::write(path, page).unwrap();
+        } else {
+            assert!(written == page, "docs/reference/memory.md is stale: run with UPDATE=1");
+        }
+    }
+
+    #[test]
     fn the_zookeeper_tree_fits_beside_the_buffers() {
         for bytes in [256 << 20, 2 << 30, 8 << 30] {
             // A backup takes two more copies.
@@ -238,6 +299,7 @@ mod tests {
         assert_eq!(lowered_defaults(8 << 30, false).count(), 0);
         let lowered: Vec<_> = lowered_defaults(256 << 20, false).collect();
         assert!(lowered.contains(&("queued.max.request.bytes", 32 << 20)));
+        assert!(lowered.contains(&("milena.schema.registry.max.bytes", 16 << 20)));
         assert!(lowered.contains(&("socket.request.max.bytes", 64 << 20)));
     }
 

@@ -104,7 +104,20 @@ impl StateBudget {
     /// # Errors
     /// When the state is at its limit, or near it and this origin has caused much of it.
     pub fn admit(&self, origin: &Origin<'_>, bytes: usize) -> Result<(), StateRefusal> {
-        let (name, level) = (origin.to_string(), self.level());
+        self.admit_at(self.level(), origin, bytes)
+    }
+
+    /// As [`Self::admit`], for state that this node decides on and another one may have to hold.
+    ///
+    /// # Errors
+    /// As [`Self::admit`].
+    pub fn admit_at(
+        &self,
+        level: StateLevel,
+        origin: &Origin<'_>,
+        bytes: usize,
+    ) -> Result<(), StateRefusal> {
+        let name = origin.to_string();
         let admitted = self.ledger.lock().admit(level, &name, bytes);
         admitted.map_err(|shortage| {
             self.rejections.fetch_add(1, Relaxed);

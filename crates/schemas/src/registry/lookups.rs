@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use super::access::Access;
 use super::state::Registry;
 use super::version::Version;
-use crate::lookup::{FoundSchema, Lookup, MAX_CACHE_BYTES, SchemaQuery};
+use crate::lookup::{FoundSchema, Lookup, SchemaQuery, cache_limit_bytes};
 use crate::payload::SchemaId;
 use crate::sources::SchemaSources;
 use crate::stored::choice::{Candidate, choose};
@@ -69,7 +69,7 @@ impl Registry {
         let collected = self.add_sources(root.text(), &mut sources);
         let lookup = Lookup::Found(FoundSchema::parse(key.clone(), &sources, collected));
         let mut parsed = lock();
-        if parsed.bytes > MAX_CACHE_BYTES {
+        if parsed.bytes > cache_limit_bytes() {
             *parsed = Parsed::default();
         }
         parsed.bytes += lookup.bytes();

@@ -6,5 +6,6 @@ mod controller;
 mod expressions;
 mod groups;
 mod http;
+mod metadata;
 mod records;
 mod repeats;

@@ -13,11 +13,13 @@ use std::time::{Duration, Instant};
 
 use milena_protocol::api::fetch::{FetchForgottenTopic, FetchTopic};
 use milena_protocol::error_code::ErrorCode;
+use milena_runtime::limits::memory_plan::MemoryPart;
 use milena_runtime::security::Requester;
 use parking_lot::Mutex;
 
 use super::partition::Partition;
 pub use session::{FetchAccess, FetchSession, PartitionUpdate};
+use session::{SLOT_BYTES, TOPIC_BYTES};
 pub use slot::{
     FetchInterest, FetchSlot, FetchTopicKey, PartitionFetchParams, SentOffsets, SlotId,
 };
@@ -27,9 +29,6 @@ mod slot;
 
 /// A session that is idle for this long may be dropped for a new one.
 const EVICT_AFTER: Duration = Duration::from_secs(120);
-/// Upper bound on the partitions of all sessions together: some 30 MB, or 100 if each has a topic
-/// of its own.
-const MAX_PARTITIONS: usize = 200_000;
 /// Fetches find their sessions under this many different locks.
 const SHARDS: usize = 32;
 
@@ -97,6 +96,8 @@ impl Drop for UnansweredFetch<'_> {
 #[derive(Debug)]
 pub struct FetchSessionCache {
     slots: usize,
+    /// The limit of [`CacheUsage::bytes`].
+    max_bytes: usize,
     /// Locked before a shard, and held whenever a session is added, removed or resized.
     usage: Mutex<CacheUsage>,
     shards: Box<[Shard; SHARDS]>,
@@ -109,8 +110,8 @@ struct Shard(Mutex<BTreeMap<i32, CachedFetchSession>>);
 #[derive(Debug, Default)]
 struct CacheUsage {
     sessions: usize,
-    /// The partitions of all sessions together.
-    partitions: usize,
+    /// The memory of all sessions together.
+    bytes: usize,
     last_id: i32,
 }
 
@@ -123,14 +124,15 @@ struct CachedFetchSession {
     by_id: bool,
     next_epoch: i32,
     used_at: Instant,
-    /// Its share of [`CacheUsage::partitions`].
-    partitions: usize,
+    /// Its share of [`CacheUsage::bytes`].
+    bytes: usize,
 }
 
 impl FetchSessionCache {
     /// Creates a cache for up to `slots` sessions.
     pub fn new(slots: usize) -> Self {
-        Self { slots, usage: Mutex::default(), shards: Box::default() }
+        let max_bytes = MemoryPart::FetchSessions.bytes();
+        Self { slots, max_bytes, usage: Mutex::default(), shards: Box::default() }
     }
 
     /// How many sessions there are.
@@ -183,11 +185,12 @@ impl FetchSessionCache {
         if requested.id != 0 {
             self.close(requested.id);
         }
-        let count = wanted.iter().map(|topic| topic.partitions.len()).sum();
+        let count: usize = wanted.iter().map(|topic| topic.partitions.len()).sum();
         let capacity = if merges_repeats { 0 } else { count };
         let mut session = Box::new(FetchSession::new(by_id, access, capacity, now));
         if requested.epoch == 0 && count > 0 {
-            session.id = self.reserve(by_id, count, now).unwrap_or(0);
+            let topic_bytes: usize = wanted.iter().map(|it| TOPIC_BYTES + it.topic.len()).sum();
+            session.id = self.reserve(by_id, count * SLOT_BYTES + topic_bytes, now).unwrap_or(0);
             session.set_access(requested.requester, access);
         }
         for topic in wanted {
@@ -200,21 +203,21 @@ impl FetchSessionCache {
     }
 
     /// Adds the entry of a new session and returns its id, unless the cache is full.
-    fn reserve(&self, by_id: bool, partitions: usize, now: Instant) -> Option<i32> {
+    fn reserve(&self, by_id: bool, bytes: usize, now: Instant) -> Option<i32> {
         let mut usage = self.usage.lock();
-        if !self.has_capacity(&mut usage, partitions, now) {
+        if !self.has_capacity(&mut usage, bytes, now) {
             return None;
         }
         let id = self.fresh_id(&mut usage);
         usage.sessions += 1;
-        usage.partitions += partitions;
+        usage.bytes += bytes;
         let cached = CachedFetchSession {
             session: None,
             may_hold_retired: false,
             by_id,
             next_epoch: 1,
             used_at: now,
-            partitions,
+            bytes,
         };
         let replaced = self.shard(id).lock().insert(id, cached);
         assert!(replaced.is_none(), "two sessions have one id");
@@ -237,7 +240,7 @@ impl FetchSessionCache {
         let mut session = session.ok_or(ErrorCode::INVALID_FETCH_SESSION_EPOCH)?;
         entry.next_epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
         entry.used_at = now;
-        let counted = entry.partitions;
+        let counted = entry.bytes;
         drop(shard);
         session.is_incremental = true;
         session.set_access(requested.requester, requested.access);
@@ -249,7 +252,7 @@ impl FetchSessionCache {
         if session.partition_count() == 0 {
             self.close(id);
             session.id = 0;
-        } else if session.slot_count() != counted && !self.resize(id, session.slot_count()) {
+        } else if session.size_bytes() != counted && !self.resize(id, session.size_bytes()) {
             // The client continues without a session.
             self.close(id);
             return Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
@@ -257,9 +260,9 @@ impl FetchSessionCache {
         Ok(session)
     }
 
-    fn has_capacity(&self, usage: &mut CacheUsage, partitions: usize, now: Instant) -> bool {
+    fn has_capacity(&self, usage: &mut CacheUsage, bytes: usize, now: Instant) -> bool {
         let fits = |usage: &CacheUsage| {
-            usage.sessions < self.slots && usage.partitions + partitions <= MAX_PARTITIONS
+            usage.sessions < self.slots && usage.bytes + bytes <= self.max_bytes
         };
         if fits(usage) {
             return true;
@@ -277,21 +280,21 @@ impl FetchSessionCache {
 
     fn remove(&self, usage: &mut CacheUsage, id: i32) -> Option<CachedFetchSession> {
         let entry = self.shard(id).lock().remove(&id)?;
-        assert!(usage.sessions > 0 && usage.partitions >= entry.partitions, "an uncounted session");
+        assert!(usage.sessions > 0 && usage.bytes >= entry.bytes, "an uncounted session");
         usage.sessions -= 1;
-        usage.partitions -= entry.partitions;
-        assert!(usage.sessions > 0 || usage.partitions == 0, "partitions without a session");
+        usage.bytes -= entry.bytes;
+        assert!(usage.sessions > 0 || usage.bytes == 0, "memory without a session");
         Some(entry)
     }
 
     /// Updates the size of a session. False if all of them together are too large.
-    fn resize(&self, id: i32, partitions: usize) -> bool {
+    fn resize(&self, id: i32, bytes: usize) -> bool {
         let mut usage = self.usage.lock();
         if let Some(entry) = self.shard(id).lock().get_mut(&id) {
-            usage.partitions = usage.partitions - entry.partitions + partitions;
-            entry.partitions = partitions;
+            usage.bytes = usage.bytes - entry.bytes + bytes;
+            entry.bytes = bytes;
         }
-        usage.partitions <= MAX_PARTITIONS
+        usage.bytes <= self.max_bytes
     }
 
     fn fresh_id(&self, usage: &mut CacheUsage) -> i32 {

@@ -37,6 +37,10 @@ pub(super) const OFFSETS_DELAY: Duration = Duration::from_millis(200);
 const MAX_DUE: usize = 128;
 /// A session may keep this many free slots for later partitions.
 const KEPT_FREE_SLOTS: usize = 256;
+/// A slot with its entries in the index and the lists.
+pub(super) const SLOT_BYTES: usize = size_of::<FetchSlot>() + 48;
+/// A topic with its key and the first node of its index, without its name.
+pub(super) const TOPIC_BYTES: usize = 320;
 
 /// What decides, besides the requester, which partitions a fetch may read and how it watches them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +77,8 @@ pub struct FetchSession {
     free_slots: Vec<SlotId>,
     /// Ordered, so that no choice of keys makes a lookup slow.
     topics: BTreeMap<Arc<FetchTopicKey>, TopicSlots>,
+    /// The memory of `topics`.
+    topic_bytes: usize,
     next_turn: u64,
     /// Each slot that is not idle, once. Until [`Self::remove_idle`], also those that just became
     /// idle.
@@ -90,6 +96,13 @@ pub struct FetchSession {
 struct TopicSlots {
     key: Arc<FetchTopicKey>,
     by_index: BTreeMap<PartitionIndex, SlotId>,
+}
+
+fn topic_bytes(key: &FetchTopicKey) -> usize {
+    match key {
+        FetchTopicKey::Name(name) => TOPIC_BYTES + name.len(),
+        FetchTopicKey::Id(_) => TOPIC_BYTES,
+    }
 }
 
 #[inline]
@@ -242,6 +255,7 @@ impl FetchSession {
             slots: Vec::with_capacity(capacity),
             free_slots: Vec::new(),
             topics: BTreeMap::new(),
+            topic_bytes: 0,
             next_turn: 0,
             active: Vec::with_capacity(capacity),
             signals: SlotSignals::default(),
@@ -252,9 +266,9 @@ impl FetchSession {
         }
     }
 
-    /// The number of partitions that the session holds memory for.
-    pub(super) fn slot_count(&self) -> usize {
-        self.slots.len()
+    /// The memory of its topics and partitions.
+    pub(super) fn size_bytes(&self) -> usize {
+        self.slots.len() * SLOT_BYTES + self.topic_bytes
     }
 
     /// Releases all partitions, unless they were resolved with the same permissions. Any client can
@@ -294,6 +308,7 @@ impl FetchSession {
             Some(known) => known,
             None if topic.partitions.is_empty() => return,
             None => {
+                self.topic_bytes += topic_bytes(&key);
                 let key = key.detach();
                 let entry = self.topics.entry(Arc::clone(&key));
                 entry.or_insert(TopicSlots { key, by_index: BTreeMap::new() })
@@ -332,6 +347,7 @@ impl FetchSession {
             }
             if known.by_index.is_empty() {
                 self.topics.remove(&key);
+                self.topic_bytes -= topic_bytes(&key);
             }
         }
         for list in [&mut self.active, &mut self.deferred, &mut self.due] {

@@ -92,11 +92,25 @@ fn with_records(high_watermark: i64) -> PartitionUpdate {
 /// A client must not be able to exhaust memory with partitions, which need not even exist.
 #[test]
 fn all_sessions_together_have_a_bound_of_partitions() {
-    let (sessions, half) = (FetchSessionCache::new(10), MAX_PARTITIONS as i32 / 2);
-    assert_eq!([half, half, 1].map(|count| open(&sessions, count)), [1, 2, 0]);
+    let max_bytes = 2 * (100 * SLOT_BYTES + TOPIC_BYTES + "t".len());
+    let sessions = FetchSessionCache { max_bytes, ..FetchSessionCache::new(10) };
+    assert_eq!([100, 100, 1].map(|count| open(&sessions, count)), [1, 2, 0]);
     let grown = id_for(&sessions, requested(1, 1, [-1]));
     assert_eq!(grown, Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND));
     assert_ne!(open(&sessions, 1), 0);
+}
+
+#[test]
+fn the_names_of_topics_count_towards_the_bound() {
+    let sessions = FetchSessionCache { max_bytes: 20_000, ..FetchSessionCache::new(10) };
+    let with_long_name = |id, epoch| {
+        let mut request = requested(id, epoch, [0]);
+        request.wanted[0].topic = "n".repeat(30_000).into();
+        id_for(&sessions, request)
+    };
+    assert_eq!(with_long_name(0, 0), Ok(0));
+    let grown = with_long_name(open(&sessions, 1), 1);
+    assert_eq!(grown, Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND));
 }
 
 #[test]
@@ -105,7 +119,7 @@ fn a_session_releases_the_memory_of_many_forgotten_partitions() {
     let id = open(&sessions, 1_000);
     id_for(&sessions, Request { forgotten: forgotten(2..1_000), ..requested(id, 1, []) }).unwrap();
     assert_eq!(fetch(&sessions, requested(id, 2, [7]), Instant::now(), active), Ok(vec![0, 1, 7]));
-    assert_eq!(sessions.usage.lock().partitions, 3);
+    assert_eq!(sessions.usage.lock().bytes, 3 * SLOT_BYTES + TOPIC_BYTES + "t".len());
 }
 
 /// A wrong id or epoch must not give access to another client's session.

@@ -31,6 +31,8 @@ use limiter::{EventLimiter, EventSource, Summary, Verdict};
 const MAX_WAITING: usize = 10_000;
 /// The part of the queue that only changes may use, so that a flood of denials displaces none.
 const RESERVED_FOR_CHANGES: usize = 2_000;
+/// The most memory of an event other than a change, whose texts are truncated.
+const MAX_EVENT_BYTES: usize = 4 << 10;
 /// How often suppressed events are summarized.
 const SUMMARY_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -57,6 +59,8 @@ struct AuditJournal {
 #[derive(Debug)]
 struct AuditQueue {
     sender: mpsc::Sender<AuditEvent>,
+    /// From this many waiting events on, only changes are queued.
+    max_others: usize,
     /// None once the task has it.
     receiver: Mutex<Option<mpsc::Receiver<AuditEvent>>>,
 }
@@ -67,10 +71,12 @@ impl AuditLog {
         Self(Arc::new(AuditJournal { metrics: Some(metrics), ..Default::default() }))
     }
 
-    /// A log whose events are also kept for [`AuditLog::take_events`].
-    pub fn with_queue(metrics: Metrics) -> Self {
+    /// A log whose events are also kept for [`AuditLog::take_events`]. Those other than changes
+    /// take at most `max_bytes`.
+    pub fn with_queue(metrics: Metrics, max_bytes: usize) -> Self {
         let (sender, receiver) = mpsc::channel(MAX_WAITING);
-        let queue = Some(AuditQueue { sender, receiver: Mutex::new(Some(receiver)) });
+        let max_others = (max_bytes / MAX_EVENT_BYTES).min(MAX_WAITING - RESERVED_FOR_CHANGES);
+        let queue = Some(AuditQueue { sender, max_others, receiver: Mutex::new(Some(receiver)) });
         Self(Arc::new(AuditJournal { queue, metrics: Some(metrics), ..Default::default() }))
     }
 
@@ -200,7 +206,7 @@ impl AuditLog {
             export.push(event.to_log_record(), priority);
         }
         let (Some(queue), Some(metrics)) = (&self.0.queue, &self.0.metrics) else { return };
-        let has_capacity = is_change || queue.sender.capacity() > RESERVED_FOR_CHANGES;
+        let has_capacity = is_change || MAX_WAITING - queue.sender.capacity() < queue.max_others;
         if !has_capacity || queue.sender.try_send(event).is_err() {
             metrics.audit_events_lost(1);
         }

@@ -204,7 +204,7 @@ fn a_collector_gets_the_fields_of_the_topic_escaped() {
 #[test]
 fn events_beyond_the_queue_are_counted() {
     let metrics = Metrics::new();
-    let audit = AuditLog::with_queue(metrics.clone());
+    let audit = AuditLog::with_queue(metrics.clone(), usize::MAX);
     let requester = Requester::anonymous(Ipv4Addr::LOCALHOST.into());
     let origin = RequestOrigin { requester: &requester, api: ApiKey::DeleteTopics.into() };
     for _ in 0..MAX_WAITING + 2 {

@@ -4,15 +4,13 @@
 //! counted.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use milena_protocol::ids::Uuid;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-/// The maximum number of queued bytes.
-const MAX_WAITING_BYTES: usize = 16 << 20;
 
 /// The metrics of one message, in OpenTelemetry's binary form, with what the broker knows of the
 /// client.
@@ -25,8 +23,8 @@ pub struct PushedMetrics {
 /// Metrics that wait for one destination.
 #[derive(Debug, Default)]
 pub struct MetricsOutbox {
-    /// Whether a task consumes the queue.
-    is_open: AtomicBool,
+    /// The limit of the queue, once a task consumes it.
+    max_bytes: OnceLock<usize>,
     waiting: Mutex<(VecDeque<PushedMetrics>, usize)>,
     came: Notify,
     lost: AtomicU64,
@@ -34,22 +32,20 @@ pub struct MetricsOutbox {
 
 impl MetricsOutbox {
     /// Starts queueing, for a task that will consume the metrics.
-    pub fn open(&self) {
-        self.is_open.store(true, Ordering::Release);
+    pub fn open(&self, max_bytes: usize) {
+        let _ = self.max_bytes.set(max_bytes);
     }
 
     /// Whether metrics are collected.
     pub fn is_open(&self) -> bool {
-        self.is_open.load(Ordering::Acquire)
+        self.max_bytes.get().is_some()
     }
 
     /// Queues metrics, if the outbox is open and not full.
     pub fn put(&self, metrics: &PushedMetrics) {
-        if !self.is_open() {
-            return;
-        }
+        let Some(max_bytes) = self.max_bytes.get() else { return };
         let (queue, bytes) = &mut *self.waiting.lock();
-        if *bytes + metrics.data.len() > MAX_WAITING_BYTES {
+        if *bytes + metrics.data.len() > *max_bytes {
             self.lose(1);
             return;
         }
@@ -105,14 +101,13 @@ mod tests {
     #[tokio::test]
     async fn what_waits_has_a_limit() {
         let outbox = MetricsOutbox::default();
-        let message =
-            PushedMetrics { client: Uuid::ZERO, data: vec![0; MAX_WAITING_BYTES / 4].into() };
+        let message = PushedMetrics { client: Uuid::ZERO, data: vec![0; 100].into() };
         outbox.put(&message);
-        outbox.open();
+        outbox.open(400);
         (0..6).for_each(|_| outbox.put(&message));
         assert_eq!(outbox.lost(), 2);
         assert_eq!(outbox.take(1).await.len(), 1, "one in any case");
-        assert_eq!(outbox.take(MAX_WAITING_BYTES / 2).await.len(), 2);
+        assert_eq!(outbox.take(200).await.len(), 2);
         outbox.put(&message);
         assert_eq!((outbox.take(usize::MAX).await.len(), outbox.lost()), (2, 2));
     }

@@ -1,7 +1,7 @@
 //! Receives client metrics.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -24,6 +24,7 @@ pub struct ClientMetrics {
     clock: SteadyClock,
     subscriptions: ArcSwap<Subscriptions>,
     table: Mutex<ClientTable>,
+    max_bytes: OnceLock<usize>,
     /// For a collector of OpenTelemetry.
     pub for_collector: MetricsOutbox,
     pub for_topic: MetricsOutbox,
@@ -32,6 +33,11 @@ pub struct ClientMetrics {
 }
 
 impl ClientMetrics {
+    /// Limits the memory of the clients' latest metrics. Only the first call has an effect.
+    pub fn limit(&self, max_bytes: usize) {
+        let _ = self.max_bytes.set(max_bytes);
+    }
+
     /// Applies the subscriptions in an image.
     pub fn follow(&self, image: &MetadataImage) {
         self.subscriptions.store(Arc::new(Subscriptions::of(image)));
@@ -64,7 +70,8 @@ impl ClientMetrics {
 
     pub fn keep(&self, id: Uuid, report: ClientReport) {
         self.taken.fetch_add(1, Ordering::Relaxed);
-        self.table.lock().keep(self.clock.now(), id, report);
+        let max_bytes = self.max_bytes.get().copied().unwrap_or(usize::MAX);
+        self.table.lock().keep(self.clock.now(), id, report, max_bytes);
     }
 
     /// Records that a client's metrics could not be decoded.
