@@ -18,6 +18,12 @@ use super::options::ConsumerOptions;
 use super::place::{Ends, Key};
 use crate::offsets::Isolation;
 
+/// Empty records and headers take twenty times more memory than they have bytes. Those of a
+/// compressed batch may take this multiple of `max_batch_bytes`.
+const MAX_OVERHEAD: usize = 4;
+const HEADER_BYTES: usize = size_of::<(String, Option<Bytes>)>();
+const TOO_MANY: &str = "it has too many records or headers for max_batch_bytes";
+
 /// Where a record's timestamp comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimestampKind {
@@ -87,21 +93,22 @@ pub(super) struct FetchedPartition {
     pub transactional: Vec<Range<Offset>>,
 }
 
-/// Like [`read`], for a caller that tracks its position itself.
+/// Like [`read`], for a caller that takes an offset without a record for a gap.
 ///
 /// # Errors
-/// As [`read`].
+/// If any batch is unreadable.
 pub(crate) fn read_records(
     key: &Key,
     from: Offset,
     response: &FetchPartitionResponse,
     options: &ConsumerOptions,
 ) -> Result<Vec<ConsumedRecord>, String> {
-    read(key, from, response, options).map(|read| read.records)
+    read_batches(key, from, response, options, true).map(|read| read.records)
 }
 
 /// Decodes the records from offset `from` on. Records before an unreadable batch are returned
-/// first; the next fetch starts at that batch and returns the error.
+/// first; the next fetch starts at that batch and returns the error. It also leaves batches to the
+/// next fetch once it has decompressed `max_batch_bytes`.
 ///
 /// # Errors
 /// If the first batch is unreadable: its offset and what is wrong.
@@ -111,17 +118,27 @@ pub(super) fn read(
     response: &FetchPartitionResponse,
     options: &ConsumerOptions,
 ) -> Result<FetchedPartition, String> {
+    read_batches(key, from, response, options, false)
+}
+
+fn read_batches(
+    key: &Key,
+    from: Offset,
+    response: &FetchPartitionResponse,
+    options: &ConsumerOptions,
+    needs_all: bool,
+) -> Result<FetchedPartition, String> {
     let bytes = response.records.as_ref().map(|records| records.0.clone()).unwrap_or_default();
     let mut aborted = AbortedProducers::new(response, options.isolation);
     let records = Vec::with_capacity(expected_records(&bytes));
-    let mut reading = RecordCollector { key, from, options, records };
+    let mut reading = RecordCollector { key, from, options, records, decompressed_bytes: 0 };
     let (mut next, mut last_epoch, mut transactional) = (from, None, Vec::new());
     let mut batches = Batches::new(&bytes);
     for batch in batches.by_ref() {
         let records = reading.records.len();
         if let Err(why) = reading.add_verified_batch(&bytes, &batch, &mut aborted) {
             reading.records.truncate(records);
-            if next == from {
+            if next == from || needs_all {
                 return Err(format!("the batch at offset {}: {why}", batch.base_offset()));
             }
             break;
@@ -131,6 +148,9 @@ pub(super) fn read(
         }
         next = next.max(batch.next_offset());
         last_epoch = Some(batch.leader_epoch());
+        if reading.decompressed_bytes > options.max_batch_bytes && next > from && !needs_all {
+            break;
+        }
     }
     if next == from
         && let Some(why) = no_batch(batches.tail())
@@ -178,6 +198,8 @@ struct RecordCollector<'a> {
     from: Offset,
     options: &'a ConsumerOptions,
     records: Vec<ConsumedRecord>,
+    /// The memory that the records of compressed batches take.
+    decompressed_bytes: usize,
 }
 
 impl RecordCollector<'_> {
@@ -198,6 +220,7 @@ impl RecordCollector<'_> {
     /// decompressed bytes.
     fn add_batch(&mut self, response: &Bytes, batch: &Batch<'_>) -> Result<(), String> {
         let codec = batch.attributes().codec().ok_or("it has an unknown codec")?;
+        let mut max_headers = usize::MAX;
         let plain = if codec == Compression::None {
             response.slice_ref(batch.records_bytes())
         } else {
@@ -205,6 +228,11 @@ impl RecordCollector<'_> {
             let limit = self.options.max_batch_bytes;
             decompress(codec, batch.records_bytes(), limit, &mut out)
                 .map_err(|error| error.to_string())?;
+            let count = usize::try_from(batch.record_count()).unwrap_or(0);
+            let record_bytes = count.saturating_mul(size_of::<ConsumedRecord>());
+            let left = limit.saturating_mul(MAX_OVERHEAD).checked_sub(record_bytes);
+            max_headers = left.ok_or(TOO_MANY)? / HEADER_BYTES;
+            self.decompressed_bytes += out.len() + record_bytes;
             Bytes::from(out)
         };
         let appended = batch.attributes().timestamp_type() == TimestampType::LogAppendTime;
@@ -218,6 +246,11 @@ impl RecordCollector<'_> {
             let mut headers = Vec::new();
             // Most records have none, and the iterator is not inlined.
             if record.header_count() > 0 {
+                let count = record.header_count() as usize;
+                max_headers = max_headers.checked_sub(count).ok_or(TOO_MANY)?;
+                if codec != Compression::None {
+                    self.decompressed_bytes += count * HEADER_BYTES;
+                }
                 for header in record.headers() {
                     let (name, value) = header.map_err(|error| error.to_string())?;
                     headers.push((name.into_owned(), share(value)));
@@ -397,6 +430,35 @@ mod tests {
                 read(&key, Offset(1), &behind, &options).expect("the first batch is complete");
             assert_eq!((fetched.records.len(), fetched.next), (1, Offset(2)));
         }
+    }
+
+    fn zeros(base: i64, records: usize, value_bytes: usize) -> Bytes {
+        let (base_offset, compression) = (Offset(base), Compression::Zstd);
+        let mut builder =
+            BatchBuilder::new(BatchOptions { base_offset, compression, ..Default::default() });
+        for _ in 0..records {
+            builder.append(Timestamp(1), None, Some(&vec![0; value_bytes]), &[]);
+        }
+        builder.build().unwrap()
+    }
+
+    #[test]
+    fn a_response_is_decompressed_up_to_the_limit_of_a_batch() {
+        let key = (Arc::from("t"), PartitionIndex(0));
+        let options = ConsumerOptions { max_batch_bytes: 100_000, ..ConsumerOptions::default() };
+        let response = respond(&[0, 1, 2].map(|base| zeros(base, 1, 60_000)), &[]);
+        assert_eq!(read(&key, Offset::ZERO, &response, &options).unwrap().next, Offset(2));
+        assert_eq!(read_records(&key, Offset::ZERO, &response, &options).unwrap().len(), 3);
+        let tiny = respond(&[zeros(0, 10_000, 0)], &[]);
+        assert!(read(&key, Offset::ZERO, &tiny, &options).unwrap_err().contains(TOO_MANY));
+    }
+
+    #[test]
+    fn a_batch_above_the_limit_is_no_gap_for_a_share_consumer() {
+        let key = (Arc::from("t"), PartitionIndex(0));
+        let options = ConsumerOptions { max_batch_bytes: 100_000, ..ConsumerOptions::default() };
+        let response = respond(&[zeros(0, 1, 1), zeros(1, 1, 200_000)], &[]);
+        assert!(read_records(&key, Offset::ZERO, &response, &options).is_err());
     }
 
     #[test]

@@ -92,7 +92,8 @@ pub struct DeadLetterTopic {
 impl DeadLetterTopic {
     /// Creates a handle to the dead-letter topic with this name.
     pub fn new(client: &Client, name: &str) -> Self {
-        let (limits, consumer) = (DeadLetterLimits::NONE, notes::consumer_options());
+        let (limits, mut consumer) = (DeadLetterLimits::NONE, notes::consumer_options());
+        consumer.max_batch_bytes = ConsumerOptions::default().max_batch_bytes;
         Self { client: client.clone(), name: name.into(), limits, consumer }
     }
 

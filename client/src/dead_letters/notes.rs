@@ -201,6 +201,8 @@ pub fn consumer_options() -> ConsumerOptions {
         isolation: Isolation::ReadCommitted,
         reset: Reset::Beginning,
         max_wait: POLL,
+        // Nodes read them too, and a client could write a batch that expands a thousandfold.
+        max_batch_bytes: 4 << 20,
         ..ConsumerOptions::default()
     }
 }
