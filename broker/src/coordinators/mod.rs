@@ -5,6 +5,7 @@
 mod append_error;
 mod epoch_ends;
 mod groups;
+mod growth;
 mod internal_topic;
 mod key_migration;
 mod leadership;
@@ -25,6 +26,7 @@ pub mod txn_marker_batch;
 pub mod txn_markers;
 pub mod txn_partition_batch;
 
+pub use growth::GrowthLimits;
 pub use internal_topic::InternalTopic;
 pub use leadership::follow_leadership;
 pub use load::each_entry;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use milena_replication::replicas::ReplicaManager;
 use milena_runtime::metadata::MetadataCache;
 
+use super::growth::GrowthLimits;
 use super::setbacks::Setbacks;
 use crate::controller::active_controller::ActiveController;
 
@@ -14,4 +15,5 @@ pub struct CoordinatorResources {
     pub replicas: Arc<ReplicaManager>,
     pub controller: Arc<ActiveController>,
     pub setbacks: Arc<Setbacks>,
+    pub growth: Arc<GrowthLimits>,
 }

@@ -41,7 +41,7 @@ async fn add(
     let count = broker.coordinators.groups.ensure_topic().await?;
     let offsets_partition = partition_for(&request.group_id, count);
     let operation = ProducerRequest::AddOffsets { request, offsets_partition };
-    match transactions::call_coordinator(broker, &id, context.version, operation).await? {
+    match transactions::call_coordinator(broker, &id, context, operation).await? {
         TransactionResponse::AddOffsets(response) => Ok(response),
         other => unreachable!("unexpected coordinator response: {other:?}"),
     }

@@ -37,7 +37,7 @@ pub async fn handle(
         };
         let caller = GroupRequestContext { visible_topics, ..groups::caller(&context) };
         let request = GroupRequest::ConsumerHeartbeat(caller, request);
-        groups::call_group_coordinator(&broker, &group, request).await
+        groups::call_for_client(&broker, &context, &group, request).await
     };
     requested.await.unwrap_or_else(|error_code| ConsumerGroupHeartbeatResponse {
         error_code,

@@ -26,7 +26,7 @@ pub async fn handle(
         return fault(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     }
     let operation = ProducerRequest::EndTransaction(request);
-    match transactions::call_coordinator(&broker, &id, context.version, operation).await {
+    match transactions::call_coordinator(&broker, &id, &context, operation).await {
         Ok(TransactionResponse::EndTransaction(response)) => response,
         Ok(other) => unreachable!("unexpected coordinator response: {other:?}"),
         Err(code) => fault(code),

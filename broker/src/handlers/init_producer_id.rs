@@ -34,8 +34,7 @@ pub async fn handle(
             return fault(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
         }
         let operation = ProducerRequest::InitProducerId(request);
-        return match transactions::call_coordinator(&broker, &id, context.version, operation).await
-        {
+        return match transactions::call_coordinator(&broker, &id, &context, operation).await {
             Ok(TransactionResponse::InitProducerId(response)) => response,
             Ok(other) => unreachable!("unexpected coordinator response: {other:?}"),
             Err(code) => fault(code),

@@ -25,6 +25,7 @@ pub async fn handle(
         return ListGroupsResponse { error_code: ErrorCode::INVALID_REQUEST, ..Default::default() };
     }
     let LoadedShards { shards, missing: mut fault } = broker.coordinators.groups.all().await;
+    let _turn = broker.coordinators.groups.listing_turn().await;
     let mut groups = Vec::new();
     for shard in shards {
         let (states, types) = (request.states_filter.clone(), request.types_filter.clone());

@@ -32,6 +32,7 @@ pub async fn handle(
     let filter = TransactionIdFilter::take_from(&mut request);
     let mut all = empty_list_response(&request);
     let LoadedShards { shards, missing } = broker.coordinators.transactions.all().await;
+    let _turn = broker.coordinators.transactions.listing_turn().await;
     all.error_code = missing.unwrap_or(ErrorCode::NONE);
     for shard in shards {
         match shard.call(TransactionRequest::List(request.clone())).await {

@@ -62,7 +62,7 @@ pub async fn handle(
         let caller = GroupRequestContext { log_ends, log_starts, ..groups::caller(&context) };
         let request = GroupRequest::Commit(caller, request);
         let requested: Result<OffsetCommitResults, _> =
-            groups::call_group_coordinator(&broker, &group, request).await;
+            groups::call_for_client(&broker, &context, &group, request).await;
         for (index, (topic_at, sent)) in known.iter().enumerate() {
             let Some(response) = topics.get_mut(*topic_at) else { continue };
             let codes = requested.as_ref().map(|topics| topics.get(index));

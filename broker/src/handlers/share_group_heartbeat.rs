@@ -34,7 +34,7 @@ pub async fn handle(
             resolve::check(&broker, &context, AclOperation::Describe, topic)?;
         }
         let request = GroupRequest::ShareHeartbeat(groups::caller(&context), request);
-        groups::call_group_coordinator(&broker, &group, request).await
+        groups::call_for_client(&broker, &context, &group, request).await
     };
     requested.await.unwrap_or_else(|error_code| ShareGroupHeartbeatResponse {
         error_code,

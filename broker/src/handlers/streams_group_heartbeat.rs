@@ -45,7 +45,7 @@ pub async fn handle(
         }
         let caller = groups::caller(&context);
         let request = GroupRequest::StreamsHeartbeat(caller, Box::new(request));
-        groups::call_group_coordinator(&broker, &group, request).await
+        groups::call_for_client(&broker, &context, &group, request).await
     };
     match requested.await {
         Ok(StreamsHeartbeatResult { response, missing_topics }) if missing_topics.is_empty() => {

@@ -23,7 +23,7 @@ pub async fn handle(
         groups::check_streams_protocol(&broker)?;
         groups::check(&broker, &context, AclOperation::Read, &group)?;
         let request = GroupRequest::StreamsTopology(Box::new(request));
-        groups::call_group_coordinator(&broker, &group, request).await
+        groups::call_for_client(&broker, &context, &group, request).await
     };
     requested.await.unwrap_or_else(|error_code| StreamsGroupTopologyDescriptionUpdateResponse {
         error_code,

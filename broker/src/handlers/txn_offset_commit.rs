@@ -20,6 +20,7 @@ use milena_protocol::api::txn_offset_commit::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex};
 use milena_protocol::partition::TopicIdPartition;
+use milena_runtime::limits::state_budget::Origin;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
@@ -176,7 +177,8 @@ async fn store(
     }
     let caller = GroupRequestContext { log_ends, log_starts, ..groups::caller(context) };
     let requested = GroupRequest::CommitInTransaction(caller, request);
-    let topics = OffsetCommitResults::try_from(coordinator.call(requested).await?)
+    let response = coordinator.call_from(Some(Origin::of(context)), requested).await?;
+    let topics = OffsetCommitResults::try_from(response)
         .expect("a coordinator responds to the request that it got");
     let codes = topics.into_iter().map(|(_, codes)| codes.into_iter().map(|(_, code)| code));
     Ok(codes.map(Iterator::collect).collect())

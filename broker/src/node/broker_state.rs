@@ -28,7 +28,7 @@ use crate::controller::active_controller::ActiveController;
 use crate::controller::metadata_publisher::PublishTargets;
 use crate::controller::status_client::ControllerStatusClient;
 use crate::controller::{ControllerHandle, Controllers};
-use crate::coordinators::{CoordinatorResources, Coordinators, Setbacks};
+use crate::coordinators::{CoordinatorResources, Coordinators, GrowthLimits, Setbacks};
 use crate::diagnostics::Diagnostics;
 use crate::services::balancer::Balancer;
 use crate::services::mirror::Mirrors;
@@ -88,6 +88,7 @@ pub(super) fn new_broker(
         replicas: replicas.clone(),
         controller: Arc::new(to_controller()),
         setbacks: Arc::new(Setbacks::new(&metrics.observed.problems, metadata.clock().clone())),
+        growth: Arc::new(GrowthLimits::new(limits.states().clone())),
     };
     let has_topic = config.get(broker_keys::MILENA_AUDIT_TOPIC).is_some();
     let audit = if has_topic {

@@ -9,6 +9,7 @@ use milena_coordinators::group::{
     GroupRequest, GroupRequestContext, LogEnds, LogStarts, Reply, TopicFilter,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_runtime::limits::state_budget::Origin;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 use milena_runtime::system::entropy::new_uuid;
@@ -123,7 +124,7 @@ pub async fn request_while_allowed<T: TryFrom<Reply, Error = Reply>>(
         () = broker.security.authorizer.until_denied(requester, operation, resource) => {
             Err(ErrorCode::GROUP_AUTHORIZATION_FAILED)
         }
-        response = call_group_coordinator(broker, group, request) => response,
+        response = call_for_client(broker, context, group, request) => response,
     }
 }
 
@@ -133,7 +134,17 @@ pub async fn call_group_coordinator<T: TryFrom<Reply, Error = Reply>>(
     group: &str,
     request: GroupRequest,
 ) -> Result<T, ErrorCode> {
-    call(broker, group, request, None).await.map(expect_reply)
+    call(broker, group, request, None, None).await.map(expect_reply)
+}
+
+/// As [`call_group_coordinator`], for a request that may add state, which counts for its client.
+pub async fn call_for_client<T: TryFrom<Reply, Error = Reply>>(
+    broker: &Broker,
+    context: &RequestContext,
+    group: &str,
+    request: GroupRequest,
+) -> Result<T, ErrorCode> {
+    call(broker, group, request, Some(context), None).await.map(expect_reply)
 }
 
 /// As [`call_group_coordinator`], for a change that the caller audits if it succeeds. If it is not
@@ -145,7 +156,7 @@ pub async fn change_group<T: TryFrom<Reply, Error = Reply>>(
     request: GroupRequest,
     unconfirmed: &str,
 ) -> Result<T, ErrorCode> {
-    call(broker, group, request, Some((context, unconfirmed))).await.map(expect_reply)
+    call(broker, group, request, Some(context), Some(unconfirmed)).await.map(expect_reply)
 }
 
 /// Boxed and not generic, so that its callers contain no copy of it.
@@ -153,11 +164,13 @@ fn call<'a>(
     broker: &'a Broker,
     group: &'a str,
     request: GroupRequest,
-    audit: Option<(&'a RequestContext, &'a str)>,
+    context: Option<&'a RequestContext>,
+    unconfirmed: Option<&'a str>,
 ) -> BoxFuture<'a, Result<Reply, ErrorCode>> {
     Box::pin(async move {
-        let response = broker.coordinators.groups.of_key(group).await?.call(request).await;
-        if let (Err(code), Some((context, unconfirmed))) = (&response, audit)
+        let coordinator = broker.coordinators.groups.of_key(group).await?;
+        let response = coordinator.call_from(context.map(Origin::of), request).await;
+        if let (Err(code), Some(context), Some(unconfirmed)) = (&response, context, unconfirmed)
             && is_unconfirmed(*code)
         {
             broker.audit_group(context, group, unconfirmed);

@@ -16,6 +16,8 @@ use milena_protocol::api::add_partitions_to_txn::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_replication::peers::MissingResponse;
+use milena_runtime::limits::state_budget::Origin;
+use milena_runtime::request::RequestContext;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
@@ -40,14 +42,16 @@ const BROKERS_VERSION: i16 = 5;
 pub async fn call_coordinator(
     broker: &Broker,
     id: &str,
-    version: i16,
+    context: &RequestContext,
     ask: ProducerRequest,
 ) -> Result<TransactionResponse, ErrorCode> {
-    call_coordinator_within(broker, id, version, ask, MARKERS_TIMEOUT).await
+    let origin = Some(Origin::of(context));
+    call_coordinator_within(broker, origin, id, context.version, ask, MARKERS_TIMEOUT).await
 }
 
 async fn call_coordinator_within(
     broker: &Broker,
+    origin: Option<Origin<'_>>,
     id: &str,
     version: i16,
     ask: ProducerRequest,
@@ -63,7 +67,7 @@ async fn call_coordinator_within(
     requested.fresh_producer_id = Some(
         broker.coordinators.producer_ids.next(&broker.metadata, &broker.controllers.active).await?,
     );
-    coordinator.call(TransactionRequest::Producer(requested)).await
+    coordinator.call_from(origin, TransactionRequest::Producer(requested)).await
 }
 
 /// Sends a client's request about one transaction's partitions to the local coordinator.
@@ -94,7 +98,7 @@ async fn request_txn_partitions_within(
     let id = transaction.transactional_id.clone();
     let topics = transaction.topics.clone();
     let operation = ProducerRequest::AddPartitions(transaction);
-    match call_coordinator_within(broker, &id, version, operation, timeout).await {
+    match call_coordinator_within(broker, None, &id, version, operation, timeout).await {
         Ok(TransactionResponse::AddPartitions(result)) => result,
         Ok(other) => unreachable!("unexpected coordinator response: {other:?}"),
         Err(code) => AddPartitionsToTxnResult {

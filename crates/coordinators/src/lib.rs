@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod group;
+mod heap;
 pub mod key_migration;
 pub mod losses;
 pub mod share;

@@ -11,6 +11,7 @@ mod compaction;
 mod conditional_append;
 mod connection;
 mod connection_limits;
+mod coordinator_state;
 mod error_responses;
 mod fetch;
 mod fetch_sessions;

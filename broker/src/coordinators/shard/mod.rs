@@ -22,6 +22,7 @@ use milena_replication::replicas::error_codes::produce_code;
 use milena_replication::replicas::partition::{
     AckRequirement, AppendReceipt, NotAcknowledged, Partition,
 };
+use milena_runtime::limits::state_budget::{Origin, StateMeter};
 use milena_runtime::metadata::MetadataCache;
 use milena_runtime::system::blocking::run_in_place_if;
 use milena_runtime::system::tasks;
@@ -31,6 +32,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
 use super::append_error::coordinator_code;
+use super::growth::GrowthLimits;
 
 /// Records that nothing waits for get one to two such periods to share the sync of later ones.
 const UNAWAITED_SYNC_DELAY: Duration = Duration::from_millis(100);
@@ -53,6 +55,8 @@ pub struct CoordinatorShard<M: CoordinatorMachine> {
     /// Set under the lock. Readers need none, since its holder may wait for the disk.
     is_stopped: AtomicBool,
     is_sync_delayed: AtomicBool,
+    /// One for each of the machine's kinds of state.
+    meters: Vec<StateMeter>,
     context: ShardContext<M>,
 }
 
@@ -60,6 +64,7 @@ pub struct CoordinatorShard<M: CoordinatorMachine> {
 pub(super) struct ShardContext<M: CoordinatorMachine> {
     pub metadata: Arc<MetadataCache>,
     pub effects: EffectHandler<M>,
+    pub growth: Arc<GrowthLimits>,
     /// The codec of the batches that are written.
     pub compression: Compression,
     /// How long a response may wait for its records to be committed.
@@ -107,9 +112,11 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
             stopped: Notify::new(),
             is_stopped: AtomicBool::new(false),
             is_sync_delayed: AtomicBool::new(false),
+            meters: M::STATES.iter().map(|it| context.growth.budget(*it).meter()).collect(),
             context,
         });
         shard.run(|machine, now, outputs| machine.on_loaded(now, outputs));
+        M::STATES.iter().for_each(|state| shard.context.growth.note_loaded(*state));
         tasks::spawn(run_timers(Arc::clone(&shard)));
         shard
     }
@@ -133,12 +140,24 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
     /// # Errors
     /// NOT_COORDINATOR if the coordinator has stopped, else the reason why its records were not
     /// written.
-    pub async fn call(self: &Arc<Self>, request: M::Request) -> Result<M::Reply, ErrorCode> {
+    pub fn call(
+        self: &Arc<Self>,
+        request: M::Request,
+    ) -> impl Future<Output = Result<M::Reply, ErrorCode>> {
+        self.call_from(None, request)
+    }
+
+    /// As [`Self::call`], for a request whose growth is counted for a client.
+    pub async fn call_from(
+        self: &Arc<Self>,
+        origin: Option<Origin<'_>>,
+        request: M::Request,
+    ) -> Result<M::Reply, ErrorCode> {
         // Without a limit, because callers leave a failed request to the next coordinator.
         let unblocked = self.partition.wait_for_disk(Partition::is_blocked, || Duration::MAX).await;
         unblocked.map_err(coordinator_code)?;
         let (sender, receiver) = oneshot::channel();
-        let is_deferred = self.handle(request, Some(sender))?;
+        let is_deferred = self.handle(origin, request, Some(sender))?;
         // A join waits for the other members, a transaction for the markers of the one before.
         let _stage = stages::begin(if is_deferred { "wait for the decision" } else { "commit" });
         receiver.await.unwrap_or(Err(ErrorCode::NOT_COORDINATOR))
@@ -149,12 +168,13 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
     /// # Errors
     /// NOT_COORDINATOR if the coordinator has stopped.
     pub fn notify(self: &Arc<Self>, request: M::Request) -> Result<(), ErrorCode> {
-        self.handle(request, None).map(drop)
+        self.handle(None, request, None).map(drop)
     }
 
     /// Returns whether the request is traced, and the machine has deferred its response.
     fn handle(
         self: &Arc<Self>,
+        origin: Option<Origin<'_>>,
         request: M::Request,
         reply: Option<ShardReplySender<M::Reply>>,
     ) -> Result<bool, ErrorCode> {
@@ -171,7 +191,8 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         let now = self.now();
         run_in_place_if(state.machine.may_take_long(now, Some(&request)), || {
             let relied_end = state.machine.relied_end(&request);
-            state.machine.handle(now, ticket, request, &mut outputs);
+            let gate = self.context.growth.gate(origin);
+            state.machine.handle_within(now, ticket, request, &gate, &mut outputs);
             self.execute(&mut state, outputs, relied_end);
         });
         Ok(stages::is_recorded() && state.waiting.contains_key(&ticket))
@@ -195,7 +216,14 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         let placed = append(&self.partition)?;
         state.appended = placed.acknowledgement;
         state.machine.replay_marker(producer, is_commit);
+        self.measure(&state.machine);
         Ok(placed)
+    }
+
+    fn measure(&self, machine: &M) {
+        for (meter, state) in self.meters.iter().zip(M::STATES) {
+            meter.set(machine.held_bytes(*state));
+        }
     }
 
     /// Stops the coordinator. Pending requests fail with NOT_COORDINATOR.
@@ -272,6 +300,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
                 CoordinatorOutput::Effect(effect) => releases.push(DeferredOutput::Effect(effect)),
             }
         }
+        self.measure(&state.machine);
         let mut required = state.appended;
         required.end = relied_end.map_or(required.end, |end| end.min(required.end));
         self.release(required, releases);

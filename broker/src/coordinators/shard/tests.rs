@@ -9,6 +9,7 @@ use bytes::Bytes;
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
+use milena_runtime::limits::state_budget::StateBudgets;
 use milena_storage::disk::{DirectoryEntry, DiskSpace, OpenMode};
 use milena_storage::{DirectoryOptions, Disk, LogConfig, LogDirectory, RealDisk};
 use parking_lot::Condvar;
@@ -166,6 +167,7 @@ fn begin() -> GatedShard {
     let surroundings = ShardContext {
         metadata: Arc::new(MetadataCache::new(Arc::new(MetadataImage::default()))),
         effects: Arc::new(move |_, effect| sender.send(effect).unwrap()),
+        growth: Arc::new(GrowthLimits::new(Arc::new(StateBudgets::new(1 << 20)))),
         compression: Default::default(),
         commit_timeout: Duration::ZERO,
         started_at: tokio::time::Instant::now(),

@@ -17,8 +17,10 @@ use milena_replication::replicas::partition::Partition;
 use milena_runtime::system::{blocking, tasks};
 use milena_runtime::telemetry::otlp::stages;
 use parking_lot::Mutex;
-use tokio::sync::OnceCell;
+use tokio::sync::{MutexGuard, OnceCell, OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
 
+use super::growth::GrowthLimits;
 use super::internal_topic::InternalTopic;
 use super::key_migration::{KeyMigration, PartitionMigration, spawn_follow_up};
 use super::load;
@@ -31,6 +33,10 @@ type ShardSlot<M> = Arc<OnceCell<Arc<CoordinatorShard<M>>>>;
 
 /// The backoff after a failed load. Requests in between are rejected immediately.
 const LOAD_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a load waits for others, whose disk may hang.
+const LOAD_TURN_TIMEOUT: Duration = Duration::from_secs(30);
+/// A node has the memory for at least one such part of its partitions, however few it leads.
+const LEAST_PORTION: usize = 4;
 
 pub struct CoordinatorShards<M: CoordinatorMachine> {
     topic: InternalTopic,
@@ -41,6 +47,9 @@ pub struct CoordinatorShards<M: CoordinatorMachine> {
     migration: Option<KeyMigration>,
     slots: Mutex<BTreeMap<PartitionIndex, ShardSlot<M>>>,
     failed: Mutex<BTreeMap<PartitionIndex, FailedLoad>>,
+    /// The MiB of logs that may be replayed at once, and how many of them are free.
+    loads: (u32, Arc<Semaphore>),
+    listing: tokio::sync::Mutex<()>,
     started_at: tokio::time::Instant,
 }
 
@@ -72,6 +81,9 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
         make: impl Fn(&Partition) -> M + Send + Sync + 'static,
         effects: impl Fn(&Arc<CoordinatorShard<M>>, M::Effect) + Send + Sync + 'static,
     ) -> Self {
+        let limits =
+            M::STATES.iter().map(|it| resources.growth.budget(*it).level().limit_bytes >> 20);
+        let load_mib = u16::try_from(limits.sum::<usize>()).unwrap_or(u16::MAX).max(1);
         Self {
             topic,
             resources,
@@ -80,6 +92,8 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
             migration: None,
             slots: Mutex::default(),
             failed: Mutex::default(),
+            loads: (load_mib.into(), Arc::new(Semaphore::new(load_mib.into()))),
+            listing: tokio::sync::Mutex::default(),
             started_at: tokio::time::Instant::now(),
         }
     }
@@ -92,6 +106,15 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
     /// Makes them follow the cluster's key placement, and migrate keys when it changes.
     pub(super) fn with_migration(self, migration: KeyMigration) -> Self {
         Self { migration: Some(migration), ..self }
+    }
+
+    pub fn growth(&self) -> &GrowthLimits {
+        &self.resources.growth
+    }
+
+    /// Waits until no other client lists the state of all coordinators, which copies much of it.
+    pub async fn listing_turn(&self) -> MutexGuard<'_, ()> {
+        self.listing.lock().await
     }
 
     /// The name of the topic that they write.
@@ -181,6 +204,7 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
     /// Stops the coordinators of partitions that this broker does not lead any more, or leads in a
     /// new epoch. Their clients look for the new coordinator.
     pub fn resign(&self) {
+        self.set_portions();
         for shard in self.loaded().into_iter().filter(|shard| !shard.is_current()) {
             shard.partition().notify(PartitionEvent::CoordinatorEnded);
             if shard.partition().is_blocked() {
@@ -194,6 +218,30 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
             }
         }
         self.slots.lock().retain(|_, slot| slot.get().is_none_or(|it| !it.is_stopped()));
+    }
+
+    /// Keeps memory free for the coordinators that a failover may bring.
+    fn set_portions(&self) {
+        let (image, node) =
+            (self.resources.metadata.image(), self.resources.replicas.shared().node());
+        let (mut led, mut hosted) = (0, 0_usize);
+        for (_, partition) in
+            image.topic(self.topic.name).into_iter().flat_map(|it| it.partitions())
+        {
+            led += usize::from(partition.leader == node);
+            hosted += usize::from(partition.replicas.contains(&node));
+        }
+        let led = hosted.div_ceil(LEAST_PORTION).max(led);
+        M::STATES.iter().for_each(|state| self.growth().budget(*state).set_portion(led, hosted));
+    }
+
+    /// Waits until few other logs are replayed. Until it is compacted, a log builds up deleted state
+    /// once more, and that of all logs together may not fit.
+    async fn load_turn(&self, partition: &Partition) -> Option<OwnedSemaphorePermit> {
+        let (all_mib, free) = &self.loads;
+        let mib = u32::try_from(partition.reader().size_bytes() >> 20).unwrap_or(u32::MAX);
+        let turn = Arc::clone(free).acquire_many_owned(mib.min(*all_mib));
+        timeout(LOAD_TURN_TIMEOUT, turn).await.ok()?.ok()
     }
 
     /// Returns the slot for a partition's coordinator. Evicts a coordinator that has stopped, or
@@ -234,9 +282,11 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
             }
             Ok((machine, migration)) => {
                 self.failed.lock().remove(&index);
+                self.set_portions();
                 let context = ShardContext {
                     metadata: Arc::clone(&self.resources.metadata),
                     effects: Arc::clone(&self.effects),
+                    growth: Arc::clone(&self.resources.growth),
                     compression: self.topic.compression,
                     commit_timeout: self.topic.commit_timeout,
                     started_at: self.started_at,
@@ -296,7 +346,9 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
         let count = self.topic.count(&self.resources).unwrap_or(1);
         let migration = self.migration.as_ref();
         let mut migration = migration.and_then(|it| it.of_partition(partition, epoch, count));
+        let turn = self.load_turn(partition).await;
         let loaded = blocking::spawn(move || {
+            let _turn = turn;
             let last_gap = load::read_log(source.reader(), &mut |entry| {
                 if let Some(migration) = &mut migration {
                     migration.apply(entry);

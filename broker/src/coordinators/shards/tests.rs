@@ -11,6 +11,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use milena_protocol::metadata_record::{MetadataRecord, PartitionRecord, TopicRecord};
 use milena_protocol::record::{BatchBuilder, BatchOptions};
 use milena_replication::replicas::ReplicaManager;
+use milena_runtime::limits::state_budget::StateBudgets;
 use milena_runtime::metadata::MetadataCache;
 use milena_storage::{DirectoryOptions, LogDirectory, RealDisk, RecordValidation};
 
@@ -57,6 +58,7 @@ fn resources(root: &Path) -> CoordinatorResources {
         replicas,
         controller: Arc::new(ActiveController::disconnected(NodeId(1))),
         setbacks: Arc::new(crate::coordinators::Setbacks::new(&Default::default(), Arc::default())),
+        growth: Arc::new(GrowthLimits::new(Arc::new(StateBudgets::new(1 << 20)))),
     }
 }
 

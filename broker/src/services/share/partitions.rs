@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_cluster::client_state::ClientState;
+use milena_cluster::coordinator::{Growth, GrowthGate as _};
 use milena_coordinators::share::partition::{
     AppendTimes, ClosedRecords, ShareInput, SharePartition,
 };
@@ -14,6 +16,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Uuid};
 use milena_replication::replicas::partition::Partition;
 use milena_reports::health::HeldLetters;
+use milena_runtime::limits::state_budget::StateMeter;
 use milena_runtime::system::tasks;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -27,6 +30,8 @@ use super::partition::LiveSharePartition;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The most share partitions whose isolation of closed records outlasts their members.
 const MAX_ISOLATIONS: usize = 10_000;
+/// The memory of a loaded share partition with its task, without the records in flight.
+const LOADED_BYTES: usize = 4096;
 
 pub struct SharePartitions {
     context: Arc<ShareContext>,
@@ -104,7 +109,8 @@ impl SharePartitions {
     /// The share partition of a group that has members here; none while its state is being read.
     ///
     /// # Errors
-    /// Why its state could not be read a moment ago.
+    /// Why its state could not be read a moment ago, or COORDINATOR_NOT_AVAILABLE while the node
+    /// has no memory for it.
     pub fn open(
         self: &Arc<Self>,
         key: &SharePartitionKey,
@@ -119,9 +125,14 @@ impl SharePartitions {
             }
             _ => {}
         }
+        let (growth, state) = (self.context.states.growth(), ClientState::SharePartitions);
+        let admitted = growth.gate(None).admit(state, Growth::Ongoing, LOADED_BYTES);
+        admitted.map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
+        let meter = growth.budget(state).meter();
+        meter.set(LOADED_BYTES);
         table.entries.insert(key.clone(), ShareEntry::Loading);
         drop(table);
-        tasks::spawn(Arc::clone(self).serve(key.clone(), Arc::clone(partition)));
+        tasks::spawn(Arc::clone(self).serve(key.clone(), Arc::clone(partition), meter));
         Ok(None)
     }
 
@@ -152,7 +163,12 @@ impl SharePartitions {
     }
 
     /// Loads a share partition and serves it until it is no longer needed.
-    async fn serve(self: Arc<Self>, key: SharePartitionKey, partition: Arc<Partition>) {
+    async fn serve(
+        self: Arc<Self>,
+        key: SharePartitionKey,
+        partition: Arc<Partition>,
+        _meter: StateMeter,
+    ) {
         let epoch = partition.leader_epoch();
         let known = self.table.lock().append_times.get(&key).cloned();
         let times = known.filter(|(known_in, _)| *known_in == epoch).map(|(_, times)| times);

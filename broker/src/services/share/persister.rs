@@ -23,7 +23,7 @@ use milena_runtime::system::retries::failover_backoff;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::state_clients::{ShareStateBatch, ShareStateClients};
-use crate::coordinators::CoordinatorShards;
+use crate::coordinators::{CoordinatorShards, GrowthLimits};
 
 /// How long a call waits for a coordinator: longer than it takes to fence a stopped broker, and
 /// shorter than clients' request timeout.
@@ -50,6 +50,11 @@ impl SharePersister {
     ) -> Self {
         let clients = ShareStateClients::new(config, metadata);
         Self { node, metadata: Arc::clone(metadata), coordinators, clients }
+    }
+
+    /// The limits that stored states share with loaded share partitions.
+    pub(super) fn growth(&self) -> &GrowthLimits {
+        self.coordinators.growth()
     }
 
     /// Reads a share partition's state for its leader. Requests from older leaders are rejected

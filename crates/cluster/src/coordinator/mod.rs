@@ -10,6 +10,7 @@
 //! append is committed. If an append with [`OnFailure::Rebuild`] fails, the machine is dropped and
 //! rebuilt from the log, and pending requests get a retriable error.
 
+mod growth;
 pub mod placement;
 pub mod record;
 
@@ -19,7 +20,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
 
+pub use self::growth::{Growth, GrowthGate, Unlimited};
 pub use self::placement::partition_for;
+use crate::client_state::ClientState;
 use crate::metadata::image::MetadataImage;
 use crate::time::{ClockReading, MonotonicTime};
 
@@ -94,6 +97,15 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
     /// An action other than an append or a response.
     type Effect: Send + 'static;
 
+    /// The kinds of state that it holds.
+    const STATES: &'static [ClientState] = &[];
+
+    /// Returns the heap bytes of one of [`Self::STATES`]. The driver calls it after every step, so
+    /// it does not walk the state.
+    fn held_bytes(&self, _state: ClientState) -> usize {
+        0
+    }
+
     /// Returns the name whose hash selects the partition for a record with this key: by default a
     /// group id or transactional id. Returns `None` for an unknown key type.
     fn owner(key: &[u8]) -> Option<Cow<'_, str>> {
@@ -127,6 +139,18 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
         request: Self::Request,
         outputs: &mut CoordinatorOutputs<Self>,
     );
+
+    /// Like `handle`, but rejects the growth that `gate` does not admit.
+    fn handle_within(
+        &mut self,
+        now: ClockReading,
+        ticket: RequestTicket,
+        request: Self::Request,
+        _gate: &dyn GrowthGate,
+        outputs: &mut CoordinatorOutputs<Self>,
+    ) {
+        self.handle(now, ticket, request, outputs);
+    }
 
     fn tick(&mut self, now: ClockReading, outputs: &mut CoordinatorOutputs<Self>);
 

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use milena_cluster::client_state::ClientState;
 use milena_cluster::coordinator::{
-    AtomicAppend, CoordinatorMachine, CoordinatorOutput, CoordinatorRecord, OnFailure,
-    ProducerIdentity, ReplayedRecord, RequestTicket,
+    AtomicAppend, CoordinatorMachine, CoordinatorOutput, CoordinatorRecord, GrowthGate, OnFailure,
+    ProducerIdentity, ReplayedRecord, RequestTicket, Unlimited,
 };
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::{ClockReading, MonotonicTime};
@@ -313,6 +314,15 @@ impl CoordinatorMachine for GroupCoordinator {
     type Reply = Reply;
     type Effect = GroupEffect;
 
+    const STATES: &'static [ClientState] = &[ClientState::Offsets, ClientState::Members];
+
+    fn held_bytes(&self, state: ClientState) -> usize {
+        match state {
+            ClientState::Members => self.groups.member_bytes(),
+            _ => self.offsets.held_bytes() + self.groups.group_bytes(),
+        }
+    }
+
     fn limit_expiry(&mut self, limit: Timestamp) {
         self.expiry_limit = limit;
     }
@@ -371,10 +381,11 @@ impl CoordinatorMachine for GroupCoordinator {
                 Reply::ConsumerDescribe(self.describe_consumer(id))
             }
             GroupRequest::Commit(caller, request) => {
-                return self.commit(now, ticket, &caller, request, outputs);
+                return self.commit(now, ticket, &caller, request, &Unlimited, outputs);
             }
             GroupRequest::CommitInTransaction(caller, request) => {
-                return self.commit_in_transaction(now, ticket, &caller, request, outputs);
+                let gate = &Unlimited;
+                return self.commit_in_transaction(now, ticket, &caller, request, gate, outputs);
             }
             GroupRequest::Fetch(request, waits) => Reply::Fetch(self.fetch(request, waits)),
             GroupRequest::FetchChecked(request, waits) => self.fetch_checked(request, waits),
@@ -435,6 +446,28 @@ impl CoordinatorMachine for GroupCoordinator {
             }
         };
         outputs.push(CoordinatorOutput::Reply(ticket, response));
+    }
+
+    fn handle_within(
+        &mut self,
+        now: ClockReading,
+        ticket: RequestTicket,
+        request: GroupRequest,
+        gate: &dyn GrowthGate,
+        outputs: &mut GroupOutputs,
+    ) {
+        match request {
+            GroupRequest::Commit(caller, request) => {
+                self.commit(now, ticket, &caller, request, gate, outputs);
+            }
+            GroupRequest::CommitInTransaction(caller, request) => {
+                self.commit_in_transaction(now, ticket, &caller, request, gate, outputs);
+            }
+            request => match self.reject_growth(&request, gate) {
+                Some(response) => outputs.push(CoordinatorOutput::Reply(ticket, response)),
+                None => self.handle(now, ticket, request, outputs),
+            },
+        }
     }
 
     fn tick(&mut self, now: ClockReading, outputs: &mut GroupOutputs) {

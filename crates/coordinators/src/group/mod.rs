@@ -1,6 +1,7 @@
 //! Consumer groups and their offsets, share groups and streams groups: one [`GroupCoordinator`] for
 //! each partition of `__consumer_offsets`.
 
+mod admission;
 pub mod assignor;
 pub mod classic;
 mod classic_assignment;

@@ -1,7 +1,9 @@
 //! Requests that commit, fetch and delete offsets.
 
+use milena_cluster::client_state::ClientState;
 use milena_cluster::coordinator::{
-    AtomicAppend, CoordinatorOutput, OnFailure, ProducerIdentity, RequestTicket,
+    AtomicAppend, CoordinatorOutput, CoordinatorRecord, Growth, GrowthGate, OnFailure,
+    ProducerIdentity, RequestTicket,
 };
 use milena_cluster::time::ClockReading;
 use milena_protocol::api::offset_commit::OffsetCommitRequest;
@@ -23,7 +25,7 @@ use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use super::classic::ClassicOffsetCommitter;
 use super::coordinator::{GroupCoordinator, GroupOutputs, append};
 use super::membership::OffsetCommitter;
-use super::offsets::StoredOffset;
+use super::offsets::{PENDING_BYTES, StoredOffset, group_bytes, metadata_bytes, offset_bytes};
 use super::overtakes::OvertakenCount;
 use super::record::{self, OffsetRecordWriter};
 use super::registry::HostedGroup;
@@ -35,6 +37,8 @@ use crate::losses::is_recent;
 const NAMES_MISSING_GROUPS: i16 = 9;
 /// The first version of TxnOffsetCommit with the errors of OffsetCommit (KIP-1319).
 const SAME_ERRORS: i16 = 6;
+/// Metadata that grows by no more than this only varies, as that of Kafka Streams does.
+const METADATA_VARIATION_BYTES: usize = 256;
 
 struct PartitionCommit {
     partition: PartitionIndex,
@@ -49,6 +53,77 @@ struct OffsetCommitBatch<'a> {
     expires_at: Timestamp,
     transaction: Option<ProducerIdentity>,
     caller: &'a GroupRequestContext,
+    gate: &'a dyn GrowthGate,
+}
+
+/// What the records of one commit add to the state.
+#[derive(Default)]
+struct CommitGrowth {
+    /// The growth and the bytes of each record that adds some, by its index.
+    records: Vec<(usize, Growth, usize)>,
+}
+
+impl CommitGrowth {
+    fn note(
+        &mut self,
+        index: usize,
+        commits: &OffsetCommitBatch<'_>,
+        (topic, metadata): (&str, &str),
+        before: Option<&StoredOffset>,
+    ) {
+        let added = before
+            .map(|it| metadata_bytes(metadata).saturating_sub(metadata_bytes(&it.value.metadata)));
+        let is_known = added.is_some_and(|added| added <= METADATA_VARIATION_BYTES);
+        let whole = offset_bytes(&commits.group, topic, metadata);
+        let bytes = if commits.transaction.is_some() {
+            PENDING_BYTES + whole
+        } else {
+            added.unwrap_or(whole)
+        };
+        if bytes > 0 {
+            self.records.push((index, if is_known { Growth::Ongoing } else { Growth::New }, bytes));
+        }
+    }
+
+    /// Removes the records whose growth is not admitted, and fails their partitions. Those that
+    /// only replace an offset stay.
+    fn limit(
+        &self,
+        commits: &OffsetCommitBatch<'_>,
+        new_group_bytes: usize,
+        records: &mut Vec<CoordinatorRecord>,
+        responses: &mut OffsetCommitResults,
+    ) {
+        let mut rejected = Vec::new();
+        for (growth, base) in [(Growth::New, new_group_bytes), (Growth::Ongoing, 0)] {
+            let alike = self.records.iter().filter(|it| it.1 == growth);
+            let bytes: usize = alike.clone().map(|it| it.2).sum();
+            if bytes > 0 && commits.gate.admit(ClientState::Offsets, growth, base + bytes).is_err()
+            {
+                rejected.extend(alike.map(|it| it.0));
+            }
+        }
+        if rejected.is_empty() {
+            return;
+        }
+        rejected.sort_unstable();
+        // The first one would be fatal for a Java producer.
+        let code = match commits.transaction {
+            None => ErrorCode::INVALID_COMMIT_OFFSET_SIZE,
+            Some(_) => ErrorCode::THROTTLING_QUOTA_EXCEEDED,
+        };
+        let partitions = responses.iter_mut().flat_map(|(_, partitions)| partitions);
+        let recorded = partitions.filter(|(_, code)| code.is_none());
+        for (index, (record, result)) in
+            std::mem::take(records).into_iter().zip(recorded).enumerate()
+        {
+            if rejected.binary_search(&index).is_ok() {
+                result.1 = code;
+            } else {
+                records.push(record);
+            }
+        }
+    }
 }
 
 impl GroupCoordinator {
@@ -58,6 +133,7 @@ impl GroupCoordinator {
         ticket: RequestTicket,
         caller: &GroupRequestContext,
         request: OffsetCommitRequest,
+        gate: &dyn GrowthGate,
         outputs: &mut GroupOutputs,
     ) {
         let committer = ClassicOffsetCommitter {
@@ -85,6 +161,7 @@ impl GroupCoordinator {
             expires_at,
             transaction: None,
             caller,
+            gate,
         };
         let admitted = self.admit(now, &commits, committer, caller.version);
         self.store(now, ticket, commits, admitted, outputs);
@@ -96,6 +173,7 @@ impl GroupCoordinator {
         ticket: RequestTicket,
         caller: &GroupRequestContext,
         request: TxnOffsetCommitRequest,
+        gate: &dyn GrowthGate,
         outputs: &mut GroupOutputs,
     ) {
         let committer = ClassicOffsetCommitter {
@@ -122,6 +200,7 @@ impl GroupCoordinator {
                 epoch: request.producer_epoch,
             }),
             caller,
+            gate,
         };
         let has_same_errors = caller.version >= SAME_ERRORS;
         let version = if has_same_errors { NAMES_MISSING_GROUPS } else { 0 };
@@ -225,6 +304,7 @@ impl GroupCoordinator {
     ) {
         let mut records = Vec::new();
         let mut responses: OffsetCommitResults = Vec::new();
+        let mut growth = CommitGrowth::default();
         for (topic, topic_id, partitions) in &commits.topics {
             let mut writer = admitted.and_then(|()| {
                 records.reserve(partitions.len());
@@ -233,9 +313,13 @@ impl GroupCoordinator {
             });
             let decide = |commit: &PartitionCommit| {
                 let record = writer.as_mut().map_err(|code| *code).and_then(|writer| {
-                    let value = self.stored(now, &commits, (topic, *topic_id), commit)?;
+                    let (value, before) = self.stored(now, &commits, (topic, *topic_id), commit)?;
                     // The texts came from a request with the same limits, so this does not fail.
-                    writer.record(commit.partition, &value).map_err(|_| ErrorCode::INVALID_REQUEST)
+                    let record = writer.record(commit.partition, &value);
+                    let record = record.map_err(|_| ErrorCode::INVALID_REQUEST)?;
+                    let texts = (topic.as_str(), commit.metadata.as_str());
+                    growth.note(records.len(), &commits, texts, before);
+                    Ok(record)
                 });
                 let code = record.map(|record| records.push(record)).err();
                 (commit.partition, code.unwrap_or(ErrorCode::NONE))
@@ -245,6 +329,11 @@ impl GroupCoordinator {
                 let place = TopicPartition::new(topic.clone(), commit.partition);
                 self.note_overwritten(&commits.group, &place);
             }
+        }
+        if !growth.records.is_empty() {
+            let is_new = self.offsets.count(&commits.group) == 0;
+            let new_group_bytes = if is_new { group_bytes(&commits.group) } else { 0 };
+            growth.limit(&commits, new_group_bytes, &mut records, &mut responses);
         }
         if !records.is_empty() {
             let (transaction, on_failure) = (commits.transaction, OnFailure::Reject);
@@ -257,13 +346,14 @@ impl GroupCoordinator {
         outputs.push(CoordinatorOutput::Reply(ticket, Reply::Commit(responses)));
     }
 
+    /// Returns the value of a commit's record, and the offset that it replaces.
     fn stored(
         &self,
         now: ClockReading,
         commits: &OffsetCommitBatch<'_>,
         (topic, topic_id): (&Text, Uuid),
         commit: &PartitionCommit,
-    ) -> Result<OffsetCommitValue, ErrorCode> {
+    ) -> Result<(OffsetCommitValue, Option<&StoredOffset>), ErrorCode> {
         if self.is_too_large(commit) {
             return Err(ErrorCode::OFFSET_METADATA_TOO_LARGE);
         }
@@ -271,18 +361,18 @@ impl GroupCoordinator {
         let log_end = commits.caller.log_ends.get(&key);
         let reached = log_end.filter(|(_, end)| commit.offset <= *end);
         let place = TopicPartition::new(topic.clone(), commit.partition);
-        let before = self.offsets.get(&commits.group, &place);
-        let setback = before.map(|it| &it.value).filter(|it| is_recent(it.set_back_at, now.wall));
+        let replaced = self.offsets.get(&commits.group, &place);
+        let setback = replaced.map(|it| &it.value).filter(|it| is_recent(it.set_back_at, now.wall));
         let log_start = commits.caller.log_starts.get(&key).copied().unwrap_or(Offset::NONE);
         let (before, offsets) =
-            (before.filter(|it| is_of(it, topic_id)), (commit.offset, log_start));
+            (replaced.filter(|it| is_of(it, topic_id)), (commit.offset, log_start));
         let overtaken = self.count_at_commit((&commits.group, &place), before, offsets, now.wall);
         let has_tags = reached.is_some() || setback.is_some() || overtaken != OvertakenCount::NONE;
         let (expire_timestamp, expires_at) = match has_tags {
             true => (Timestamp::NONE, commits.expires_at),
             false => (commits.expires_at, Timestamp::NONE),
         };
-        Ok(OffsetCommitValue {
+        let value = OffsetCommitValue {
             overtaken_to: overtaken.to,
             overtaken_records: overtaken.records,
             overtaken_at: overtaken.at,
@@ -296,7 +386,8 @@ impl GroupCoordinator {
             expire_timestamp,
             expires_at,
             topic_id,
-        })
+        };
+        Ok((value, replaced))
     }
 
     pub(super) fn fetch(

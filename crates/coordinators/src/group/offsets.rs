@@ -9,6 +9,44 @@ use milena_protocol::coordinator_record::offset::{OffsetCommitKey, OffsetCommitV
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 use milena_protocol::partition::TopicPartition;
 
+use crate::heap::{TEXT_BYTES, entry_bytes, spare_bytes, text_bytes};
+
+/// The part of an offset's record that its metadata keeps in memory.
+const RECORD_BYTES: usize = 48;
+
+type PendingOffsets = BTreeMap<(Text, TopicPartition), StoredOffset>;
+
+/// What an open transaction takes beside its offsets.
+const TRANSACTION_BYTES: usize = entry_bytes::<ProducerIdentity, PendingOffsets>()
+    + spare_bytes::<(Text, TopicPartition), StoredOffset>();
+/// What an offset takes more while its transaction is open.
+pub(super) const PENDING_BYTES: usize = 2 * size_of::<Text>();
+
+/// What a group with offsets takes beside them.
+pub(super) fn group_bytes(group: &str) -> usize {
+    entry_bytes::<Text, BTreeMap<TopicPartition, StoredOffset>>()
+        + spare_bytes::<TopicPartition, StoredOffset>()
+        + 2 * (TEXT_BYTES + group.len())
+}
+
+/// What an offset takes. Its names are shared, but its tombstone and its backup repeat them.
+pub(super) fn offset_bytes(group: &str, topic: &str, metadata: &str) -> usize {
+    let names = group.len() + topic.len();
+    entry_bytes::<TopicPartition, StoredOffset>() + names + metadata_bytes(metadata)
+}
+
+pub(super) fn metadata_bytes(metadata: &str) -> usize {
+    if metadata.is_empty() { 0 } else { RECORD_BYTES + text_bytes(metadata) }
+}
+
+fn pending_bytes((group, place): &(Text, TopicPartition), stored: &StoredOffset) -> usize {
+    PENDING_BYTES + offset_bytes(group, &place.topic, &stored.value.metadata)
+}
+
+fn transaction_bytes(places: &PendingOffsets) -> usize {
+    TRANSACTION_BYTES + places.iter().map(|(key, it)| pending_bytes(key, it)).sum::<usize>()
+}
+
 #[derive(Clone, Debug, PartialEq)]
 pub struct StoredOffset {
     pub value: OffsetCommitValue,
@@ -24,11 +62,15 @@ pub struct StoredOffset {
 pub struct GroupOffsets {
     groups: BTreeMap<Text, BTreeMap<TopicPartition, StoredOffset>>,
     /// The offsets that are committed in each producer's open transaction.
-    pending_transactional_offsets:
-        BTreeMap<ProducerIdentity, BTreeMap<(Text, TopicPartition), StoredOffset>>,
+    pending_transactional_offsets: BTreeMap<ProducerIdentity, PendingOffsets>,
+    held_bytes: usize,
 }
 
 impl GroupOffsets {
+    pub fn held_bytes(&self) -> usize {
+        self.held_bytes
+    }
+
     pub fn get(&self, group: &str, place: &TopicPartition) -> Option<&StoredOffset> {
         self.groups.get(group)?.get(place)
     }
@@ -118,8 +160,15 @@ impl GroupOffsets {
         };
         match record.transaction {
             Some(producer) => {
-                let undecided = self.pending_transactional_offsets.entry(producer).or_default();
-                undecided.insert((key.group, place), committed);
+                let undecided = self.pending_transactional_offsets.entry(producer);
+                let undecided = undecided.or_insert_with(|| {
+                    self.held_bytes += TRANSACTION_BYTES;
+                    PendingOffsets::new()
+                });
+                let key = (key.group, place);
+                self.held_bytes += pending_bytes(&key, &committed);
+                self.held_bytes -= undecided.get(&key).map_or(0, |it| pending_bytes(&key, it));
+                undecided.insert(key, committed);
             }
             None => self.set(key.group, place, committed),
         }
@@ -136,6 +185,7 @@ impl GroupOffsets {
             .collect();
         for known in ended {
             let places = self.pending_transactional_offsets.remove(&known).unwrap_or_default();
+            self.held_bytes -= transaction_bytes(&places);
             if is_commit {
                 for ((group, place), committed) in places {
                     self.set(group, place, committed);
@@ -146,19 +196,35 @@ impl GroupOffsets {
 
     pub fn check_invariants(&self) {
         assert!(!self.groups.values().any(BTreeMap::is_empty), "a group without offsets is listed");
+        let mut bytes: usize =
+            self.pending_transactional_offsets.values().map(transaction_bytes).sum();
+        for (group, places) in &self.groups {
+            let each =
+                places.iter().map(|(at, it)| offset_bytes(group, &at.topic, &it.value.metadata));
+            bytes += group_bytes(group) + each.sum::<usize>();
+        }
+        assert_eq!(self.held_bytes, bytes, "the counted bytes differ from the offsets'");
     }
 
     fn set(&mut self, group: Text, place: TopicPartition, committed: StoredOffset) {
-        let places = self.groups.entry(group).or_default();
+        let bytes = offset_bytes(&group, &place.topic, &committed.value.metadata);
+        let group_bytes = group_bytes(&group);
+        let places = self.groups.entry(group).or_insert_with(|| {
+            self.held_bytes += group_bytes;
+            BTreeMap::new()
+        });
         let is_later = |known: &StoredOffset| known.recorded_at <= committed.recorded_at;
         match places.get_mut(&place) {
             Some(known) if is_later(known) => {
                 let is_unmoved = known.value.offset == committed.value.offset;
                 let markers_end = if is_unmoved { known.markers_end } else { Offset::NONE };
+                self.held_bytes += metadata_bytes(&committed.value.metadata);
+                self.held_bytes -= metadata_bytes(&known.value.metadata);
                 *known = StoredOffset { markers_end, ..committed };
             }
             Some(_) => {}
             None => {
+                self.held_bytes += bytes;
                 // All partitions of a topic share its name, and none keeps the record's memory.
                 let TopicPartition { topic, partition } = place;
                 let (other, _) = places
@@ -179,13 +245,16 @@ impl GroupOffsets {
     fn forget(&mut self, group: &Text, place: &TopicPartition) {
         if !self.pending_transactional_offsets.is_empty() {
             let key = (group.clone(), place.clone());
-            self.pending_transactional_offsets
-                .values_mut()
-                .for_each(|places| drop(places.remove(&key)));
+            for places in self.pending_transactional_offsets.values_mut() {
+                self.held_bytes -= places.remove(&key).map_or(0, |it| pending_bytes(&key, &it));
+            }
         }
         if let Some(places) = self.groups.get_mut(group) {
-            places.remove(place);
+            if let Some(removed) = places.remove(place) {
+                self.held_bytes -= offset_bytes(group, &place.topic, &removed.value.metadata);
+            }
             if places.is_empty() {
+                self.held_bytes -= group_bytes(group);
                 self.groups.remove(group);
             }
         }

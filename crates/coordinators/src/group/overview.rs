@@ -76,8 +76,8 @@ impl GroupCoordinator {
             .map(|(id, state, protocol_type, kind)| ListGroupsGroup {
                 group_id: id.clone(),
                 protocol_type: protocol_type.cloned().unwrap_or_default(),
-                group_state: state.into(),
-                group_type: kind.into(),
+                group_state: Text::from_static(state),
+                group_type: Text::from_static(kind),
             })
             .collect()
     }
@@ -239,10 +239,9 @@ impl GroupCoordinator {
 }
 
 /// Appends records in batches of limited size.
-fn forget(mut records: Vec<CoordinatorRecord>, outputs: &mut GroupOutputs) {
-    while !records.is_empty() {
-        let rest = records.split_off(records.len().min(MAX_EXPIRED));
-        append(records, OnFailure::Reject, outputs);
-        records = rest;
+fn forget(records: Vec<CoordinatorRecord>, outputs: &mut GroupOutputs) {
+    let mut records = records.into_iter();
+    while records.len() > 0 {
+        append(records.by_ref().take(MAX_EXPIRED).collect(), OnFailure::Reject, outputs);
     }
 }

@@ -8,6 +8,18 @@ use milena_protocol::codec::Text;
 
 use super::membership::HeartbeatBudget;
 use super::{classic, consumer, share, streams};
+use crate::heap::{entry_bytes, text_bytes};
+
+/// The first nodes of a group's maps, which stay when its members have gone.
+const EMPTY_MAPS_BYTES: usize = 2048;
+
+/// What a group takes without members.
+pub(super) fn empty_group_bytes(id: &str) -> usize {
+    entry_bytes::<Text, HostedGroup>()
+        + entry_bytes::<(MonotonicTime, Text), ()>()
+        + 2 * text_bytes(id)
+        + EMPTY_MAPS_BYTES
+}
 
 #[derive(Debug)]
 pub(super) enum HostedGroup {
@@ -43,6 +55,30 @@ impl HostedGroup {
             Self::Consumer(group) => group.members().len(),
             Self::Share(group) => group.member_count(),
             Self::Streams(group) => group.member_count(),
+        }
+    }
+
+    /// What its members take, with their subscriptions, assignments and topology.
+    fn member_bytes(&self) -> usize {
+        match self {
+            Self::Classic(group) => group.held_bytes(),
+            Self::Consumer(group) => group.held_bytes(),
+            Self::Share(group) => group.held_bytes(),
+            Self::Streams(group) => group.held_bytes(),
+        }
+    }
+
+    /// What a member has brought; none if the group has neither its id nor its instance id.
+    pub(super) fn brought_bytes(
+        &self,
+        member_id: &str,
+        instance_id: Option<&str>,
+    ) -> Option<usize> {
+        match self {
+            Self::Classic(group) => group.brought_bytes(member_id, instance_id),
+            Self::Consumer(group) => group.brought_bytes(member_id, instance_id),
+            Self::Share(group) => group.brought_bytes(member_id),
+            Self::Streams(group) => group.brought_bytes(member_id, instance_id),
         }
     }
 
@@ -97,6 +133,8 @@ pub(super) struct GroupRegistry {
     due: BTreeSet<(MonotonicTime, Text)>,
     /// Counts the members of all `groups`.
     budget: HeartbeatBudget,
+    group_bytes: usize,
+    member_bytes: usize,
 }
 
 impl Drop for GroupRegistry {
@@ -107,7 +145,22 @@ impl Drop for GroupRegistry {
 
 impl GroupRegistry {
     pub(super) fn new(budget: HeartbeatBudget) -> Self {
-        Self { groups: BTreeMap::new(), due: BTreeSet::new(), budget }
+        Self {
+            groups: BTreeMap::new(),
+            due: BTreeSet::new(),
+            budget,
+            group_bytes: 0,
+            member_bytes: 0,
+        }
+    }
+
+    /// What the groups take without their members.
+    pub(super) fn group_bytes(&self) -> usize {
+        self.group_bytes
+    }
+
+    pub(super) fn member_bytes(&self) -> usize {
+        self.member_bytes
     }
 
     pub(super) fn get(&self, id: &str) -> Option<&HostedGroup> {
@@ -127,12 +180,16 @@ impl GroupRegistry {
         self.remove(&id);
         self.due.extend(group.next_due_at().map(|at| (at, id.clone())));
         self.budget.recount(0, group.paced_member_count());
+        self.group_bytes += empty_group_bytes(&id);
+        self.member_bytes += group.member_bytes();
         self.groups.insert(id, group);
     }
 
     pub(super) fn remove(&mut self, id: &Text) {
         let Some(group) = self.groups.remove(id) else { return };
         self.budget.recount(group.paced_member_count(), 0);
+        self.group_bytes -= empty_group_bytes(id);
+        self.member_bytes -= group.member_bytes();
         if let Some(at) = group.next_due_at() {
             let was_scheduled = self.due.remove(&(at, id.clone()));
             assert!(was_scheduled, "{id} is missing from the schedule");
@@ -159,7 +216,7 @@ impl GroupRegistry {
         }
     }
 
-    /// Applies a function to a group and updates its deadline and the count of members.
+    /// Applies a function to a group and updates its deadline and the counts of members and bytes.
     pub(super) fn change<T>(
         &mut self,
         id: &str,
@@ -168,7 +225,9 @@ impl GroupRegistry {
         let key = self.groups.get_key_value(id).map(|(key, _)| key.clone())?;
         let group = self.groups.get_mut(&key)?;
         let (before, member_count) = (group.next_due_at(), group.paced_member_count());
+        self.member_bytes -= group.member_bytes();
         let result = change(group);
+        self.member_bytes += group.member_bytes();
         self.budget.recount(member_count, group.paced_member_count());
         let after = group.next_due_at();
         if before != after {
@@ -204,5 +263,7 @@ impl GroupRegistry {
         }
         let known = self.groups.values().filter(|group| group.next_due_at().is_some()).count();
         assert_eq!(self.due.len(), known, "the schedule has other groups");
+        let bytes: usize = self.groups.values().map(HostedGroup::member_bytes).sum();
+        assert_eq!(self.member_bytes, bytes, "the counted bytes differ from the members'");
     }
 }

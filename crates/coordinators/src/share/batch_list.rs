@@ -21,9 +21,12 @@ use milena_protocol::record::record::put_varint;
 use super::backoff::RetryBackoff;
 use super::batches;
 use super::state::{DeliveryState, StateBatch};
+use crate::heap::map_bytes;
 
 /// The most batches in a chunk. It has at least half as many, unless it is the only one.
 const CHUNK_BATCHES: usize = 64;
+/// The usual size of a batch in a chunk.
+const PACKED_BATCH_BYTES: usize = 5;
 /// Bounds the time for which a report holds up deliveries.
 const MAX_COUNTED_CHUNKS: usize = 16_384;
 
@@ -49,6 +52,10 @@ struct Chunk {
 impl BatchList {
     pub(super) fn len(&self) -> usize {
         self.len
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        map_bytes::<Offset, Chunk>(self.chunks.len()) + self.len * PACKED_BATCH_BYTES
     }
 
     pub(super) fn records(&self) -> i64 {

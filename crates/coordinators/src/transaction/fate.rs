@@ -105,6 +105,10 @@ impl CommitHistory {
         }
     }
 
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.runs.capacity() * size_of::<(ProducerId, Range<ProducerEpoch>)>()
+    }
+
     /// The producer ids of which it knows something, with repetitions.
     pub(super) fn producer_ids(&self) -> impl Iterator<Item = ProducerId> {
         self.runs.iter().map(|(id, _)| *id).chain([self.start.id])

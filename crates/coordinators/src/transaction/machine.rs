@@ -14,9 +14,10 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_cluster::client_state::ClientState;
 use milena_cluster::coordinator::{
-    AtomicAppend, CoordinatorMachine, CoordinatorOutput, CoordinatorRecord, OnFailure,
-    ProducerIdentity, ReplayedRecord, RequestTicket,
+    AtomicAppend, CoordinatorMachine, CoordinatorOutput, CoordinatorRecord, Growth, GrowthGate,
+    OnFailure, ProducerIdentity, ReplayedRecord, RequestTicket,
 };
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::{ClockReading, MonotonicTime};
@@ -38,6 +39,7 @@ use super::rules::{KafkaTransactionRules, TransactionRules};
 use super::settings::TransactionSettings;
 use super::state::TransactionState;
 use super::{add_partitions, describe, end_transaction, init_producer_id, record};
+use crate::heap::{entry_bytes, map_bytes, text_bytes};
 
 /// The feature whose level determines how transactions end.
 const FEATURE: &str = "transaction.version";
@@ -50,6 +52,9 @@ const MAX_DUE_PER_TICK: usize = 500;
 const FAILED_APPEND_BACKOFF: Duration = Duration::from_secs(1);
 /// No id expires sooner after a load: leaders that were down just as long need its history.
 const FIRST_EXPIRY: Duration = Duration::from_secs(3600);
+/// The sets that list a transaction's partitions while its markers are written. They count from the
+/// start, because its end is never rejected.
+const PARTITION_COPIES: usize = 4;
 
 pub type TransactionCoordinator = TransactionMachine<KafkaTransactionRules>;
 
@@ -72,6 +77,7 @@ pub struct TransactionMachine<R> {
     /// See [`CoordinatorMachine::limit_expiry`].
     expiry_limit: Timestamp,
     is_loaded: bool,
+    held_bytes: usize,
     rules: PhantomData<fn() -> R>,
 }
 
@@ -82,9 +88,23 @@ struct TransactionEntry {
     offset: Offset,
     history: CommitHistory,
     /// The progress of the markers, while a decision is not complete.
-    marking: Option<PendingMarkers>,
+    marking: Option<Box<PendingMarkers>>,
     waiting: Vec<WaitingRequest>,
     timer: Option<MonotonicTime>,
+}
+
+impl TransactionEntry {
+    fn held_bytes(&self, id: &str) -> usize {
+        let partitions = map_bytes::<TopicPartition, ()>(self.transaction.partitions.len());
+        idle_bytes(id) + self.history.heap_bytes() + PARTITION_COPIES * partitions
+    }
+}
+
+/// What a transactional id takes without a transaction. Its timer has a copy of it.
+fn idle_bytes(id: &str) -> usize {
+    entry_bytes::<Text, TransactionEntry>()
+        + entry_bytes::<(MonotonicTime, Text), ()>()
+        + 2 * text_bytes(id)
 }
 
 #[derive(Debug)]
@@ -168,6 +188,7 @@ impl<R: TransactionRules> TransactionMachine<R> {
             now: ClockReading::default(),
             expiry_limit: Timestamp(i64::MAX),
             is_loaded: false,
+            held_bytes: 0,
             rules: PhantomData,
         }
     }
@@ -198,6 +219,42 @@ impl<R: TransactionRules> TransactionMachine<R> {
             }
         }
         fates
+    }
+
+    /// Asks for the memory that a request would add.
+    ///
+    /// # Errors
+    /// A code after which clients repeat the request.
+    fn admit(&self, requested: &DeferrableRequest, gate: &dyn GrowthGate) -> Result<(), ErrorCode> {
+        let state = ClientState::Transactions;
+        let admit_partitions = |count: usize| {
+            let bytes = count * PARTITION_COPIES * entry_bytes::<TopicPartition, ()>();
+            gate.admit(state, Growth::Ongoing, bytes)
+                .map_err(|_| ErrorCode::CONCURRENT_TRANSACTIONS)
+        };
+        match &requested.ask {
+            // Without a producer id it changes nothing.
+            ProducerRequest::InitProducerId(request) if requested.fresh_producer_id.is_some() => {
+                let id = request.transactional_id.as_deref().unwrap_or_default();
+                let bytes = if self.entries.contains_key(id) { 0 } else { idle_bytes(id) };
+                gate.admit(state, Growth::New, bytes)
+                    .map_err(|_| ErrorCode::THROTTLING_QUOTA_EXCEEDED)
+            }
+            ProducerRequest::AddPartitions(request) if !request.verify_only => {
+                let Some(known) = self.transaction(&request.transactional_id) else {
+                    return Ok(());
+                };
+                let is_open = known.state == TransactionState::Ongoing;
+                let each = request.topics.iter().flat_map(|topic| {
+                    topic.partitions.iter().map(|it| TopicPartition::new(topic.name.clone(), *it))
+                });
+                admit_partitions(
+                    each.filter(|it| !is_open || !known.partitions.contains(it)).count(),
+                )
+            }
+            ProducerRequest::AddOffsets { .. } => admit_partitions(1),
+            _ => Ok(()),
+        }
     }
 
     fn begin(&mut self, now: ClockReading) {
@@ -482,6 +539,12 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
     type Reply = TransactionResponse;
     type Effect = TransactionEffect;
 
+    const STATES: &'static [ClientState] = &[ClientState::Transactions];
+
+    fn held_bytes(&self, _: ClientState) -> usize {
+        self.held_bytes
+    }
+
     fn limit_expiry(&mut self, limit: Timestamp) {
         self.expiry_limit = limit;
     }
@@ -532,6 +595,24 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
         step.finish(outputs);
     }
 
+    fn handle_within(
+        &mut self,
+        now: ClockReading,
+        ticket: RequestTicket,
+        request: TransactionRequest,
+        gate: &dyn GrowthGate,
+        outputs: &mut TransactionOutputs,
+    ) {
+        if let TransactionRequest::Producer(requested) = &request
+            && let Err(code) = self.admit(requested, gate)
+        {
+            let response = requested.ask.rejected(requested.version, code);
+            outputs.push(CoordinatorOutput::Reply(ticket, response));
+        } else {
+            self.handle(now, ticket, request, outputs);
+        }
+    }
+
     fn tick(&mut self, now: ClockReading, outputs: &mut TransactionOutputs) {
         self.begin(now);
         let mut step = StepOutputs::default();
@@ -555,7 +636,9 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
         self.end = offset.plus(1);
         let Some((id, content)) = record::read(&record) else { return };
         let Some(transaction) = content else {
-            if let Some(at) = self.entries.remove(&id).and_then(|entry| entry.timer) {
+            let Some(entry) = self.entries.remove(&id) else { return };
+            self.held_bytes -= entry.held_bytes(&id);
+            if let Some(at) = entry.timer {
                 let was_listed = self.timers.remove(&(at, id));
                 assert!(was_listed, "a timer is missing from the list");
             }
@@ -565,16 +648,19 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
         let marking = transaction
             .state
             .decision()
-            .map(|_| PendingMarkers::new(decision, transaction.partitions.clone()));
+            .map(|_| Box::new(PendingMarkers::new(decision, transaction.partitions.clone())));
         if let Some(entry) = self.entries.get_mut(&id) {
+            self.held_bytes -= entry.held_bytes(&id);
             let last_epoch = entry.transaction.last_epoch;
             entry.history.note(&transaction);
             entry.transaction = TransactionMetadata { last_epoch, ..transaction };
             (entry.offset, entry.marking) = (offset, marking);
+            self.held_bytes += entry.held_bytes(&id);
         } else {
             let (history, waiting) = (CommitHistory::begin(&transaction), Vec::new());
             let entry =
                 TransactionEntry { transaction, offset, history, marking, waiting, timer: None };
+            self.held_bytes += entry.held_bytes(&id);
             self.entries.insert(id.clone(), entry);
         }
         if self.is_loaded {
@@ -658,6 +744,8 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
             let is_timed = |at: MonotonicTime| self.timers.contains(&(at, id.clone()));
             assert!(entry.timer.is_none_or(is_timed), "{id}: its timer is missing from the list");
         }
+        let bytes: usize = self.entries.iter().map(|(id, entry)| entry.held_bytes(id)).sum();
+        assert_eq!(self.held_bytes, bytes, "the counted bytes differ from the entries'");
         assert_eq!(self.timers.len(), timers, "timers without an entry");
         assert_eq!(self.waits.len(), waits, "timeouts without a waiting request");
     }

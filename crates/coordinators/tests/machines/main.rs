@@ -5,6 +5,7 @@ mod assignors;
 mod consumer_group;
 mod consumer_group_sim;
 mod consumer_topics;
+mod gate;
 mod group;
 mod record_owners;
 mod replay;

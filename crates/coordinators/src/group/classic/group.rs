@@ -1,6 +1,7 @@
 //! The state of a classic group and its members.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -76,14 +77,18 @@ pub struct ClassicGroup {
     pub(super) instances: BTreeMap<Text, Text>,
     /// Member ids that were assigned but have not joined yet, with their expiry.
     pub(super) pending: BTreeMap<Text, MonotonicTime>,
+    /// The length of the longest id since `pending` was last empty.
+    pub(super) pending_id_bytes: usize,
+    /// The size of the last assignment.
+    pub(super) assigned_bytes: usize,
     /// When the join phase ends.
     pub(super) join_ends_at: Option<MonotonicTime>,
     pub(super) initial: Option<InitialRebalance>,
     /// The deadline after which members that have not sent SyncGroup are removed.
     pub(super) sync_ends_at: Option<MonotonicTime>,
     /// The topics that its members subscribe to; none if the coordinator cannot parse the
-    /// subscriptions.
-    pub(super) subscribed: Option<BTreeSet<Text>>,
+    /// subscriptions. Only hashes are kept, because a set of short names is twenty times their size.
+    pub(super) subscribed: Option<BTreeSet<u64>>,
     /// Whether the log has a record of the group.
     pub(super) is_recorded: bool,
     pub(super) next_due_at: Option<MonotonicTime>,
@@ -96,7 +101,8 @@ impl ClassicGroup {
 
     /// Restores a group from its record. [`ClassicGroup::loaded`] then starts the sessions.
     pub fn restore(id: Text, stored: GroupMetadataValue) -> Self {
-        let protocol = stored.protocol.filter(|protocol| !protocol.is_empty());
+        // The names outlast the members, and must not keep their record in memory.
+        let protocol = stored.protocol.filter(|it| !it.is_empty()).map(|it| it.detach());
         let state = match (stored.members.is_empty(), &stored.leader) {
             (true, _) => ClassicGroupState::Empty,
             // The leader had not assigned this generation yet, so the members must join the next
@@ -108,7 +114,7 @@ impl ClassicGroup {
             id,
             state,
             since: stored.current_state_timestamp,
-            protocol_type: Some(stored.protocol_type).filter(|kind| !kind.is_empty()),
+            protocol_type: Some(stored.protocol_type.detach()).filter(|kind| !kind.is_empty()),
             protocol: protocol.clone(),
             generation: stored.generation,
             leader: stored.leader,
@@ -192,7 +198,7 @@ impl ClassicGroup {
 
     /// Whether a member subscribes to the topic; none if the coordinator cannot know.
     pub fn subscribes(&self, topic: &str) -> Option<bool> {
-        Some(self.subscribed.as_ref()?.contains(topic))
+        Some(self.subscribed.as_ref()?.contains(&topic_hash(topic)))
     }
 
     pub fn next_due_at(&self) -> Option<MonotonicTime> {
@@ -246,6 +252,7 @@ impl ClassicGroup {
         if self.leader.is_none() {
             self.leader = Some(id.clone());
         }
+        self.assigned_bytes += member.assignment.len();
         self.put(id, member);
     }
 
@@ -274,6 +281,11 @@ impl ClassicGroup {
         }
         if self.is_leader(id) {
             self.leader = None;
+        }
+        if self.members.is_empty() {
+            // This frees the last node of the map.
+            self.members.clear();
+            self.assigned_bytes = 0;
         }
         fail_pending(&member, id, why, outputs);
     }
@@ -320,15 +332,15 @@ impl ClassicGroup {
     }
 
     /// The topics that the members subscribe to; none if a subscription cannot be parsed.
-    pub(super) fn read_subscriptions(&self) -> Option<BTreeSet<Text>> {
+    pub(super) fn read_subscriptions(&self) -> Option<BTreeSet<u64>> {
         if !self.is_of_consumers() {
             return None;
         }
         let protocol = self.protocol.clone().unwrap_or_default();
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
-            topics
-                .extend(subscription(&member.metadata(&protocol))?.topics.iter().map(Text::detach));
+            let subscription = subscription(&member.metadata(&protocol))?;
+            topics.extend(subscription.topics.iter().map(|topic| topic_hash(topic)));
         }
         Some(topics)
     }
@@ -470,4 +482,9 @@ pub(super) fn respond(ticket: RequestTicket, response: Reply, outputs: &mut Clas
 
 pub(super) fn millis(count: i32) -> Duration {
     Duration::from_millis(u64::try_from(count).unwrap_or(0))
+}
+
+/// A collision only keeps the offsets of a topic from expiring.
+fn topic_hash(topic: &str) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(topic)
 }

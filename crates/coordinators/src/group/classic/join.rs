@@ -146,6 +146,8 @@ impl ClassicGroup {
             self.replace(join, &old, id, outputs);
         } else if instance_id.is_none() && join.caller.version >= ID_FIRST {
             let at = join.now.instant.plus(millis(join.request.session_timeout_ms));
+            let longest = if self.pending.is_empty() { 0 } else { self.pending_id_bytes };
+            self.pending_id_bytes = longest.max(id.len());
             self.pending.insert(id.clone(), at);
             self.schedule_at(at);
             return Err((ErrorCode::MEMBER_ID_REQUIRED, id));

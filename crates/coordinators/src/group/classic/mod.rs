@@ -10,6 +10,7 @@ mod describe;
 mod group;
 mod join;
 mod member;
+mod memory;
 mod migrate;
 mod protocol_support;
 mod session;

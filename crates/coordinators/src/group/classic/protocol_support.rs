@@ -12,11 +12,14 @@ use super::member::ClassicGroupMember;
 pub(super) struct ProtocolSupport {
     supporters: BTreeMap<Text, usize>,
     bytes: usize,
+    /// The sum of `supporters`.
+    protocol_count: usize,
 }
 
 impl ProtocolSupport {
     pub(super) fn add(&mut self, member: &ClassicGroupMember) {
         self.bytes += member.metadata_bytes();
+        self.protocol_count += member.protocols.len();
         for protocol in &member.protocols {
             *self.supporters.entry(protocol.name.clone()).or_default() += 1;
         }
@@ -24,6 +27,7 @@ impl ProtocolSupport {
 
     pub(super) fn remove(&mut self, member: &ClassicGroupMember) {
         self.bytes -= member.metadata_bytes();
+        self.protocol_count -= member.protocols.len();
         for protocol in &member.protocols {
             let count =
                 self.supporters.get_mut(&protocol.name).expect("the member was added before");
@@ -37,6 +41,10 @@ impl ProtocolSupport {
     /// Upper bound on the size of the group's record without assignments.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    pub(super) fn protocol_count(&self) -> usize {
+        self.protocol_count
     }
 
     pub(super) fn supporters(&self, protocol: &str) -> usize {

@@ -90,8 +90,10 @@ impl ClassicGroup {
             .into_iter()
             .map(|part| (part.member_id, Bytes::copy_from_slice(&part.assignment)))
             .collect();
+        self.assigned_bytes = 0;
         for (id, member) in &mut self.members {
             member.assignment = parts.remove(id).unwrap_or_default();
+            self.assigned_bytes += member.assignment.len();
         }
         self.sync_ends_at = None;
         self.enter(ClassicGroupState::Stable, now);

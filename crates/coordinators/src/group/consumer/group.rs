@@ -83,6 +83,8 @@ pub struct ConsumerGroup<R: ConsumerGroupRules = Kip848Rules> {
     /// Whether the log has a record of the subscribed topics, which earlier releases wrote.
     pub(super) has_topics_record: bool,
     pub(super) volatile_state: VolatileGroupState,
+    /// The memory of what its records have added.
+    pub(super) recorded_bytes: usize,
     rules: PhantomData<R>,
 }
 
@@ -102,6 +104,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             owners: BTreeMap::new(),
             has_topics_record: false,
             volatile_state: VolatileGroupState::default(),
+            recorded_bytes: 0,
             rules: PhantomData,
         }
     }
@@ -201,6 +204,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         assert_eq!(noted, owned, "the owners differ from the assignments");
         assert!(self.assignment_epoch <= self.epoch, "the assignment is ahead of the group");
         self.volatile_state.timers.check_invariants();
+        assert_eq!(self.recorded_bytes, self.measure(), "the counted bytes differ");
         let mut targeted = BTreeSet::new();
         for (id, partitions) in &self.targets {
             assert!(

@@ -19,6 +19,7 @@ mod group;
 mod heartbeat;
 mod librdkafka;
 mod member;
+mod memory;
 mod migrate;
 mod plan;
 mod reconcile;

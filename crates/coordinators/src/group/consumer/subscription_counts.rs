@@ -48,6 +48,10 @@ impl SubscriptionCounts {
         }
     }
 
+    pub(super) fn name_count(&self) -> usize {
+        self.names.len()
+    }
+
     pub(super) fn has_name(&self, name: &str) -> bool {
         self.names.contains_key(name)
     }

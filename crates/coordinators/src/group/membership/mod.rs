@@ -9,6 +9,7 @@ mod committer;
 mod epoch;
 mod heartbeat;
 mod member;
+mod memory;
 mod pace;
 mod protocol;
 mod record;
@@ -27,6 +28,7 @@ pub use heartbeat::{
     updated_timeout,
 };
 pub use member::{LENGTH_BYTES, MemberState};
+pub use memory::{MEMBER_EXTRA_BYTES, partitions_bytes, target_bytes};
 pub use pace::{AssignmentPacer, to_millis};
 pub use protocol::{GroupProtocol, MetadataSize, unknown_member};
 pub use record::{

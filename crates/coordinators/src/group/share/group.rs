@@ -58,6 +58,8 @@ pub struct ShareGroup {
     /// The partitions with a state; none if nothing is recorded.
     pub(super) states: Option<PartitionStates>,
     pub(super) volatile_state: VolatileShareState,
+    /// The memory of what its records have added.
+    pub(super) recorded_bytes: usize,
 }
 
 impl ShareGroup {
@@ -72,6 +74,7 @@ impl ShareGroup {
             targets: BTreeMap::new(),
             states: None,
             volatile_state: VolatileShareState::default(),
+            recorded_bytes: 0,
         }
     }
 
@@ -142,6 +145,7 @@ impl ShareGroup {
         }
         assert!(self.assignment_epoch <= self.epoch, "the assignment is ahead of the group");
         self.volatile_state.timers.check_invariants();
+        assert_eq!(self.recorded_bytes, self.measure(), "the counted bytes differ");
         for id in self.targets.keys() {
             assert!(
                 self.members.contains_key(id),

@@ -16,6 +16,7 @@ mod describe;
 mod group;
 mod heartbeat;
 mod member;
+mod memory;
 mod offsets;
 mod pending;
 mod plan;

@@ -14,6 +14,16 @@ impl ShareGroup {
     /// Applies a record of this group. The coordinator creates the group with its first record that
     /// is not a tombstone, and drops it once [`is_recorded`](Self::is_recorded) is false.
     pub fn replay(&mut self, content: &ShareGroupRecord) {
+        self.recorded_bytes -= self.bytes_at(content);
+        self.change(content);
+        self.recorded_bytes += self.bytes_at(content);
+        if self.members.is_empty() {
+            // This frees the last node of the map.
+            self.members.clear();
+        }
+    }
+
+    fn change(&mut self, content: &ShareGroupRecord) {
         match content {
             ShareGroupRecord::Group(_, value) => {
                 self.epoch = value.as_ref().map_or(0, |value| value.epoch);

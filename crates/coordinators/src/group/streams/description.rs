@@ -22,6 +22,8 @@ use super::rules::StreamsGroupRules;
 use crate::group::decision::GroupError;
 use crate::group::membership::unknown_member;
 
+/// A description takes about this many times its size in memory.
+const HEAP_FACTOR: usize = 2;
 /// The largest description that is kept, counted as the bytes of its names and [`NODE_BYTES`] for
 /// each node. A topology of a thousand processors has about 100 kB.
 const MAX_BYTES: usize = 1 << 18;
@@ -70,7 +72,7 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
             );
             return Err(GroupError::new(ErrorCode::INVALID_REQUEST, message));
         }
-        let size = nodes(request).map(size).fold(0, usize::saturating_add);
+        let size = description_size(request);
         if size > MAX_BYTES {
             self.volatile_state.description = DescribedTopology::Refused;
             let code = ErrorCode::STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED;
@@ -79,7 +81,19 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
             return Err(GroupError::new(code, message));
         }
         self.volatile_state.description = DescribedTopology::Known(Arc::new(kept(request)));
+        self.volatile_state.description_bytes = HEAP_FACTOR * size;
         Ok(())
+    }
+
+    /// By how much the group would grow with this description.
+    pub(in crate::group) fn description_growth(
+        &self,
+        request: &StreamsGroupTopologyDescriptionUpdateRequest,
+    ) -> usize {
+        let size = description_size(request);
+        let before =
+            self.topology_description().map_or(0, |_| self.volatile_state.description_bytes);
+        if size > MAX_BYTES { 0 } else { (HEAP_FACTOR * size).saturating_sub(before) }
     }
 
     pub(super) fn topology_description(&self) -> Option<&StreamsGroupDescribeTopologyDescription> {
@@ -135,4 +149,10 @@ fn node(of: &StreamsGroupTopologyDescriptionUpdateNode) -> StreamsGroupDescribeN
         stores: copies(&of.stores),
         successors: copies(&of.successors),
     }
+}
+
+fn description_size(request: &StreamsGroupTopologyDescriptionUpdateRequest) -> usize {
+    let parts = request.topology_description.subtopologies.iter();
+    let ids = parts.map(|part| size_of::<Text>() + part.subtopology_id.len());
+    nodes(request).map(size).chain(ids).fold(0, usize::saturating_add)
 }

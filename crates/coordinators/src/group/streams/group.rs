@@ -69,6 +69,8 @@ pub(super) struct VolatileStreamsState {
     /// must be recomputed.
     pub endpoint_epoch: Option<i32>,
     pub description: DescribedTopology,
+    /// The memory of the description, while it is known.
+    pub description_bytes: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -91,6 +93,8 @@ pub struct StreamsGroup<R: StreamsGroupRules = Kip1071Rules> {
     pub(super) static_members: StaticMembers,
     pub(super) targets: BTreeMap<Text, TargetTasks>,
     pub(super) volatile_state: VolatileStreamsState,
+    /// The memory of what its records have added.
+    pub(super) recorded_bytes: usize,
     pub(super) rules: PhantomData<R>,
 }
 
@@ -109,6 +113,7 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
             static_members: StaticMembers::default(),
             targets: BTreeMap::new(),
             volatile_state: VolatileStreamsState::default(),
+            recorded_bytes: 0,
             rules: PhantomData,
         }
     }
@@ -203,6 +208,7 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         }
         assert!(self.assignment_epoch <= self.epoch, "the assignment is ahead of the group");
         self.volatile_state.timers.check_invariants();
+        assert_eq!(self.recorded_bytes, self.measure(), "the counted bytes differ");
         let mut targeted = BTreeSet::new();
         for (id, tasks) in &self.targets {
             assert!(self.members.contains_key(id), "{id} is not a member and has target tasks");

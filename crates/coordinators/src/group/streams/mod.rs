@@ -16,6 +16,7 @@ mod fixture;
 mod group;
 mod heartbeat;
 mod member;
+mod memory;
 mod partition_counts;
 mod reconcile;
 mod record;

@@ -17,6 +17,16 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
     /// Applies a record of this group. The coordinator creates the group with its first record that
     /// is not a tombstone, and drops it once [`is_recorded`](Self::is_recorded) is false.
     pub fn replay(&mut self, content: &StreamsGroupRecord) {
+        self.recorded_bytes -= self.bytes_at(content);
+        self.change(content);
+        self.recorded_bytes += self.bytes_at(content);
+        if self.members.is_empty() {
+            // This frees the last node of the map.
+            self.members.clear();
+        }
+    }
+
+    fn change(&mut self, content: &StreamsGroupRecord) {
         self.volatile_state.endpoint_epoch = None;
         match content {
             StreamsGroupRecord::Group(_, value) => {

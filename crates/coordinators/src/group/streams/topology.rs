@@ -16,6 +16,7 @@ use milena_protocol::coordinator_record::streams_group::{
 use milena_protocol::error_code::ErrorCode;
 
 use crate::group::decision::GroupError;
+use crate::heap::NAME_BYTES;
 
 /// The brokers' internal topics, which no application may use.
 const INTERNAL_TOPICS: [&str; 3] =
@@ -114,6 +115,17 @@ pub(super) fn bytes(topology: &StreamsGroupTopologyValue) -> usize {
         it.subtopology_id.len() + 50 + internal.map(topic).chain(names).chain(groups).sum::<usize>()
     });
     each.sum()
+}
+
+/// The memory of a topology, and of the partition counts that are derived from it.
+pub(super) fn heap_bytes(topology: &StreamsGroupTopologyValue) -> usize {
+    let names = topology.subtopologies.iter().map(|it| {
+        let internal = it.repartition_source_topics.iter().chain(&it.state_changelog_topics);
+        let internal: usize = internal.map(|topic| 2 + topic.topic_configs.len()).sum();
+        let topics = it.source_topics.len() + it.repartition_sink_topics.len();
+        3 + topics + internal + it.copartition_groups.len()
+    });
+    bytes(topology) + names.sum::<usize>() * NAME_BYTES
 }
 
 fn subtopology(said: &StreamsGroupHeartbeatSubtopology) -> StreamsGroupTopologySubtopology {

@@ -12,9 +12,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_cluster::client_state::ClientState;
 use milena_cluster::coordinator::{
     AtomicAppend, CoordinatorMachine, CoordinatorOutput, CoordinatorOutputs, CoordinatorRecord,
-    OnFailure, ProducerIdentity, ReplayedRecord, RequestTicket,
+    Growth, GrowthGate, OnFailure, ProducerIdentity, ReplayedRecord, RequestTicket,
 };
 use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::image::MetadataImage;
@@ -24,7 +25,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
 use super::record::{self, ShareSnapshot, ShareStateEvent};
 use super::request::{ShareStateOperation, ShareStateRequest, ShareStateStart};
-use super::stored_state::StoredState;
+use super::stored_state::{NEW_STATE_BYTES, StoredState};
 use crate::share::backoff::RetryBackoff;
 use crate::share::state::{SharePartitionKey, ShareState, ShareStateChange};
 
@@ -59,6 +60,7 @@ pub struct ShareCoordinator {
     /// The offset after the last record that was replayed.
     log_end: Offset,
     next_upkeep_at: Option<MonotonicTime>,
+    held_bytes: usize,
 }
 
 type Outputs = CoordinatorOutputs<ShareCoordinator>;
@@ -77,6 +79,7 @@ impl ShareCoordinator {
             states: BTreeMap::new(),
             log_end: Offset::ZERO,
             next_upkeep_at: None,
+            held_bytes: 0,
         }
     }
 
@@ -204,19 +207,23 @@ impl ShareCoordinator {
     fn apply(&mut self, record: ReplayedRecord<'_>, written_at: Option<Timestamp>) {
         self.log_end = record.offset.plus(1);
         let Some((key, event)) = record::read(&record) else { return };
+        self.held_bytes -= self.states.get(&key).map_or(0, |it| it.held_bytes(&key));
         match event {
             ShareStateEvent::Deleted => {
                 self.states.remove(&key);
             }
             ShareStateEvent::Snapshot(snapshot) => {
                 let new = || StoredState::new(record.offset, snapshot.epoch);
-                let stored = self.states.entry(key).or_insert_with(new);
+                let stored = self.states.entry(key.clone()).or_insert_with(new);
                 stored.replay_snapshot(record.offset, snapshot, written_at);
+                self.held_bytes += stored.held_bytes(&key);
             }
             ShareStateEvent::Update(epoch, change) => {
                 // Without a snapshot the update starts the state, as in Kafka.
                 let new = || StoredState::new(record.offset, epoch);
-                self.states.entry(key).or_insert_with(new).replay_update(epoch, change, written_at);
+                let stored = self.states.entry(key.clone()).or_insert_with(new);
+                stored.replay_update(epoch, change, written_at);
+                self.held_bytes += stored.held_bytes(&key);
             }
         }
     }
@@ -284,6 +291,12 @@ impl CoordinatorMachine for ShareCoordinator {
     type Reply = Result<ShareState, ErrorCode>;
     type Effect = ShareCoordinatorEffect;
 
+    const STATES: &'static [ClientState] = &[ClientState::SharePartitions];
+
+    fn held_bytes(&self, _: ClientState) -> usize {
+        self.held_bytes
+    }
+
     fn owner(key: &[u8]) -> Option<Cow<'_, str>> {
         record::share_partition(key).map(|key| Cow::Owned(key.to_string()))
     }
@@ -314,6 +327,26 @@ impl CoordinatorMachine for ShareCoordinator {
     ) {
         let response = self.decide(now.wall, request, outputs);
         outputs.push(CoordinatorOutput::Reply(ticket, response));
+    }
+
+    /// The group's coordinator has admitted a new state, but could not count those on their way.
+    fn handle_within(
+        &mut self,
+        now: ClockReading,
+        ticket: RequestTicket,
+        request: ShareStateRequest,
+        gate: &dyn GrowthGate,
+        outputs: &mut CoordinatorOutputs<Self>,
+    ) {
+        let bytes = NEW_STATE_BYTES + request.key.group.len();
+        if matches!(request.ask, ShareStateOperation::Initialize(_))
+            && !self.states.contains_key(&request.key)
+            && gate.admit(ClientState::SharePartitions, Growth::Ongoing, bytes).is_err()
+        {
+            outputs.push(CoordinatorOutput::Reply(ticket, Err(ErrorCode::GROUP_MAX_SIZE_REACHED)));
+        } else {
+            self.handle(now, ticket, request, outputs);
+        }
     }
 
     fn tick(&mut self, now: ClockReading, outputs: &mut CoordinatorOutputs<Self>) {
@@ -358,5 +391,7 @@ impl CoordinatorMachine for ShareCoordinator {
             assert!(stored.first_record < self.log_end, "{key} has no record");
             stored.check_invariants();
         }
+        let bytes: usize = self.states.iter().map(|(key, it)| it.held_bytes(key)).sum();
+        assert_eq!(self.held_bytes, bytes, "the counted bytes differ from the states'");
     }
 }

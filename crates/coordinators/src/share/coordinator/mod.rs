@@ -9,4 +9,5 @@ mod wire_batches;
 
 pub use machine::{ShareCoordinator, ShareCoordinatorEffect, ShareCoordinatorSettings, TOPIC};
 pub use request::{ShareStateOperation, ShareStateRequest, ShareStateStart};
+pub(crate) use stored_state::NEW_STATE_BYTES;
 pub use wire::ShareStateApi;

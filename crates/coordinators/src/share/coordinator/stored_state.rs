@@ -17,6 +17,7 @@ use milena_protocol::api::describe_share_group_offsets::WaitingRecords;
 use milena_protocol::ids::{Offset, Timestamp};
 
 use super::record::{self, ShareSnapshot};
+use crate::heap::{TEXT_BYTES, entry_bytes};
 use crate::share::backoff::RetryBackoff;
 use crate::share::batch_list::BatchList;
 use crate::share::batches::without_times;
@@ -29,6 +30,8 @@ const RECORD_SIZE: usize = 3;
 const PART_BATCHES: usize = 50_000;
 /// More batches than a group has at the default lock limit and without a backoff.
 const LARGE_BATCHES: usize = 5_000;
+/// What a state takes without batches, beside the id of its group.
+pub const NEW_STATE_BYTES: usize = entry_bytes::<SharePartitionKey, StoredState>() + 2 * TEXT_BYTES;
 
 #[derive(Clone, Debug)]
 pub(super) struct StoredState {
@@ -61,6 +64,10 @@ impl StoredState {
             updates: 0,
             updates_size: 0,
         }
+    }
+
+    pub(super) fn held_bytes(&self, key: &SharePartitionKey) -> usize {
+        NEW_STATE_BYTES + key.group.len() + self.batches.heap_bytes()
     }
 
     /// Returns the whole state. Only a group with a backoff needs the times of its failures.

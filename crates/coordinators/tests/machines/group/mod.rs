@@ -6,6 +6,7 @@ mod classic;
 mod compacted;
 mod expiry;
 mod heartbeat_budget;
+mod memory;
 mod migration;
 mod migration_sim;
 mod offsets;

@@ -44,7 +44,7 @@ pub(super) fn commit(
     }
 }
 
-fn commit_in_transaction(world: &mut CoordinatorFixture, offset: i64) -> ErrorCode {
+pub(super) fn commit_in_transaction(world: &mut CoordinatorFixture, offset: i64) -> ErrorCode {
     commit_in_transaction_as(world, offset, ("", -1), 5)
 }
 

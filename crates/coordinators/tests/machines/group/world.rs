@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use milena_cluster::client_state::ClientState;
 use milena_cluster::coordinator::{
     CoordinatorMachine, CoordinatorOutput, CoordinatorRecord, OnFailure, ProducerIdentity,
     ReplayedRecord, RequestTicket,
@@ -31,6 +32,7 @@ use milena_protocol::ids::{Offset, Timestamp, Uuid};
 
 use super::bugs::CoordinatorBug;
 use crate::consumer_topics::Topics;
+use crate::gate::Gate;
 use crate::replay::record_at;
 
 pub const GROUP: &str = "group";
@@ -55,6 +57,7 @@ pub struct CoordinatorFixture {
     responses: BTreeMap<RequestTicket, Reply>,
     /// Share state changes that have not been applied yet.
     pub effects: Vec<ShareStatesEffect>,
+    pub gate: Gate,
     appends_fail: bool,
     bug: CoordinatorBug,
 }
@@ -83,6 +86,7 @@ impl CoordinatorFixture {
             next: 0,
             responses: BTreeMap::new(),
             effects: Vec::new(),
+            gate: Gate::Open,
             appends_fail: false,
             bug: CoordinatorBug::None,
         };
@@ -145,7 +149,8 @@ impl CoordinatorFixture {
     pub fn send(&mut self, request: GroupRequest) -> RequestTicket {
         let ticket = RequestTicket(self.next);
         self.next += 1;
-        self.step(|coordinator, now, outputs| coordinator.handle(now, ticket, request, outputs));
+        let gate = self.gate;
+        self.step(|it, now, outputs| it.handle_within(now, ticket, request, &gate, outputs));
         ticket
     }
 
@@ -238,6 +243,10 @@ impl CoordinatorFixture {
     pub fn decide(&mut self, producer: ProducerIdentity, is_commit: bool) {
         self.log.push(LoggedEntry::Marker(producer, is_commit));
         self.coordinator.replay_marker(producer, is_commit);
+    }
+
+    pub fn held_bytes(&self, state: ClientState) -> usize {
+        self.coordinator.held_bytes(state)
     }
 
     pub fn written(&self) -> usize {

@@ -4,6 +4,7 @@ mod describe;
 mod ending;
 mod fates;
 mod markers;
+mod memory;
 mod node;
 mod partitions;
 mod producers;

@@ -25,6 +25,7 @@ use milena_protocol::ids::{
 };
 use milena_protocol::partition::TopicPartition;
 
+use crate::gate::Gate;
 use crate::replay::record_at;
 
 pub const ID: &str = "txn-1";
@@ -45,6 +46,7 @@ pub struct TransactionFixture {
     /// Markers that were requested and are not reported yet.
     pub markers: Vec<TransactionMarkers>,
     pub appends: usize,
+    pub gate: Gate,
     tickets: u64,
     producer_ids: i64,
 }
@@ -79,6 +81,7 @@ impl TransactionFixture {
             responses: BTreeMap::new(),
             markers: Vec::new(),
             appends: 0,
+            gate: Gate::Open,
             tickets: 0,
             producer_ids: FIRST,
         };
@@ -161,7 +164,7 @@ impl TransactionFixture {
         self.tickets += 1;
         let ticket = RequestTicket(self.tickets);
         let mut outputs = Vec::new();
-        self.machine.handle(self.clock(), ticket, request, &mut outputs);
+        self.machine.handle_within(self.clock(), ticket, request, &self.gate, &mut outputs);
         self.execute(outputs);
         ticket
     }
