@@ -4,14 +4,11 @@ use milena_cluster::coordinator::{ProducerIdentity, ReplayedRecord};
 use milena_coordinators::key_migration::LogEntry;
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::{Batch, TimestampType};
-use milena_protocol::record::compression::{Compression, decompress};
+use milena_protocol::record::budget::max_record_bytes;
 use milena_protocol::record::control::ControlType;
-use milena_protocol::record::record::Records;
+use milena_protocol::record::reader::{ReaderError, RecordReader, SizedRecord};
 use milena_replication::replicas::replay::each_batch;
 use milena_storage::{LogReader, is_placeholder};
-
-/// The largest size of a batch's records after decompression.
-const MAX_PLAIN_BYTES: usize = 256 << 20;
 
 /// Visits every entry of a log. Returns the offset of the last batch that covers lost records.
 /// Blocks.
@@ -22,37 +19,32 @@ pub(super) fn read_log(
     reader: &LogReader,
     visit: &mut dyn FnMut(LogEntry<'_>),
 ) -> Result<Option<Offset>, String> {
-    let (mut plain, mut last_gap) = (Vec::new(), None);
+    let mut last_gap = None;
     let start = reader.offsets().log_start_offset;
     each_batch(reader, start, |batch| {
         if is_placeholder(batch) {
             last_gap = Some(batch.base_offset());
         }
-        each_entry(batch, &mut plain, visit)
+        each_entry(batch, max_record_bytes(), visit)
     })?;
     Ok(last_gap)
 }
 
-/// Visits the entries of a batch. `plain` is a buffer for decompression.
+/// Visits the entries of a batch. Fails at a record that decompresses to more than `max_bytes`.
 pub fn each_entry(
     batch: &Batch<'_>,
-    plain: &mut Vec<u8>,
+    max_bytes: usize,
     visit: &mut dyn FnMut(LogEntry<'_>),
 ) -> Result<(), String> {
     let at = batch.base_offset();
     let attributes = batch.attributes();
     let producer = ProducerIdentity { id: batch.producer_id(), epoch: batch.producer_epoch() };
-    let codec = attributes.codec().ok_or_else(|| format!("unknown codec in the batch at {at}"))?;
-    let bytes = match codec {
-        Compression::None => batch.records_bytes(),
-        codec => {
-            decompress(codec, batch.records_bytes(), MAX_PLAIN_BYTES, plain)
-                .map_err(|error| format!("the batch at {at}: {error}"))?;
-            plain
-        }
-    };
-    for record in Records::new(bytes, batch.record_count()) {
-        let record = record.map_err(|error| format!("the batch at {at}: {error}"))?;
+    let failed = |error: ReaderError| format!("the batch at {at}: {error}");
+    let mut reader = RecordReader::of(batch).map_err(failed)?;
+    while let Some(record) = reader.read(max_bytes.max(batch.total_bytes())).map_err(failed)? {
+        let SizedRecord::Record(record) = record else {
+            return Err(format!("the batch at {at} has a record of more than {max_bytes} bytes"));
+        };
         let key = record.key.unwrap_or_default();
         if attributes.is_control() {
             match ControlType::from_key(key) {

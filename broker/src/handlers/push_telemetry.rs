@@ -10,7 +10,7 @@ use milena_protocol::api::push_telemetry::{PushTelemetryRequest, PushTelemetryRe
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
 use milena_protocol::otlp::with_attributes;
-use milena_protocol::record::compression::{Compression, CompressionError, decompress};
+use milena_protocol::record::compression::{Compression, CompressionError, decompress_in_budget};
 use milena_runtime::request::RequestContext;
 use milena_runtime::telemetry::client_metrics::PushedMetrics;
 
@@ -73,12 +73,11 @@ fn read(
 ) -> Result<ClientReport, ErrorCode> {
     let codec = Compression::from_id(request.compression_type).unwrap_or_default();
     let mut metrics = Vec::new();
-    decompress(codec, &request.metrics, limit_bytes, &mut metrics).map_err(
-        |error| match error {
+    let _memory = decompress_in_budget(codec, &request.metrics, limit_bytes, &mut metrics)
+        .map_err(|error| match error {
             CompressionError::TooLarge { .. } => ErrorCode::TELEMETRY_TOO_LARGE,
             CompressionError::Corrupt(_) => ErrorCode::INVALID_RECORD,
-        },
-    )?;
+        })?;
     let software = context.peer.software();
     let identity = ClientIdentity {
         client_id: context.client_id.to_string(),

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use milena_runtime::system::workers::build_runtime;
+use milena_runtime::system::workers::{build_runtime, mark_node_thread};
 use tokio::runtime::Runtime;
 
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -25,7 +25,10 @@ fn build_counting(threads: Arc<AtomicUsize>, timeout: Duration) -> io::Result<Ru
     let (started, stopped) = (threads.clone(), threads.clone());
     let runtime = build_runtime(|builder| {
         builder
-            .on_thread_start(move || _ = started.fetch_add(1, Ordering::SeqCst))
+            .on_thread_start(move || {
+                mark_node_thread();
+                started.fetch_add(1, Ordering::SeqCst);
+            })
             .on_thread_stop(move || _ = stopped.fetch_sub(1, Ordering::SeqCst))
     })?;
     let keeper = TimerKeeper { threads, timeout };

@@ -19,6 +19,7 @@ use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_replication::replicas::maintenance::log_directories::maintain_directories;
 use milena_runtime::config::{Config, HttpListener};
+use milena_runtime::decompression;
 use milena_runtime::limits::memory_plan;
 use milena_runtime::security::initial_users;
 use milena_runtime::system::environment::{NodeEnvironment, ThreadingMode};
@@ -132,6 +133,7 @@ impl Node {
         if !config.zookeeper_listeners.is_empty() {
             memory_plan::reserve_for_zookeeper();
         }
+        decompression::install();
         let NodePorts {
             bound,
             http: http_listeners,

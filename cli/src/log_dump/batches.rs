@@ -15,9 +15,10 @@ use milena_protocol::control_record::{
 use milena_protocol::message::Message;
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_protocol::record::batch::{Batch, HEADER_BYTES, LOG_OVERHEAD_BYTES};
-use milena_protocol::record::compression::{Compression, decompress};
+use milena_protocol::record::compression::Compression;
 use milena_protocol::record::control::ControlType;
-use milena_protocol::record::record::{Record, Records};
+use milena_protocol::record::reader::{ReaderError, RecordReader, SizedRecord};
+use milena_protocol::record::record::Record;
 use serde_json::{Map, Value, json};
 
 use super::file::{LogDump, base_offset};
@@ -26,8 +27,8 @@ use crate::output::CliResult;
 
 /// The log directory of the cluster metadata.
 const METADATA_DIRECTORY: &str = "__cluster_metadata-0";
-/// The maximum decompressed size of a batch, in bytes.
-pub const BATCH_BYTES: usize = 1 << 30;
+/// The largest record that is printed after decompression. The command may share a node's memory.
+const RECORD_BYTES: usize = 16 << 20;
 
 /// Why there are no more batches.
 pub enum BatchEnd {
@@ -167,26 +168,31 @@ fn write_records(
     is_metadata: bool,
     out: &mut impl Write,
 ) -> CliResult<bool> {
-    let codec = batch.attributes().codec().unwrap_or_default();
-    let mut plain = Vec::new();
-    if let Err(error) = decompress(codec, batch.records_bytes(), BATCH_BYTES, &mut plain) {
-        write_entry(&json!({ "damaged": error.to_string() }), arguments.json, out)?;
-        return Ok(false);
-    }
-    for record in Records::new(&plain, batch.record_count()) {
-        let told = match record {
-            Ok(record) => describe_record(batch, &record, is_metadata),
-            Err(error) => {
-                write_entry(&json!({ "damaged": error.to_string() }), arguments.json, out)?;
-                return Ok(false);
-            }
+    let mut reader = match RecordReader::of(batch) {
+        Ok(reader) => reader,
+        Err(error) => return write_damage(arguments, &error, out),
+    };
+    loop {
+        let told = match reader.read(RECORD_BYTES.max(batch.total_bytes())) {
+            Ok(None) => return Ok(true),
+            Ok(Some(SizedRecord::Record(record))) => describe_record(batch, &record, is_metadata),
+            Ok(Some(SizedRecord::Large(front))) => json!({
+                "offset": batch.base_offset().0.wrapping_add(front.offset_delta.into()),
+                "timestamp": batch.base_timestamp().0.saturating_add(front.timestamp_delta),
+                "omitted_bytes": front.bytes,
+            }),
+            Err(error) => return write_damage(arguments, &error, out),
         };
         if !arguments.json {
             write!(out, "  | ")?;
         }
         write_entry(&told, arguments.json, out)?;
     }
-    Ok(true)
+}
+
+fn write_damage(arguments: &LogDump, error: &ReaderError, out: &mut impl Write) -> CliResult<bool> {
+    write_entry(&json!({ "damaged": error.to_string() }), arguments.json, out)?;
+    Ok(false)
 }
 
 fn describe_record(batch: &Batch<'_>, record: &Record<'_>, is_metadata: bool) -> Value {

@@ -19,7 +19,7 @@ use milena_protocol::record::compression::decompress;
 use milena_protocol::record::control::ControlType;
 use milena_protocol::record::record::Records;
 
-use crate::log_dump::batches::{BATCH_BYTES, BatchEnd, BatchFile};
+use crate::log_dump::batches::{BatchEnd, BatchFile};
 use crate::output::{CliError, CliResult, counted, print_failure, print_stderr};
 use crate::topic::record_style::write_undecoded_json;
 use crate::topic::transaction_marks::Uncommitted;
@@ -292,6 +292,8 @@ fn print_batch(
 }
 
 fn decode(truncation: &Truncation, batch: &Batch<'_>) -> io::Result<Vec<ConsumedRecord>> {
+    /// The maximum decompressed size of a batch. An export must not omit a record.
+    const BATCH_BYTES: usize = 1 << 30;
     let codec = batch.attributes().codec().ok_or_else(|| io::Error::other("unknown codec"))?;
     let mut plain = Vec::new();
     decompress(codec, batch.records_bytes(), BATCH_BYTES, &mut plain).map_err(io::Error::other)?;

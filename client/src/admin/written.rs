@@ -6,11 +6,11 @@ use milena_protocol::api::fetch::{
 use milena_protocol::codec::Records as RecordBytes;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::record::Batch;
 use milena_protocol::record::batch::TimestampType;
-use milena_protocol::record::compression::decompress;
-use milena_protocol::record::record::Records;
+use milena_protocol::record::budget::max_record_bytes;
+use milena_protocol::record::reader::{RecordReader, SizedRecord};
 use milena_protocol::record::run::Batches;
-use milena_protocol::record::{Batch, Compression};
 
 use super::ask::Admin;
 use crate::client::Leader;
@@ -25,8 +25,8 @@ const LAST_VERSION_WITH_NAMES: i16 = 12;
 const NO_SESSION: i32 = -1;
 /// Upper bound on fetches for one record: a batch may hold nothing but transaction markers.
 const MAX_FETCHES: usize = 16;
-/// Upper bound on the decompressed size of a batch.
-const MAX_PLAIN_BYTES: usize = 64 << 20;
+/// Upper bound on the size of a record whose key is read.
+const MAX_RECORD_BYTES: usize = 64 << 20;
 
 impl Admin {
     /// Finds the first record of a partition at or after an offset, up to the high watermark,
@@ -78,7 +78,9 @@ impl Admin {
         let limits =
             FetchLimits { isolation: Isolation::ReadUncommitted, max_bytes: 1, max_wait_ms: 0 };
         let reply = self.fetch_partition(&leader, (topic, partition), offset, limits).await?;
-        let found = reply.records.and_then(|it| first_of(&Batches::new(&it.0).next()?, offset));
+        let max_bytes = MAX_RECORD_BYTES.min(max_record_bytes());
+        let found =
+            reply.records.and_then(|it| first_of(&Batches::new(&it.0).next()?, offset, max_bytes));
         Ok(found.and_then(|(found, _, key)| key.filter(|_| found == offset)))
     }
 
@@ -174,7 +176,7 @@ fn first(
 ) -> Option<FoundOffset> {
     for batch in Batches::new(&records.0) {
         if !aborted.is_filtered(&batch)
-            && let Some((offset, timestamp, _)) = first_of(&batch, *next)
+            && let Some((offset, timestamp, _)) = first_of(&batch, *next, 0)
         {
             let leader_epoch = batch.leader_epoch();
             return Some(FoundOffset { offset, timestamp, leader_epoch });
@@ -184,21 +186,24 @@ fn first(
     None
 }
 
-fn first_of(batch: &Batch<'_>, from: Offset) -> Option<(Offset, Timestamp, Option<Vec<u8>>)> {
-    let mut plain = Vec::new();
-    let bytes = match batch.attributes().codec()? {
-        Compression::None => batch.records_bytes(),
-        codec => {
-            decompress(codec, batch.records_bytes(), MAX_PLAIN_BYTES, &mut plain).ok()?;
-            &plain
+/// The key is returned only if its record has at most `max_bytes`.
+fn first_of(
+    batch: &Batch<'_>,
+    from: Offset,
+    max_bytes: usize,
+) -> Option<(Offset, Timestamp, Option<Vec<u8>>)> {
+    let mut reader = RecordReader::of(batch).ok()?;
+    let first =
+        reader.read_from(from.0.saturating_sub(batch.base_offset().0), max_bytes).ok()??;
+    let (offset_delta, timestamp_delta, key) = match first {
+        SizedRecord::Record(record) => (record.offset_delta, record.timestamp_delta, record.key),
+        SizedRecord::Large(front) => (front.offset_delta, front.timestamp_delta, None),
+    };
+    let timestamp = match batch.attributes().timestamp_type() {
+        TimestampType::LogAppendTime => batch.max_timestamp(),
+        TimestampType::CreateTime => {
+            Timestamp(batch.base_timestamp().0.saturating_add(timestamp_delta))
         }
     };
-    let appended = batch.attributes().timestamp_type() == TimestampType::LogAppendTime;
-    let records = Records::new(bytes, batch.record_count()).map_while(Result::ok);
-    let mut placed =
-        records.map(|one| (batch.base_offset().plus(i64::from(one.offset_delta)), one));
-    let (offset, record) = placed.find(|(offset, _)| *offset >= from)?;
-    let created = Timestamp(batch.base_timestamp().0.saturating_add(record.timestamp_delta));
-    let timestamp = if appended { batch.max_timestamp() } else { created };
-    Some((offset, timestamp, record.key.map(<[u8]>::to_vec)))
+    Some((batch.base_offset().plus(i64::from(offset_delta)), timestamp, key.map(<[u8]>::to_vec)))
 }

@@ -7,6 +7,7 @@
 pub mod log_macros;
 
 pub mod config;
+pub mod decompression;
 pub mod jobs;
 pub mod limits;
 pub mod metadata;

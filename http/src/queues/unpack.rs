@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use milena_protocol::record::reader::{ReaderError, RecordReader, SizedRecord};
 use milena_protocol::record::run::Batches;
 use milena_protocol::record::{Batch, Compression};
 
-use crate::records::batch_reader::{BatchRecordReader, SizedRecord};
 use crate::records::read::{MAX_HEADERS, MAX_RECORD_BYTES, PAGE_BYTES};
 use crate::records::record_view::ShownRecord;
 
@@ -46,7 +46,7 @@ impl Unpacker {
                     return;
                 }
                 if let Err(why) = self.read_batch(&batch, room) {
-                    self.fail_before(end, &why);
+                    self.fail_before(end, &why.to_string());
                 }
             }
         }
@@ -54,16 +54,16 @@ impl Unpacker {
         self.fail_before(i64::MAX, "its batch is damaged");
     }
 
-    fn read_batch(&mut self, batch: &Batch<'_>, room: usize) -> Result<(), String> {
+    fn read_batch(&mut self, batch: &Batch<'_>, room: usize) -> Result<(), ReaderError> {
         let (base, end) = (batch.base_offset().0, batch.next_offset().0);
-        let mut reader = BatchRecordReader::of(batch)?;
+        let mut reader = RecordReader::verified(batch)?;
         while let Some(from) = self.pending.front().copied().filter(|offset| *offset < end)
             && self.page_bytes < PAGE_BYTES
         {
-            let record = reader.next(from - base, room)?;
+            let record = reader.read_from(from - base, room)?;
             let offset = match &record {
                 Some(SizedRecord::Record(record)) => base + i64::from(record.offset_delta),
-                Some(SizedRecord::Large(_, offset_delta)) => base + i64::from(*offset_delta),
+                Some(SizedRecord::Large(front)) => base + i64::from(front.offset_delta),
                 None => end,
             };
             self.skip_before(offset.min(end));
@@ -83,8 +83,8 @@ impl Unpacker {
                     self.pending.pop_front();
                     continue;
                 }
-                SizedRecord::Large(bytes, _) if bytes <= MAX_RECORD_BYTES => {
-                    self.large_bytes = Some(bytes);
+                SizedRecord::Large(front) if front.bytes <= MAX_RECORD_BYTES => {
+                    self.large_bytes = Some(front.bytes);
                 }
                 _ => {
                     let limits = format!("{MAX_RECORD_BYTES} bytes or {MAX_HEADERS} headers");

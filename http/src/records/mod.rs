@@ -1,7 +1,6 @@
 //! Records: produced one at a time, as a stream or as a batch; read as pages or live.
 
 pub mod batch;
-pub mod batch_reader;
 pub mod decoding;
 pub mod export;
 pub mod filter;

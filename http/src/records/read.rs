@@ -24,6 +24,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use milena_protocol::record::Batch;
+use milena_protocol::record::reader::{ReaderError, RecordReader, SizedRecord};
 use milena_protocol::record::run::Batches;
 use milena_reports::format::timestamp;
 use milena_runtime::limits::memory_plan::max_decompressions;
@@ -31,7 +32,6 @@ use milena_runtime::system::blocking;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
-use super::batch_reader::{BatchRecordReader, SizedRecord};
 use super::record_view::ShownRecord;
 use super::transactions::{TransactionOutcomes, Uncommitted, has_transactions};
 use crate::context::error::Failure;
@@ -439,9 +439,9 @@ enum StopReason {
     Unreadable(String),
 }
 
-impl From<String> for StopReason {
-    fn from(why: String) -> Self {
-        Self::Unreadable(why)
+impl From<ReaderError> for StopReason {
+    fn from(error: ReaderError) -> Self {
+        Self::Unreadable(error.to_string())
     }
 }
 
@@ -499,13 +499,14 @@ impl PageBuilder {
             self.isolation == Isolation::ReadCommitted && transaction == Some(Uncommitted::Aborted);
         // Control records are protocol data, not records of a producer.
         if !is_hidden && !batch.attributes().is_control() {
-            let mut pieces = BatchRecordReader::of(batch)?;
+            // HTTP clients cannot verify the checksum.
+            let mut pieces = RecordReader::verified(batch)?;
             while !self.is_full() {
                 let from = self.shown.next_offset.saturating_sub(batch.base_offset().0);
                 let room = if self.shown.records.is_empty() { self.large } else { PAGE_BYTES };
-                let record = match pieces.next(from, room)? {
+                let record = match pieces.read_from(from, room)? {
                     Some(SizedRecord::Record(record)) => record,
-                    Some(SizedRecord::Large(bytes, _)) => return Err(StopReason::Large(bytes)),
+                    Some(SizedRecord::Large(front)) => return Err(StopReason::Large(front.bytes)),
                     None => break,
                 };
                 if record.header_count() as usize > MAX_HEADERS {

@@ -9,12 +9,16 @@
 //!
 //! An encoding is *portable* if the Java client, librdkafka and every release of Milena can read
 //! it. The encoder writes only those, and the decoder recognizes the others.
+//!
+//! All decompression goes through one decoder, which is private to `record`. A node reaches it
+//! through [`reader`](super::reader), [`outline`](super::outline) and [`decompress_in_budget`].
 
 use std::io::{self, Read, Write};
 
 use flate2::bufread::{GzDecoder, MultiGzDecoder};
 use zstd::stream::zio::Reader;
 
+use super::budget::{self, DecompressionBudget, LARGE_BYTES, MemoryUse, Reservation};
 use super::zstd_context::{ZSTD_CONTEXTS, ZstdContext};
 use super::{lz4, snappy, zstd_frame};
 
@@ -98,6 +102,8 @@ const ZSTD_LARGEST_WINDOW_LOG: u32 = 27;
 /// The maximum decompressed size of a frame with such a window. This bounds the part of the window
 /// that is used.
 const ZSTD_LARGE_WINDOW_PLAIN_BYTES: usize = 32 * 1024 * 1024;
+/// The largest snappy block that every node reads. A block cannot be decompressed in parts.
+const SNAPPY_BLOCK_LIMIT_BYTES: usize = 32 * 1024 * 1024;
 
 /// Compresses bytes. The level is ignored for codecs without levels.
 ///
@@ -263,12 +269,15 @@ impl<W: Write> Write for Encoder<W> {
 /// A streaming decompressor with a size limit.
 ///
 /// Uses only the codec's own memory: about 100 KiB for gzip, a window of at most 8 MiB for zstd,
-/// and one block for the others, as large as its decompressed contents.
-pub struct Decoder<'a> {
+/// and one block for the others, as large as its decompressed contents. If that is large, it is
+/// reserved from the process's [`budget`].
+pub(super) struct Decoder<'a> {
     stream: Stream<'a>,
     compressed: &'a [u8],
     read_bytes: usize,
     limit_bytes: usize,
+    budget: Option<&'static dyn DecompressionBudget>,
+    _window: Reservation,
 }
 
 enum Stream<'a> {
@@ -282,11 +291,35 @@ enum Stream<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    /// Starts to decompress.
+    /// Starts to decompress, and blocks until the budget has memory for that.
     ///
     /// # Errors
-    /// Fails if the first bytes are not valid for this codec.
-    pub fn begin(
+    /// Fails if the first bytes are not valid for this codec, or a block exceeds this node's limit.
+    pub(super) fn begin(
+        codec: Compression,
+        compressed: &'a [u8],
+        limit_bytes: usize,
+    ) -> Result<Self, CompressionError> {
+        let (budget, mut window) = (budget::installed(), Reservation::default());
+        if let Some(budget) = budget {
+            let bytes = window_bytes(codec, compressed, limit_bytes);
+            if bytes > SNAPPY_BLOCK_LIMIT_BYTES && codec == Compression::Snappy {
+                let limit_bytes = budget.max_record_bytes().max(SNAPPY_BLOCK_LIMIT_BYTES);
+                if bytes > limit_bytes {
+                    return Err(CompressionError::TooLarge { limit_bytes });
+                }
+            }
+            window.grow(MemoryUse::Window, bytes);
+        }
+        Ok(Self {
+            budget,
+            _window: window,
+            ..Self::without_budget(codec, compressed, limit_bytes)?
+        })
+    }
+
+    #[inline]
+    fn without_budget(
         codec: Compression,
         compressed: &'a [u8],
         mut limit_bytes: usize,
@@ -307,7 +340,8 @@ impl<'a> Decoder<'a> {
                 Stream::Zstd(Reader::new(compressed, context))
             }
         };
-        Ok(Self { stream, compressed, read_bytes: 0, limit_bytes })
+        let window = Reservation::default();
+        Ok(Self { stream, compressed, read_bytes: 0, limit_bytes, budget: None, _window: window })
     }
 
     /// Whether everything after the header is portable. The contents must have been read.
@@ -322,16 +356,25 @@ impl<'a> Decoder<'a> {
     }
 
     /// Converts an error of [`Read::read`].
-    pub fn fault(codec: Compression, limit_bytes: usize, error: &io::Error) -> CompressionError {
+    pub(super) fn fault(
+        codec: Compression,
+        limit_bytes: usize,
+        error: &io::Error,
+    ) -> CompressionError {
         match error.kind() {
             io::ErrorKind::FileTooLarge => CompressionError::TooLarge { limit_bytes },
             _ => CompressionError::Corrupt(codec),
         }
     }
-}
 
-impl Read for Decoder<'_> {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+    #[cold]
+    fn read_long(&mut self, budget: &dyn DecompressionBudget, out: &mut [u8]) -> io::Result<usize> {
+        let mut read = Ok(0);
+        budget.run_long(&mut || read = self.read_stream(out));
+        read
+    }
+
+    fn read_stream(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let read = match &mut self.stream {
             Stream::None(bytes) => bytes.read(out)?,
             Stream::Gzip(decoder) => {
@@ -339,7 +382,7 @@ impl Read for Decoder<'_> {
                 let rest = *decoder.get_ref();
                 if read == 0 && !out.is_empty() && !rest.is_empty() {
                     self.stream = Stream::LaterGzip(Box::new(MultiGzDecoder::new(rest)));
-                    return self.read(out);
+                    return self.read_stream(out);
                 }
                 read
             }
@@ -356,13 +399,49 @@ impl Read for Decoder<'_> {
     }
 }
 
+impl Read for Decoder<'_> {
+    #[inline]
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        match self.budget {
+            Some(budget) if self.read_bytes > LARGE_BYTES => self.read_long(budget, out),
+            _ => self.read_stream(out),
+        }
+    }
+}
+
+/// Returns the memory that the codec itself needs to decompress up to `limit_bytes`, or 0 if the
+/// contents are small. Decompresses nothing.
+fn window_bytes(codec: Compression, compressed: &[u8], limit_bytes: usize) -> usize {
+    let bytes = match codec {
+        Compression::None | Compression::Gzip => 0,
+        Compression::Snappy if compressed.len() <= LARGE_BYTES / snappy::MAX_EXPANSION => 0,
+        Compression::Snappy => snappy::largest_block_bytes(compressed),
+        Compression::Lz4 if compressed.len() <= LARGE_BYTES / lz4::MAX_EXPANSION => 0,
+        Compression::Lz4 => lz4::Frame::open(compressed).map_or(0, |it| it.largest_block_bytes()),
+        Compression::Zstd => {
+            let window = match zstd_frame::zstd_bound(compressed) {
+                Some(..=LARGE_BYTES) => return 0,
+                Some(plain_bytes) => {
+                    zstd_frame::window_bytes(compressed).unwrap_or(0).min(plain_bytes as u64)
+                }
+                // A later frame may have any window that is accepted after the first.
+                None if zstd_frame::has_large_window(compressed) => u64::MAX,
+                None => 1 << zstd_frame::WINDOW_LOG,
+            };
+            window.min(ZSTD_LARGE_WINDOW_PLAIN_BYTES as u64) as usize + 4 * zstd_frame::BLOCK_BYTES
+        }
+    };
+    bytes.min(limit_bytes)
+}
+
 /// Whether the first bytes show nothing that a client cannot read. Decompresses nothing.
 #[inline]
 pub fn has_portable_header(codec: Compression, compressed: &[u8]) -> bool {
     codec != Compression::Lz4 || !lz4::is_linked(compressed)
 }
 
-/// Decompresses into `out`, which is cleared first and whose memory is reused.
+/// Decompresses into `out`, which is cleared first and whose memory is reused. It ignores the
+/// process's [`budget`], so the crates of a node may not call it.
 ///
 /// # Errors
 /// Fails if the data is corrupt or decompresses to more than `limit_bytes`.
@@ -373,14 +452,41 @@ pub fn decompress(
     out: &mut Vec<u8>,
 ) -> Result<(), CompressionError> {
     out.clear();
-    let mut decoder = Decoder::begin(codec, compressed, limit_bytes)?;
+    let mut decoder = Decoder::without_budget(codec, compressed, limit_bytes)?;
     // A large window needs no lower limit here: no more of it is used than `out` holds.
     decoder.limit_bytes = limit_bytes;
-    let read = match codec {
-        Compression::Lz4 => lz4::read_blocks(&mut decoder, out),
+    append_all(codec, &mut decoder, out).map_err(|error| Decoder::fault(codec, limit_bytes, &error))
+}
+
+/// As [`decompress`], within the process's [`budget`], for which it may block. The result accounts
+/// for `out`, and must be dropped before this thread decompresses anything else.
+///
+/// # Errors
+/// As [`decompress`], also if the data decompresses to more than [`budget::max_record_bytes`].
+pub fn decompress_in_budget(
+    codec: Compression,
+    compressed: &[u8],
+    limit_bytes: usize,
+    out: &mut Vec<u8>,
+) -> Result<Reservation, CompressionError> {
+    out.clear();
+    let limit_bytes = limit_bytes.min(budget::max_record_bytes());
+    let fault = |error: io::Error| Decoder::fault(codec, limit_bytes, &error);
+    let mut decoder = Decoder::begin(codec, compressed, limit_bytes)?;
+    let mut memory = Reservation::default();
+    append_all(codec, &mut decoder.by_ref().take(LARGE_BYTES as u64), out).map_err(fault)?;
+    if out.len() == LARGE_BYTES {
+        memory.grow(MemoryUse::Records, limit_bytes);
+        append_all(codec, &mut decoder, out).map_err(fault)?;
+    }
+    Ok(memory)
+}
+
+fn append_all(codec: Compression, decoder: &mut impl Read, out: &mut Vec<u8>) -> io::Result<()> {
+    match codec {
+        Compression::Lz4 => lz4::read_blocks(decoder, out),
         _ => decoder.read_to_end(out).map(drop),
-    };
-    read.map_err(|error| Decoder::fault(codec, limit_bytes, &error))
+    }
 }
 
 #[cfg(test)]
@@ -493,6 +599,42 @@ mod tests {
         assert_eq!(large, Err(CompressionError::TooLarge { limit_bytes }));
         plain_bytes(Compression::Zstd, &compressed(20, &zeros), limit_bytes).unwrap();
         decompress(Compression::Zstd, &compressed(27, &zeros), limit_bytes, &mut out).unwrap();
+    }
+
+    #[test]
+    fn a_window_counts_as_far_as_the_contents_can_fill_it() {
+        let mib = |codec, compressed: &[u8]| window_bytes(codec, compressed, usize::MAX) >> 20;
+        let frame = |window_log, plain_mib: usize| {
+            let mut encoder = zstd::stream::write::Encoder::new(Vec::new(), 1).unwrap();
+            encoder.window_log(window_log).unwrap();
+            encoder.write_all(&vec![0; plain_mib << 20]).unwrap();
+            encoder.finish().unwrap()
+        };
+        assert_eq!(mib(Compression::Zstd, &frame(27, 1)), 0);
+        assert_eq!(mib(Compression::Zstd, &frame(27, 5)), 5);
+        assert_eq!(mib(Compression::Zstd, &frame(21, 5)), 2);
+        assert_eq!(mib(Compression::Zstd, &[frame(20, 1), frame(23, 1)].concat()), 8);
+        assert_eq!(mib(Compression::Zstd, &frame(27, 1).repeat(2)), 32);
+        let zeros = vec![0; 3 << 20];
+        let block = snap::raw::Encoder::new().compress_vec(&zeros).unwrap();
+        assert_eq!(mib(Compression::Snappy, &block), 3);
+        let stream = compress(Compression::Snappy, None, &zeros).unwrap().repeat(2);
+        assert_eq!(mib(Compression::Snappy, &stream), 0);
+        let length = (block.len() as u32).to_be_bytes();
+        assert_eq!(mib(Compression::Snappy, &[&stream[..], &length[..], &block[..]].concat()), 3);
+    }
+
+    #[test]
+    fn contents_around_the_size_that_needs_a_reservation_are_complete() {
+        for codec in CODECS {
+            for bytes in [LARGE_BYTES - 1, LARGE_BYTES, LARGE_BYTES + 1] {
+                let (compressed, mut out) =
+                    (compress(codec, None, &vec![1; bytes]).unwrap(), vec![2]);
+                decompress_in_budget(codec, &compressed, bytes, &mut out).unwrap();
+                assert_eq!(out.len(), bytes, "{codec:?}");
+                assert!(decompress_in_budget(codec, &compressed, bytes - 1, &mut out).is_err());
+            }
+        }
     }
 
     fn is_portable(codec: Compression, compressed: &[u8]) -> bool {

@@ -9,15 +9,13 @@ use std::io;
 use super::batch::Batch;
 use super::compression::{Compression, Decoder};
 use super::validate::MAX_PLAIN_BYTES;
+use super::zstd_frame::zstd_bound;
 use super::{lz4, snappy};
 
 /// The decompressed bytes allowed per byte of a batch without charging the budget.
 pub const MAX_PLAIN_RATIO: usize = 1_100;
-/// The maximum decompressed size of a Zstandard block, in bytes (RFC 8878).
-const ZSTD_BLOCK_BYTES: usize = 128 * 1024;
 /// The ratio assumed for gzip, whose declared size cannot be trusted. Ordinary data stays below it.
 const GZIP_RATIO: usize = 32;
-const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
 /// A request's remaining budget for decompressed bytes beyond [`MAX_PLAIN_RATIO`].
 #[derive(Debug)]
@@ -81,36 +79,6 @@ fn measure(batch: &Batch<'_>, limit_bytes: usize) -> usize {
     // Bytes decompressed before an error count too.
     let _ = io::copy(&mut limited, &mut io::sink());
     limit_bytes + 1 - limited.limit() as usize
-}
-
-/// Returns an upper bound of the decompressed size, or `None` unless the bytes are exactly one
-/// frame.
-fn zstd_bound(frame: &[u8]) -> Option<usize> {
-    let (descriptor, rest) = frame.strip_prefix(&ZSTD_MAGIC)?.split_first()?;
-    let is_one_segment = descriptor & 0x20 != 0;
-    let size_bytes = match descriptor >> 6 {
-        0 => usize::from(is_one_segment),
-        flag => 1 << flag,
-    };
-    let dictionary_bytes = (1_usize << (descriptor & 3)) / 2;
-    let mut rest = rest.get(usize::from(!is_one_segment) + dictionary_bytes + size_bytes..)?;
-    let mut bound = 0_usize;
-    loop {
-        let ([low, middle, high], body) = rest.split_first_chunk::<3>()?;
-        let header = u32::from_le_bytes([*low, *middle, *high, 0]);
-        let size = (header >> 3) as usize;
-        let (stored_bytes, plain_bytes) = match (header >> 1) & 3 {
-            0 => (size, size),
-            1 => (1, size),
-            _ => (size, ZSTD_BLOCK_BYTES),
-        };
-        rest = body.get(stored_bytes..)?;
-        bound = bound.saturating_add(plain_bytes);
-        if header & 1 == 1 {
-            let checksum_bytes = if descriptor & 4 == 0 { 0 } else { 4 };
-            return (rest.len() == checksum_bytes).then_some(bound);
-        }
-    }
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ const FIRST_BYTES: usize = 64 * 1024;
 /// The factor by which the memory grows if a block needs more.
 const GROWTH: usize = 8;
 /// The most bytes that one compressed byte can stand for.
-const MAX_EXPANSION: usize = 255;
+pub(super) const MAX_EXPANSION: usize = 255;
 const MIN_MATCH_BYTES: usize = 4;
 /// The header that Kafka writes: independent blocks of [`WRITTEN_BLOCK_BYTES`], without checksums.
 const WRITTEN_HEADER: [u8; 7] = [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
@@ -110,6 +110,11 @@ impl<'a> Frame<'a> {
             is_finished: false,
             has_unusual_block: false,
         })
+    }
+
+    /// Returns an upper bound of the decompressed size of one block.
+    pub(super) fn largest_block_bytes(&self) -> usize {
+        self.rest.len().saturating_mul(MAX_EXPANSION).min(self.block_bytes)
     }
 
     /// Returns an upper bound of the decompressed size from the block headers, or `None` if they

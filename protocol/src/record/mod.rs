@@ -1,6 +1,7 @@
 //! Record batches: the bytes that producers send, logs keep and consumers read.
 
 pub mod batch;
+pub mod budget;
 pub mod builder;
 pub mod compression;
 pub mod control;
@@ -10,6 +11,7 @@ pub mod expansion;
 pub mod expected_offset;
 mod lz4;
 pub mod outline;
+pub mod reader;
 pub mod rebuild;
 #[allow(clippy::module_inception, reason = "a record is what it is called")]
 pub mod record;

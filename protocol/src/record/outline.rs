@@ -7,6 +7,7 @@
 use std::io::Read;
 
 use super::batch::Batch;
+use super::budget::{MemoryUse, Reservation};
 use super::compression::{Compression, CompressionError, Decoder};
 use super::record::{Cursor, EXPECTED_OFFSET_HEADER, Record, RecordError, is_instruction};
 
@@ -94,6 +95,7 @@ impl<'a> Outlines<'a> {
             start: 0,
             end: 0,
             has_instructions: false,
+            memory: Reservation::default(),
         };
         Ok(Self { window, left: batch.record_count() })
     }
@@ -223,6 +225,7 @@ struct Window<'a> {
     start: usize,
     end: usize,
     has_instructions: bool,
+    memory: Reservation,
 }
 
 impl Window<'_> {
@@ -269,6 +272,7 @@ impl Window<'_> {
         if total_bytes > max_bytes {
             return Ok(false);
         }
+        self.memory.grow(MemoryUse::Records, total_bytes);
         // The window grows with the bytes that arrive, not with the length that is declared.
         let mut size = self.buffer.len();
         while self.fill(total_bytes.min(size))? == size && size < total_bytes {

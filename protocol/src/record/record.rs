@@ -294,7 +294,7 @@ impl<'a> Iterator for Headers<'a> {
 ///
 /// # Errors
 /// When the bytes are not the start of a record.
-pub fn offset_delta(front: &[u8]) -> Result<i32, RecordError> {
+fn offset_delta(front: &[u8]) -> Result<i32, RecordError> {
     let mut cursor = Cursor::new(front);
     cursor.byte()?;
     cursor.varlong()?;

@@ -35,6 +35,25 @@ fn after_header(bytes: &[u8]) -> Option<&[u8]> {
     bytes.get(HEADER.len()..).filter(|_| has_magic)
 }
 
+/// Returns the largest decompressed size that a block declares and can have.
+pub(super) fn largest_block_bytes(bytes: &[u8]) -> usize {
+    let plain_bytes = |block: &[u8]| {
+        let declared = snap::raw::decompress_len(block).ok();
+        declared.filter(|it| *it <= block.len().saturating_mul(MAX_EXPANSION)).unwrap_or(0)
+    };
+    let Some(mut rest) = after_header(bytes) else { return plain_bytes(bytes) };
+    let mut largest = 0;
+    loop {
+        while let Some(blocks) = after_header(rest) {
+            rest = blocks;
+        }
+        let Some((length, after)) = rest.split_first_chunk::<4>() else { return largest };
+        let length = u32::from_be_bytes(*length) as usize;
+        let Some((block, after)) = after.split_at_checked(length) else { return largest };
+        (largest, rest) = (largest.max(plain_bytes(block)), after);
+    }
+}
+
 impl<'a> Blocks<'a> {
     /// Starts to read. A block that would exceed the limit is an error with
     /// [`io::ErrorKind::FileTooLarge`].

@@ -295,8 +295,8 @@ impl<'a> Walk<'a> {
         if bytes > most {
             self.faults.add(self.next, ErrorCode::INVALID_RECORD, move || {
                 format!(
-                    "it has {bytes} bytes after decompression; max.decompressed.message.bytes is \
-                     {most}"
+                    "it has {bytes} bytes after decompression; the limit is {most}, from \
+                     max.decompressed.message.bytes or, with a schedule target, the node's memory"
                 )
             });
         }

@@ -10,11 +10,48 @@ pub(super) const LAST_SMALL_WINDOW_LEVEL: i32 = 19;
 /// triples a guess until that exceeds `receive.message.max.bytes`, whose default ends this range.
 const MUST_BE_DECLARED: RangeInclusive<u64> = 33_333_333..=100_000_000;
 const IS_ONE_SEGMENT: u8 = 1 << 5;
+/// The maximum decompressed size of a block, in bytes.
+pub(super) const BLOCK_BYTES: usize = 128 * 1024;
+const MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
 /// Whether the first frame needs a window beyond [`WINDOW_LOG`].
 pub(super) fn has_large_window(frame: &[u8]) -> bool {
-    let window_bytes = declared_window_bytes(frame).or_else(|| content_bytes(frame));
-    window_bytes > Some(1 << WINDOW_LOG)
+    window_bytes(frame) > Some(1 << WINDOW_LOG)
+}
+
+/// Returns the window that the first frame needs, or `None` if its header is invalid.
+pub(super) fn window_bytes(frame: &[u8]) -> Option<u64> {
+    declared_window_bytes(frame).or_else(|| content_bytes(frame))
+}
+
+/// Returns an upper bound of the decompressed size, or `None` unless the bytes are exactly one
+/// frame.
+pub(super) fn zstd_bound(frame: &[u8]) -> Option<usize> {
+    let (descriptor, rest) = frame.strip_prefix(&MAGIC)?.split_first()?;
+    let is_one_segment = descriptor & 0x20 != 0;
+    let size_bytes = match descriptor >> 6 {
+        0 => usize::from(is_one_segment),
+        flag => 1 << flag,
+    };
+    let dictionary_bytes = (1_usize << (descriptor & 3)) / 2;
+    let mut rest = rest.get(usize::from(!is_one_segment) + dictionary_bytes + size_bytes..)?;
+    let mut bound = 0_usize;
+    loop {
+        let ([low, middle, high], body) = rest.split_first_chunk::<3>()?;
+        let header = u32::from_le_bytes([*low, *middle, *high, 0]);
+        let size = (header >> 3) as usize;
+        let (stored_bytes, plain_bytes) = match (header >> 1) & 3 {
+            0 => (size, size),
+            1 => (1, size),
+            _ => (size, BLOCK_BYTES),
+        };
+        rest = body.get(stored_bytes..)?;
+        bound = bound.saturating_add(plain_bytes);
+        if header & 1 == 1 {
+            let checksum_bytes = if descriptor & 4 == 0 { 0 } else { 4 };
+            return (rest.len() == checksum_bytes).then_some(bound);
+        }
+    }
 }
 
 /// Whether contents of this size lack a declaration that a client needs.

@@ -20,7 +20,7 @@ use std::collections::HashMap;
 
 use milena_protocol::ids::{LeaderEpoch, Offset, ProducerId, Timestamp};
 use milena_protocol::record::batch::Batch;
-use milena_protocol::record::compression::{Compression, CompressionError, decompress};
+use milena_protocol::record::compression::{Compression, CompressionError, decompress_in_budget};
 use milena_protocol::record::rebuild::{self, Kept, RebuildError, stream};
 use milena_protocol::record::record::Record;
 
@@ -92,11 +92,14 @@ impl FilterBuffers {
     ) -> Result<Option<&'p [u8]>, UnreadableBatch> {
         match batch.attributes().codec().ok_or(UnreadableBatch)? {
             Compression::None => Ok(Some(batch.records_bytes())),
-            codec => match decompress(codec, batch.records_bytes(), IN_MEMORY_BYTES, plain) {
-                Ok(()) => Ok(Some(plain)),
-                Err(CompressionError::TooLarge { .. }) => Ok(None),
-                Err(CompressionError::Corrupt(_)) => Err(UnreadableBatch),
-            },
+            codec => {
+                match decompress_in_budget(codec, batch.records_bytes(), IN_MEMORY_BYTES, plain) {
+                    // The buffer belongs to the budget of the pass.
+                    Ok(_) => Ok(Some(plain)),
+                    Err(CompressionError::TooLarge { .. }) => Ok(None),
+                    Err(CompressionError::Corrupt(_)) => Err(UnreadableBatch),
+                }
+            }
         }
     }
 

@@ -100,6 +100,7 @@ pub fn end(log: &mut Log, producer: i64, epoch: i16, marker: ControlType) -> App
     appended
 }
 
+#[expect(clippy::disallowed_methods, reason = "a consumer of the log, not a node")]
 fn records_of(batch: &Batch<'_>, from: Offset, found: &mut Vec<Found>) {
     let mut plain = Vec::new();
     let codec = batch.attributes().codec().unwrap();

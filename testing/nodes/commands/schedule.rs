@@ -3,7 +3,9 @@
 use milena_client::admin::{Admin, NewTopic};
 use milena_harness::client::connect;
 use milena_harness::command::{CommandLine, assert_exit, stdout, succeeded};
+use milena_harness::process::broker::{compressed, produce};
 use milena_harness::process::shell::Shell;
+use milena_protocol::error_code::ErrorCode;
 
 const MAX: &str = "milena.schedule.max.ms";
 const TARGET: &str = "milena.schedule.target";
@@ -118,6 +120,36 @@ fn produce_reports_a_time_that_would_not_be_kept() {
     succeeded(produce("copies -H milena.deliver.at=soon"));
     succeeded(produce("jobs -H milena.deliver.at=soon --at 2020-01-01"));
     assert_eq!(records(&shell, "jobs", 1), ["0//a/milena.deliver.at=1577836800000"]);
+}
+
+#[test]
+fn a_record_that_no_node_holds_in_memory_is_kept_and_blocks_no_other() {
+    let shell = start();
+    shell.run("topic create due");
+    let (mut connection, huge) = (shell.node.connect(), compressed(1, &vec![0; 129 << 20], &[]));
+    for batch in [huge.clone(), compressed(5_000, b"small", &[])] {
+        assert!(produce(&mut connection, "jobs", batch, -1).error_code.is_none());
+    }
+    let before_kib = shell.node.memory_kib("VmHWM");
+    shell.run(&format!("topic alter jobs --set {TARGET}=due"));
+    shell.until_prints("topic consume due --exit --format %o\\n", "4999");
+    let grown_kib = shell.node.memory_kib("VmHWM").saturating_sub(before_kib);
+    assert!(grown_kib < 64 << 10, "{grown_kib} KiB");
+    shell.until_prints("cluster health", "this node copies at most");
+    assert_eq!(produce(&mut connection, "jobs", huge, -1).error_code, ErrorCode::INVALID_RECORD);
+}
+
+#[test]
+fn a_batch_that_expands_is_copied_in_steps() {
+    let shell = start();
+    shell.run("topic create due");
+    let batch = compressed(250, &vec![0; 1_000_000], &[]);
+    assert!(produce(&mut shell.node.connect(), "jobs", batch, -1).error_code.is_none());
+    let before_kib = shell.node.memory_kib("VmHWM");
+    shell.run(&format!("topic alter jobs --set {TARGET}=due"));
+    shell.until_prints("topic consume due --exit --offset -1 --format %o:%S", "249:1000000");
+    let grown_kib = shell.node.memory_kib("VmHWM").saturating_sub(before_kib);
+    assert!(grown_kib < 150 << 10, "{grown_kib} KiB");
 }
 
 #[test]

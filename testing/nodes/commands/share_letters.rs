@@ -10,6 +10,7 @@ use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions};
 use milena_harness::TIMEOUT;
 use milena_harness::client::{connect, transactional_producer, write_each};
 use milena_harness::command::CommandLine;
+use milena_harness::process::broker::{compressed, produce};
 use milena_harness::process::shell::Shell;
 use milena_protocol::ids::PartitionIndex;
 use tokio::time::timeout;
@@ -111,6 +112,21 @@ async fn a_copy_that_does_not_fit_waits_for_a_higher_limit() {
     shell.until_prints(LIST, "jobs-0@1");
     assert_eq!(shell.run(SEND_BACK), "2 records sent back\n");
     assert_eq!(next_sizes(&client, 2).await, [5, 2_000_000]);
+}
+
+#[tokio::test]
+async fn a_job_that_no_node_holds_in_memory_gets_a_dead_letter_without_a_copy() {
+    let (shell, client) = start("", "").await;
+    let mut connection = shell.node.connect();
+    for batch in [compressed(1, &vec![0; 129 << 20], &[]), compressed(1, b"small", &[])] {
+        assert!(produce(&mut connection, "jobs", batch, -1).error_code.is_none());
+    }
+    let before_kib = shell.node.memory_kib("VmHWM");
+    work(&client, 2, Acknowledgement::Reject).await;
+    shell.until_prints("topic consume dlq.jobs --exit --format %o:%S\\n", "1:5");
+    let grown_kib = shell.node.memory_kib("VmHWM").saturating_sub(before_kib);
+    assert!(grown_kib < 64 << 10, "{grown_kib} KiB");
+    shell.assert_prints("topic consume dlq.jobs --exit --format %h", &["Not copied: it has 135"]);
 }
 
 #[tokio::test]

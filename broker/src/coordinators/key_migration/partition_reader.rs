@@ -11,6 +11,7 @@ use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
+use milena_protocol::record::budget::max_record_bytes;
 use milena_protocol::record::run::Batches;
 use milena_replication::peers::BrokerConnector;
 use milena_replication::replicas::ReplicaManager;
@@ -118,7 +119,6 @@ impl PartitionReader {
         visit: &mut dyn FnMut(LogEntry<'_>),
     ) -> Result<bool, String> {
         let mut is_done = chunk.records.is_empty();
-        let mut plain = Vec::new();
         for batch in Batches::new(&chunk.records) {
             let is_of_this_epoch = batch.leader_epoch() >= epoch;
             if batch.next_offset() > chunk.high_watermark {
@@ -127,7 +127,7 @@ impl PartitionReader {
             if batch.next_offset() > self.next {
                 let at = batch.base_offset();
                 batch.verify_crc().map_err(|error| format!("the batch at {at}: {error}"))?;
-                each_entry(&batch, &mut plain, visit)?;
+                each_entry(&batch, max_record_bytes(), visit)?;
                 self.next = batch.next_offset();
             }
             is_done = is_of_this_epoch && self.next >= end;

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use milena_coordinators::key_migration::LogEntry;
 use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_protocol::record::budget::MIN_RECORD_LIMIT_BYTES;
 use milena_protocol::record::run::Batches;
 use milena_runtime::system::named_task::TaskBoard;
 use milena_runtime::system::retries::failover_backoff;
@@ -255,7 +256,6 @@ impl Replay {
         let registry = &mut self.registry;
         registry.skip_to(chunk.log_start.0);
         let (mut pending, mut aborting) = (chunk.aborted.clone(), HashSet::new());
-        let mut plain = Vec::new();
         for batch in Batches::new(&chunk.records) {
             let (base, end) = (batch.base_offset(), batch.next_offset());
             if end > chunk.stable_end {
@@ -263,7 +263,8 @@ impl Replay {
             }
             batch.verify_crc().map_err(|error| format!("the batch at offset {base}: {error}"))?;
             aborting.extend(pending.extract_if(.., |it| it.0 < end).map(|it| it.1));
-            let read = each_entry(&batch, &mut plain, &mut |entry| match entry {
+            // The limit is the same on all nodes, so that they have the same schemas.
+            let read = each_entry(&batch, MIN_RECORD_LIMIT_BYTES, &mut |entry| match entry {
                 LogEntry::Marker { producer, .. } => {
                     aborting.remove(&producer.id);
                     registry.pass(base.0);

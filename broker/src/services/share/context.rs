@@ -17,6 +17,7 @@ use milena_replication::replicas::partition::Partition;
 use milena_runtime::metadata::MetadataCache;
 use milena_runtime::system::clock::{SteadyClock, WallClock};
 
+use super::copies::CopyBudget;
 use super::dead_letter_writer::DeadLetterWriter;
 use super::drops::DropCounts;
 use super::excerpts::ExcerptCache;
@@ -43,6 +44,7 @@ pub struct ShareContext {
     /// The estimated size of all indexes of keys and delivery times.
     pub index_bytes: AtomicUsize,
     pub(super) excerpts: ExcerptCache,
+    pub(super) copies: CopyBudget,
     pub(super) drops: DropCounts,
 }
 

@@ -24,7 +24,7 @@ use milena_runtime::system::entropy::new_uuid;
 use milena_runtime::telemetry::scrape::state::DeadLetterCounts;
 use tokio::sync::Mutex;
 
-use super::dead_letter_records::{GivenUpRecord, RecordCopy};
+use super::copies::{CopiedRecord, RecordCopy};
 use crate::controller::active_controller::ActiveController;
 
 /// How long delivery of a dead-letter record is retried before the share partition starts over.
@@ -114,11 +114,11 @@ impl DeadLetterWriter {
         &self,
         address: &DeadLetterAddress<'_>,
         letters: &DeadLetters,
-        records: &[GivenUpRecord],
+        records: &[CopiedRecord],
     ) -> (WrittenLetters, Result<(), ClientError>) {
         let mut written = WrittenLetters::default();
         let (mut outcome, added_bytes) = (Ok(()), LETTER_BYTES + 2 * address.from.group.len());
-        let may_not_fit = |record: &GivenUpRecord| {
+        let may_not_fit = |record: &CopiedRecord| {
             record
                 .copy
                 .as_ref()
@@ -143,22 +143,22 @@ impl DeadLetterWriter {
         &self,
         address: &DeadLetterAddress<'_>,
         letters: &DeadLetters,
-        records: &[GivenUpRecord],
+        records: &[CopiedRecord],
         written: &mut WrittenLetters,
     ) -> Result<(), ClientError> {
         let plain = self.producer(Compression::None).await?;
         let mut sent = Vec::with_capacity(records.len());
-        for GivenUpRecord { offset, copy } in records {
+        for CopiedRecord { offset, copy } in records {
             // Uncompressed, it might even exceed the largest request, which ends the connection.
             if copy.as_ref().is_ok_and(|copy| copy.size_bytes > address.route.max_bytes) {
                 sent.push(None);
                 continue;
             }
-            let letter = letter(address, letters, *offset, copy.as_ref().map_err(|why| *why));
+            let letter = letter(address, letters, *offset, copy.as_ref().map_err(String::as_str));
             sent.push(Some(plain.send(letter).await?));
         }
-        for (delivery, GivenUpRecord { offset, copy }) in sent.into_iter().zip(records) {
-            let copy = copy.as_ref().map_err(|why| *why);
+        for (delivery, CopiedRecord { offset, copy }) in sent.into_iter().zip(records) {
+            let copy = copy.as_ref().map_err(String::as_str);
             let mut has_copy = copy.is_ok();
             if rejection(delivery).await?.is_some() {
                 let compressing = self.producer(Compression::Zstd).await?;

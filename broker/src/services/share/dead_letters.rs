@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_client::dead_letters::kept_header_name;
 use milena_cluster::copy_grants::check_dead_letters;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::share::letter_route::{
@@ -17,7 +18,7 @@ use milena_reports::health::HeldLetters;
 use milena_storage::{ReadError, ReadLimit};
 use tokio::time::{Instant, timeout_at};
 
-use super::dead_letter_records::given_up_records;
+use super::copies::CopyRequest;
 use super::dead_letter_writer::DeadLetterAddress;
 use super::partition::LiveSharePartition;
 
@@ -104,6 +105,8 @@ impl LiveSharePartition {
         let topic = image.topic_by_id(from.topic_id).map(|topic| topic.name().to_string());
         let topic = topic.unwrap_or_else(|| from.topic_id.to_string());
         let address = DeadLetterAddress { from, topic: &topic, route };
+        let kept_name: fn(&str) -> Option<String> = |name| Some(kept_header_name(name));
+        let mut is_retry = self.letters_held_by.lock().is_some();
         for letters in letters {
             let mut at = letters.span.start;
             while at < letters.span.end {
@@ -118,12 +121,20 @@ impl LiveSharePartition {
                     Err(error) => return Err(format!("the log cannot be read: {error}")),
                 };
                 let left = at..letters.span.end;
-                let (records, read_to) = given_up_records(&slice.records, &left, route);
+                let request = CopyRequest {
+                    view: &slice.records,
+                    spans: std::slice::from_ref(&left),
+                    has_contents: route.has_copies,
+                    header_name: route.has_headers.then_some(kept_name),
+                    is_retry: std::mem::take(&mut is_retry),
+                };
+                let step = self.context().copies.read(request).await;
+                let (records, read_to) = (&step.records, step.end.unwrap_or(left.end));
                 slice
                     .ensure_intact()
                     .map_err(|error| format!("the log cannot be read: {error}"))?;
                 let (written, result) =
-                    self.context().letters.write(&address, letters, &records).await;
+                    self.context().letters.write(&address, letters, records).await;
                 *end = records.get(written.count).map_or(read_to, |record| record.offset);
                 // Compaction has removed the records that were passed without a letter.
                 let lost = end.0 - at.0 - (written.count - written.without_copy) as i64;

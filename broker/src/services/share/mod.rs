@@ -4,7 +4,7 @@
 mod backlog;
 pub mod context;
 mod coordinators;
-mod dead_letter_records;
+mod copies;
 mod dead_letter_recovery;
 pub mod dead_letter_writer;
 mod dead_letters;

@@ -183,7 +183,9 @@ impl PartitionCopier {
                 live.end();
                 return Err("it has no target".to_owned());
             }
-            let failed = self.shared.writer.copy(&target, &acquired, &mut self.producers).await;
+            let (records, budget) = ((&acquired, self.failed.is_some()), &live.context().copies);
+            let failed =
+                self.shared.writer.copy(&target, records, budget, &mut self.producers).await;
             let outcomes = outcomes(&acquired.ranges, &failed);
             self.failed.take_if(|(offset, _)| outcomes.iter().any(|it| it.span.contains(offset)));
             self.acknowledge(&live, &request.member, outcomes).await;

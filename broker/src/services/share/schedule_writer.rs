@@ -4,29 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
 use milena_client::error::ClientError;
 use milena_client::producer::{Delivered, NewRecord, Producer, ProducerOptions};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::share::schedule_route::ScheduleTarget;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::partition::TopicIdPartition;
-use milena_protocol::record::Batch;
-use milena_protocol::record::compression::{Compression, decompress};
-use milena_protocol::record::record::{Records, is_instruction};
-use milena_protocol::record::validate::MAX_PLAIN_BYTES;
+use milena_protocol::record::record::is_instruction;
+use milena_protocol::record::{Batch, Compression};
 use milena_replication::peers::{BrokerConnectionPool, BrokerConnector};
 use milena_replication::replicas::replica_syncs::sync_in_sync_replicas;
 use milena_runtime::metadata::MetadataCache;
-use milena_runtime::system::blocking::run_in_place_if;
 use tokio::sync::Mutex;
 
+use super::copies::{CopiedRecord, CopyBudget, CopyRequest, RecordCopy};
 use super::partition::AcquiredRecords;
 
 /// How long a copy is retried before its record is released.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
-/// A larger batch can take milliseconds to decompress.
-const LARGE_BATCH_BYTES: usize = 64 << 10;
 
 /// The records that were not copied, each with the reason.
 pub(super) type FailedCopies = BTreeMap<Offset, String>;
@@ -46,10 +41,12 @@ impl ScheduleWriter {
     }
 
     /// Copies the records in order. `used` keeps the producers connected for the next call.
+    /// `is_retry` says that an earlier copy has failed.
     pub(super) async fn copy(
         &self,
         target: &ScheduleTarget,
-        acquired: &AcquiredRecords,
+        (acquired, is_retry): (&AcquiredRecords, bool),
+        budget: &CopyBudget,
         used: &mut Vec<Arc<Producer>>,
     ) -> FailedCopies {
         let offsets = acquired.ranges.iter().flat_map(|range| range.first.0..=range.last.0);
@@ -71,6 +68,9 @@ impl ScheduleWriter {
         }
         let mut round = CopyRound {
             producer: &producer,
+            budget,
+            view: &acquired.records,
+            is_retry,
             topic: target.topic.as_str().into(),
             failed: FailedCopies::new(),
             rejected: Vec::new(),
@@ -78,11 +78,11 @@ impl ScheduleWriter {
             written: BTreeSet::new(),
         };
         let before = self.metadata.image_owned();
-        round.send(&batches, &offsets, false).await;
+        round.send(&offsets, false).await;
         // A broker rejects a whole batch for one record, so each gets a batch of its own.
         let mut rejected = std::mem::take(&mut round.rejected);
         rejected.sort();
-        round.send(&batches, &rejected, true).await;
+        round.send(&rejected, true).await;
         match self.sync(&before, target, &round.written).await {
             Ok(()) => round.failed,
             Err(why) => all_failed(why),
@@ -135,6 +135,9 @@ impl ScheduleWriter {
 
 struct CopyRound<'a> {
     producer: &'a Producer,
+    budget: &'a CopyBudget,
+    view: &'a [u8],
+    is_retry: bool,
     topic: Arc<str>,
     failed: FailedCopies,
     /// The failed records whose batch the target has rejected for its contents.
@@ -146,29 +149,47 @@ struct CopyRound<'a> {
 
 impl CopyRound<'_> {
     /// Sends the records at these sorted offsets. An offset without a record needs no copy.
-    async fn send(&mut self, batches: &[Batch<'_>], offsets: &[Offset], is_one_by_one: bool) {
-        let mut in_flight = Vec::new();
-        for batch in batches {
-            let [start, end] = [batch.base_offset(), batch.next_offset()]
-                .map(|bound| offsets.partition_point(|offset| *offset < bound));
-            let Some(wanted @ [_, ..]) = offsets.get(start..end) else { continue };
-            let is_large = batch.total_bytes() > LARGE_BATCH_BYTES;
-            let Some(copies) = run_in_place_if(is_large, || copies(batch, wanted, &self.topic))
-            else {
-                let why = "its batch cannot be decoded";
-                self.failed.extend(wanted.iter().map(|offset| (*offset, why.to_owned())));
-                continue;
+    async fn send(&mut self, mut offsets: &[Offset], is_one_by_one: bool) {
+        while !offsets.is_empty() {
+            if let Some(why) = &self.outage {
+                self.failed.extend(offsets.iter().map(|offset| (*offset, why.clone())));
+                return;
+            }
+            let spans: Vec<_> = offsets.iter().map(|offset| *offset..offset.plus(1)).collect();
+            let request = CopyRequest {
+                view: self.view,
+                spans: &spans,
+                has_contents: true,
+                header_name: Some(kept_header_name),
+                is_retry: std::mem::take(&mut self.is_retry),
             };
-            for (offset, copy) in copies {
-                if let Some(why) = &self.outage {
-                    self.failed.insert(offset, why.clone());
+            let budget = self.budget;
+            let mut step = budget.read(request).await;
+            self.write(std::mem::take(&mut step.records), is_one_by_one).await;
+            let Some(end) = step.end else { return };
+            offsets = &offsets[offsets.partition_point(|offset| *offset < end)..];
+        }
+    }
+
+    /// The copies get the current time, so that the wait does not count towards the target's
+    /// retention.
+    async fn write(&mut self, records: Vec<CopiedRecord>, is_one_by_one: bool) {
+        let mut in_flight = Vec::new();
+        for CopiedRecord { offset, copy } in records {
+            let RecordCopy { key, value, headers, .. } = match self.outage.clone().map_or(copy, Err)
+            {
+                Ok(copy) => copy,
+                Err(why) => {
+                    self.failed.insert(offset, why);
                     continue;
                 }
-                match self.producer.send(copy).await {
-                    Ok(delivery) if is_one_by_one => self.note(offset, delivery.wait().await),
-                    Ok(delivery) => in_flight.push((offset, delivery)),
-                    Err(error) => self.note(offset, Err(error)),
-                }
+            };
+            let mut record = NewRecord::new(Arc::clone(&self.topic));
+            (record.key, record.value, record.headers) = (key, value, headers);
+            match self.producer.send(record).await {
+                Ok(delivery) if is_one_by_one => self.note(offset, delivery.wait().await),
+                Ok(delivery) => in_flight.push((offset, delivery)),
+                Err(error) => self.note(offset, Err(error)),
             }
         }
         for (offset, delivery) in in_flight {
@@ -206,37 +227,7 @@ fn verified_batches(mut rest: &[u8]) -> Result<Vec<Batch<'_>>, String> {
     Ok(batches)
 }
 
-/// Returns the copies of the wanted records, or `None` if the batch is unreadable. They get the
-/// current time, so that the wait does not count towards the target's retention.
-fn copies(
-    batch: &Batch<'_>,
-    wanted: &[Offset],
-    topic: &Arc<str>,
-) -> Option<Vec<(Offset, NewRecord)>> {
-    let mut plain = Vec::new();
-    match batch.attributes().codec()? {
-        Compression::None => plain.extend_from_slice(batch.records_bytes()),
-        codec => decompress(codec, batch.records_bytes(), MAX_PLAIN_BYTES, &mut plain).ok()?,
-    }
-    let plain = Bytes::from(plain);
-    let share = |bytes: Option<&[u8]>| bytes.map(|bytes| plain.slice_ref(bytes));
-    let mut copies = Vec::with_capacity(wanted.len());
-    for record in Records::new(&plain, batch.record_count()) {
-        let record = record.ok()?;
-        let offset = batch.base_offset().plus(i64::from(record.offset_delta));
-        if wanted.binary_search(&offset).is_err() {
-            continue;
-        }
-        let mut copy = NewRecord::new(Arc::clone(topic));
-        (copy.key, copy.value) = (share(record.key), share(record.value));
-        for header in record.headers() {
-            let (name, value) = header.ok()?;
-            // The target would reject the source's offset, and a time that is ahead of its clock.
-            if !is_instruction(name.as_bytes()) {
-                copy.headers.push((name.into_owned(), share(value)));
-            }
-        }
-        copies.push((offset, copy));
-    }
-    Some(copies)
+/// The target would reject the source's offset, and a time that is ahead of its clock.
+fn kept_header_name(name: &str) -> Option<String> {
+    (!is_instruction(name.as_bytes())).then(|| name.to_owned())
 }

@@ -64,6 +64,7 @@ impl ShareGroups {
             drops: DropCounts::new(metadata.clock().clone()),
             index_bytes: Default::default(),
             excerpts: Default::default(),
+            copies: Default::default(),
         }));
         let network = BrokerConnector::new(PeerPurpose::ScheduleTargets, config, metadata.clone());
         let copier = Arc::new(ScheduleCopier::new(partitions.clone(), network));

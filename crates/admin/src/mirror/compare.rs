@@ -142,6 +142,7 @@ fn count_common_records(source: &Batch<'_>, mirror: &Batch<'_>) -> Result<u64, M
     Ok(count)
 }
 
+#[expect(clippy::disallowed_methods, reason = "only the command line verifies a mirror")]
 fn plain(batch: &Batch<'_>) -> Result<Vec<u8>, Mismatch> {
     let codec = batch.attributes().codec().ok_or_else(|| unreadable(batch, &"unknown codec"))?;
     let mut bytes = Vec::new();

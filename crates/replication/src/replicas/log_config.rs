@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::configs::protection::is_protected;
-use milena_cluster::configs::queues::{accepted_delay_ms, log_retention_ms};
+use milena_cluster::configs::queues::{accepted_delay_ms, log_retention_ms, schedule_target};
 use milena_cluster::configs::{
     CompressionType, ConfigKey, ConfigResolver, MinInSync, StaticValues, TopicTiering, broker_keys,
     schema_validation, topic_keys as keys,
@@ -19,6 +19,7 @@ use milena_protocol::ids::NodeId;
 use milena_protocol::record::Compression;
 use milena_protocol::record::batch::TimestampType;
 use milena_protocol::record::expected_offset::ConditionalAppend;
+use milena_runtime::decompression::max_record_bytes;
 use milena_storage::{
     LocalRetention, LogCleanupPolicy, LogCompression, LogConfig, LogTimestamps, RecordValidation,
 };
@@ -93,6 +94,15 @@ impl TopicConfigs {
     }
 }
 
+/// A topic with a schedule target accepts no record that this node could not copy.
+fn max_decompressed_bytes(resolver: &ConfigResolver<'_>, topic: &str) -> u32 {
+    let configured = resolver.topic(topic, keys::MAX_DECOMPRESSED_MESSAGE_BYTES);
+    match (schedule_target(resolver.image, topic), u32::try_from(max_record_bytes())) {
+        (Some(_), Ok(copied)) => configured.min(copied),
+        _ => configured,
+    }
+}
+
 fn resolve(
     resolver: &ConfigResolver<'_>,
     topic: &str,
@@ -121,7 +131,7 @@ fn resolve(
         flush_messages: resolver.topic(topic, keys::FLUSH_MESSAGES),
         flush_ms: resolver.topic(topic, keys::FLUSH_MS),
         max_message_bytes: resolver.topic(topic, keys::MAX_MESSAGE_BYTES),
-        max_decompressed_message_bytes: resolver.topic(topic, keys::MAX_DECOMPRESSED_MESSAGE_BYTES),
+        max_decompressed_message_bytes: max_decompressed_bytes(resolver, topic),
         timestamp_type: match resolver.topic(topic, keys::MESSAGE_TIMESTAMP_TYPE) {
             TimestampType::LogAppendTime => LogTimestamps::LogAppendTime,
             TimestampType::CreateTime => LogTimestamps::CreateTime,

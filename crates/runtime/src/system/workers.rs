@@ -1,5 +1,6 @@
 //! The threads of a node's runtime.
 
+use std::cell::Cell;
 use std::io;
 use std::num::NonZero;
 use std::thread::available_parallelism;
@@ -14,6 +15,20 @@ use super::long_polls;
 /// this time.
 const KEEP_ALIVE: Duration = Duration::from_millis(250);
 
+thread_local! {
+    static IS_NODE_THREAD: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Notes that this thread belongs to a node's runtime. Call it from any `on_thread_start` that
+/// replaces the one of [`build_runtime`].
+pub fn mark_node_thread() {
+    IS_NODE_THREAD.set(true);
+}
+
+pub(crate) fn is_node_thread() -> bool {
+    IS_NODE_THREAD.get()
+}
+
 /// Builds a node's runtime, after `adjust` has changed its settings. It has a worker for each core,
 /// or as many as `TOKIO_WORKER_THREADS` says, and half as many again, which a slow disk cannot
 /// block. While one worker computes, another polls the sockets.
@@ -24,7 +39,7 @@ pub fn build_runtime(adjust: impl FnOnce(&mut Builder) -> &mut Builder) -> io::R
     let configured = std::env::var("TOKIO_WORKER_THREADS").ok().and_then(|it| it.parse().ok());
     let threads = configured.or_else(|| available_parallelism().ok()).map_or(1, NonZero::get);
     let mut builder = Builder::new_multi_thread();
-    builder.worker_threads(threads + threads.div_ceil(2));
+    builder.worker_threads(threads + threads.div_ceil(2)).on_thread_start(mark_node_thread);
     builder.max_blocking_threads(POOL_LIMITS.threads).thread_keep_alive(KEEP_ALIVE).enable_all();
     long_polls::build_monitored(adjust(&mut builder))
 }

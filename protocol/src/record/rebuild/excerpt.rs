@@ -6,7 +6,8 @@ use super::super::batch::{
     ATTRIBUTES_POSITION, Batch, CRC_POSITION, HEADER_BYTES, LENGTH_POSITION, LOG_OVERHEAD_BYTES,
     crc32c,
 };
-use super::super::compression::{Compression, decompress};
+use super::super::budget::Reservation;
+use super::super::compression::{Compression, decompress_in_budget};
 use super::super::delivery_scan::delivery_time;
 use super::super::record::{Cursor, Record};
 use super::{RECORD_COUNT_POSITION, put};
@@ -21,6 +22,7 @@ pub struct Excerpt {
     header: [u8; HEADER_BYTES],
     plain: Vec<u8>,
     records: Vec<ExcerptRecord>,
+    _memory: Reservation,
 }
 
 /// A record of an [`Excerpt`].
@@ -36,12 +38,17 @@ pub struct ExcerptRecord {
 }
 
 impl Excerpt {
-    /// Takes all records of a batch. Returns `None` if they exceed 8 MiB, or if the batch is
-    /// damaged, which a new checksum would hide.
+    /// Takes all records of a batch, as [`decompress_in_budget`] does. Returns `None` if they or
+    /// their index exceed 8 MiB, or if the batch is damaged, which a new checksum would hide.
     pub fn of(batch: &Batch<'_>) -> Option<Self> {
         batch.verify_crc().ok()?;
-        let (attributes, mut plain, mut records) = (batch.attributes(), Vec::new(), Vec::new());
-        decompress(attributes.codec()?, batch.records_bytes(), MAX_BYTES, &mut plain).ok()?;
+        let count = usize::try_from(batch.record_count()).ok();
+        let count = count.filter(|count| *count <= MAX_BYTES / size_of::<ExcerptRecord>())?;
+        let (attributes, compressed) = (batch.attributes(), batch.records_bytes());
+        let mut plain = Vec::new();
+        let memory =
+            decompress_in_budget(attributes.codec()?, compressed, MAX_BYTES, &mut plain).ok()?;
+        let mut records = Vec::with_capacity(count);
         let (mut cursor, mut position) = (Cursor::new(&plain), 0);
         for _ in 0..batch.record_count() {
             let record = Record::read(&mut cursor).ok()?;
@@ -54,7 +61,7 @@ impl Excerpt {
         let mut header = *batch.bytes().first_chunk::<HEADER_BYTES>()?;
         let attributes = attributes.with_codec(Compression::None);
         put(&mut header, ATTRIBUTES_POSITION, attributes.0.to_be_bytes());
-        Some(Self { header, plain, records })
+        Some(Self { header, plain, records, _memory: memory })
     }
 
     /// Copies some of its records, which must ascend.
@@ -67,7 +74,7 @@ impl Excerpt {
             plain.extend_from_slice(bytes);
         }
         records.shrink_to_fit();
-        Self { header: self.header, plain, records }
+        Self { header: self.header, plain, records, _memory: Reservation::default() }
     }
 
     /// Returns its records at these offsets, in order.

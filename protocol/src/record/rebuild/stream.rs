@@ -1,17 +1,14 @@
 //! Reads and rebuilds a batch one record at a time, for batches that are too large to decompress
 //! as a whole.
 
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, Write};
 
 use super::super::batch::{Batch, TimestampType};
-use super::super::compression::{CompressionError, Decoder, Encoder, Limited};
-use super::super::record::{Cursor, Record, RecordError, put_varint};
-use super::super::validate::MAX_PLAIN_BYTES;
+use super::super::compression::{Compression, CompressionError, Encoder, Limited};
+use super::super::reader::{ReaderError, RecordReader, SizedRecord};
+use super::super::record::{Record, RecordError, put_varint};
 use super::{Header, RebuildError, finish, timestamp_of};
 use crate::ids::Timestamp;
-
-/// The longest encoding of a record's length.
-const MAX_LENGTH_BYTES: usize = 5;
 
 /// Calls `visit` with each record of a batch, in order.
 ///
@@ -23,34 +20,23 @@ pub fn visit_records(
     limit_bytes: usize,
     mut visit: impl FnMut(&Record<'_>),
 ) -> Result<(), RebuildError> {
-    let codec = batch.attributes().codec().unwrap_or_default();
-    let decoder = Decoder::begin(codec, batch.records_bytes(), MAX_PLAIN_BYTES);
-    let mut input = BufReader::new(decoder.map_err(RebuildError::Compression)?);
-    let mut read = |bytes: usize, buffer: &mut Vec<u8>| {
-        let read = input.by_ref().take(bytes as u64).read_to_end(buffer);
-        read.map_err(|error| codec_error(batch, &error))
-    };
-    let mut buffer = Vec::new();
-    for _ in 0..batch.record_count() {
-        buffer.clear();
-        while read(1, &mut buffer)? == 1
-            && buffer.len() < MAX_LENGTH_BYTES
-            && buffer.last().is_some_and(|byte| byte & 0x80 != 0)
-        {}
-        let length = Cursor::new(&buffer).varint().map_err(RebuildError::Record)?;
-        let length =
-            usize::try_from(length).map_err(|_| RebuildError::Record(RecordError::BadLength))?;
-        if length > limit_bytes {
-            return Err(RebuildError::TooLarge);
+    let failed = |error: ReaderError| match error {
+        ReaderError::Compression(CompressionError::TooLarge { .. }) => RebuildError::TooLarge,
+        ReaderError::Compression(error) => RebuildError::Compression(error),
+        ReaderError::Record(error) => RebuildError::Record(error),
+        ReaderError::UnknownCodec | ReaderError::Batch(_) => {
+            RebuildError::Compression(CompressionError::Corrupt(Compression::None))
         }
-        buffer.reserve_exact(length);
-        read(length, &mut buffer)?;
-        visit(&Record::read(&mut Cursor::new(&buffer)).map_err(RebuildError::Record)?);
+    };
+    let mut reader = RecordReader::of(batch).map_err(failed)?;
+    while let Some(record) = reader.read(limit_bytes).map_err(failed)? {
+        let SizedRecord::Record(record) = record else { return Err(RebuildError::TooLarge) };
+        visit(&record);
     }
-    match read(1, &mut buffer)? {
-        0 => Ok(()),
-        _ => Err(RebuildError::Record(RecordError::BadLength)),
+    if reader.has_rest().map_err(failed)? {
+        return Err(RebuildError::Record(RecordError::BadLength));
     }
+    Ok(())
 }
 
 /// Writes the same batch to `out` as [`rebuild`](super::rebuild) does. `is_kept` is called twice

@@ -4,7 +4,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use milena_protocol::record::batch::{Batch, HEADER_BYTES};
-use milena_protocol::record::compression::{Compression, decompress};
+use milena_protocol::record::budget::max_record_bytes;
+use milena_protocol::record::compression::{Compression, decompress_in_budget};
 use milena_protocol::record::rebuild::{self, Kept};
 use milena_protocol::record::record::{Record, Records, put_varint, varint_bytes};
 
@@ -14,7 +15,7 @@ use crate::repair::rules::RepairRules;
 /// A set of replicas, one bit for each. The lowest is this one.
 pub(super) type Replicas = u64;
 
-/// The largest decompressed size of a batch whose versions are compared.
+/// The largest decompressed size of a batch whose versions are compared. A node may allow less.
 const MAX_PLAIN_BYTES: usize = 256 << 20;
 const UNREADABLE: RepairError = RepairError::Rejected("the records of a batch cannot be compared");
 
@@ -127,8 +128,13 @@ fn plain<'b>(batch: &Batch<'b>) -> Result<Cow<'b, [u8]>, RepairError> {
     if codec == Compression::None {
         return Ok(batch.records_bytes().into());
     }
+    // Tiny records take far more memory in the comparison than they have bytes.
+    let max_count = max_record_bytes() / size_of::<HeldRecord<'_>>();
+    if usize::try_from(batch.record_count()).is_ok_and(|count| count > max_count) {
+        return Err(UNREADABLE);
+    }
     let mut plain = Vec::new();
-    decompress(codec, batch.records_bytes(), MAX_PLAIN_BYTES, &mut plain)
+    decompress_in_budget(codec, batch.records_bytes(), MAX_PLAIN_BYTES, &mut plain)
         .map_err(|_| UNREADABLE)?;
     Ok(plain.into())
 }
