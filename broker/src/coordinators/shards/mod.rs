@@ -235,8 +235,8 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
         M::STATES.iter().for_each(|state| self.growth().budget(*state).set_portion(led, hosted));
     }
 
-    /// Waits until few other logs are replayed. Until it is compacted, a log builds up deleted state
-    /// once more, and that of all logs together may not fit.
+    /// Waits until few other logs are replayed. Until it is compacted, a log builds up deleted
+    /// state once more, and that of all logs together may not fit.
     async fn load_turn(&self, partition: &Partition) -> Option<OwnedSemaphorePermit> {
         let (all_mib, free) = &self.loads;
         let mib = u32::try_from(partition.reader().size_bytes() >> 20).unwrap_or(u32::MAX);

@@ -263,9 +263,12 @@ impl GroupCoordinator {
         names: impl Iterator<Item = &'a Text>,
         gate: &dyn GrowthGate,
     ) -> Result<(), String> {
-        let added = names.filter_map(|name| self.topics.topic(name)).filter(|topic| {
-            !matches!(self.groups.get(id), Some(HostedGroup::Share(it)) if it.has_states_of(topic.id()))
-        });
+        let is_known = |topic| match self.groups.get(id) {
+            Some(HostedGroup::Share(group)) => group.has_states_of(topic),
+            _ => false,
+        };
+        let added = names.filter_map(|name| self.topics.topic(name));
+        let added = added.filter(|topic| !is_known(topic.id()));
         let count: usize = added.map(|topic| topic.partitions().len()).sum();
         gate.admit(ClientState::SharePartitions, Growth::New, count * (NEW_STATE_BYTES + id.len()))
     }

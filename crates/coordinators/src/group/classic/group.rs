@@ -87,7 +87,7 @@ pub struct ClassicGroup {
     /// The deadline after which members that have not sent SyncGroup are removed.
     pub(super) sync_ends_at: Option<MonotonicTime>,
     /// The topics that its members subscribe to; none if the coordinator cannot parse the
-    /// subscriptions. Only hashes are kept, because a set of short names is twenty times their size.
+    /// subscriptions. Hashes, because a set of short names takes twenty times their size.
     pub(super) subscribed: Option<BTreeSet<u64>>,
     /// Whether the log has a record of the group.
     pub(super) is_recorded: bool,
