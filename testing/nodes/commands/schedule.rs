@@ -137,6 +137,11 @@ fn a_record_that_no_node_holds_in_memory_is_kept_and_blocks_no_other() {
     assert!(grown_kib < 64 << 10, "{grown_kib} KiB");
     shell.until_prints("cluster health", "this node copies at most");
     assert_eq!(produce(&mut connection, "jobs", huge, -1).error_code, ErrorCode::INVALID_RECORD);
+    shell.until_prints(
+        "queue skip jobs --group __milena_schedule --partition 0 --offset 0",
+        "1 job",
+    );
+    shell.until_outcome("cluster health", |it| !stdout(it).contains("cannot copy"));
 }
 
 #[test]

@@ -168,7 +168,9 @@ impl PartitionCopier {
             let acquired = live.acquire(&request, LIMITS).await;
             let acquired = acquired.map_err(|code| format!("it cannot be read: {code}"))?;
             self.failing_since = None;
-            self.failed.take_if(|(offset, _)| *offset < live.log_start());
+            // The record may have been deleted, or skipped by an operator.
+            self.failed
+                .take_if(|(at, _)| *at < live.log_start().max(live.inspect(|it| it.start())));
             self.report(self.failed.as_ref().map(|(at, why)| format!("offset {at}: {why}")));
             if acquired.ranges.is_empty() {
                 tokio::select! {

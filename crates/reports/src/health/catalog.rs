@@ -597,9 +597,10 @@ pub(super) const DISCARDED_RECORDS: FindingKind = FindingKind {
     id: "share partitions that have dropped failed records",
     one: "1 share partition has dropped failed records",
     many: "share partitions have dropped failed records",
-    advice: "They were rejected or reached the delivery limit, and have no dead letter. The \
-             leader's log has their offsets. To keep such records, set the group's \
-             errors.deadletterqueue.topic.name. This warning ends after a day.",
+    advice: "They were rejected or reached the delivery limit, and have no dead letter, or one \
+             without a copy that says why. The leader's log has their offsets. To keep such \
+             records, set the group's errors.deadletterqueue.topic.name. This warning ends after \
+             a day.",
     command: None,
 };
 
@@ -607,8 +608,9 @@ pub(super) const FAILING_COPIES: FindingKind = FindingKind {
     id: "partitions whose due records cannot be copied",
     one: "1 partition cannot copy due records to its target topic",
     many: "partitions cannot copy due records to their target topics",
-    advice: "The broker keeps the records beyond retention.ms, and retries. Create or fix the \
-             target topic, or change milena.schedule.target.",
+    advice: "The broker retries until retention deletes the records. Create or fix the target \
+             topic, or change milena.schedule.target. To give up a record that is too large, run \
+             milena queue skip with --group __milena_schedule.",
     command: None,
 };
 
