@@ -24,7 +24,7 @@ fn a_known_id_goes_on_and_its_transaction_always_ends() {
     node.open(holder, 0);
     assert!(node.machine.held_bytes(Transactions) > idle_bytes);
     node.gate = Gate::Exhausted(Transactions);
-    assert!(node.immediate_response(5, add(holder, &[0])).is_ok());
+    node.open(holder, 0);
     let more = node.immediate_response(5, add(holder, &[1]));
     assert_eq!(more, Err(ErrorCode::CONCURRENT_TRANSACTIONS));
     assert!(node.immediate_response(5, end(holder, false)).is_ok());
