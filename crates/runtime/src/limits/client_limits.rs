@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 
 use super::connection_quotas::{ConnectionCap, ConnectionLimits, ConnectionQuotas};
 use super::memory_budget::MemoryBudget;
-use super::memory_plan::{self, MemoryPart};
+use super::memory_plan::{self, MemoryPart, client_state_bytes};
 use super::pinned_pages::PinBudget;
 use super::quota_meters::QuotaMeters;
 use super::response_budget::ResponseBudget;
@@ -186,12 +186,6 @@ impl ClientLimits {
     pub fn quotas(&self) -> &Arc<QuotaMeters> {
         &self.quotas
     }
-}
-
-/// `milena.client.state.max.bytes`, where zero and negative values leave the limit to Milena.
-fn client_state_bytes(resolver: &ConfigResolver<'_>) -> usize {
-    let bytes = usize::try_from(resolver.broker(broker_keys::MILENA_CLIENT_STATE_MAX_BYTES));
-    bytes.ok().filter(|bytes| *bytes > 0).unwrap_or_else(|| MemoryPart::ClientState.bytes())
 }
 
 /// The limits, with overrides for hosts that are given as addresses.

@@ -1,8 +1,9 @@
 //! Divides a node's memory among everything that can take much of it.
 //!
 //! The budgets fit even if all are at their limits, except those of either tiering and mirrors, or
-//! of sessions, schemas and telemetry. The rest is for the program and the page cache. A node that serves ZooKeeper clients
-//! derives the other parts from half of its memory, to leave room for the tree.
+//! of sessions, schemas and telemetry. The rest is for the program and the page cache. A node that
+//! serves ZooKeeper clients derives the other parts from half of its memory, to leave room for the
+//! tree.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
