@@ -110,14 +110,19 @@ fn a_slow_fetch_outlasts_the_socket_timeout() {
 
 #[test]
 fn a_broker_gets_the_metadata_over_a_slow_link() {
-    let cluster = Cluster::live(1, &[]);
-    let replicas = vec!["0:1"; 7500].join(",");
+    let mut cluster = Cluster::stopped(&std::env::temp_dir(), 1, &[]);
+    let (direct, controller) = listeners(&cluster);
+    let link = SlowLink::to(&controller);
+    let voters = format!("controller.quorum.voters=1@{}", link.address);
+    let advertised = format!("PLAINTEXT://{direct},CONTROLLER://{}", link.address);
+    cluster.node(1).set(voters.clone());
+    cluster.node(1).set(format!("advertised.listeners={advertised}"));
+    cluster.start_all();
+    let replicas = Vec::from_iter((0..4000).map(|partition| format!("{partition}:1"))).join(",");
     let configs = [("leader.replication.throttled.replicas", replicas.as_str())];
     for number in 0..16 {
         cluster.create(&format!("t{number}"), 1, 1, &configs);
     }
-    let link = SlowLink::to(&listeners(&cluster).1);
-    let voters = format!("controller.quorum.voters=1@{}", link.address);
     let layout = NodeLayout::on_loopback(2..=2, 1..=1).unwrap().remove(1);
     let (settings, directory) = (layout.settings(&[&voters]), tempfile::tempdir().unwrap());
     let settings = Vec::from_iter(settings.iter().map(String::as_str));
