@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::access::{ClusterAccess, block_on};
 use super::plan::NodeId;
 use crate::error::RunResult;
-use crate::retry::retry_for;
+use crate::retry::{holds_within, retry_for};
 
 const FINDING_TIMEOUT: Duration = Duration::from_secs(15);
 const GROWTH_TIMEOUT: Duration = Duration::from_secs(60);
@@ -54,6 +54,14 @@ pub fn await_finding(access: &ClusterAccess, kind: &str, subject: &str) -> RunRe
         let error = String::from_utf8_lossy(&output.stderr);
         Err(format!("health does not report `{kind}` for {subject}: {report} {error}").into())
     })
+}
+
+/// Returns whether `milena cluster health` names something before the timeout.
+pub fn await_mention(access: &ClusterAccess, name: &str) -> RunResult<bool> {
+    let mut health = access.command(&["cluster", "health", "--json"])?;
+    Ok(holds_within(FINDING_TIMEOUT, FINDING_PAUSE, || {
+        health.output().is_ok_and(|it| String::from_utf8_lossy(&it.stdout).contains(name))
+    }))
 }
 
 fn has_finding(report: &Value, kind: &str, subject: &str) -> bool {

@@ -31,6 +31,7 @@ pub struct NodeProcesses {
     running: BTreeMap<NodeId, ChildProcess>,
     /// Dropped after the processes in them.
     memory_limits: BTreeMap<NodeId, MemoryLimit>,
+    has_lowered_memory: bool,
     open_files: Option<u64>,
     /// Where the output of each node's latest process begins in its log.
     log_starts: BTreeMap<NodeId, usize>,
@@ -54,6 +55,7 @@ impl NodeProcesses {
             rolled_back,
             running: BTreeMap::new(),
             memory_limits: BTreeMap::new(),
+            has_lowered_memory: false,
             open_files: None,
             log_starts: BTreeMap::new(),
             own_settings: BTreeMap::new(),
@@ -72,6 +74,19 @@ impl NodeProcesses {
         let limits = self.nodes.iter().map(|it| Ok((it.id, MemoryLimit::create(it.id, mib)?)));
         self.memory_limits = limits.collect::<io::Result<_>>()?;
         Ok(())
+    }
+
+    /// Lowers the memory limit of each node. All must be stopped.
+    pub fn lower_memory(&mut self, mib: u64) -> io::Result<()> {
+        if self.memory_limits.is_empty() {
+            return Err(io::Error::other("the nodes have no memory limit"));
+        }
+        self.has_lowered_memory = true;
+        self.memory_limits.values().try_for_each(|limit| limit.lower(mib))
+    }
+
+    pub fn has_lowered_memory(&self) -> bool {
+        self.has_lowered_memory
     }
 
     /// Sets the soft and the hard limit of each node's open files from its next start on.

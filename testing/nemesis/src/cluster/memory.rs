@@ -26,17 +26,24 @@ impl MemoryLimit {
         remove_abandoned(&parent)?;
         let path = parent.join(format!("{PREFIX}{}-{}", std::process::id(), node.0));
         fs::create_dir(&path)?;
-        let (limit, bytes) = (Self { path }, mib << 20);
-        let (memory, swap, swap_bytes) = match limit.path.join("memory.max").exists() {
+        let limit = Self { path };
+        limit.lower(mib)?;
+        tool::run(&mut limit.inside(&tool::find("true")), "")?;
+        Ok(limit)
+    }
+
+    /// Sets a lower limit, and keeps the count of OOM kills.
+    pub fn lower(&self, mib: u64) -> io::Result<()> {
+        let bytes = mib << 20;
+        let (memory, swap, swap_bytes) = match self.path.join("memory.max").exists() {
             true => ("memory.max", "memory.swap.max", 0),
             false => ("memory.limit_in_bytes", "memory.memsw.limit_in_bytes", bytes),
         };
-        fs::write(limit.path.join(memory), bytes.to_string())?;
-        if limit.path.join(swap).exists() {
-            fs::write(limit.path.join(swap), swap_bytes.to_string())?;
+        fs::write(self.path.join(memory), bytes.to_string())?;
+        if self.path.join(swap).exists() {
+            fs::write(self.path.join(swap), swap_bytes.to_string())?;
         }
-        tool::run(&mut limit.inside(&tool::find("true")), "")?;
-        Ok(limit)
+        Ok(())
     }
 
     /// Wraps a command so that it runs in the cgroup, under the same process id.

@@ -35,6 +35,11 @@ pub fn scrape(access: &ClusterAccess, node: &ClusterNode) -> RunResult<String> {
     }
 }
 
+/// Returns the value of a series, which is a name with all its labels.
+pub fn value(page: &str, series: &str) -> Option<f64> {
+    page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())
+}
+
 fn is_positive(page: &str, name: &str) -> bool {
     let series = page.lines().filter(|line| line.split(['{', ' ']).next() == Some(name));
     series.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).any(|value| value > 0.0)

@@ -120,14 +120,18 @@ pub(super) fn check_health(members: &NodeProcesses, access: &ClusterAccess) -> i
     let [brokers, voters] = [access.broker_count(), members.voter_count()].map(|it| it.to_string());
     let health = ["cluster", "health", "--brokers", &brokers, "--voters", &voters];
     let Err(error) = access.administer(&health) else { return Ok(()) };
-    if !error.to_string().contains("had the CA's key") {
+    let tolerated = if members.has_lowered_memory() {
+        // The state that the nodes have stored may exceed their new limits.
+        "nodes without memory for more client state"
+    } else if error.to_string().contains("had the CA's key") {
+        // A rotation after each removed voter would outlast the CA of running Java clients.
+        "removed nodes with the key of the CA"
+    } else {
         return Err(error);
-    }
-    // A rotation after each removed voter would outlast the CA of running Java clients.
+    };
     let output = access.command(&health)?.arg("--json").output()?;
     let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-    let is_about_key =
-        |it: &serde_json::Value| it["kind"] == "removed nodes with the key of the CA";
-    let is_tolerated = report["findings"].as_array().is_some_and(|it| it.iter().all(is_about_key));
+    let findings = report["findings"].as_array();
+    let is_tolerated = findings.is_some_and(|all| all.iter().all(|it| it["kind"] == tolerated));
     if is_tolerated { Ok(()) } else { Err(error) }
 }

@@ -26,6 +26,9 @@ pub const FAULTS: &[Fault] = &[
     Fault::new("stop-all", "SIGTERM to all nodes.", stop_all)
         .on(Victims::SeveralNodes)
         .with(&[Restarts, StopsService]),
+    Fault::new("less-memory", "The same, and they keep only 128 MiB, or `mib`.", lower_memory)
+        .on(Victims::SeveralNodes)
+        .with(&[Restarts, StopsService, Exclusive]),
     Fault::new("kill-quorum", "kill -9 of all dedicated controllers.", kill_quorum)
         .on(Victims::SeveralNodes)
         .with(&[Restarts, Exclusive]),
@@ -76,6 +79,12 @@ fn kill_all(deployment: &mut Deployment, _: &mut Hit) -> RunResult<ActiveFault> 
 fn stop_all(deployment: &mut Deployment, _: &mut Hit) -> RunResult<ActiveFault> {
     deployment.stop(&deployment.node_ids())?;
     Ok(ActiveFault::default())
+}
+
+fn lower_memory(deployment: &mut Deployment, hit: &mut Hit) -> RunResult<ActiveFault> {
+    let stopped = stop_all(deployment, hit)?;
+    deployment.members.lower_memory(hit.options.take("mib", 128)?)?;
+    Ok(stopped)
 }
 
 fn kill_quorum(deployment: &mut Deployment, _: &mut Hit) -> RunResult<ActiveFault> {

@@ -2,6 +2,7 @@
 
 pub mod check;
 pub mod file;
+pub mod flood;
 pub mod growth;
 pub mod numbers;
 pub mod operation;

@@ -22,6 +22,7 @@ pub const WORKLOADS: &[(&str, &str, Create)] = &[
     ("mirroring", "Mirrors those topics, and fails its own over.", super::mirroring::create),
     ("operator", "Trims, copies and restores clusters with a bucket.", super::operator::create),
     ("crowd", "Thousands of connections, large batches, slow readers.", super::crowd::create),
+    ("flood", "One client requests ten times what a node can hold.", super::flood::create),
     ("churn", "Creates, writes and deletes topics.", super::churn::create),
     ("balancer", "Empties a broker, which the balancer must fill.", super::balancer::create),
 ];

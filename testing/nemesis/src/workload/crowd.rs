@@ -97,9 +97,7 @@ impl Workload for Crowd {
         if context.cluster.credentials().is_some() {
             return Err("the workload crowd needs a topology with security=none".into());
         }
-        let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-        setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
-            .map_err(io::Error::from)?;
+        raise_open_files()?;
         let topic = topics::describe(context, TOPIC, 1).config("cleanup.policy", "compact");
         topics::create(context, &topic.config("segment.bytes", "16777216"))?;
         let (load, runtime, began_at) = (&self.load, &context.runtime, Instant::now());
@@ -187,6 +185,12 @@ impl CrowdLoad {
     }
 }
 
+/// Lets this process open as many sockets as its hard limit allows.
+pub(super) fn raise_open_files() -> io::Result<()> {
+    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+    Ok(setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?)
+}
+
 /// Sends a request and discards its response, with a pause after each part of it.
 async fn exchange(stream: &mut TcpStream, frame: &[u8], pause: Duration) -> io::Result<()> {
     stream.write_all(frame).await?;
@@ -239,7 +243,8 @@ fn fetch_frame() -> RunResult<Bytes> {
     })
 }
 
-fn encode<R: Request>(request: &R) -> RunResult<Bytes> {
+/// Encodes the frame of a Produce or Fetch request.
+pub(super) fn encode<R: Request>(request: &R) -> RunResult<Bytes> {
     let mut writer = Writer::new();
     writer.plain().extend_from_slice(&[0; 4]);
     let header = RequestHeader {

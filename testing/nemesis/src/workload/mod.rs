@@ -7,6 +7,7 @@ pub mod comparison;
 pub mod contract;
 pub mod copier;
 pub mod crowd;
+pub mod flood;
 pub mod idle_groups;
 pub mod leader_acks;
 pub mod mirroring;

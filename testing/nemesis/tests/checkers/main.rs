@@ -1,6 +1,7 @@
 //! The checkers accept correct histories and find planted anomalies.
 
 mod copies;
+mod floods;
 mod growth;
 mod histories;
 mod numbers;
