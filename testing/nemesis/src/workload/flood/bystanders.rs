@@ -18,7 +18,6 @@ use crate::workload::progress::Counter;
 pub(super) const TOPIC: &str = "nemesis-bystanders";
 /// One for each node.
 pub(super) const PARTITIONS: u32 = 3;
-const PERIOD: Duration = Duration::from_millis(10);
 const POLL_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
@@ -29,10 +28,10 @@ pub(super) struct Bystanders {
 }
 
 impl Bystanders {
-    pub async fn run(&self, cluster: &ClusterAccess, is_over: &AtomicBool) -> RunResult {
+    pub async fn run(&self, cluster: &ClusterAccess, period: Duration, is_over: &AtomicBool) -> RunResult {
         let admin = connect(cluster, BYSTANDER).await?;
         tokio::select! {
-            outcome = self.produce(admin.client()) => outcome,
+            outcome = self.produce(admin.client(), period) => outcome,
             outcome = self.consume(admin.client(), is_over) => outcome,
         }
     }
@@ -45,9 +44,9 @@ impl Bystanders {
     }
 
     /// Awaits no acknowledgement, so that a stall counts for every record that it delays.
-    async fn produce(&self, client: &Client) -> RunResult {
+    async fn produce(&self, client: &Client, period: Duration) -> RunResult {
         let options = ProducerOptions { linger: Duration::ZERO, ..ProducerOptions::default() };
-        let (producer, mut pace) = (Producer::new(client.clone(), options), Pace::new(PERIOD));
+        let (producer, mut pace) = (Producer::new(client.clone(), options), Pace::new(period));
         for index in 0_u32.. {
             pace.wait().await;
             self.records.lock().push((Instant::now(), None));

@@ -25,7 +25,8 @@ use crate::workload::topics;
 
 /// The other clients of the run start in this time.
 const WARM_UP: Duration = Duration::from_secs(3);
-/// How much longer than planned a flood may take. The run takes more for a stall.
+/// Together they are less than the time after which the run takes the flood for a stall.
+const MAX_PLANNED: Duration = Duration::from_secs(120);
 const MAX_OVERRUN: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy)]
@@ -44,6 +45,8 @@ struct FloodPlan {
 
 struct Flood {
     plan: FloodPlan,
+    /// The time between two ordinary records.
+    period: Duration,
     margin: Duration,
     shared: Arc<SharedFlood>,
     threads: ClientThreads,
@@ -71,8 +74,12 @@ pub fn create(spec: &mut Spec) -> RunResult<Box<dyn Workload>> {
         baseline: Duration::from_secs(spec.take("baseline-seconds", 15)?),
         duration: Duration::from_secs(spec.take("seconds", 25)?),
     };
+    if plan.baseline + plan.duration > MAX_PLANNED {
+        return Err(format!("a flood and its baseline may take at most {MAX_PLANNED:?}").into());
+    }
+    let period = Duration::from_secs(1) / spec.take("rate", 100_u32)?.max(1);
     let margin = Duration::from_millis(spec.take("margin-ms", 0)?);
-    Ok(Box::new(Flood { plan, margin, shared: Arc::default(), threads: ClientThreads::default() }))
+    Ok(Box::new(Flood { plan, period, margin, shared: Arc::default(), threads: ClientThreads::default() }))
 }
 
 impl Workload for Flood {
@@ -93,7 +100,8 @@ impl Workload for Flood {
             FloodKind::PausedConsumers => paused::prepare(context).map(|()| Vec::new())?,
         };
         let (shared, cluster) = (Arc::clone(&self.shared), context.cluster.clone());
-        self.threads.spawn(move |is_over| run_alone(shared.bystanders.run(&cluster, is_over)));
+        let period = self.period;
+        self.threads.spawn(move |is_over| run_alone(shared.bystanders.run(&cluster, period, is_over)));
         let (shared, cluster, plan) =
             (Arc::clone(&self.shared), context.cluster.clone(), self.plan);
         self.threads.spawn(move |is_over| {
