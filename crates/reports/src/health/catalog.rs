@@ -608,9 +608,9 @@ pub(super) const FAILING_COPIES: FindingKind = FindingKind {
     id: "partitions whose due records cannot be copied",
     one: "1 partition cannot copy due records to its target topic",
     many: "partitions cannot copy due records to their target topics",
-    advice: "The broker retries until retention deletes the records. Create or fix the target \
-             topic, or change milena.schedule.target. To give up a record that is too large, run \
-             milena queue skip with --group __milena_schedule.",
+    advice: "The broker keeps the records beyond retention.ms, and retries. Create or fix the \
+             target topic, or change milena.schedule.target. To give up a record that is too \
+             large, run milena queue skip with --group __milena_schedule.",
     command: None,
 };
 
