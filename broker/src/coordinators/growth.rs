@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn ongoing_work_has_a_reserve_above_the_limit_or_above_what_was_loaded() {
-        let limits = GrowthLimits::new(Arc::new(StateBudgets::new(8 << 20)));
+        let limits = GrowthLimits::new(Arc::new(StateBudgets::new(2 << 20)));
         let (meter, limit) =
             (limits.budget(STATE).meter(), limits.budget(STATE).level().limit_bytes);
         let requester = Requester::anonymous(Ipv4Addr::LOCALHOST.into());

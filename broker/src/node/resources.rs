@@ -176,7 +176,7 @@ fn open_directories(
         let mut options = directory_options(node_id, cluster_id, environment);
         // The number of logs is not known yet, so logs get the most that they may ever have.
         options.descriptor_budget = DescriptorAllocation::with_logs(usize::MAX).logs / count;
-        options.page_table_bytes = memory_plan::node_bytes() / 64;
+        options.page_table_bytes = memory_plan::MemoryPart::PageTables.bytes();
         options.writes = environment.writes;
         options.writes.buffer_bytes = write_buffer_bytes(config) / count;
         options.writes.journal_bytes =

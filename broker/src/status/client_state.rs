@@ -29,7 +29,10 @@ impl StateCheck {
     pub(super) fn sample(&self, budgets: &StateBudgets) {
         let failure = |is_listed: fn(StateLevel) -> bool| {
             let listed = budgets.all().filter(|budget| is_listed(budget.level()));
-            let causes: Vec<String> = listed.map(describe).collect();
+            let mut causes: Vec<String> = listed.map(describe).collect();
+            if is_listed(budgets.level()) {
+                causes.push(describe_all(budgets));
+            }
             let failure = (!causes.is_empty()).then(|| Failure::new(&causes.join("; ")));
             failure.map(Failure::permanent).into_iter().collect()
         };
@@ -41,14 +44,27 @@ impl StateCheck {
 /// The text has no amount that changes, because each new text is logged.
 fn describe(budget: &StateBudget) -> String {
     let (row, level) = (budget.state().row(), budget.level());
+    format!("{} take {}{}: {}", row.name, extent(level), origin_clause(budget), row.remedy)
+}
+
+fn describe_all(budgets: &StateBudgets) -> String {
+    let largest = budgets.all().max_by_key(|budget| budget.level().used_bytes);
+    let largest =
+        largest.map(|it| format!(", above all {}{}", it.state().row().name, origin_clause(it)));
+    format!("all kinds together take {}{}", extent(budgets.level()), largest.unwrap_or_default())
+}
+
+fn extent(level: StateLevel) -> String {
     let extent = match level {
         _ if level.used_bytes > level.limit_bytes => "more than",
         _ if level.is_full() => "all of",
         _ => "most of",
     };
-    let origin = budget.largest_origin().map(|it| format!(", mainly for {it}")).unwrap_or_default();
-    let limit = format_bytes(level.limit_bytes as i64);
-    format!("{} take {extent} their {limit}{origin}: {}", row.name, row.remedy)
+    format!("{extent} their {}", format_bytes(level.limit_bytes as i64))
+}
+
+fn origin_clause(budget: &StateBudget) -> String {
+    budget.largest_origin().map(|it| format!(", mainly for {it}")).unwrap_or_default()
 }
 
 pub(super) struct StateMetrics(pub(super) Arc<StateBudgets>);

@@ -13,14 +13,10 @@ use milena_protocol::record::budget::{
 };
 use parking_lot::{Condvar, Mutex};
 
-use crate::limits::memory_plan::{MemoryPart, node_bytes};
+use crate::limits::memory_plan::MemoryPart;
 use crate::system::blocking::run_blocking_in_place;
 use crate::system::workers::is_node_thread;
 
-/// A record may take this fraction of the node's memory.
-const RECORDS_PER_NODE: usize = 16;
-/// More than the largest request, so that any record that could be sent uncompressed fits.
-const MAX_RECORD_LIMIT_BYTES: usize = 128 << 20;
 /// A thread that holds memory for longer waits for a hung disk, and must not block the others.
 const MAX_HOLD: Duration = Duration::from_secs(10);
 /// How often a waiting thread looks for such a holder.
@@ -36,7 +32,7 @@ pub fn install() {
 
 /// Returns the largest record of a compressed batch that this node holds in memory.
 pub fn max_record_bytes() -> usize {
-    (node_bytes() / RECORDS_PER_NODE).clamp(MIN_RECORD_LIMIT_BYTES, MAX_RECORD_LIMIT_BYTES)
+    MemoryPart::LargeRecords.bytes().max(MIN_RECORD_LIMIT_BYTES)
 }
 
 struct NodeBudget;

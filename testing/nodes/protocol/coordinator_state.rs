@@ -24,7 +24,7 @@ fn start() -> Broker {
 
 /// Repeats a request with another name until it fails. Returns how many passed, and the error.
 fn flood(mut request: impl FnMut(&str) -> ErrorCode) -> (usize, ErrorCode) {
-    let mut codes = (0..200).map(|index| (index, request(&format!("flood-{index}"))));
+    let mut codes = (0..400).map(|index| (index, request(&format!("flood-{index}"))));
     codes.find(|(_, code)| !code.is_none()).expect("the state has a limit")
 }
 
@@ -41,7 +41,7 @@ fn offsets_have_a_limit_and_can_be_deleted_from_a_node_with_half_the_memory() {
     let mut broker = start();
     let no_room = ErrorCode::INVALID_COMMIT_OFFSET_SIZE;
     let (count, code) = flood(|group| commit(&mut broker.connection, "flood", group, 4000));
-    assert!((10..15).contains(&count) && code == no_room, "{count} {code}");
+    assert!((30..40).contains(&count) && code == no_room, "{count} {code}");
     assert_eq!(commit(&mut broker.connection, "other", "g", 0), NONE);
 
     let mut broker = broker.restart(&[HALF]);
@@ -71,7 +71,10 @@ fn members_have_a_limit() {
         };
         broker.connection.ask_as("flood", &join, 3).error_code
     });
-    assert!((5..8).contains(&count) && code == ErrorCode::GROUP_MAX_SIZE_REACHED, "{count} {code}");
+    assert!(
+        (24..30).contains(&count) && code == ErrorCode::GROUP_MAX_SIZE_REACHED,
+        "{count} {code}"
+    );
     let join = first_heartbeat("g", "m", &["t"]);
     assert_eq!(broker.connection.ask_as("other", &join, 1).error_code, NONE);
 }
@@ -108,7 +111,7 @@ fn transactional_ids_have_a_limit_and_a_shorter_expiry_removes_them() {
     init_producer(&mut broker.connection, "first");
     let (count, code) = flood(|name| init(&mut broker.connection, name));
     assert!(
-        (20..30).contains(&count) && code == ErrorCode::THROTTLING_QUOTA_EXCEEDED,
+        (120..160).contains(&count) && code == ErrorCode::THROTTLING_QUOTA_EXCEEDED,
         "{count} {code}"
     );
     assert_eq!(init(&mut broker.connection, "flood-0"), NONE);

@@ -62,7 +62,7 @@ fn a_producer_that_is_not_known_may_begin_anywhere() {
 }
 
 /// Leaves producers the memory for 400 entries.
-const SMALL: &str = "milena.client.state.max.bytes=153600";
+const SMALL: &str = "milena.client.state.max.bytes=76800";
 /// The 300th entry would begin the last quarter.
 const ADMITTED: i64 = 299;
 const REJECTED: ErrorCode = ErrorCode::NOT_ENOUGH_REPLICAS;

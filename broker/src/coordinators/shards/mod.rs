@@ -83,7 +83,7 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
     ) -> Self {
         let limits =
             M::STATES.iter().map(|it| resources.growth.budget(*it).level().limit_bytes >> 20);
-        let load_mib = u16::try_from(limits.sum::<usize>()).unwrap_or(u16::MAX).max(1);
+        let load_mib = u16::try_from(limits.max().unwrap_or(0)).unwrap_or(u16::MAX).max(1);
         Self {
             topic,
             resources,

@@ -2,7 +2,7 @@
 //!
 //! Kafka's formats do not store who made an entry, so the ledger counts the growth that it has
 //! admitted. When state goes away, every origin is relieved in proportion. The last quarter of the
-//! limit is kept for origins that have caused little.
+//! kind's limit, and of that for all kinds, is kept for origins that have caused little.
 
 use std::collections::BTreeMap;
 
@@ -19,6 +19,10 @@ pub struct StateLevel {
 }
 
 impl StateLevel {
+    fn plus(self, bytes: usize) -> Self {
+        Self { used_bytes: self.used_bytes.saturating_add(bytes), ..self }
+    }
+
     /// Whether the last quarter of the limit is reached.
     pub fn is_tight(self) -> bool {
         self.used_bytes >= self.limit_bytes / 4 * 3
@@ -42,6 +46,8 @@ pub enum Shortage {
     OwnGrowth,
     /// It would exceed the limit.
     Limit,
+    /// The other kinds of state leave too little.
+    OtherKinds,
 }
 
 /// The bytes that each origin has caused.
@@ -53,19 +59,29 @@ pub struct GrowthLedger {
 }
 
 impl GrowthLedger {
-    /// Counts `bytes` of growth for `origin`, if it may have them.
+    /// Counts `bytes` of growth for `origin`, if it may have them. `all` is the level of all kinds.
     ///
     /// # Errors
     /// When it may not; nothing is counted then.
-    pub fn admit(&mut self, level: StateLevel, origin: &str, bytes: usize) -> Result<(), Shortage> {
+    pub fn admit(
+        &mut self,
+        level: StateLevel,
+        all: StateLevel,
+        origin: &str,
+        bytes: usize,
+    ) -> Result<(), Shortage> {
         self.follow(level);
-        let after = StateLevel { used_bytes: level.used_bytes.saturating_add(bytes), ..level };
+        let (after, all) = (level.plus(bytes), all.plus(bytes));
         let caused = self.caused.get(origin).map_or(bytes, |it| it.saturating_add(bytes));
-        if after.is_tight() && caused > level.limit_bytes / SMALL_PARTS {
+        let is_large = caused > level.limit_bytes / SMALL_PARTS;
+        if is_large && after.is_tight() {
             return Err(Shortage::OwnGrowth);
         }
         if after.used_bytes > level.limit_bytes {
             return Err(Shortage::Limit);
+        }
+        if is_large && all.is_tight() || all.used_bytes > all.limit_bytes {
+            return Err(Shortage::OtherKinds);
         }
         self.caused.insert(origin.to_owned(), caused);
         self.total_bytes += bytes;
@@ -113,6 +129,7 @@ mod tests {
     struct State {
         ledger: GrowthLedger,
         used_bytes: usize,
+        other_kinds_bytes: usize,
     }
 
     impl State {
@@ -121,7 +138,9 @@ mod tests {
         }
 
         fn grow(&mut self, origin: &str, bytes: usize) -> Result<(), Shortage> {
-            self.ledger.admit(self.level(), origin, bytes).map(|()| self.used_bytes += bytes)
+            let used_bytes = self.used_bytes + self.other_kinds_bytes;
+            let all = StateLevel { used_bytes, limit_bytes: 2 * LIMIT };
+            self.ledger.admit(self.level(), all, origin, bytes).map(|()| self.used_bytes += bytes)
         }
 
         fn flood(&mut self, origin: &str) -> Shortage {
@@ -147,6 +166,15 @@ mod tests {
         assert_eq!((rejection, state.used_bytes), (Some(Shortage::Limit), LIMIT));
         assert_eq!(state.ledger.caused.len(), MAX_ORIGINS);
         assert_eq!(state.ledger.largest(state.level()), None);
+    }
+
+    #[test]
+    fn floods_of_several_kinds_leave_the_last_quarter_of_the_whole_to_others() {
+        let mut state = State { other_kinds_bytes: 40_000, ..State::default() };
+        assert_eq!((state.flood("flood"), state.used_bytes), (Shortage::OtherKinds, 7_990));
+        assert_eq!(state.grow("ordinary", 100), Ok(()));
+        state.other_kinds_bytes = 2 * LIMIT - state.used_bytes;
+        assert_eq!(state.grow("ordinary", 1), Err(Shortage::OtherKinds));
     }
 
     #[test]

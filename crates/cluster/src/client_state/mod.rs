@@ -4,4 +4,4 @@ mod ledger;
 mod table;
 
 pub use ledger::{GrowthLedger, Shortage, StateLevel};
-pub use table::{ClientState, StateRow};
+pub use table::{ClientState, StateRow, kind_limit_bytes};

@@ -1,7 +1,10 @@
 //! The table of client state, from which budgets, metrics, the manual and campaigns derive.
 
-/// The sum of the shares of all rows.
-const ALL_SHARES: usize = 32;
+/// Returns the limit of each kind, given the memory for all kinds. Few clusters need much of more
+/// than one, and a flood of one kind leaves room for the others.
+pub const fn kind_limit_bytes(all_bytes: usize) -> usize {
+    all_bytes / 2
+}
 
 /// A kind of state that grows with what clients do, and outlasts their requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,8 +26,6 @@ pub struct StateRow {
     pub name: &'static str,
     /// What one unit of it is.
     pub unit: &'static str,
-    /// Its part of `milena.client.state.max.bytes`, in 32nds.
-    pub share: usize,
     /// What happens to a client that would exceed it, for the manual.
     pub at_limit: &'static str,
     /// How an operator makes it smaller, as a clause.
@@ -47,7 +48,6 @@ impl ClientState {
                 label: "producers",
                 name: "idempotent producers",
                 unit: "A producer in a partition",
-                share: 8,
                 at_limit: "`NOT_ENOUGH_REPLICAS` for new producers",
                 remedy: "reuse producers, or lower `producer.id.expiration.ms`",
             },
@@ -55,7 +55,6 @@ impl ClientState {
                 label: "offsets",
                 name: "groups and their offsets",
                 unit: "A group, or its offset in a partition",
-                share: 6,
                 at_limit: "`INVALID_COMMIT_OFFSET_SIZE` for new offsets",
                 remedy: "delete unused groups, or commit less metadata",
             },
@@ -63,7 +62,6 @@ impl ClientState {
                 label: "members",
                 name: "group members",
                 unit: "A member with its subscription and assignment",
-                share: 4,
                 at_limit: "`GROUP_MAX_SIZE_REACHED` for new members",
                 remedy: "stop unused consumers",
             },
@@ -71,7 +69,6 @@ impl ClientState {
                 label: "transactions",
                 name: "transactional ids",
                 unit: "A transactional id",
-                share: 3,
                 at_limit: "`THROTTLING_QUOTA_EXCEEDED` for new ids",
                 remedy: "reuse the ids, or lower `transactional.id.expiration.ms`",
             },
@@ -79,7 +76,6 @@ impl ClientState {
                 label: "share_partitions",
                 name: "partitions of share groups",
                 unit: "A share group in a partition",
-                share: 3,
                 at_limit: "`GROUP_MAX_SIZE_REACHED` for a new topic",
                 remedy: "delete unused share groups",
             },
@@ -87,16 +83,10 @@ impl ClientState {
                 label: "metadata",
                 name: "topics and other metadata",
                 unit: "A topic, partition, setting, ACL, user, quota or token",
-                share: 8,
                 at_limit: "`POLICY_VIOLATION` for the whole request",
                 remedy: "delete unused topics, settings, ACLs or users",
             },
         }
-    }
-
-    /// Returns this row's part of the memory for all client state.
-    pub const fn limit_bytes(self, all_bytes: usize) -> usize {
-        all_bytes / ALL_SHARES * self.row().share
     }
 }
 
@@ -105,9 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rows_are_in_order_and_share_the_whole() {
+    fn the_rows_are_in_order() {
         assert_eq!(ClientState::ALL.map(|state| state as usize), [0, 1, 2, 3, 4, 5]);
-        let shares: usize = ClientState::ALL.iter().map(|state| state.row().share).sum();
-        assert_eq!(shares, ALL_SHARES);
     }
 }

@@ -12,7 +12,7 @@ use milena_protocol::metadata_record::MetadataRecord;
 use super::features::FeatureRange;
 use super::machine::Controller;
 use super::schema_validation::REGISTRY_TOPIC;
-use crate::client_state::{ClientState, StateLevel};
+use crate::client_state::{StateLevel, kind_limit_bytes};
 use crate::configs::{ConfigResolver, StaticValues, broker_keys};
 use crate::metadata::image::{BrokerImage, ConfigResource, INTERNAL_TOPICS, LETTER_NOTES_TOPIC};
 
@@ -98,7 +98,7 @@ impl Controller {
         let resolver = ConfigResolver { node: broker.id, static_values, image: &self.image };
         let set = usize::try_from(resolver.broker(broker_keys::MILENA_CLIENT_STATE_MAX_BYTES));
         let all_bytes = set.ok().filter(|bytes| *bytes > 0).unwrap_or(announced_mib << 20);
-        Some(ClientState::Metadata.limit_bytes(all_bytes))
+        Some(kind_limit_bytes(all_bytes))
     }
 }
 
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn the_node_with_the_least_memory_for_its_replicas_decides() {
-        let (mut controller, records) = (cluster([512, 64, 512]), topic("t", 100));
+        let (mut controller, records) = (cluster([256, 32, 256]), topic("t", 100));
         let node = |it: &Controller, own| it.tightest_growth(&records, own).unwrap().node.0;
         assert_eq!(node(&controller, 4 * MIB), 3, "the controller has no replicas");
         assert_eq!(node(&controller, MIB), 1);
@@ -159,7 +159,7 @@ mod tests {
     /// The numbers of `docs/reference/sizing.md`, all created by one client.
     #[test]
     fn the_documented_numbers_of_partitions_fit() {
-        for (node_mib, partitions) in [(256, 1_400), (2048, 12_000), (8192, 50_000)] {
+        for (node_mib, partitions) in [(256, 3_000), (1024, 12_000), (4096, 50_000)] {
             let (controller, records) = (cluster([node_mib / 4; 3]), topic("t", partitions));
             let growth = controller.tightest_growth(&records, usize::MAX).unwrap();
             let after = StateLevel { used_bytes: growth.bytes, ..growth.level };

@@ -79,7 +79,7 @@ impl ClientLimits {
             decompressions: Semaphore::new(memory_plan::max_decompressions()),
             responses: Arc::new(ResponseBudget::new(response_bytes)),
             node_responses: Arc::new(ResponseBudget::new(MemoryPart::NodeResponses.bytes())),
-            pinned_pages: Arc::new(PinBudget::new(memory_plan::node_bytes() / 8)),
+            pinned_pages: Arc::new(PinBudget::new(MemoryPart::PinnedPages.bytes())),
             states: Arc::new(StateBudgets::new(client_state_bytes(resolver))),
             changes: Arc::default(),
         }

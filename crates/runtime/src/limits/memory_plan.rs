@@ -1,9 +1,8 @@
 //! Divides a node's memory among everything that can take much of it.
 //!
-//! The budgets fit even if all are at their limits, except those of either tiering and mirrors, or
-//! of sessions, schemas and telemetry. The rest is for the program and the page cache. A node that
-//! serves ZooKeeper clients derives the other parts from half of its memory, to leave room for the
-//! tree.
+//! What every node needs fits even if all of it is at its limit, and leaves room for the program.
+//! The parts of tiering, mirrors, schemas, telemetry and large jobs come on top of that. A node
+//! that serves ZooKeeper clients derives the other parts from half of its memory, for the tree.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -41,8 +40,14 @@ pub enum MemoryPart {
     Sockets,
     /// What the kernel has received for connections that wait for [`Self::Requests`].
     SocketBacklog,
+    /// The page cache that unread responses keep from being reclaimed.
+    PinnedPages,
+    /// The growth of page tables after which segments get new maps.
+    PageTables,
     /// The windows of large decompressions.
     Decompression,
+    /// Large records after decompression, and as much again for the copies of jobs.
+    LargeRecords,
     /// Its pages are always dirty, so it stays well below the share at which writeback starts.
     WriteBuffer,
     /// The sync journals, which a start after a crash reads whole. It is not part of the sum.
@@ -71,7 +76,7 @@ pub enum MemoryPart {
     ClientMetrics,
     /// Denials and failed authentications that wait for the audit topic.
     AuditEvents,
-    /// All rows of `milena_cluster::client_state`, which divides it.
+    /// All rows of `milena_cluster::client_state`.
     ClientState,
     /// Responses and events that ZooKeeper clients have not read.
     ZooKeeperResponses,
@@ -101,7 +106,9 @@ impl MemoryPart {
             Self::Responses | Self::Schemas => (16, 512),
             Self::NodeResponses => (8, 512),
             Self::Sockets => (24, usize::MAX),
-            Self::SocketBacklog => (16, usize::MAX),
+            Self::SocketBacklog | Self::PinnedPages => (16, usize::MAX),
+            Self::PageTables => (4, usize::MAX),
+            Self::LargeRecords => (16, 128),
             Self::ClientState => (64, usize::MAX),
             Self::WriteBuffer | Self::Decompression => (8, usize::MAX),
             Self::SyncJournals => (32, usize::MAX),
@@ -212,11 +219,11 @@ impl SocketLimits {
 mod tests {
     use std::fmt::Write as _;
 
-    use milena_cluster::client_state::ClientState;
+    use milena_cluster::client_state::{ClientState, StateRow};
 
     use super::*;
 
-    /// The sum on a node with two listeners, four fetchers and two mirror lanes.
+    /// The sum on a node with two listeners and four fetchers.
     fn buffer_bytes(bytes: usize, has_zookeeper: bool) -> usize {
         let parts = [
             (MemoryPart::Requests, 1),
@@ -224,16 +231,16 @@ mod tests {
             (MemoryPart::Responses, 1),
             (MemoryPart::NodeResponses, 1),
             (MemoryPart::Sockets, 1),
-            (MemoryPart::WriteBuffer, 1),
-            (MemoryPart::Compaction, 2),
-            (MemoryPart::ReplicaFetch, 4),
-            (MemoryPart::MirrorFetch, 2),
-            (MemoryPart::TierCache, 1),
-            (MemoryPart::QueueIndexes, 1),
-            (MemoryPart::SchemaCache, 1),
             (MemoryPart::SocketBacklog, 1),
+            (MemoryPart::PinnedPages, 1),
+            (MemoryPart::PageTables, 1),
+            (MemoryPart::WriteBuffer, 1),
+            (MemoryPart::Compaction, 1),
+            (MemoryPart::ReplicaFetch, 4),
+            (MemoryPart::QueueIndexes, 1),
             (MemoryPart::Decompression, 1),
-            (MemoryPart::TierObject, 1),
+            (MemoryPart::FetchSessions, 1),
+            (MemoryPart::ShareSessions, 1),
             (MemoryPart::ZooKeeperResponses, usize::from(has_zookeeper)),
             (MemoryPart::ClientState, 1),
         ];
@@ -243,36 +250,19 @@ mod tests {
     }
 
     #[test]
-    fn all_parts_fit_at_once() {
+    fn the_parts_of_every_node_fit_at_once() {
         for bytes in [128 << 20, 256 << 20, 2 << 30] {
-            assert!(buffer_bytes(bytes, false) <= bytes / 32 * 31, "{bytes}");
-        }
-    }
-
-    #[test]
-    fn sessions_schemas_and_telemetry_fit_in_place_of_tiering_and_mirrors() {
-        use MemoryPart as Part;
-        for bytes in [128 << 20, 256 << 20, 2 << 30] {
-            let sum = |parts: &[Part]| parts.iter().map(|it| it.bytes_of(bytes)).sum::<usize>();
-            let tiering = sum(&[Part::TierCache, Part::TierObject, Part::Compaction]);
-            let sessions = sum(&[Part::FetchSessions, Part::ShareSessions]);
-            let schemas = sum(&[Part::Schemas, Part::SchemaCache, Part::SchemaCache]);
-            let telemetry = sum(&[Part::ClientMetrics]) / 2 * 3 + sum(&[Part::AuditEvents]);
-            assert!(sessions + schemas + telemetry <= tiering + 2 * sum(&[Part::MirrorFetch]));
+            assert!(buffer_bytes(bytes, false) <= bytes / 16 * 15, "{bytes}");
         }
     }
 
     #[test]
     fn the_table_of_client_state_is_fresh() {
-        let head =
-            "| `state` | Unit | Share | With 256 MiB | With 2 GiB | At the limit | To free it |\n";
-        let mut table = format!("{head}{}|\n", "| --- ".repeat(7));
+        let head = "| `state` | Unit | At the limit | To free it |\n";
+        let mut table = format!("{head}{}|\n", "| --- ".repeat(4));
         for state in ClientState::ALL {
-            let mib = |node| state.limit_bytes(MemoryPart::ClientState.bytes_of(node)) >> 20;
-            let (row, small, large) = (state.row(), mib(256 << 20), mib(2 << 30));
-            let sizes = format!("{}/32 | {small} MiB | {large} MiB", row.share);
-            let (label, unit, at_limit, remedy) = (row.label, row.unit, row.at_limit, row.remedy);
-            writeln!(table, "| `{label}` | {unit} | {sizes} | {at_limit} | {remedy} |").unwrap();
+            let StateRow { label, unit, at_limit, remedy, .. } = state.row();
+            writeln!(table, "| `{label}` | {unit} | {at_limit} | {remedy} |").unwrap();
         }
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/memory.md");
         let written = std::fs::read_to_string(path).unwrap();
@@ -291,7 +281,7 @@ mod tests {
             // A backup takes two more copies.
             let trees = 3 * MemoryPart::ZooKeeperTree.planned_bytes(bytes, true);
             let watches = MemoryPart::ZooKeeperWatches.planned_bytes(bytes, true);
-            assert!(buffer_bytes(bytes, true) + trees + watches <= bytes / 32 * 31, "{bytes}");
+            assert!(buffer_bytes(bytes, true) + trees + watches <= bytes / 16 * 15, "{bytes}");
         }
     }
 

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
-use milena_cluster::client_state::{ClientState, GrowthLedger, Shortage, StateLevel};
+use milena_cluster::client_state::{
+    ClientState, GrowthLedger, Shortage, StateLevel, kind_limit_bytes,
+};
 use milena_reports::format::size::format_bytes;
 use parking_lot::Mutex;
 
@@ -17,29 +19,72 @@ const MAX_CLIENT_ID_CHARS: usize = 64;
 /// The portion of a node that leads all partitions which it hosts.
 const WHOLE: usize = 1 << 16;
 
+/// What the budgets of all kinds have in common.
+#[derive(Debug)]
+struct SharedMemory {
+    all_bytes: AtomicUsize,
+    kinds: [KindUsage; ClientState::ALL.len()],
+}
+
+#[derive(Debug)]
+struct KindUsage {
+    used_bytes: Arc<AtomicUsize>,
+    /// The part of the kind's limit that applies on this node, out of [`WHOLE`].
+    portion: AtomicUsize,
+}
+
+impl SharedMemory {
+    /// Counts each kind as it would be after a failover.
+    fn level(&self) -> StateLevel {
+        let used = self.kinds.iter().map(|kind| {
+            scale(kind.used_bytes.load(Relaxed), WHOLE, kind.portion.load(Relaxed).max(1))
+        });
+        let used_bytes = used.fold(0, usize::saturating_add);
+        StateLevel { used_bytes, limit_bytes: self.all_bytes.load(Relaxed) }
+    }
+}
+
+#[inline]
+fn scale(bytes: usize, numerator: usize, denominator: usize) -> usize {
+    usize::try_from(bytes as u128 * numerator as u128 / denominator as u128).unwrap_or(usize::MAX)
+}
+
 /// One budget for each row of the table.
 #[derive(Debug)]
-pub struct StateBudgets([Arc<StateBudget>; ClientState::ALL.len()]);
+pub struct StateBudgets {
+    shared: Arc<SharedMemory>,
+    budgets: [Arc<StateBudget>; ClientState::ALL.len()],
+}
 
 impl StateBudgets {
-    /// Divides `all_bytes` among the rows.
+    /// `all_bytes` is the memory for all kinds together.
     pub fn new(all_bytes: usize) -> Self {
-        Self(ClientState::ALL.map(|state| Arc::new(StateBudget::new(state, all_bytes))))
+        let unused = |_| KindUsage { used_bytes: Arc::default(), portion: WHOLE.into() };
+        let kinds = ClientState::ALL.map(unused);
+        let shared = Arc::new(SharedMemory { all_bytes: all_bytes.into(), kinds });
+        let budgets = ClientState::ALL.map(|state| {
+            let (rejections, ledger) = Default::default();
+            Arc::new(StateBudget { state, shared: Arc::clone(&shared), rejections, ledger })
+        });
+        Self { shared, budgets }
     }
 
     pub fn of(&self, state: ClientState) -> &Arc<StateBudget> {
-        &self.0[state as usize]
+        &self.budgets[state as usize]
     }
 
     pub fn all(&self) -> impl Iterator<Item = &StateBudget> {
-        self.0.iter().map(Arc::as_ref)
+        self.budgets.iter().map(Arc::as_ref)
     }
 
-    /// Divides another amount. State beyond a lowered limit stays.
+    /// The level of all kinds together.
+    pub fn level(&self) -> StateLevel {
+        self.shared.level()
+    }
+
+    /// Changes the memory for all kinds. State beyond a lowered limit stays.
     pub fn resize(&self, all_bytes: usize) {
-        for budget in self.all() {
-            budget.share_bytes.store(budget.state.limit_bytes(all_bytes), Relaxed);
-        }
+        self.shared.all_bytes.store(all_bytes, Relaxed);
     }
 }
 
@@ -47,28 +92,19 @@ impl StateBudgets {
 #[derive(Debug)]
 pub struct StateBudget {
     state: ClientState,
-    used_bytes: Arc<AtomicUsize>,
-    share_bytes: AtomicUsize,
-    /// The part of the share that is this node's limit, out of [`WHOLE`].
-    portion: AtomicUsize,
+    shared: Arc<SharedMemory>,
     rejections: AtomicU64,
     ledger: Mutex<GrowthLedger>,
 }
 
 impl StateBudget {
-    fn new(state: ClientState, all_bytes: usize) -> Self {
-        Self {
-            state,
-            used_bytes: Arc::default(),
-            share_bytes: AtomicUsize::new(state.limit_bytes(all_bytes)),
-            portion: AtomicUsize::new(WHOLE),
-            rejections: AtomicU64::new(0),
-            ledger: Mutex::default(),
-        }
-    }
-
     pub fn state(&self) -> ClientState {
         self.state
+    }
+
+    #[inline]
+    fn usage(&self) -> &KindUsage {
+        &self.shared.kinds[self.state as usize]
     }
 
     /// Returns a meter for one owner of such state.
@@ -78,20 +114,21 @@ impl StateBudget {
 
     /// The bytes in use, for owners that cannot hold a [`StateMeter`].
     pub fn counter(&self) -> Arc<AtomicUsize> {
-        Arc::clone(&self.used_bytes)
+        Arc::clone(&self.usage().used_bytes)
     }
 
     /// For state that only a partition's leader holds: keeps room for the partitions that a
     /// failover may bring.
     pub fn set_portion(&self, led: usize, hosted: usize) {
         let hosted = hosted.max(1);
-        self.portion.store(WHOLE * led.clamp(1, hosted) / hosted, Relaxed);
+        self.usage().portion.store(WHOLE * led.clamp(1, hosted) / hosted, Relaxed);
     }
 
+    #[inline]
     pub fn level(&self) -> StateLevel {
-        let limit = self.share_bytes.load(Relaxed) as u128 * self.portion.load(Relaxed) as u128;
-        let limit_bytes = usize::try_from(limit / WHOLE as u128).unwrap_or(usize::MAX);
-        StateLevel { used_bytes: self.used_bytes.load(Relaxed), limit_bytes }
+        let (usage, limit) = (self.usage(), kind_limit_bytes(self.shared.all_bytes.load(Relaxed)));
+        let limit_bytes = scale(limit, usage.portion.load(Relaxed), WHOLE);
+        StateLevel { used_bytes: usage.used_bytes.load(Relaxed), limit_bytes }
     }
 
     /// Whether the origins that have caused much of the state may not add to it.
@@ -118,7 +155,7 @@ impl StateBudget {
         bytes: usize,
     ) -> Result<(), StateRefusal> {
         let name = origin.to_string();
-        let admitted = self.ledger.lock().admit(level, &name, bytes);
+        let admitted = self.ledger.lock().admit(level, self.shared.level(), &name, bytes);
         admitted.map_err(|shortage| {
             self.rejections.fetch_add(1, Relaxed);
             StateRefusal { state: self.state, shortage, limit_bytes: level.limit_bytes }
@@ -207,6 +244,7 @@ impl fmt::Display for StateRefusal {
         let why = match self.shortage {
             Shortage::OwnGrowth => "this client would take too much of it",
             Shortage::Limit => "it is used up",
+            Shortage::OtherKinds => "other state of clients leaves too little of it",
         };
         let (name, remedy) = (row.name, row.remedy);
         write!(
@@ -236,7 +274,8 @@ mod tests {
 
     #[test]
     fn a_dropped_meter_releases_its_bytes() {
-        let budget = StateBudget::new(ClientState::Offsets, 1 << 20);
+        let budgets = StateBudgets::new(1 << 20);
+        let budget = budgets.of(ClientState::Offsets);
         let (first, second) = (budget.meter(), budget.meter());
         first.set(700);
         second.set(50);
@@ -247,8 +286,12 @@ mod tests {
 
     #[test]
     fn a_failover_raises_the_limit_with_the_partitions_that_it_brings() {
-        let budget = StateBudget::new(ClientState::Members, 8 << 20);
+        let budgets = StateBudgets::new(2 << 20);
+        let (budget, meter) =
+            (budgets.of(ClientState::Members), budgets.of(ClientState::Members).meter());
         budget.set_portion(1, 4);
+        meter.set(100);
+        assert_eq!(budgets.level().used_bytes, 400);
         assert_eq!(budget.level().limit_bytes, 256 << 10);
         budget.set_portion(2, 4);
         assert_eq!(budget.level().limit_bytes, 512 << 10);

@@ -31,7 +31,7 @@ fn product_source() -> String {
     }
     let mut source = String::new();
     let groups = ["crates", "foundation"].map(|it| std::fs::read_dir(root().join(it)).unwrap());
-    let crates = groups.into_iter().flatten().map(|it| it.unwrap().path());
+    let crates = groups.into_iter().flatten().map(|it| it.unwrap().path()).filter(|it| it.is_dir());
     let others =
         ["broker", "cli", "client", "http", "protocol", "storage"].map(|it| root().join(it));
     for folder in crates.chain(others) {

@@ -8,13 +8,13 @@ use milena_harness::process::cluster::{Cluster, FindBy, made};
 use milena_protocol::error_code::ErrorCode;
 
 const LIMIT: &str = "milena.client.state.max.bytes";
-/// 256 KiB of it are for the metadata.
+/// Half of it is for the metadata.
 const ONE_MIB: &str = "milena.client.state.max.bytes=1048576";
 const REJECTED: ErrorCode = ErrorCode::POLICY_VIOLATION;
 
 /// Creates topics until one is rejected, and returns the message.
 fn flood(connection: &mut Connection) -> String {
-    let rejected = (0..20).find_map(|index| {
+    let rejected = (0..40).find_map(|index| {
         let request = create_request([new_topic(&format!("t{index}"), 5, 1, &[])]);
         connection.ask(&request, 7).topics.pop().filter(|it| !it.error_code.is_none())
     });
@@ -28,7 +28,7 @@ fn a_flood_of_metadata_is_rejected_while_others_and_the_operator_go_on() {
     let mut broker = Broker::start(&[ONE_MIB]);
     let connection = &mut broker.connection;
     let message = flood(connection);
-    assert!(message.contains("256.0 KiB") && message.contains("delete unused topics"), "{message}");
+    assert!(message.contains("512.0 KiB") && message.contains("delete unused topics"), "{message}");
     let setting = [("consumer.session.timeout.ms", "50000")];
     let rejected = (0..100).find_map(|index| {
         let request = alter_request(GROUP, &format!("g{index}"), &setting);

@@ -79,8 +79,8 @@ keys! { CONNECTIONS_KEYS =>
     MILENA_QUEUED_MAX_RESPONSE_BYTES: usize = int("milena.queued.max.response.bytes")
         .default("536870912").at_least(1).unlisted();
     /// Memory for the state that clients cause: producers, groups, transactional ids and metadata.
-    /// Near a part's limit, requests that would add to it are rejected. The default, -1, is a
-    /// quarter of the node's memory.
+    /// Each kind may take half. Near a limit, requests that would add to it are rejected. The
+    /// default, -1, is a quarter of the node's memory.
     MILENA_CLIENT_STATE_MAX_BYTES: i64 = long("milena.client.state.max.bytes")
         .default("-1").at_run_time().unlisted();
     /// The number of requests that can be queued before the broker stops reading more.
