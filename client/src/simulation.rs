@@ -13,11 +13,10 @@ pub use milena_base::entropy::{draw, seed};
 /// Returns whether this runs in a simulation, where no thread may be started.
 #[inline]
 pub fn is_active() -> bool {
-    #[cfg(all(feature = "simulation", debug_assertions))]
-    if turmoil::in_simulation() {
-        return true;
+    cfg_select! {
+        all(feature = "simulation", debug_assertions) => turmoil::in_simulation(),
+        _ => false,
     }
-    false
 }
 
 /// Returns the simulated time since 1970; `None` outside of a simulation.

@@ -162,7 +162,7 @@ impl PreparedQueue {
                 true => Acknowledgement::Release,
                 false => Acknowledgement::Accept,
             };
-            self.released_at = Some(Instant::now()).filter(|_| is_released);
+            self.released_at = is_released.then(Instant::now);
             if let Some(consumer) = self.consumers.get_mut(self.holder) {
                 consumer.acknowledge(&record, fate);
                 consumer.flush().await?;

@@ -1,4 +1,3 @@
-use std::io::Write as _;
 use std::net::Ipv4Addr;
 use std::time::{Duration, SystemTime};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::RequestedApi;
 use milena_broker::monitoring::{ClientSummary, ThrottledClient};
 use milena_protocol::ids::NodeId;
@@ -71,7 +71,7 @@ fn broker_latencies(clients: &[ClientSummary]) -> Vec<(i32, BrokerLatency)> {
     latencies.into_iter().collect()
 }
 
-fn brokers(query: &TableQuery, latencies: Vec<(i32, BrokerLatency)>) -> Markup {
+fn brokers(query: &TableQuery, latencies: Vec<(i32, BrokerLatency)>) -> Html {
     Table::new("Produce latency by broker", query, latencies)
         .default_sort("latency")
         .text("Broker")
@@ -87,7 +87,7 @@ fn brokers(query: &TableQuery, latencies: Vec<(i32, BrokerLatency)>) -> Markup {
         })
 }
 
-fn throttled_clients(query: &TableQuery, throttled: Vec<ThrottledClient>) -> Markup {
+fn throttled_clients(query: &TableQuery, throttled: Vec<ThrottledClient>) -> Html {
     Table::new("Throttled clients", query, throttled)
         .text("User")
         .text("Client id")
@@ -109,7 +109,7 @@ fn latency_ms(client: &ClientSummary) -> Option<f64> {
     client.age_ms.map(|_| client.figures.wait_ms())
 }
 
-fn clients(query: &TableQuery, clients: Vec<ClientSummary>) -> Markup {
+fn clients(query: &TableQuery, clients: Vec<ClientSummary>) -> Html {
     let time = |time: Option<f64>| html! { (time.map_or_else(|| NONE.to_owned(), millis)) };
     let hint = "Producers and consumers appear here while they are connected.";
     Table::new("Clients", query, clients)

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::{AclOperation, AclResource, RequestedApi};
 use milena_broker::api::PeerPurpose;
 use milena_client::dead_letters::{
@@ -153,7 +153,7 @@ pub async fn show(at: HttpRequestContext, name: PathName, input: FormInput) -> P
     Ok(page.render(&at, &content))
 }
 
-fn table(name: &str, letters: &[DeadLetter]) -> Markup {
+fn table(name: &str, letters: &[DeadLetter]) -> Html {
     let preview = |bytes: Option<&bytes::Bytes>, absent: &str| {
         let data = bytes.map(|bytes| DataPreview::of(&ShownData::of(bytes), PREVIEW_CHARACTERS));
         inline_data(data.as_ref(), absent)

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use axum::http::request::Parts;
 use axum::response::Response;
 use bytes::Bytes;
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_reports::dev::cluster::{DevNode, NodeState};
 use milena_reports::dev::rules::{ACTIONS, FaultRule, RuleReport};
 
@@ -88,7 +88,7 @@ fn show(control: &dyn DevControl, query: &TableQuery) -> Response {
         .respond(None, &content)
 }
 
-fn node_cells(node: &DevNode) -> Vec<Markup> {
+fn node_cells(node: &DevNode) -> Vec<Html> {
     let (tone, state, actions): (_, _, &[&str]) = match node.state {
         NodeState::Starting => (Tone::Info, "Starting", &["Kill"]),
         NodeState::Running => (Tone::Good, "Running", &["Freeze", "Kill", "Restart"]),
@@ -99,13 +99,13 @@ fn node_cells(node: &DevNode) -> Vec<Markup> {
     vec![html! { (node.id) }, badge(tone, state), html! { (node.address) }, buttons]
 }
 
-fn rule_cells(rule: &RuleReport) -> Vec<Markup> {
+fn rule_cells(rule: &RuleReport) -> Vec<Html> {
     let remove = buttons(&format!("rule {}", rule.id), &rule.id.to_string(), &["Remove"]);
     rule.cells().iter().map(|cell| user_text(cell)).chain([remove]).collect()
 }
 
 /// Renders buttons that act at once. Each posts to its label in lower case, below `path`.
-fn buttons(subject: &str, path: &str, labels: &[&str]) -> Markup {
+fn buttons(subject: &str, path: &str, labels: &[&str]) -> Html {
     html! {
         form method="post" {
             @for label in labels {

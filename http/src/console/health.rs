@@ -1,6 +1,6 @@
 //! The cluster's health: each cause with its consequences and one next step, and anomalies.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::AclResource;
 use milena_protocol::ids::NodeId;
 use milena_reports::health::{Cause, Diagnosis, Finding};
@@ -14,7 +14,7 @@ use crate::context::request_context::HttpRequestContext;
 const MAX_GROUPS: usize = 12;
 
 /// Renders the problems and warnings, or that there are none.
-pub fn problems(diagnosis: &Diagnosis) -> Markup {
+pub fn problems(diagnosis: &Diagnosis) -> Html {
     // Without findings, the only cause is a broker that has not responded yet.
     let tone = if diagnosis.findings.is_empty() { Tone::Warning } else { Tone::Danger };
     html! {
@@ -27,11 +27,11 @@ pub fn problems(diagnosis: &Diagnosis) -> Markup {
 }
 
 /// Renders a warning or a hint.
-pub fn finding(tone: Tone, finding: &Finding) -> Markup {
+pub fn finding(tone: Tone, finding: &Finding) -> Html {
     cause(tone, &Cause::from(finding))
 }
 
-fn cause(tone: Tone, cause: &Cause) -> Markup {
+fn cause(tone: Tone, cause: &Cause) -> Html {
     // Removing a node is the last resort, so the page does not offer it for copying.
     let command = cause.command.as_ref().filter(|command| !command.contains(" remove "));
     let body = html! {
@@ -58,7 +58,7 @@ fn cause(tone: Tone, cause: &Cause) -> Markup {
 }
 
 /// Renders the metrics and group lags that are far from their own history on this node.
-pub fn anomalies(context: &HttpRequestContext) -> Markup {
+pub fn anomalies(context: &HttpRequestContext) -> Html {
     let history = &context.broker.metrics.observed.history;
     let compare =
         |now: f64, usual: f64| format!("{} now, usually {}", decimal(now), decimal(usual));

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_protocol::api::ApiKey;
@@ -162,11 +162,11 @@ pub async fn show_sessions(context: HttpRequestContext, query: TableQuery) -> Pa
     Ok(render(&context, status.as_ref(), SESSIONS_PATH, &table))
 }
 
-fn session_id(session: &ZooKeeperSession) -> Markup {
+fn session_id(session: &ZooKeeperSession) -> Html {
     html! { code { (format!("{:#x}", session.id)) } }
 }
 
-fn client(session: &ZooKeeperSession) -> Markup {
+fn client(session: &ZooKeeperSession) -> Html {
     html! {
         @match &session.address {
             Some(address) => { (unbroken_text(address)) }
@@ -180,7 +180,7 @@ fn render(
     context: &HttpRequestContext,
     status: Option<&ZooKeeperStatus>,
     path: &str,
-    table: &Markup,
+    table: &Html,
 ) -> Response {
     let content = html! {
         @if status.is_some_and(|status| status.is_truncated) {

@@ -2,7 +2,7 @@
 
 use axum::http::HeaderMap;
 use axum::http::header::ACCEPT;
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::AclResource;
 use milena_reports::history::{Metric, TimeSeries};
 
@@ -72,7 +72,7 @@ pub async fn show(
     Ok(page.command("milena cluster health").live().render(&context, &content))
 }
 
-fn headline(context: &HttpRequestContext, brokers: &[BrokerRow], series: &TimeSeries) -> Markup {
+fn headline(context: &HttpRequestContext, brokers: &[BrokerRow], series: &TimeSeries) -> Html {
     let image = context.broker.metadata.image_owned();
     let partitions: usize = image.topics().map(|topic| topic.partitions().len()).sum();
     let replicas: usize = brokers.iter().map(|row| row.load.replicas).sum();
@@ -90,7 +90,7 @@ fn headline(context: &HttpRequestContext, brokers: &[BrokerRow], series: &TimeSe
     ])
 }
 
-fn busiest_topics(context: &HttpRequestContext, rates: &ClusterRates) -> Markup {
+fn busiest_topics(context: &HttpRequestContext, rates: &ClusterRates) -> Html {
     let mut rows = rates.busiest_first();
     rows.retain(|(topic, _)| context.may_see(AclResource::Topic(topic)));
     rows.truncate(BUSIEST_TOPICS);

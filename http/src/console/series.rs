@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_protocol::ids::NodeId;
 use milena_reports::format::node_ids::join_ids;
 use milena_reports::history::{Metric, TimeSeries};
@@ -29,29 +29,29 @@ pub fn throughput_stat(
 }
 
 /// Renders a chart with a line for each of the named metrics.
-pub fn chart(title: &str, unit: Unit, series: &TimeSeries, lines: &[(&str, Metric)]) -> Markup {
+pub fn chart(title: &str, unit: Unit, series: &TimeSeries, lines: &[(&str, Metric)]) -> Html {
     let add =
         |chart: Chart, (name, metric): &(&str, Metric)| chart.series(name, series.points(*metric));
     lines.iter().fold(Chart::new(title, unit), add).render()
 }
 
 /// Renders the bytes produced and consumed per second.
-pub fn throughput_chart(series: &TimeSeries) -> Markup {
+pub fn throughput_chart(series: &TimeSeries) -> Html {
     let lines = [("Produced", Metric::BytesIn), ("Consumed", Metric::BytesOut)];
     chart("Throughput", Unit::BytesPerSecond, series, &lines)
 }
 
-pub fn latency_chart(series: &TimeSeries) -> Markup {
+pub fn latency_chart(series: &TimeSeries) -> Html {
     let lines = [("Mean", Metric::ProduceLatency), ("p99", Metric::ProduceLatencyP99)];
     chart("Produce latency", Unit::Millis, series, &lines)
 }
 
-pub fn requests_chart(series: &TimeSeries) -> Markup {
+pub fn requests_chart(series: &TimeSeries) -> Html {
     let lines = [("All", Metric::Requests), ("Failed", Metric::Errors)];
     chart("Requests", Unit::PerSecond, series, &lines)
 }
 
-pub fn missing_note(series: &TimeSeries) -> Markup {
+pub fn missing_note(series: &TimeSeries) -> Html {
     let missing: Vec<NodeId> = series.missing_broker_ids.iter().copied().map(NodeId).collect();
     html! {
         @if !missing.is_empty() {

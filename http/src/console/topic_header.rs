@@ -1,6 +1,6 @@
 //! The header and tabs that all pages of a topic share.
 
-use maud::Markup;
+use maud::Html;
 
 use super::ui::{Page, Section, path_of, user_link};
 
@@ -32,7 +32,7 @@ pub fn topic_path(topic: &str) -> String {
 }
 
 /// Renders a partition's name as a link to the partitions of its topic.
-pub fn partition_link(topic: &str, partition: i32) -> Markup {
+pub fn partition_link(topic: &str, partition: i32) -> Html {
     user_link(&format!("{}/partitions", topic_path(topic)), &format!("{topic}-{partition}"))
 }
 

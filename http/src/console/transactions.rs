@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::transactions::{self, CoordinatedTransactions, is_open};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::DescribedTransaction;
@@ -88,11 +88,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
     Ok(page.command("milena txn list").live().render(&context, &content))
 }
 
-fn table(
-    context: &HttpRequestContext,
-    query: &TableQuery,
-    rows: Vec<TransactionRow<'_>>,
-) -> Markup {
+fn table(context: &HttpRequestContext, query: &TableQuery, rows: Vec<TransactionRow<'_>>) -> Html {
     let hint = "Producers that set `transactional.id` appear here.";
     let (input, mut position) = (FormInput::default(), 0);
     Table::new("Transactions", query, rows)

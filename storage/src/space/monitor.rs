@@ -202,7 +202,7 @@ impl SpaceMonitor {
             _ => return Ok(false),
         };
         let take = |left: u64| left.checked_sub(bytes).filter(|left| *left >= kept);
-        Ok(self.coordinator_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok())
+        Ok(self.coordinator_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok())
     }
 
     /// Lets the coordinators use again what compaction has freed in a log of this purpose, even if

@@ -76,7 +76,7 @@ pub async fn serve(
     let client_id = connection.client_id.take();
     // A redirect must reach its client at once.
     let is_redirected = connection.is_redirected();
-    let stream = Some(connection.into_stream()).filter(|_| !is_redirected);
+    let stream = (!is_redirected).then_some(connection.into_stream());
     if matches!(closed, DisconnectReason::Displaced) {
         broker.metrics.connection_displaced();
     }

@@ -109,7 +109,7 @@ impl Duty {
 }
 
 async fn save_periodically(broker: &Broker, duty: Option<Duty>) -> Infallible {
-    let Some(duty) = duty else { return std::future::pending().await };
+    let Some(duty) = duty else { std::future::pending::<Infallible>().await };
     let mut saver =
         TreeSaver { broker, duty, standby: Standby::default(), uploaded: None, tree_bytes: 0 };
     loop {

@@ -83,7 +83,7 @@ impl CaPeers<'_> {
         let broker = self.broker;
         let (quorum, image) = (broker.controllers.local.quorum(), broker.metadata.image());
         let voters = quorum.members.iter().filter(|voter| voter.key.id != broker.node_id);
-        let leader = Some(&quorum.leader_endpoints).filter(|_| !quorum.is_leading);
+        let leader = (!quorum.is_leading).then_some(&quorum.leader_endpoints);
         let endpoints =
             leader.into_iter().chain(quorum.moved.values()).chain(voters.map(|it| &it.endpoints));
         let controllers = endpoints.filter_map(|it| listener_address(it, NODE_LISTENER));

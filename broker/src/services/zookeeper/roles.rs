@@ -103,7 +103,7 @@ impl ZooKeeperService {
                 TopicIdPartition::new(id, PARTITION)
             }
             // The next topic or leadership replaces what is left.
-            _ => return std::future::pending().await,
+            _ => std::future::pending().await,
         };
         let mut replayed = None;
         loop {

@@ -5,10 +5,7 @@ use std::fs::{self, File};
 use std::ops::Range;
 use std::path::PathBuf;
 
-use framehop::{
-    CacheNative, ExplicitModuleSectionInfo, FrameAddress, MayAllocateDuringUnwind, Module,
-    Unwinder as _, UnwinderNative,
-};
+use framehop::{CacheNative, ExplicitModuleSectionInfo, FrameAddress, Module, UnwinderNative};
 use milena_runtime::system::proc_files::parse_proc;
 use object::elf::PF_X;
 use object::{
@@ -22,7 +19,7 @@ use crate::platform::Registers;
 /// The files mapped into a process, with an unwinder for their code.
 pub struct Program {
     files: Vec<MappedFile>,
-    unwinder: UnwinderNative<Vec<u8>, MayAllocateDuringUnwind>,
+    unwinder: UnwinderNative<Vec<u8>>,
 }
 
 /// An executable or library mapped into a process.
@@ -66,7 +63,7 @@ impl Program {
             Ok(u64::from_le_bytes(*bytes))
         };
         let frame = registers.frame.or_else(|| self.first_frame(start, &mut read)).unwrap_or(0);
-        let mut cache = CacheNative::new();
+        let mut cache = <CacheNative>::new();
         let native = native(registers, frame);
         let mut frames =
             self.unwinder.iter_frames(registers.instruction, native, &mut cache, &mut read);
@@ -142,7 +139,7 @@ fn open(path: String, parts: &[MemoryMap]) -> Option<(MappedFile, Module<Vec<u8>
     // An executable has one code segment. Its mapping starts at the page that contains its first
     // byte.
     let segment = object.segments().find(
-        |segment| matches!(segment.flags(), SegmentFlags::Elf { p_flags } if p_flags & PF_X != 0),
+        |segment| matches!(segment.flags(), SegmentFlags::Elf { p_flags, .. } if p_flags.contains(PF_X)),
     )?;
     let (position, _) = segment.file_range();
     let stated = segment.address().wrapping_add(code.offset).wrapping_sub(position);

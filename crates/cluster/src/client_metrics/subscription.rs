@@ -108,9 +108,8 @@ impl RequestedMetrics {
             text.push(',');
             text.push_str(prefix);
         }
-        let of_client = client.0.chunks_exact(4).fold(0, |hash, part| {
-            hash ^ part.iter().fold(0, |number, byte| number << 8 | u32::from(*byte))
-        });
+        let of_client =
+            client.0.as_chunks().0.iter().fold(0, |hash, part| hash ^ u32::from_be_bytes(*part));
         (crc32c(text.as_bytes()) ^ of_client).cast_signed()
     }
 }

@@ -30,7 +30,7 @@ async fn ping_repeatedly(connection: &Connection) -> std::convert::Infallible {
         };
         let version = connection.version_of::<ApiVersionsRequest>();
         if version.and_then(|version| connection.submit(&ping, version)).is_err() {
-            return pending().await;
+            pending::<std::convert::Infallible>().await;
         }
     }
 }

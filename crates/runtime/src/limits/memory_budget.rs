@@ -103,7 +103,7 @@ impl MemoryBudget {
     /// Takes `bytes` if they fit.
     fn try_take(&self, bytes: usize, limit_bytes: usize) -> bool {
         self.held_bytes
-            .fetch_update(Ordering::AcqRel, Ordering::Relaxed, |held| {
+            .try_update(Ordering::AcqRel, Ordering::Relaxed, |held| {
                 let after = held.checked_add(bytes)?;
                 (after <= limit_bytes).then_some(after)
             })

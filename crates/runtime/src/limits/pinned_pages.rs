@@ -51,7 +51,7 @@ impl PinnedPages {
     pub fn try_add(&mut self, bytes: usize) -> bool {
         let PinBudget { limit_bytes, held_bytes } = &*self.budget;
         let add = |held: usize| held.checked_add(bytes).filter(|sum| sum <= limit_bytes);
-        let fits = held_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok();
+        let fits = held_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok();
         if fits {
             self.bytes += bytes;
         }

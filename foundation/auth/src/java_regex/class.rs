@@ -71,7 +71,8 @@ pub(super) fn predefined(
 
 fn property(cursor: &mut Cursor, ignores_case: bool) -> Option<ClassUnicode> {
     let name = if cursor.eat("{") {
-        Some(cursor.take(usize::MAX, |next| next != '}')).filter(|_| cursor.eat("}"))?
+        let name = cursor.take(usize::MAX, |next| next != '}');
+        cursor.eat("}").then_some(name)?
     } else {
         cursor.advance()?.to_string()
     };

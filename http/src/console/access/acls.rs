@@ -1,6 +1,6 @@
 //! The list of ACLs.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_client::admin::{Acl, AclFilter, AclPatternType, AclPermission};
 use milena_protocol::acl::WILDCARD;
 use milena_protocol::error_code::ErrorCode;
@@ -45,7 +45,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
         .render(&context, &table(&context, &query, acls)))
 }
 
-fn table(context: &HttpRequestContext, query: &TableQuery, mut acls: Vec<Acl>) -> Markup {
+fn table(context: &HttpRequestContext, query: &TableQuery, mut acls: Vec<Acl>) -> Html {
     acls.sort();
     let hint = "Allow a producer or a consumer to create the ACLs that it needs.";
     let input = FormInput::default();

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::acls::{operations_of, parse_principal};
 use milena_client::admin::{Acl, AclResourceType};
 use milena_protocol::acl::CLUSTER_NAME;
@@ -83,7 +83,7 @@ fn read(input: &FormInput) -> Result<Question, FormError> {
     Ok(Question { principal, kind, name: name.to_owned(), host })
 }
 
-async fn decisions(context: &HttpRequestContext, question: &Question) -> Result<Markup, Failure> {
+async fn decisions(context: &HttpRequestContext, question: &Question) -> Result<Html, Failure> {
     let rules = context.access_rules((question.kind, question.name.as_str())).await?;
     let rows: Vec<_> = operations_of(question.kind)
         .map(|it| (it, rules.explain(&question.principal, question.host, it)))

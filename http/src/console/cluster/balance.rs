@@ -1,6 +1,6 @@
 //! The balancer: each broker before and after, the planned moves, and what blocks a goal.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::balance::BalanceCommand;
 use milena_cluster::balance::ledger::BalanceOrders;
 use milena_protocol::api::ApiKey;
@@ -55,7 +55,7 @@ fn action(
     label: &str,
     text: &str,
     command: &str,
-) -> Markup {
+) -> Html {
     let input = FormInput::default();
     let style = if subject.is_empty() { ButtonStyle::Primary } else { ButtonStyle::Small };
     Form::new(&format!("{name}-{subject}"), label, BALANCE, &input)
@@ -68,14 +68,14 @@ fn action(
         .dialog(label, style)
 }
 
-fn cancel_drain(context: &HttpRequestContext, node: NodeId) -> Markup {
+fn cancel_drain(context: &HttpRequestContext, node: NodeId) -> Html {
     let (text, command) =
         ("The broker can receive replicas again.", format!("drain {node} --cancel"));
     action(context, ("cancel-drain", &node.to_string()), "Cancel drain", text, &command)
 }
 
 /// Renders the balancer's drain of a node that has this many replicas, if there is one.
-pub fn drain_status(context: &HttpRequestContext, node: NodeId, replicas: usize) -> Markup {
+pub fn drain_status(context: &HttpRequestContext, node: NodeId, replicas: usize) -> Html {
     let orders = BalanceOrders::of(&context.broker.metadata.image());
     let Some(drain) = orders.drains.get(&node) else { return html! {} };
     let title =
@@ -103,7 +103,7 @@ pub async fn submit(context: HttpRequestContext, input: FormInput) -> PageResult
     Ok(redirect(BALANCE))
 }
 
-fn alerts(report: &BalanceReport) -> Markup {
+fn alerts(report: &BalanceReport) -> Html {
     html! {
         @if let Some(cause) = report.waiting_for.as_ref().filter(|_| report.planned_moves > 0) {
             (alert(Tone::Info, "The balancer is waiting", &html! {
@@ -118,7 +118,7 @@ fn alerts(report: &BalanceReport) -> Markup {
     }
 }
 
-fn summary(report: &BalanceReport) -> Markup {
+fn summary(report: &BalanceReport) -> Html {
     let state = match (report.is_running, report.planned_moves) {
         (true, _) => "Balancing",
         _ if !report.brokers_in("draining").is_empty() => "Draining",
@@ -142,12 +142,12 @@ fn capitalized(word: &str) -> String {
     letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect()
 }
 
-fn change(broker: &BrokerBalance, cell: fn(&BrokerShare) -> String) -> Markup {
+fn change(broker: &BrokerBalance, cell: fn(&BrokerShare) -> String) -> Html {
     let (now, after) = (cell(&broker.now), cell(&broker.after));
     html! { span.nowrap { (now) @if now != after { " → " strong { (after) } } } }
 }
 
-fn brokers(context: &HttpRequestContext, query: &TableQuery, report: &BalanceReport) -> Markup {
+fn brokers(context: &HttpRequestContext, query: &TableQuery, report: &BalanceReport) -> Html {
     Table::new("Brokers", query, report.brokers.iter().collect())
         .wide("Broker")
         .text("Rack")
@@ -182,7 +182,7 @@ fn brokers(context: &HttpRequestContext, query: &TableQuery, report: &BalanceRep
         })
 }
 
-fn moves(query: &TableQuery, report: &BalanceReport) -> Markup {
+fn moves(query: &TableQuery, report: &BalanceReport) -> Html {
     let ids = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
     Table::new("Planned moves", query, report.moves.iter().collect())
         .search("Filter by topic", |step| vec![&step.topic_name])
@@ -203,7 +203,7 @@ fn moves(query: &TableQuery, report: &BalanceReport) -> Markup {
         })
 }
 
-fn pins(context: &HttpRequestContext, query: &TableQuery, report: &BalanceReport) -> Markup {
+fn pins(context: &HttpRequestContext, query: &TableQuery, report: &BalanceReport) -> Html {
     let text = "The balancer may then move the topic's replicas and leaders.";
     Table::new("Pinned topics", query, report.pinned_topics.iter().collect())
         .wide("Topic")

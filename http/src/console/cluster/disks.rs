@@ -1,6 +1,6 @@
 //! The data directories of all brokers.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::RequestedApi;
 use milena_protocol::ids::NodeId;
 use milena_reports::health::{BrokerSurvey, DirectoryReport};
@@ -49,7 +49,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
 }
 
 /// Renders the data directories of one broker, or of all.
-pub fn disk_table(query: &TableQuery, reports: &BrokerSurvey, only: Option<NodeId>) -> Markup {
+pub fn disk_table(query: &TableQuery, reports: &BrokerSurvey, only: Option<NodeId>) -> Html {
     let rows = reports.directories().filter(|(node, _)| only.is_none_or(|only| only == *node));
     let unavailable = unavailable_nodes(reports);
     Table::new("Disks", query, rows.collect())
@@ -92,7 +92,7 @@ pub fn disk_table(query: &TableQuery, reports: &BrokerSurvey, only: Option<NodeI
 }
 
 /// Renders the progress of the replicas that are moving to a directory within its broker.
-fn incoming(directory: &DirectoryReport) -> Markup {
+fn incoming(directory: &DirectoryReport) -> Html {
     let copied = directory.incoming_copied_bytes;
     let total = copied.saturating_add(directory.incoming_remaining_bytes);
     html! {

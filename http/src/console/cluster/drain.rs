@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::balance::{BalanceCommand, Drain};
 use milena_admin::reassignment::{ClusterSnapshot, PlacementGoal, PlannedMove, ReplicaMigration};
 use milena_broker::access::{AclResource, RequestedApi};
@@ -106,7 +106,7 @@ fn plan_table(
     context: &HttpRequestContext,
     query: &TableQuery,
     mut steps: Vec<&PlannedMove>,
-) -> Markup {
+) -> Html {
     steps.retain(|step| context.may_see(AclResource::Topic(&step.id.topic)));
     Table::new("Plan", query, steps)
         .search("Filter by topic", |step| vec![&step.id.topic])

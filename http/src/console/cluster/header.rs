@@ -1,6 +1,6 @@
 //! What the cluster and node pages share: tabs, paths and permissions.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_protocol::ids::NodeId;
 use milena_reports::format::node_ids::join_ids;
@@ -39,12 +39,12 @@ pub fn node_path(node: NodeId) -> String {
     format!("{}/{node}", Section::Nodes.path())
 }
 
-pub fn node_link(node: NodeId) -> Markup {
+pub fn node_link(node: NodeId) -> Html {
     html! { a.nowrap href=(node_path(node)) { "Node " (node) } }
 }
 
 /// Renders a warning if some nodes are not responding. `consequence` is a sentence.
-pub fn unresponsive_alert(nodes: &[NodeId], consequence: &str) -> Markup {
+pub fn unresponsive_alert(nodes: &[NodeId], consequence: &str) -> Html {
     let title = match nodes {
         [] => return html! {},
         [node] => format!("Node {node} is not responding"),

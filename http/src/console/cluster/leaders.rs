@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_client::admin::Election;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::error_code::ErrorCode;
@@ -53,7 +53,7 @@ pub fn election_notice(
     context: &HttpRequestContext,
     partitions: usize,
     node: Option<NodeId>,
-) -> Markup {
+) -> Html {
     if partitions == 0 {
         return html! {};
     }

@@ -1,7 +1,7 @@
 //! Charts of the last hour, for the whole cluster or broker by broker.
 
 use futures_util::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::RequestedApi;
 use milena_protocol::ids::NodeId;
 use milena_reports::history::{Metric, TimeSeries};
@@ -46,7 +46,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
 }
 
 /// Renders the charts of the cluster or of one broker.
-pub fn totals(series: &TimeSeries) -> Markup {
+pub fn totals(series: &TimeSeries) -> Html {
     let count =
         |title: &str, name: &str, metric| chart(title, Unit::Count, series, &[(name, metric)]);
     html! {
@@ -63,7 +63,7 @@ pub fn totals(series: &TimeSeries) -> Markup {
     }
 }
 
-async fn by_broker(context: &HttpRequestContext) -> Markup {
+async fn by_broker(context: &HttpRequestContext) -> Html {
     let brokers: Vec<NodeId> = context.broker.metadata.image().brokers().map(|it| it.id).collect();
     let requests = brokers.iter().map(|broker| context.broker_series(*broker, SERIES_TIMEOUT));
     let histories = join_all(requests).await;
@@ -82,7 +82,7 @@ async fn by_broker(context: &HttpRequestContext) -> Markup {
     }
 }
 
-fn compare(chart: Chart, metric: Metric, brokers: &[NodeId], histories: &[TimeSeries]) -> Markup {
+fn compare(chart: Chart, metric: Metric, brokers: &[NodeId], histories: &[TimeSeries]) -> Html {
     let peak = |points: &[(i64, f64)]| points.iter().map(|(_, value)| *value).fold(0.0, f64::max);
     let mut lines: Vec<_> =
         brokers.iter().zip(histories.iter().map(|it| it.points(metric))).collect();

@@ -1,6 +1,6 @@
 //! The nodes page: brokers, their share of the partitions, and the metadata quorum.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::RequestedApi;
 use milena_client::admin::DescribedBroker;
 use milena_client::admin::QuorumStatus;
@@ -27,7 +27,7 @@ pub struct BrokerRow {
     pub load: NodeLoad,
     /// Whether it is unfenced and responds.
     pub is_online: bool,
-    pub state: Markup,
+    pub state: Html,
     pub is_controller: bool,
     /// The used fraction of its fullest disk.
     pub disk: Option<f64>,
@@ -96,7 +96,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
     Ok(page.command("milena cluster info").live().render(&context, &content))
 }
 
-pub fn broker_table(query: &TableQuery, brokers: Vec<BrokerRow>) -> Markup {
+pub fn broker_table(query: &TableQuery, brokers: Vec<BrokerRow>) -> Html {
     Table::new("Brokers", query, brokers)
         .default_sort("node")
         .wide("Broker")
@@ -129,7 +129,7 @@ pub fn broker_table(query: &TableQuery, brokers: Vec<BrokerRow>) -> Markup {
         })
 }
 
-fn quorum_table(query: &TableQuery, quorum: &QuorumStatus) -> Markup {
+fn quorum_table(query: &TableQuery, quorum: &QuorumStatus) -> Html {
     let role = |node: NodeId, role| if node == quorum.leader_id { "Leader" } else { role };
     let voters = quorum.voters.iter().map(|replica| (replica, role(replica.node_id, "Voter")));
     let observers = quorum.observers.iter().map(|replica| (replica, "Observer"));

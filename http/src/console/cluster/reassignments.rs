@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::{AclResource, RequestedApi};
 use milena_cluster::balance::ledger::{copy_rate, is_own_move};
 use milena_reports::format::duration::format_duration;
@@ -74,7 +74,7 @@ fn time_left(copied: Option<CopiedBytes>) -> String {
     unfinished.and_then(|copied| copied.time_left()).map_or_else(|| NONE.into(), format_duration)
 }
 
-fn summary(moving: &[MovingPartition], rates: &[i64]) -> Markup {
+fn summary(moving: &[MovingPartition], rates: &[i64]) -> Html {
     let measured = moving.iter().filter(|partition| partition.copied.is_some()).count();
     let total = moving.iter().filter_map(|partition| partition.copied).reduce(CopiedBytes::and);
     let is_stalled = total.is_some_and(|total| {
@@ -122,7 +122,7 @@ fn table(
     context: &HttpRequestContext,
     query: &TableQuery,
     mut moving: Vec<MovingPartition>,
-) -> Markup {
+) -> Html {
     moving.retain(|row| context.may_see(AclResource::Topic(&row.moved.topic)));
     let input = FormInput::default();
     let hint = "Reassign a topic here, or drain a node from its page.";

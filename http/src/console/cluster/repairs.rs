@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::{AclResource, RequestedApi};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
@@ -68,7 +68,7 @@ fn catch_up_table(
     query: &TableQuery,
     brokers: Vec<(NodeId, CatchUp)>,
     unavailable: &[NodeId],
-) -> Markup {
+) -> Html {
     let hint = "After a restart or a disk replacement, a broker's progress appears here.";
     Table::new("Replicas catching up", query, brokers)
         .text("Broker")
@@ -97,7 +97,7 @@ fn damage_table(
     context: &HttpRequestContext,
     query: &TableQuery,
     damage: Vec<(NodeId, &DamageReport)>,
-) -> Markup {
+) -> Html {
     let hint = "Brokers verify checksums in the background, and repair damage from other replicas.";
     let mut visibility = context.visibility();
     Table::new("Damaged records", query, damage)
@@ -133,7 +133,7 @@ fn damage_table(
         })
 }
 
-fn scrubber_table(query: &TableQuery, survey: &BrokerSurvey) -> Markup {
+fn scrubber_table(query: &TableQuery, survey: &BrokerSurvey) -> Html {
     let rows = survey.reports.iter().filter_map(|(node, report)| Some((*node, report.repairs?)));
     Table::new("Checksum verification", query, rows.collect())
         .wide("Broker")

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::reassignment::{
     ClusterSnapshot, MigrationError, PlacementGoal, PlannedMove, ReplicaMigration, start_moves,
 };
@@ -127,7 +127,7 @@ impl Submissions {
     }
 
     /// Renders the status of all submissions, or of the drains of one node.
-    pub fn render(&self, context: &HttpRequestContext, only: Option<NodeId>) -> Markup {
+    pub fn render(&self, context: &HttpRequestContext, only: Option<NodeId>) -> Html {
         let mut recent = self.recent.lock().clone();
         recent.retain(|submission| only.is_none() || submission.drained == only);
         html! { @for submission in &recent { (submission.render(context)) } }
@@ -190,7 +190,7 @@ impl Submission {
         (remaining > 0).then(|| format!("Node {node} has {replicas}. Drain it again to empty it."))
     }
 
-    fn render(&self, context: &HttpRequestContext) -> Markup {
+    fn render(&self, context: &HttpRequestContext) -> Html {
         let image = context.broker.metadata.image_owned();
         let (moving, all) = (self.in_progress(&image), count(self.moves.len(), "partition"));
         let moved = self.moves.iter().filter(|it| on_course(&image, it).is_some()).count();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::groups::{SHARE, blockers, lag, waiting};
 use milena_client::admin::GroupMember;
 use milena_reports::history::Metric;
@@ -111,11 +111,7 @@ pub async fn show(context: HttpRequestContext, id: PathName, query: TableQuery) 
     Ok(page.live().render(&context, &content))
 }
 
-fn partitions(
-    context: &HttpRequestContext,
-    query: &TableQuery,
-    progress: &GroupProgress,
-) -> Markup {
+fn partitions(context: &HttpRequestContext, query: &TableQuery, progress: &GroupProgress) -> Html {
     let group = &progress.group;
     let input = FormInput::default();
     let hint = "Lag is known once the group is assigned a partition or commits an offset.";
@@ -167,7 +163,7 @@ fn blocked_keys(
     id: &str,
     query: &TableQuery,
     lags: &mut [PartitionLag],
-) -> Markup {
+) -> Html {
     let input = FormInput::default();
     Table::new("Blocked keys", query, blockers::worst(lags))
         .text("Key")
@@ -197,7 +193,7 @@ fn blocked_keys(
         })
 }
 
-fn members(query: &TableQuery, members: &[GroupMember]) -> Markup {
+fn members(query: &TableQuery, members: &[GroupMember]) -> Html {
     Table::new("Members", query, members.iter().collect::<Vec<&GroupMember>>())
         .wide("Client id")
         .wide("Member id")

@@ -1,6 +1,6 @@
 //! The title, tabs and state badge that the pages of a group share.
 
-use maud::Markup;
+use maud::Html;
 
 use crate::console::ui::{Page, Section, Tone, badge, path_of};
 
@@ -27,7 +27,7 @@ pub fn group_page(id: &str, current: GroupTab) -> Page {
 }
 
 /// Renders a state that a coordinator reports. A rebalance is a warning.
-pub fn state_badge(state: &str) -> Markup {
+pub fn state_badge(state: &str) -> Html {
     let tone = match state {
         "Stable" => Tone::Good,
         "Empty" | "Dead" => Tone::Neutral,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::groups::GroupListing;
 use milena_admin::groups::lag::LagTotal;
 use milena_broker::access::AclResource;
@@ -146,7 +146,7 @@ fn table(query: &TableQuery, rows: Vec<GroupRow>) -> Table<GroupRow> {
         .empty("No groups", hint)
 }
 
-fn cells(listed: &ListedGroup, totals: Option<&GroupTotals>) -> Vec<Markup> {
+fn cells(listed: &ListedGroup, totals: Option<&GroupTotals>) -> Vec<Html> {
     vec![
         user_link(&group_path(&listed.group), &listed.group),
         html! { (listed.kind) },

@@ -1,7 +1,7 @@
 //! Resets a group's offsets in a topic or partition, after a preview of what will be reprocessed or
 //! skipped.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::groups::reset::PartitionReset;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_protocol::api::ApiKey;
@@ -105,7 +105,7 @@ async fn reset(
     id: &str,
     input: &FormInput,
     is_confirmed: bool,
-) -> Result<Markup, FormError> {
+) -> Result<Html, FormError> {
     let (topic, partition) = (input.text("topic"), input.text("partition"));
     if topic.is_empty() {
         return Err(FormError::invalid("topic", "enter a topic"));
@@ -127,7 +127,7 @@ async fn reset(
     Ok(preview(&resets, &command::line("milena group seek", id, &options)))
 }
 
-fn preview(resets: &[PartitionReset], command_line: &str) -> Markup {
+fn preview(resets: &[PartitionReset], command_line: &str) -> Html {
     let change =
         |reset: &PartitionReset| reset.previous.map_or(0, |previous| reset.next.0 - previous.0);
     let again: i64 = resets.iter().map(|reset| (-change(reset)).max(0)).sum();

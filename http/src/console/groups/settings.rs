@@ -1,6 +1,6 @@
 //! A group's settings, each with a dialog to change it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{ConfigEntry, ConfigSource};
 use milena_cluster::configs;
@@ -40,7 +40,7 @@ pub async fn show(context: HttpRequestContext, id: PathName, query: TableQuery) 
     Ok(page.command(command::line("milena group config", &id, &[])).render(&context, &table))
 }
 
-fn row(context: &HttpRequestContext, id: &str, setting: &ConfigEntry) -> Vec<Markup> {
+fn row(context: &HttpRequestContext, id: &str, setting: &ConfigEntry) -> Vec<Html> {
     let (name, value) = (setting.name.as_str(), setting.value.as_deref().unwrap_or_default());
     let (forms, input) = (forms(context, id, name), FormInput::default());
     let edit = forms.edit(value_field(name, value), &input).dialog("Edit", ButtonStyle::Small);

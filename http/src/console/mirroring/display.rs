@@ -1,7 +1,7 @@
 //! What the pages of links share: paths, states and lags.
 
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::mirror::status::{MirrorLag, MirrorState};
 
 use crate::console::cluster::header::MIRRORING;
@@ -40,7 +40,7 @@ pub fn outcome(
     link_page(link).render(context, &content)
 }
 
-pub fn state_badge(state: MirrorState) -> Markup {
+pub fn state_badge(state: MirrorState) -> Html {
     let tone = match state {
         MirrorState::Mirroring => Tone::Good,
         MirrorState::Promoted | MirrorState::FailedOver => Tone::Neutral,
@@ -65,7 +65,7 @@ pub fn format_age(seconds: Option<f64>) -> String {
 }
 
 /// Renders the lag in records and in time. What is switched has none.
-pub fn lag_cells(state: MirrorState, lag: MirrorLag) -> [Markup; 2] {
+pub fn lag_cells(state: MirrorState, lag: MirrorLag) -> [Html; 2] {
     let cells = [format_records(lag.records, lag.is_lower_bound), format_age(lag.seconds)];
     cells.map(|text| html! { @if is_switched(state) { (NONE) } @else { (text) } })
 }

@@ -1,6 +1,6 @@
 //! One link: what a failover would lose, its topics, its stopped partitions and its kept tails.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::mirror::read::Urgency;
 use milena_admin::mirror::status::{LinkStatus, MirrorTopicStatus};
 use milena_protocol::ids::NodeId;
@@ -19,7 +19,7 @@ use crate::context::request_context::HttpRequestContext;
 
 pub async fn show(context: HttpRequestContext, name: PathName, query: TableQuery) -> PageResult {
     let link = context.link_status(&name, Urgency::Prompt).await?;
-    let titled = |title: &str, table: Markup| section(title, &html! {}, &table);
+    let titled = |title: &str, table: Html| section(title, &html! {}, &table);
     let content = html! {
         (alerts(&link))
         (summary(&link))
@@ -42,7 +42,7 @@ pub async fn show(context: HttpRequestContext, name: PathName, query: TableQuery
     Ok(with_actions(&context, page, &link).live().render(&context, &content))
 }
 
-fn alerts(link: &LinkStatus) -> Markup {
+fn alerts(link: &LinkStatus) -> Html {
     let silent: Vec<NodeId> = link.unresponsive_brokers.keys().copied().map(NodeId).collect();
     let paragraph = |text: &str| html! { p { (sentence(text)) } };
     // A switched link works without its source.
@@ -76,7 +76,7 @@ fn alerts(link: &LinkStatus) -> Markup {
     }
 }
 
-fn summary(link: &LinkStatus) -> Markup {
+fn summary(link: &LinkStatus) -> Html {
     let (lag, offsets) = (link.lag, &link.group_offsets);
     let loss = if is_switched(link.state) {
         let switches = || link.topics.iter().filter_map(|topic| topic.switch);
@@ -103,7 +103,7 @@ fn summary(link: &LinkStatus) -> Markup {
     stats(&loss.into_iter().chain(totals).collect::<Vec<_>>())
 }
 
-fn topics(query: &TableQuery, link: &LinkStatus) -> Markup {
+fn topics(query: &TableQuery, link: &LinkStatus) -> Html {
     Table::new("Topics", query, link.topics.iter().collect())
         .search("Filter by name", |topic| vec![&topic.name])
         .wide("Topic")
@@ -121,7 +121,7 @@ fn topics(query: &TableQuery, link: &LinkStatus) -> Markup {
         })
 }
 
-fn topic_cell(topic: &MirrorTopicStatus) -> Markup {
+fn topic_cell(topic: &MirrorTopicStatus) -> Html {
     let late = topic.switch.map_or(0, |switch| switch.records_only_at_source);
     html! {
         (user_link(&topic_path(&topic.name), &topic.name))
@@ -129,7 +129,7 @@ fn topic_cell(topic: &MirrorTopicStatus) -> Markup {
     }
 }
 
-fn stopped(query: &TableQuery, link: &LinkStatus) -> Markup {
+fn stopped(query: &TableQuery, link: &LinkStatus) -> Html {
     let rows = link.partitions().filter_map(|(topic, it)| Some((topic, it, it.stop.as_ref()?)));
     Table::new("Stopped partitions", query, rows.collect())
         .text("Partition")
@@ -141,13 +141,13 @@ fn stopped(query: &TableQuery, link: &LinkStatus) -> Markup {
         })
 }
 
-fn omissions(query: &TableQuery, link: &LinkStatus) -> Markup {
+fn omissions(query: &TableQuery, link: &LinkStatus) -> Html {
     Table::new("Not copied", query, link.omissions.iter().collect())
         .wide("What applications would lack after a failover")
         .render(|line| vec![user_text(line)])
 }
 
-fn tails(query: &TableQuery, link: &LinkStatus) -> Markup {
+fn tails(query: &TableQuery, link: &LinkStatus) -> Html {
     let rows =
         link.partitions().filter_map(|(topic, it)| Some((topic, it, it.kept_tail.as_ref()?)));
     Table::new("Kept tails", query, rows.collect())

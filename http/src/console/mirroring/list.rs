@@ -1,6 +1,6 @@
 //! The links of the cluster, and its topics that another cluster has taken over.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::mirror::read::Urgency;
 use milena_admin::mirror::status::{FencedTopic, LinkStatus};
 use milena_protocol::ids::NodeId;
@@ -33,7 +33,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
     Ok(page.command("milena mirror list").live().render(&context, &content))
 }
 
-fn links(query: &TableQuery, links: &[LinkStatus]) -> Markup {
+fn links(query: &TableQuery, links: &[LinkStatus]) -> Html {
     Table::new("Links", query, links.iter().collect())
         .wide("Link")
         .text("Source")
@@ -57,7 +57,7 @@ fn links(query: &TableQuery, links: &[LinkStatus]) -> Markup {
         })
 }
 
-fn fences(query: &TableQuery, fences: &[FencedTopic]) -> Markup {
+fn fences(query: &TableQuery, fences: &[FencedTopic]) -> Html {
     let table = Table::new("Read-only topics", query, fences.iter().collect())
         .search("Filter by topic", |fence| vec![&fence.topic])
         .wide("Topic")

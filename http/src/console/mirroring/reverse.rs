@@ -1,6 +1,6 @@
 //! Reverses a link, once its plan is confirmed.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::mirror::options::LinkOptions;
 use milena_admin::mirror::setup;
 
@@ -14,7 +14,7 @@ use crate::context::request_context::HttpRequestContext;
 
 const PATH: &str = "/console/cluster/reversal";
 
-pub fn dialog(context: &HttpRequestContext) -> Markup {
+pub fn dialog(context: &HttpRequestContext) -> Html {
     form(context, &FormInput::default(), &[]).dialog("Reverse a link", ButtonStyle::Secondary)
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::cursor::{self, Cursor};
 use super::search_form::hidden_fields;
@@ -139,7 +139,9 @@ pub async fn show(context: HttpRequestContext, topic: PathName, input: FormInput
                 (list::rows(&topic, &found.records))
             }
             @if found.records.is_empty() { (nothing_found(&selection, &found)) }
-            @else if !pager.0.is_empty() { div.pager { div.record-pages { (pager) } } }
+            @else if !pager.clone().into_string().is_empty() {
+                div.pager { div.record-pages { (pager) } }
+            }
         }
     };
     let from = if is_newest { &ranges.logs } else { &starts };
@@ -170,7 +172,7 @@ fn pager(
     (path, input): (&str, &FormInput),
     neighbours: &Neighbours,
     is_newest_first: bool,
-) -> Markup {
+) -> Html {
     let mut sides = [("older", "Older", &neighbours.older), ("newer", "Newer", &neighbours.newer)];
     if is_newest_first {
         sides.reverse();
@@ -192,7 +194,7 @@ fn pager(
     html! { @for link in &links { (link) } }
 }
 
-fn nothing_found(selection: &Selection, found: &SearchResult) -> Markup {
+fn nothing_found(selection: &Selection, found: &SearchResult) -> Html {
     let (title, hint) = if found.is_timed_out {
         ("No matches yet", "Continue on the next page, or choose a partition or a start time.")
     } else if !selection.filter.is_empty() {

@@ -1,7 +1,7 @@
 //! The page of one record, with its whole key, value and headers.
 
 use axum::response::IntoResponse;
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_protocol::ids::Uuid;
 use tokio::sync::SemaphorePermit;
@@ -89,7 +89,7 @@ pub async fn show(context: HttpRequestContext, topic: PathName, input: FormInput
         .render(&context, &card(&title, &content)))
 }
 
-fn render(context: &HttpRequestContext, topic: &str, id: Uuid, record: &ShownRecord) -> Markup {
+fn render(context: &HttpRequestContext, topic: &str, id: Uuid, record: &ShownRecord) -> Html {
     let (partition, offset) = (record.partition_id, record.offset);
     let records = records_path(topic);
     let path = format!("{}&topic_id={id}", record_path(topic, partition, offset));
@@ -112,7 +112,7 @@ fn render(context: &HttpRequestContext, topic: &str, id: Uuid, record: &ShownRec
     }
 }
 
-fn part(title: &str, data: Option<&ShownData>, absent: &str, download: &str) -> Markup {
+fn part(title: &str, data: Option<&ShownData>, absent: &str, download: &str) -> Html {
     let Some(data) = data else {
         return html! { div.inline { strong { (title) } (badge(Tone::Neutral, absent)) } };
     };
@@ -146,7 +146,7 @@ fn part(title: &str, data: Option<&ShownData>, absent: &str, download: &str) -> 
     }
 }
 
-fn headers(record: &ShownRecord) -> Markup {
+fn headers(record: &ShownRecord) -> Html {
     let hidden = record.headers.len().saturating_sub(MAX_HEADERS);
     html! {
         div.record-part {

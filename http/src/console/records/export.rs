@@ -4,7 +4,7 @@ use axum::http::header::{
     CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS,
 };
 use axum::response::{IntoResponse, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::search_form;
 use super::selection::{Selection, Start, readable_topic, records_path};
@@ -16,7 +16,7 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::encode_path_segment;
 use crate::records::export::{Export, ExportFormat};
 
-pub fn dialog(topic: &str, input: &FormInput) -> Markup {
+pub fn dialog(topic: &str, input: &FormInput) -> Html {
     html! {
         button.button type="button" commandfor="export-dialog" command="show-modal"
             aria-haspopup="dialog" { "Export" }

@@ -1,7 +1,7 @@
 //! Renders JSON as an indented tree that folds without JavaScript. It works on the text, so numbers
 //! keep their digits, and objects their order and duplicate names.
 
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 use milena_schemas::json_tokens::tokens;
 
 use crate::console::ui::user_text;
@@ -10,7 +10,7 @@ use crate::console::ui::user_text;
 const MAX_LINES: usize = 50_000;
 
 /// Renders a valid JSON document. Returns `None` if it has too many lines.
-pub fn render(json: &str) -> Option<Markup> {
+pub fn render(json: &str) -> Option<Html> {
     let mut output = String::new();
     let mut line = String::new();
     let mut lines = 0;
@@ -51,7 +51,7 @@ pub fn render(json: &str) -> Option<Markup> {
             return None;
         }
     }
-    Some(html! { div.json.mono { (PreEscaped(output)) } })
+    Some(html! { div.json.mono { (Html::from_already_escaped(output)) } })
 }
 
 #[cfg(test)]

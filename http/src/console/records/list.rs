@@ -1,6 +1,6 @@
 //! Records as rows that expand, and what a list says about partitions that it could not read.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_protocol::ids::Timestamp;
 use milena_reports::format::timestamp;
 
@@ -30,7 +30,7 @@ pub fn format_time(time: Timestamp) -> String {
 }
 
 /// Renders the start of a key or value; `absent` stands for null.
-pub fn inline_data(data: Option<&DataPreview>, absent: &str) -> Markup {
+pub fn inline_data(data: Option<&DataPreview>, absent: &str) -> Html {
     let Some(data) = data else { return html! { em.quiet { (absent) } } };
     html! {
         @if data.kind == DisplayKind::Hex { (badge(Tone::Neutral, "hex")) " " }
@@ -40,7 +40,7 @@ pub fn inline_data(data: Option<&DataPreview>, absent: &str) -> Markup {
 }
 
 /// Renders the schema of a key or value, or why it could not be decoded.
-pub fn schema_note(data: Option<&DataPreview>) -> Markup {
+pub fn schema_note(data: Option<&DataPreview>) -> Html {
     html! {
         @match data.and_then(|data| data.schema.as_ref()) {
             Some(ShownSchema::Known { subject, version, kind, .. }) => {
@@ -54,7 +54,7 @@ pub fn schema_note(data: Option<&DataPreview>) -> Markup {
     }
 }
 
-pub fn transaction_badge(transaction: Option<Uncommitted>) -> Markup {
+pub fn transaction_badge(transaction: Option<Uncommitted>) -> Html {
     html! {
         @match transaction {
             Some(Uncommitted::Aborted) => { (badge(Tone::Danger, "aborted")) " " }
@@ -65,7 +65,7 @@ pub fn transaction_badge(transaction: Option<Uncommitted>) -> Markup {
 }
 
 /// Renders the rows. The script loads a record's page into its row when the row is expanded.
-pub fn rows(topic: &str, records: &[RecordPreview]) -> Markup {
+pub fn rows(topic: &str, records: &[RecordPreview]) -> Html {
     html! {
         @for record in records {
             details.record {
@@ -97,7 +97,7 @@ pub fn rows(topic: &str, records: &[RecordPreview]) -> Markup {
 }
 
 /// Renders an alert if records are missing from a list.
-pub fn problems(unavailable: &[i32], failures: &[(i32, Failure)]) -> Markup {
+pub fn problems(unavailable: &[i32], failures: &[(i32, Failure)]) -> Html {
     let total = unavailable.len() + failures.len();
     if total == 0 {
         return html! {};
@@ -115,7 +115,7 @@ pub fn problems(unavailable: &[i32], failures: &[(i32, Failure)]) -> Markup {
 }
 
 /// Renders an alert if a record was left out because the filters could not be applied to it.
-pub fn undecoded(topic: &str, record: Option<&UndecodedRecord>) -> Markup {
+pub fn undecoded(topic: &str, record: Option<&UndecodedRecord>) -> Html {
     let Some(UndecodedRecord { partition_id, offset, problem }) = record else { return html! {} };
     let body = html! {
         p {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_protocol::api::ApiKey;
 use tokio::time::timeout;
@@ -31,7 +31,7 @@ use crate::records::produce::{RecordContent, TopicProducer};
 const SUBJECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Renders the button for a new record. It opens the plain form only if the topic has no subject.
-pub async fn button(context: &HttpRequestContext, topic: &str) -> Markup {
+pub async fn button(context: &HttpRequestContext, topic: &str) -> Html {
     let path = format!("{}/new", records_path(topic));
     if context.may(AclOperation::Write, AclResource::Topic(topic))
         && subjects(context, topic).await.is_none_or(|found| found.pairs().next().is_some())

@@ -8,7 +8,7 @@
 //! | `value_entry` | `json` for one text area in place of the generated fields |
 //! | `value_id` | The id of the schema from which the fields were generated |
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_schemas::codec::{RecordCodec, RecordForm};
 use milena_schemas::json_tokens::{compact, indent};
@@ -75,7 +75,7 @@ impl SchemaChoice {
     }
 
     /// Renders the form that reloads the page with other schemas.
-    pub fn chooser(&self, query: &FormInput) -> Markup {
+    pub fn chooser(&self, query: &FormInput) -> Html {
         let entries = [("form", "Form"), ("json", "JSON")];
         let row = |part: &str, label: &str, chosen: Option<&ChosenSchema>| {
             let names = chosen.map(|it| it.codec.message_names()).unwrap_or_default();

@@ -1,6 +1,6 @@
 //! The search form of the record browser, and the command that prints the same records.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::selection::{FILTER_PARAMETERS, START_PARAMETERS, Selection, Start, records_path};
 use crate::console::ui::command::{self, quoted};
@@ -12,7 +12,7 @@ use crate::records::search::SearchRange;
 /// A command for more partitions would be too long to read.
 const COMMAND_PARTITIONS: usize = 10;
 
-pub fn render(topic: &str, input: &FormInput) -> Markup {
+pub fn render(topic: &str, input: &FormInput) -> Html {
     let starts = [("newest", "Newest"), ("oldest", "Oldest")];
     let main = [
         Field::select("from", "Start at", &starts),
@@ -45,7 +45,7 @@ pub fn render(topic: &str, input: &FormInput) -> Markup {
     }
 }
 
-pub fn hidden_fields(input: &FormInput) -> Markup {
+pub fn hidden_fields(input: &FormInput) -> Html {
     html! {
         @for (name, value) in input.pairs() {
             @if FILTER_PARAMETERS.contains(&name) || START_PARAMETERS.contains(&name) {

@@ -1,7 +1,7 @@
 //! The live tail. The script polls for the records after a cursor, so one request covers all
 //! partitions and holds no connection to their leaders.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::cursor::{self, Cursor};
 use super::list;
@@ -19,7 +19,7 @@ const MAX_RECORDS: usize = 100;
 
 /// Renders the switch. `logs` are the offsets that the page has covered; without them, it is a link
 /// to the newest records.
-pub fn button(topic: &str, filters: &str, logs: Option<&[SearchRange]>) -> Markup {
+pub fn button(topic: &str, filters: &str, logs: Option<&[SearchRange]>) -> Html {
     let path = records_path(topic);
     let ends: Option<Cursor> = logs.map(|logs| {
         let filled = logs.iter().filter(|log| log.until > 0);

@@ -1,6 +1,6 @@
 //! The paths of subjects, and the header and tabs that all pages of a subject share.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_schemas::registry::topic_of;
 
 use super::registry::{Availability, HOW_TO_ENABLE};
@@ -33,7 +33,7 @@ pub fn version_path(subject: &str, number: i32) -> String {
     format!("{}?version={number}", subject_path(subject))
 }
 
-pub fn version_link(subject: &str, number: i32) -> Markup {
+pub fn version_link(subject: &str, number: i32) -> Html {
     user_link(&version_path(subject, number), &format!("{subject}, version {number}"))
 }
 
@@ -47,12 +47,12 @@ pub fn subject_page(scope: &str, current: SubjectTab) -> Page {
     })
 }
 
-pub fn deleted_badge(is_deleted: bool) -> Markup {
+pub fn deleted_badge(is_deleted: bool) -> Html {
     html! { @if is_deleted { " " (badge(Tone::Warning, "Deleted")) } }
 }
 
 /// Says how to enable the registry, unless it is on.
-pub fn availability_notice(context: &HttpRequestContext) -> Markup {
+pub fn availability_notice(context: &HttpRequestContext) -> Html {
     match Availability::of(context) {
         Availability::On => html! {},
         Availability::Off => html! {

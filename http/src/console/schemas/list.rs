@@ -1,6 +1,6 @@
 //! The list of subjects.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_runtime::system::blocking::run_in_place_if;
 use milena_schemas::registry::{Deleted, Registry, Version};
 
@@ -38,7 +38,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
     Ok(page.render(&context, &html! { (notice) (table) }))
 }
 
-fn table(query: &TableQuery, state: &Registry, names: &[String]) -> Markup {
+fn table(query: &TableQuery, state: &Registry, names: &[String]) -> Html {
     let latest = names.iter().filter_map(|name| registry::latest(state, name));
     let rows: Vec<&Version> = latest.map(|version| &**version).collect();
     Table::new("Subjects", query, rows)

@@ -1,6 +1,6 @@
 //! Renders a schema's text, and the difference between two.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_schemas::difference::{DiffLine, compare, readable};
 use milena_schemas::registry::StoredSchema;
@@ -16,7 +16,7 @@ const MAX_LINES: usize = 20_000;
 const CONTEXT_LINES: usize = 8;
 
 /// Renders indented text, with a copy button if it is complete.
-pub fn schema_text(kind: SchemaType, text: &str) -> Markup {
+pub fn schema_text(kind: SchemaType, text: &str) -> Html {
     let text = run_blocking_in_place(|| readable(kind, text));
     let end = text.match_indices('\n').nth(MAX_LINES - 1).map(|(end, _)| end);
     html! {
@@ -29,7 +29,7 @@ pub fn schema_text(kind: SchemaType, text: &str) -> Markup {
     }
 }
 
-fn truncation() -> Markup {
+fn truncation() -> Html {
     html! { p.quiet { "Only the first " (count(MAX_LINES, "line")) " are shown." } }
 }
 
@@ -56,7 +56,7 @@ pub fn comparable_with_details(schema: &StoredSchema) -> String {
 }
 
 /// Renders the changed lines with their surroundings.
-pub fn difference(old: &str, new: &str) -> Markup {
+pub fn difference(old: &str, new: &str) -> Html {
     let lines = run_blocking_in_place(|| compare(old, new));
     let added = lines.iter().filter(|line| matches!(line, DiffLine::Added(_))).count();
     let removed = lines.iter().filter(|line| matches!(line, DiffLine::Removed(_))).count();
@@ -82,7 +82,7 @@ pub fn difference(old: &str, new: &str) -> Markup {
     }
 }
 
-fn row(line: &DiffLine<'_>) -> Markup {
+fn row(line: &DiffLine<'_>) -> Html {
     match line {
         DiffLine::Same(text) => html! { span { "  " (escape(text)) } },
         DiffLine::Removed(text) => html! { del.danger { "- " (escape(text)) } },

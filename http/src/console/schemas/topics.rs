@@ -1,6 +1,6 @@
 //! The topics that use a subject, and the subjects of a topic.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::AclResource;
 use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_schemas::registry::Deleted;
@@ -77,7 +77,7 @@ pub async fn of_topic(
     Ok(page.render(&context, &html! { (notice) (content) }))
 }
 
-fn table(table: Table<Usage<'_>>) -> Markup {
+fn table(table: Table<Usage<'_>>) -> Html {
     let table = table.wide("Subject").wide("Topic").text("Part").wide("Why").text("Validation");
     let table = table.actions().render(|Usage { subject, part, reason }| {
         let (path, encoded) = (topic_path(part.topic), encode_path_segment(subject));

@@ -1,6 +1,6 @@
 //! Checks whether a schema could be registered, and says why not.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_schemas::registry::{Deleted, Query, Response, SchemaBody, TextForm};
 
 use super::header::version_link;
@@ -14,7 +14,7 @@ use crate::context::request_context::HttpRequestContext;
 pub struct Verdict {
     /// Whether the schema is new, valid and compatible.
     pub is_accepted: bool,
-    pub markup: Markup,
+    pub markup: Html,
 }
 
 /// # Errors
@@ -67,7 +67,7 @@ pub async fn check(
 }
 
 /// Renders `RULE at FIELD: Problem. Remedy.` with the field first, and other messages as they are.
-fn problem(message: &str) -> Markup {
+fn problem(message: &str) -> Html {
     let is_rule = |name: &str| name.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_');
     let located = message.split_once(" at ").filter(|(rule, _)| is_rule(rule));
     match located.and_then(|(rule, rest)| Some((rule, rest.split_once(": ")?))) {

@@ -1,6 +1,6 @@
 //! A version of a subject: its text, what it references and what references it, and its siblings.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_schemas::context::resolve;
 use milena_schemas::payload::format_uuid;
 use milena_schemas::registry::Version;
@@ -63,7 +63,7 @@ pub async fn show(context: HttpRequestContext, name: PathName, query: TableQuery
     Ok(page.render(&context, &content))
 }
 
-fn summary(subject: &Subject, version: &Version) -> Markup {
+fn summary(subject: &Subject, version: &Version) -> Html {
     let (registry, name) = (subject.registry(), &subject.name);
     properties(&[
         ("Type", html! { (version.schema.kind.name()) }),
@@ -74,7 +74,7 @@ fn summary(subject: &Subject, version: &Version) -> Markup {
     ])
 }
 
-fn references(query: &TableQuery, version: &Version) -> Markup {
+fn references(query: &TableQuery, version: &Version) -> Html {
     let rows: Vec<_> = version.schema.references().iter().collect();
     if rows.is_empty() {
         return html! {};
@@ -94,7 +94,7 @@ fn referrers(
     query: &TableQuery,
     subject: &Subject,
     version: &Version,
-) -> Markup {
+) -> Html {
     let all = subject.registry().referrers(version);
     let rows: Vec<_> = all.filter(|referrer| sees(context, &referrer.subject)).collect();
     if rows.is_empty() {
@@ -108,7 +108,7 @@ fn referrers(
     section("Referenced by", &html! {}, &table)
 }
 
-fn versions(context: &HttpRequestContext, query: &TableQuery, subject: &Subject) -> Markup {
+fn versions(context: &HttpRequestContext, query: &TableQuery, subject: &Subject) -> Html {
     let (name, rows, input) = (subject.name.as_str(), subject.versions(), FormInput::default());
     let first = rows.last().map(|version| version.number);
     let is_on = Availability::of(context) == Availability::On;

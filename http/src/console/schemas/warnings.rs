@@ -1,6 +1,6 @@
 //! Warns of the rules of a schema that have no effect.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_schemas::registry::{Deleted, Registry, Version};
 
@@ -14,7 +14,7 @@ use crate::context::request_context::HttpRequestContext;
 const MAX_VERSIONS: usize = 50;
 
 /// Renders each warning once, with the first of the versions that has it.
-pub fn of_versions(registry: &Registry, versions: &[&Version]) -> Markup {
+pub fn of_versions(registry: &Registry, versions: &[&Version]) -> Html {
     let mut found: Vec<(&Version, String)> = Vec::new();
     for version in versions.iter().take(MAX_VERSIONS) {
         for warning in run_blocking_in_place(|| registry.warnings(version)) {
@@ -37,7 +37,7 @@ pub fn of_versions(registry: &Registry, versions: &[&Version]) -> Markup {
 }
 
 /// Renders the warnings of the visible schemas against which a topic validates data.
-pub async fn of_topic(context: &HttpRequestContext, topic: &str) -> Markup {
+pub async fn of_topic(context: &HttpRequestContext, topic: &str) -> Html {
     let image = context.broker.metadata.image_owned();
     let parts = TopicPart::of(context, &image, topic).map(|part| part.settings);
     if !parts.iter().any(|part| part.is_fully_validated()) {

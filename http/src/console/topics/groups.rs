@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::groups::lag::LagTotal;
 use milena_broker::access::AclResource;
 use milena_client::admin::{Admin, ListedGroup};
@@ -88,7 +88,7 @@ async fn find_consumer(
     Ok(Some(GroupRow { group: listed.clone(), members, lag, age }))
 }
 
-fn table(query: &TableQuery, rows: Vec<GroupRow>) -> Markup {
+fn table(query: &TableQuery, rows: Vec<GroupRow>) -> Html {
     let hint = "Groups appear here once they join or commit an offset.";
     Table::new("Consumer groups", query, rows)
         .search("Filter by name", |row| vec![&row.group.group])

@@ -1,6 +1,6 @@
 //! The list of topics.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::AclResource;
 use milena_broker::monitoring::TopicRate;
 use milena_cluster::metadata::image::TopicImage;
@@ -56,7 +56,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
     Ok(page.command("milena topic list").live().render(&context, &content))
 }
 
-fn throughput(bytes: f32, records: f32) -> Markup {
+fn throughput(bytes: f32, records: f32) -> Html {
     html! {
         @if bytes > 0.0 {
             (byte_rate(bytes.into())) span.sub { (decimal(records.into())) " records/s" }
@@ -64,7 +64,7 @@ fn throughput(bytes: f32, records: f32) -> Markup {
     }
 }
 
-fn table(query: &TableQuery, rows: Vec<TopicRow<'_>>) -> Markup {
+fn table(query: &TableQuery, rows: Vec<TopicRow<'_>>) -> Html {
     let subsets = [("", "All"), ("degraded", "With problems"), ("internal", "Internal")];
     let hint = "Create a topic to start producing records.";
     Table::new("Topics", query, rows)

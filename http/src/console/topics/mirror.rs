@@ -1,6 +1,6 @@
 //! The note on the overview of a topic that is read-only because of a link.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::AclResource;
 use milena_cluster::metadata::image::TopicImage;
 use milena_cluster::mirror::ledger::TopicLinkage;
@@ -10,7 +10,7 @@ use crate::console::ui::{Tone, alert, path_of, prose};
 use crate::context::request_context::HttpRequestContext;
 
 /// Renders what a producer's error would say; nothing for a writable topic.
-pub fn mirror_note(context: &HttpRequestContext, topic: &TopicImage) -> Markup {
+pub fn mirror_note(context: &HttpRequestContext, topic: &TopicImage) -> Html {
     let linkage = TopicLinkage::of(&context.broker.metadata.image(), topic.id());
     let linkage = linkage.unwrap_or_default();
     let Some(rejection) = linkage.rejection(topic.name()) else { return html! {} };

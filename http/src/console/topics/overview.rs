@@ -1,6 +1,6 @@
 //! The overview of a topic: its size, its throughput over time, and its main settings.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::AclResource;
 use milena_client::admin::ConfigDetails;
 use milena_reports::history::Metric;
@@ -76,7 +76,7 @@ pub async fn show(context: HttpRequestContext, name: PathName) -> PageResult {
     Ok(page.command(command::line("milena topic describe", &name, &[])).render(&context, &content))
 }
 
-fn main_settings(settings: &[ConfigDetails], path: &str) -> Markup {
+fn main_settings(settings: &[ConfigDetails], path: &str) -> Html {
     let property = |(name, label): (&str, &'static str)| {
         let setting = settings.iter().find(|setting| setting.entry.name == name)?;
         Some((label, user_text(&display_value(name, setting.entry.value.as_deref()?))))

@@ -1,6 +1,6 @@
 //! The partitions of a topic, with their replicas and offsets.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::monitoring::OffsetRanges;
 use milena_cluster::metadata::image::{PartitionImage, TopicImage};
 use milena_protocol::ids::{NodeId, PartitionIndex};
@@ -73,7 +73,7 @@ fn rows<'a>(context: &HttpRequestContext, topic: &'a TopicImage) -> Vec<Partitio
     topic.partitions().map(row).collect()
 }
 
-fn cells(topic_path: &str, row: &PartitionRow<'_>, range: Option<&OffsetRange>) -> Vec<Markup> {
+fn cells(topic_path: &str, row: &PartitionRow<'_>, range: Option<&OffsetRange>) -> Vec<Html> {
     let PartitionRow { index, partition, .. } = row;
     let offset = |of: fn(&OffsetRange) -> i64| {
         html! { @if let Some(range) = range { (number(of(range))) } @else { (NONE) } }

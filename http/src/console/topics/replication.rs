@@ -1,6 +1,6 @@
 //! The replication state of partitions and topics.
 
-use maud::Markup;
+use maud::Html;
 use milena_cluster::configs::ConfigResolver;
 use milena_cluster::metadata::image::{PartitionImage, TopicImage};
 use milena_reports::health::PartitionHealth;
@@ -51,7 +51,7 @@ impl Replication {
         }
     }
 
-    pub fn badge(self) -> Markup {
+    pub fn badge(self) -> Html {
         let (tone, label) = self.label();
         badge(tone, label)
     }
@@ -87,7 +87,7 @@ impl TopicReplication {
         }
     }
 
-    pub fn badge(self) -> Markup {
+    pub fn badge(self) -> Html {
         match self.worst.label() {
             (Tone::Good, _) => self.worst.badge(),
             (tone, label) => badge(tone, &format!("{label}: {}", number(self.count))),

@@ -1,6 +1,6 @@
 //! A topic's settings, each with a dialog to change it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::record_loss::can_delete_records;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{ConfigEntry, ConfigSource};
@@ -49,7 +49,7 @@ pub async fn show(context: HttpRequestContext, name: PathName, query: TableQuery
     Ok(page.command(command::line("milena topic describe", &name, &[])).render(&context, &content))
 }
 
-fn row(context: &HttpRequestContext, topic: &str, setting: &ConfigEntry) -> Vec<Markup> {
+fn row(context: &HttpRequestContext, topic: &str, setting: &ConfigEntry) -> Vec<Html> {
     let (name, value) = (setting.name.as_str(), setting.value.as_deref().unwrap_or_default());
     let displayed = display_value(name, value);
     let (forms, input) = (forms(context, topic, name), FormInput::default());

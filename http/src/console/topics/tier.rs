@@ -1,7 +1,7 @@
 //! The numbers on a tiered topic's overview: what is in the bucket, and what is not yet.
 
 use futures_util::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::AclResource;
 use milena_broker::monitoring::query_status;
 use milena_cluster::configs::TopicTiering;
@@ -14,7 +14,7 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::TIMEOUT;
 
 /// Renders them; nothing for a topic that is not tiered, or without access to the cluster.
-pub async fn tier_status(context: &HttpRequestContext, name: &str) -> Markup {
+pub async fn tier_status(context: &HttpRequestContext, name: &str) -> Html {
     let (broker, image) = (&context.broker, context.broker.metadata.image_owned());
     let is_tiered = TopicTiering::of(&broker.resolver(&image), name).is_some();
     if !is_tiered || !context.may_see(AclResource::Cluster) {

@@ -1,6 +1,6 @@
 //! Button styles, and links that look like buttons.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ButtonStyle {
@@ -24,6 +24,6 @@ impl ButtonStyle {
     }
 }
 
-pub fn link_button(label: &str, path: &str, style: ButtonStyle) -> Markup {
+pub fn link_button(label: &str, path: &str, style: ButtonStyle) -> Html {
     html! { a class=(style.class()) href=(path) { (label) } }
 }

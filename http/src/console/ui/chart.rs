@@ -1,7 +1,7 @@
 //! Line charts over time. `assets/charts.js` draws them with axes and hover values. Without it, the
 //! legend still shows the latest values.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 
 use super::format;
@@ -69,7 +69,7 @@ impl Chart {
     }
 
     /// Renders the chart as a card.
-    pub fn render(&self) -> Markup {
+    pub fn render(&self) -> Html {
         let has_line = self.series.iter().any(|(_, points)| points.len() > 1);
         let latest = |points: &[(i64, f64)]| match points.last() {
             Some((_, value)) if value.is_finite() => self.unit.format(*value),

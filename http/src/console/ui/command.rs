@@ -3,7 +3,7 @@
 //! A shell may have another cluster as its default, so each command names this one. Forms are built
 //! without the request, so they only mark the place for that, and the page fills it in.
 
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 
 use super::text::is_invisible;
 use crate::context::request_context::HttpRequestContext;
@@ -63,10 +63,10 @@ pub fn line(command: &str, name: &str, options: &[(&str, &str)]) -> String {
 }
 
 /// Renders the text of a command, with the place for the options that name the cluster.
-pub fn text(command: &str) -> Markup {
+pub fn text(command: &str) -> Html {
     let Some(position) = cluster_position(command) else { return html! { (command) } };
     let (start, end) = command.split_at(position);
-    html! { (start) (PreEscaped(CLUSTER_MARK)) (end) }
+    html! { (start) (Html::from_already_escaped_const(CLUSTER_MARK)) (end) }
 }
 
 /// Returns where further options fit into a command or into the first part of a template.
@@ -102,7 +102,7 @@ fn cluster_options(context: &HttpRequestContext) -> String {
 }
 
 /// Renders a command with its copy button. The button appears only if the console's script runs.
-pub fn shown(command: &str) -> Markup {
+pub fn shown(command: &str) -> Html {
     html! {
         span.command {
             code { (text(command)) }
@@ -114,7 +114,7 @@ pub fn shown(command: &str) -> Markup {
 /// Renders the equivalent command at the end of a form. Each part may reference fields in braces.
 /// Parts after the first are omitted while any of their fields is empty. The script fills in the
 /// values as the user types; without it, the field names are shown.
-pub fn of_form(parts: &[&str]) -> Markup {
+pub fn of_form(parts: &[&str]) -> Html {
     let template = text(&parts.join("\n"));
     html! {
         div.equivalent data-template=(template) {
@@ -150,7 +150,10 @@ mod tests {
             "milena log dump --help",
             "curl http://a",
         ] {
-            assert_eq!(text(&expected.replace('@', "")).0.replace(CLUSTER_MARK, "@"), expected);
+            assert_eq!(
+                text(&expected.replace('@', "")).into_string().replace(CLUSTER_MARK, "@"),
+                expected
+            );
         }
     }
 }

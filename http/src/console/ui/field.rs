@@ -1,6 +1,6 @@
 //! Form fields with a label, help text and room for an error.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::form_input::FormInput;
 use super::text::{escape, prose, sentence};
@@ -94,7 +94,7 @@ impl Field {
     }
 
     /// Renders the field. `form_id` makes its ids unique on the page.
-    pub fn render(&self, form_id: &str, input: &FormInput) -> Markup {
+    pub fn render(&self, form_id: &str, input: &FormInput) -> Html {
         let id = format!("{form_id}-{}", self.name);
         let error = input.error.as_ref().filter(|error| error.field.as_ref() == Some(&self.name));
         let is_warning = error.is_some_and(|error| error.is_warning);
@@ -128,7 +128,7 @@ impl Field {
         }
     }
 
-    fn control(&self, id: &str, input: &FormInput, is_invalid: bool) -> Markup {
+    fn control(&self, id: &str, input: &FormInput, is_invalid: bool) -> Html {
         let name = &self.name;
         let value = input.raw(name).unwrap_or(&self.value);
         let notes = format!("{id}-notes");

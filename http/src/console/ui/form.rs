@@ -1,7 +1,7 @@
 //! Forms and confirmations, on a page or in a dialog.
 
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_broker::access::{AclOperation, AclResource};
 
 use super::button::ButtonStyle;
@@ -41,12 +41,12 @@ pub struct Form<'a> {
     title: String,
     action: String,
     input: &'a FormInput,
-    body: Vec<Markup>,
+    body: Vec<Html>,
     has_error_field: bool,
     submit: String,
     style: ButtonStyle,
-    buttons: Vec<Markup>,
-    command: Option<Markup>,
+    buttons: Vec<Html>,
+    command: Option<Html>,
     done: Option<String>,
     denial: Option<String>,
 }
@@ -78,7 +78,7 @@ impl<'a> Form<'a> {
     }
 
     /// Adds any markup, such as a heading, an alert or a preview table.
-    pub fn markup(mut self, markup: Markup) -> Self {
+    pub fn markup(mut self, markup: Html) -> Self {
         self.body.push(markup);
         self
     }
@@ -149,7 +149,7 @@ impl<'a> Form<'a> {
     }
 
     /// Renders the form as part of a page, usually inside a [`card`](super::card).
-    pub fn render(&self) -> Markup {
+    pub fn render(&self) -> Html {
         let error = self.input.error.as_ref().filter(|_| !self.has_error_field);
         html! {
             form.form id=(self.id) method="post" action=(self.action) aria-label=(self.title)
@@ -173,7 +173,7 @@ impl<'a> Form<'a> {
     }
 
     /// Renders a button that opens the form in a modal dialog.
-    pub fn dialog(&self, label: &str, style: ButtonStyle) -> Markup {
+    pub fn dialog(&self, label: &str, style: ButtonStyle) -> Html {
         let id = format!("{}-dialog", self.id);
         // The buttons of table rows share a label, so screen readers get the title too.
         let name = (style == ButtonStyle::Small).then(|| format!("{label}: {}", self.title));

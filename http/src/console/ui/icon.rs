@@ -1,6 +1,6 @@
 //! Line icons, as SVG paths on a 20 by 20 grid.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub const LOGO: &str = "M3 16V8M7.7 16V4M12.3 16V9M17 16V4";
 pub const OVERVIEW: &str = "M3 3h6v8H3zM12 3h5v4h-5zM12 10h5v7h-5zM3 14h6v3H3z";
@@ -23,6 +23,6 @@ pub const WARNING: &str = "M10 3l8 14H2zM10 8.5V12M10 14.5v.1";
 pub const DANGER: &str = "M10 2.5a7.5 7.5 0 100 15 7.5 7.5 0 000-15zM10 6v4.5M10 13.5v.1";
 
 /// Renders a decorative icon, which screen readers skip.
-pub fn icon(path: &str) -> Markup {
+pub fn icon(path: &str) -> Html {
     html! { svg.icon viewBox="0 0 20 20" aria-hidden="true" { path d=(path) {} } }
 }

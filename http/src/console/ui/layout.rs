@@ -1,13 +1,13 @@
 //! Containers: sections, cards, grids, headline numbers, properties and empty states.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::status::Tone;
 use super::text::{escape, prose};
 
 /// Renders a heading with optional actions on its right, above content that has its own frame, such
 /// as a table or a [`grid`].
-pub fn section(title: &str, actions: &Markup, content: &Markup) -> Markup {
+pub fn section(title: &str, actions: &Html, content: &Html) -> Html {
     html! {
         section.section {
             div.heading { h2 { (escape(title)) } div.actions { (actions) } }
@@ -17,12 +17,12 @@ pub fn section(title: &str, actions: &Markup, content: &Markup) -> Markup {
 }
 
 /// Renders a titled box around text, properties or a form.
-pub fn card(title: &str, content: &Markup) -> Markup {
+pub fn card(title: &str, content: &Html) -> Html {
     html! { section.card { h2 { (escape(title)) } (content) } }
 }
 
 /// Lays out charts or cards in two columns, or in one on narrow screens.
-pub fn grid(content: &Markup) -> Markup {
+pub fn grid(content: &Html) -> Html {
     html! { div.grid { (content) } }
 }
 
@@ -57,7 +57,7 @@ impl Stat {
     }
 }
 
-pub fn stats(stats: &[Stat]) -> Markup {
+pub fn stats(stats: &[Stat]) -> Html {
     html! {
         dl.stats {
             @for stat in stats {
@@ -74,12 +74,12 @@ pub fn stats(stats: &[Stat]) -> Markup {
     }
 }
 
-pub fn properties(properties: &[(&str, Markup)]) -> Markup {
+pub fn properties(properties: &[(&str, Html)]) -> Html {
     html! { dl.properties { @for (name, value) in properties { dt { (name) } dd { (value) } } } }
 }
 
 /// Says what is missing from a list, and how it gets there. `hint` may contain code in backticks.
-pub fn empty_state(title: &str, hint: &str) -> Markup {
+pub fn empty_state(title: &str, hint: &str) -> Html {
     html! {
         div.empty {
             p.title { (escape(title)) }

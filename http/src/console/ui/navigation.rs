@@ -1,6 +1,6 @@
 //! The sections of the console, the sidebar, and the paths of pages.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::icon::{self, icon};
 use super::text::user_text;
@@ -61,7 +61,7 @@ impl Section {
 }
 
 /// Renders the sidebar. Error pages have neither a section nor a context.
-pub fn sidebar(current: Option<Section>, context: Option<&HttpRequestContext>) -> Markup {
+pub fn sidebar(current: Option<Section>, context: Option<&HttpRequestContext>) -> Html {
     let channel = context.and_then(|context| context.broker.faults.get());
     let faults = (channel.is_some() || current == Some(Section::Faults)).then_some(Section::Faults);
     html! {

@@ -5,7 +5,7 @@ use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
 };
 use axum::response::{IntoResponse, Redirect, Response};
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::command;
 use super::icon::{self, icon};
@@ -38,10 +38,10 @@ pub struct Page {
     section: Option<Section>,
     title: String,
     description: String,
-    parents: Vec<Markup>,
-    badges: Vec<Markup>,
-    actions: Vec<Markup>,
-    tabs: Vec<Markup>,
+    parents: Vec<Html>,
+    badges: Vec<Html>,
+    actions: Vec<Html>,
+    tabs: Vec<Html>,
     command: String,
     assets: Vec<&'static str>,
     is_live: bool,
@@ -65,13 +65,13 @@ impl Page {
         Self { description: escape(description).into_owned(), ..self }
     }
 
-    pub fn badge(mut self, badge: Markup) -> Self {
+    pub fn badge(mut self, badge: Html) -> Self {
         self.badges.push(badge);
         self
     }
 
     /// Adds a button or a dialog to the header. Add the main action last.
-    pub fn action(mut self, action: Markup) -> Self {
+    pub fn action(mut self, action: Html) -> Self {
         self.actions.push(action);
         self
     }
@@ -107,16 +107,17 @@ impl Page {
     }
 
     /// Renders the page around `content`, whose top-level elements are spaced evenly.
-    pub fn render(&self, context: &HttpRequestContext, content: &Markup) -> Response {
+    pub fn render(&self, context: &HttpRequestContext, content: &Html) -> Response {
         self.respond(Some(context), content)
     }
 
     /// Like [`Page::render`], where the caller may be unknown.
-    pub fn respond(&self, context: Option<&HttpRequestContext>, content: &Markup) -> Response {
+    pub fn respond(&self, context: Option<&HttpRequestContext>, content: &Html) -> Response {
+        let has_chart = content.clone().into_string().contains(" data-chart=\"");
         let page = html! {
             (DOCTYPE)
             html lang="en" {
-                (self.head(content.0.contains(" data-chart=\"") || self.is_live))
+                (self.head(has_chart || self.is_live))
                 body {
                     a.skip href="#content" { "Skip to content" }
                     (sidebar(self.section, context))
@@ -141,10 +142,10 @@ impl Page {
             (REFERRER_POLICY, "same-origin"),
             (CACHE_CONTROL, "no-store"),
         ];
-        (self.status, headers, command::name_cluster(&page.0, context)).into_response()
+        (self.status, headers, command::name_cluster(&page.into_string(), context)).into_response()
     }
 
-    fn head(&self, may_have_charts: bool) -> Markup {
+    fn head(&self, may_have_charts: bool) -> Html {
         let charts = if may_have_charts { assets::CHARTS } else { &[] };
         html! {
             head {
@@ -162,7 +163,7 @@ impl Page {
         }
     }
 
-    fn header(&self) -> Markup {
+    fn header(&self) -> Html {
         html! {
             div.page-header {
                 @if !self.parents.is_empty() {

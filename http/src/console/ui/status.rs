@@ -1,6 +1,6 @@
 //! Badges, alerts and progress bars.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::format::percent;
 use super::icon::{self, icon};
@@ -33,12 +33,12 @@ impl Tone {
     }
 }
 
-pub fn badge(tone: Tone, text: &str) -> Markup {
+pub fn badge(tone: Tone, text: &str) -> Html {
     html! { span.badge.(tone.class()) { (escape(text)) } }
 }
 
 /// Renders a message box. `title` may contain code in backticks, and `body` may be empty.
-pub fn alert(tone: Tone, title: &str, body: &Markup) -> Markup {
+pub fn alert(tone: Tone, title: &str, body: &Html) -> Html {
     let (symbol, role) = match tone {
         Tone::Neutral | Tone::Info => (icon::INFO, "status"),
         Tone::Good => (icon::GOOD, "status"),
@@ -54,7 +54,7 @@ pub fn alert(tone: Tone, title: &str, body: &Markup) -> Markup {
 }
 
 /// Renders how much of a task is done, from 0 to 1. `label` is for screen readers.
-pub fn progress(label: &str, fraction: f64) -> Markup {
+pub fn progress(label: &str, fraction: f64) -> Html {
     html! {
         span.gauge {
             progress max="1" value=(format!("{fraction:.3}")) aria-label=(label) {}
@@ -64,7 +64,7 @@ pub fn progress(label: &str, fraction: f64) -> Markup {
 }
 
 /// Renders how much of a capacity is used, from 0 to 1. `label` is for screen readers.
-pub fn usage(label: &str, fraction: f64) -> Markup {
+pub fn usage(label: &str, fraction: f64) -> Html {
     html! {
         span.gauge.full[fraction >= HIGH_USAGE] {
             meter max="1" value=(format!("{fraction:.3}")) aria-label=(label) {}

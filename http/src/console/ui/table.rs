@@ -3,7 +3,7 @@
 
 use std::cmp::Ordering;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::format::{count, number};
 use super::layout::empty_state;
@@ -95,8 +95,8 @@ struct TableView {
     sorted: Option<(&'static str, bool)>,
     default_sort: &'static str,
     search_label: Option<&'static str>,
-    filters: Vec<Markup>,
-    empty: Option<Markup>,
+    filters: Vec<Html>,
+    empty: Option<Html>,
 }
 
 impl<R> Table<R> {
@@ -186,7 +186,7 @@ impl<R> Table<R> {
     }
 
     /// Renders the table. `cells` returns a row's cells, one for each column.
-    pub fn render(&self, mut cells: impl FnMut(&R) -> Vec<Markup>) -> Markup {
+    pub fn render(&self, mut cells: impl FnMut(&R) -> Vec<Html>) -> Html {
         let cells = self.view.page_cells(&mut |index| cells(&self.rows[index]));
         self.view.render(self.rows.len(), &cells)
     }
@@ -220,7 +220,7 @@ impl TableView {
         self.order.retain(|index| keep(*index));
     }
 
-    fn page_cells(&self, cells: &mut dyn FnMut(usize) -> Vec<Markup>) -> Vec<Vec<Markup>> {
+    fn page_cells(&self, cells: &mut dyn FnMut(usize) -> Vec<Html>) -> Vec<Vec<Html>> {
         self.page_indexes().iter().copied().map(cells).collect()
     }
 
@@ -268,7 +268,7 @@ impl TableView {
         self.order.chunks(PAGE_SIZE).nth(self.page()).unwrap_or_default()
     }
 
-    fn render(&self, total: usize, rows: &[Vec<Markup>]) -> Markup {
+    fn render(&self, total: usize, rows: &[Vec<Html>]) -> Html {
         let has_toolbar = total > 0 && (self.search_label.is_some() || !self.filters.is_empty());
         html! {
             div.table {
@@ -292,7 +292,7 @@ impl TableView {
         }
     }
 
-    fn toolbar(&self) -> Markup {
+    fn toolbar(&self) -> Html {
         let (search, page) = (self.query.full_name("search"), self.query.full_name("page"));
         let kept = self.query.pairs.iter().filter(|(name, _)| *name != search && *name != page);
         html! {
@@ -313,7 +313,7 @@ impl TableView {
         }
     }
 
-    fn header(&self, column: &Column) -> Markup {
+    fn header(&self, column: &Column) -> Html {
         let sorted = self.sorted.filter(|(name, _)| Some(*name) == column.sort_name);
         let state = sorted.map(|(_, down)| if down { "descending" } else { "ascending" });
         let descends_next = sorted.map_or(column.starts_descending(), |(_, down)| !down);
@@ -329,7 +329,7 @@ impl TableView {
         }
     }
 
-    fn row(&self, cells: &[Markup]) -> Markup {
+    fn row(&self, cells: &[Html]) -> Html {
         html! {
             tr {
                 @for (column, cell) in self.columns.iter().zip(cells) {
@@ -341,7 +341,7 @@ impl TableView {
         }
     }
 
-    fn pager(&self) -> Markup {
+    fn pager(&self) -> Html {
         let (page, last) = (self.page(), self.last_page());
         let link = |label: &str, target: usize| {
             let path = self.query.link(&[("page", &target.to_string())]);

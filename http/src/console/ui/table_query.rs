@@ -2,7 +2,7 @@
 
 use axum::extract::Query;
 use axum::http::request::Parts;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::page::PageFailure;
 use crate::context::error::Failure;
@@ -65,7 +65,7 @@ impl Argument for TableQuery {
 }
 
 /// Renders a switch between values of the query parameter `name`, from values and their labels.
-pub fn segments(query: &TableQuery, name: &str, options: &[(&str, &str)], chosen: &str) -> Markup {
+pub fn segments(query: &TableQuery, name: &str, options: &[(&str, &str)], chosen: &str) -> Html {
     html! {
         div.segments {
             @for (value, label) in options {

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The number of characters that [`long_text`] shows before it is expanded.
 const PREVIEW_CHARS: usize = 300;
@@ -38,17 +38,17 @@ pub fn escape(text: &str) -> Cow<'_, str> {
 }
 
 /// Renders a name or value, isolated from the direction of the surrounding text.
-pub fn user_text(text: &str) -> Markup {
+pub fn user_text(text: &str) -> Html {
     html! { bdi { (escape(text)) } }
 }
 
 /// Renders an address or a version, which wraps only if it is too long for a table's column.
-pub fn unbroken_text(text: &str) -> Markup {
+pub fn unbroken_text(text: &str) -> Html {
     html! { bdi.unbroken { (escape(text)) } }
 }
 
 /// Renders a name as a link.
-pub fn user_link(path: &str, text: &str) -> Markup {
+pub fn user_link(path: &str, text: &str) -> Html {
     html! {
         a href=(path) { @if text.is_empty() { em { "(empty name)" } } @else { (user_text(text)) } }
     }
@@ -56,7 +56,7 @@ pub fn user_link(path: &str, text: &str) -> Markup {
 
 /// Renders text of any length in a table cell: its start, which expands to at most 4,000
 /// characters.
-pub fn long_text(text: &str) -> Markup {
+pub fn long_text(text: &str) -> Html {
     let Some((end, _)) = text.char_indices().nth(PREVIEW_CHARS) else {
         return html! { bdi.text { (escape(text)) } };
     };
@@ -72,7 +72,7 @@ pub fn long_text(text: &str) -> Markup {
 }
 
 /// Renders a message that is shared with the command line. Text between backticks becomes code.
-pub fn prose(message: &str) -> Markup {
+pub fn prose(message: &str) -> Html {
     let message = escape(message);
     let parts: Vec<&str> = message.split('`').collect();
     html! {
@@ -85,7 +85,7 @@ pub fn prose(message: &str) -> Markup {
 }
 
 /// Renders an error message as a sentence. Messages start in lower case and may lack a full stop.
-pub fn sentence(message: &str) -> Markup {
+pub fn sentence(message: &str) -> Html {
     let first_word = message.split(' ').next().unwrap_or_default();
     let mut sentence = message.to_owned();
     // The name of a setting or topic keeps its case.

@@ -112,6 +112,8 @@ fn touch_pages(bytes: &[u8]) {
 /// returns false. Async-signal-safe if `pause` is.
 pub(super) fn wait_for_sends(mut pause: impl FnMut() -> bool) {
     for sends in &SENDS {
-        while sends.0.load(SeqCst) != 0 && pause() {}
+        while sends.0.load(SeqCst) != 0 && pause() {
+            std::hint::spin_loop();
+        }
     }
 }

@@ -531,7 +531,8 @@ impl WriteBuffer {
     }
 
     fn write_closed(&self, chunk: &Chunk) -> Result<(), StorageError> {
-        let turn = Some(self.spilling.lock()).filter(|_| self.pacer.lock().is_spilling());
+        let turn = self.spilling.lock();
+        let turn = self.pacer.lock().is_spilling().then_some(turn);
         let started_at = Instant::now();
         let bytes = self.write_chunk(chunk)?;
         drop(turn);

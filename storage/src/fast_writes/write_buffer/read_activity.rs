@@ -65,7 +65,7 @@ impl ReadActivity {
 
     /// Call it about once a second. `sample` is called only for a busy log.
     pub(crate) fn tick(&self, sample: impl FnOnce() -> LogSample) {
-        let _ = self.ticks_left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+        let _ = self.ticks_left.try_update(Relaxed, Relaxed, |left| left.checked_sub(1));
         if !self.has_positions() {
             return;
         }

@@ -195,7 +195,7 @@ impl Script<'_> {
         .await?;
         self.end = batch.end_offset();
         producer.next_sequence += keys.len() as i32;
-        self.idempotent.extend(Some(batch).filter(|_| producer.transactional_id.is_none()));
+        self.idempotent.extend(producer.transactional_id.is_none().then_some(batch));
         Ok(())
     }
 

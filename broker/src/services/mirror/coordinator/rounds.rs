@@ -79,7 +79,7 @@ struct SourceReading {
 pub async fn run(mirrors: Arc<Mirrors>, state: Arc<LinkState>, name: String) {
     let mut coordinator = Coordinator::default();
     let mut retries = Backoff::new(IDLE_PAUSE, MAX_RETRY_PAUSE);
-    for number in 0.. {
+    for number in 0..u64::MAX {
         let (image, began_at) = (mirrors.metadata.image_owned(), Instant::now());
         let revision = LedgerRevision::of(&image);
         let mut pause = IDLE_PAUSE;

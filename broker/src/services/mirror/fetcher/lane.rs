@@ -318,7 +318,7 @@ impl Lane {
                     step.state.is_isolated =
                         is_exhaustive && gap_end.is_some() && !has_records(found);
                     step.state.rests_until =
-                        Some(Instant::now() + SWEEP_INTERVAL).filter(|_| step.state.is_isolated);
+                        step.state.is_isolated.then(|| Instant::now() + SWEEP_INTERVAL);
                 }
             });
         }

@@ -45,8 +45,7 @@ impl<'a> LedgerEdit<'a> {
         let running = running.filter(|_| entries.iter().all(|(_, entry)| same(entry) == running));
         let attempt = running.unwrap_or(PromotionAttempt { id: self.image.offset().0, fence });
         for (topic, entry) in entries {
-            let held_fence =
-                Some(attempt).filter(|_| fence != FenceMethod::None).or(entry.held_fence);
+            let held_fence = (fence != FenceMethod::None).then_some(attempt).or(entry.held_fence);
             let phase = MirrorPhase::Promoting(attempt);
             self.set_topic(topic, &MirroredTopic { phase, held_fence, ..entry });
         }

@@ -110,7 +110,7 @@ impl AtomicMeter {
     /// Charges an amount and returns the resulting throttle time.
     pub(super) fn charge(&self, now: MonotonicTime, amount: f64, rule: &QuotaRule) -> Duration {
         let mut after = QuotaMeter::default();
-        let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
+        let _ = self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
             after = QuotaMeter(used).charge(now, amount, rule);
             Some(after.0)
         });
@@ -125,7 +125,7 @@ impl AtomicMeter {
         rule: &QuotaRule,
     ) -> Result<(), Duration> {
         let mut wait = Duration::ZERO;
-        let charged = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
+        let charged = self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
             let after = QuotaMeter(used).charge(now, amount, rule);
             wait = after.wait(now, rule);
             wait.is_zero().then_some(after.0)

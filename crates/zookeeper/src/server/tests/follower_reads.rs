@@ -68,7 +68,7 @@ impl Pair {
         let mut frames = BytesMut::new();
         while let Some(output) = self.server.next_output() {
             if output.connection == RELAYED {
-                let sent_at = Some(self.now()).filter(|_| output.completed_bytes > 0);
+                let sent_at = (output.completed_bytes > 0).then(|| self.now());
                 self.reads.note_responses(&output.frames, sent_at);
                 frames.extend_from_slice(&output.frames);
             }

@@ -107,7 +107,7 @@ impl Pair {
             let value = match &item {
                 // After a promotion, the late commits of consumers are meant to be copied.
                 Item::Offset(..) if self.phase != Phase::Switched => {
-                    Some(value + 1).filter(|_| !self.rng.one_in(3))
+                    (!self.rng.one_in(3)).then_some(value + 1)
                 }
                 Item::Acl(acl) if changing_acls().contains(acl) => None,
                 Item::Quota(_) | Item::Setting(..) => Some(self.generous_value()),

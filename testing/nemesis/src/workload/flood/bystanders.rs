@@ -28,7 +28,12 @@ pub(super) struct Bystanders {
 }
 
 impl Bystanders {
-    pub async fn run(&self, cluster: &ClusterAccess, period: Duration, is_over: &AtomicBool) -> RunResult {
+    pub async fn run(
+        &self,
+        cluster: &ClusterAccess,
+        period: Duration,
+        is_over: &AtomicBool,
+    ) -> RunResult {
         let admin = connect(cluster, BYSTANDER).await?;
         tokio::select! {
             outcome = self.produce(admin.client(), period) => outcome,

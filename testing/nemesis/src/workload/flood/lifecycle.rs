@@ -79,7 +79,13 @@ pub fn create(spec: &mut Spec) -> RunResult<Box<dyn Workload>> {
     }
     let period = Duration::from_secs(1) / spec.take("rate", 100_u32)?.max(1);
     let margin = Duration::from_millis(spec.take("margin-ms", 0)?);
-    Ok(Box::new(Flood { plan, period, margin, shared: Arc::default(), threads: ClientThreads::default() }))
+    Ok(Box::new(Flood {
+        plan,
+        period,
+        margin,
+        shared: Arc::default(),
+        threads: ClientThreads::default(),
+    }))
 }
 
 impl Workload for Flood {
@@ -101,7 +107,8 @@ impl Workload for Flood {
         };
         let (shared, cluster) = (Arc::clone(&self.shared), context.cluster.clone());
         let period = self.period;
-        self.threads.spawn(move |is_over| run_alone(shared.bystanders.run(&cluster, period, is_over)));
+        self.threads
+            .spawn(move |is_over| run_alone(shared.bystanders.run(&cluster, period, is_over)));
         let (shared, cluster, plan) =
             (Arc::clone(&self.shared), context.cluster.clone(), self.plan);
         self.threads.spawn(move |is_over| {

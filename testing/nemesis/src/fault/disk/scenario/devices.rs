@@ -83,8 +83,8 @@ pub fn cut_off(disk: &mut VictimDisk, load: &mut DiskLoad) -> RunResult {
         disk.process()?.pause()?;
         File::open(&table)?.sync_all()?;
         let bytes = fs::read(&table)?;
-        let mut slots = bytes[..bytes.len().saturating_sub(1)].chunks_exact(SLOT_BYTES);
-        let has_chunk = slots.any(|slot| slot[4..8] != [0; 4]);
+        let (slots, _) = bytes[..bytes.len().saturating_sub(1)].as_chunks::<SLOT_BYTES>();
+        let has_chunk = slots.iter().any(|slot| slot[4..8] != [0; 4]);
         if has_chunk { disk.volume().shut_down() } else { disk.process()?.resume() }?;
         Ok(has_chunk)
     })?;
