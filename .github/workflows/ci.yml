@@ -20,13 +20,13 @@ jobs:
     timeout-minutes: 75
     # The tests create namespaces and mounts.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged
     env:
       # The image's toolchain, so that a new Rust release cannot fail a build with new lints.
-      RUSTUP_TOOLCHAIN: 1.95.0
+      RUSTUP_TOOLCHAIN: 1.100.1
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
       - uses: ./.github/actions/tools
@@ -41,12 +41,12 @@ jobs:
     # Until it has passed once, it must not hold up a release.
     continue-on-error: true
     env:
-      RUSTUP_TOOLCHAIN: 1.95.0
+      RUSTUP_TOOLCHAIN: 1.100.1
     defaults:
       run:
         shell: bash
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - uses: Swatinem/rust-cache@v2
       - run: cargo build --locked && echo "$PWD/target/debug" >> "$GITHUB_PATH"
@@ -62,7 +62,7 @@ jobs:
   dependencies:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: EmbarkStudios/cargo-deny-action@v2
         with:
           command: check licenses bans sources

@@ -25,13 +25,13 @@ jobs:
       contents: read
     # The packages are installed into clean root file systems, which requires root.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged
     env:
       # The image's toolchain, with which the optimization profile is recorded.
-      RUSTUP_TOOLCHAIN: 1.95.0
+      RUSTUP_TOOLCHAIN: 1.100.1
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Check the tag against the sources
@@ -57,7 +57,7 @@ jobs:
               or die "CHANGELOG.md has no dated section for $ENV{VERSION}\n";
             print $1 =~ s/\n +(?=[^ -])/ /gr =~ s{\]\((?!https?:)}{]($ENV{FILES}/}gr;
           ' CHANGELOG.md > target/release-page/notes.md
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
@@ -66,7 +66,7 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update
           apt-get install -y --no-install-recommends \
-            binutils iproute2 libssl-dev make npm perl pkg-config procps python3-venv
+            binutils iproute2 libssl-dev make perl pkg-config procps
           rustup target add aarch64-unknown-linux-gnu
       - name: Build and try the packages
         run: cargo xtask dist --arch amd64 --arch arm64 --try 2>&1 | tee target/dist.log
@@ -88,7 +88,7 @@ jobs:
             cut -d' ' -f3 "$directory/SHA256SUMS" | xargs -I{} cp "$directory/{}" ../release-page/files
           done
           sort --unique --key=2 SHA256SUMS arm64/SHA256SUMS > ../release-page/files/SHA256SUMS
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: release-page
           path: target/release-page
@@ -102,7 +102,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: release-page
       - name: Create the release
@@ -123,10 +123,10 @@ jobs:
       contents: read
       packages: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: release-page
           path: release-page
