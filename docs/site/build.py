@@ -19,7 +19,7 @@ ROOT = HERE.parent.parent
 INDEX = Path("docs/README.md")
 DECISIONS = Path("docs/decisions")
 MDBOOK = "mdbook=0.5.2"
-MERMAID = "mermaid@11.17.2"
+MERMAID = "mermaid@13.0.0"
 PUBLISHED = ("*.md", "LICENSE", "docs/**/*.md", "docs/images/*", "benches/*.md", "benches/*.svg")
 LINK = re.compile(r"\[([^]]+)\]\(([^)]+)\)")
 
