@@ -21,7 +21,7 @@
 #   WINDOW_SECONDS       how long row A is measured (default: 30)
 #   AGE_SECONDS          how long row C waits before its first read (default: 35)
 # See brokers.sh for more variables.
-# It needs Java, Maven, OpenSSL, Python 3.11, a C compiler and librdkafka-dev.
+# It needs Java 25, Maven 3.10, OpenSSL, Python 3.15, GCC 16 and librdkafka-dev.
 set -euo pipefail
 if [[ $# -gt 1 || ${1:-} == -* ]]; then
     sed -n '2,/^set /s/^# \?//p' "$0"
@@ -77,8 +77,8 @@ compare_nodes() {
     local loads=${LOADS:-$all} names
     IFS=, read -ra names <<<"$loads"
     # If one of these fails, only its workload or its column is lost.
-    cc -O2 -o "$data/librdkafka" "$root/benches/librdkafka.c" -lrdkafka || true
-    cc -O2 -march=native -pthread -o "$data/floor" "$root/benches/floor.c" || true
+    cc -std=gnu23 -O2 -o "$data/librdkafka" "$root/benches/librdkafka.c" -lrdkafka || true
+    cc -std=gnu23 -O2 -march=native -pthread -o "$data/floor" "$root/benches/floor.c" || true
     echo "comparison: measuring the kernel alone" >&2
     "$data/floor" "$data" "${FLOOR_SECONDS:-1.5}" "${names[@]}" >"$out/floor.csv" || status=$?
     write_java_producer
@@ -134,7 +134,7 @@ compare_workloads() {
             { echo "there is no system $system; use milena, kafka or floor" >&2; exit 2; }
     done
     [[ $rows =~ ^[ACDG](,[ACDG])*$ ]] || { echo "the rows are A, C, D and G, not $rows" >&2; exit 2; }
-    [[ " ${systems[*]} " != *" floor "* ]] || cc -O2 -march=native -pthread \
+    [[ " ${systems[*]} " != *" floor "* ]] || cc -std=gnu23 -O2 -march=native -pthread \
         -o "$data/replicated_floor" "$root/benches/workloads/replicated_floor.c" || true
     fetch_jars
     [[ $rows != *A* && " ${systems[*]} " != *" kafka "* ]] ||

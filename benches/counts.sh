@@ -4,7 +4,7 @@
 #   benches/counts.sh [--help | OPTION...] [LOAD...]
 #   MILENA   a release binary (default: target/release/milena)
 #   TMPDIR   where the nodes keep their data, on ext4 or XFS; it is deleted afterwards
-# It needs Valgrind with its headers, a C compiler and lz4.
+# It needs Valgrind with its headers, a compiler for C23 and lz4.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 milena=$(realpath -m "${MILENA:-$root/target/release/milena}")

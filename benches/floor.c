@@ -1,7 +1,7 @@
 // Measures what the kernel alone needs for each workload of compare.sh, on the cheapest path that
 // keeps a broker's promises. It prints lines for `compare --column`.
 //
-//   cc -O2 -march=native -pthread -o floor floor.c
+//   cc -std=gnu23 -O2 -march=native -pthread -o floor floor.c
 //   ./floor DIRECTORY SECONDS [LOAD...]
 //
 // A produce request is received, checksummed and copied into a memory-mapped ring file, which a

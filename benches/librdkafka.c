@@ -1,7 +1,7 @@
 // Produces records with librdkafka as fast as possible, until it is killed. It stands in for
 // rdkafka_performance, which distributions do not package, and takes the same options.
 //
-//   cc -O2 -o producer librdkafka.c -lrdkafka
+//   cc -std=gnu23 -O2 -o producer librdkafka.c -lrdkafka
 //   ./producer -P -b HOST:PORT -t TOPIC -s BYTES [-X KEY=VALUE]...
 
 #include <librdkafka/rdkafka.h>

@@ -1,7 +1,7 @@
 // Measures three ways to make the records of many logs durable every second, without a broker.
 // These are the results of docs/decisions/0023-slow-logs-share-the-sync-journal.md.
 //
-//   cc -O2 -o sync_methods sync_methods.c
+//   cc -std=gnu23 -O2 -o sync_methods sync_methods.c
 //   ./sync_methods DIRECTORY [LOGS]    # with LOGS, only the rows with that many logs
 //
 // A case appends the records of 30 seconds to random logs without a pause, and a reader copies each

@@ -1,7 +1,7 @@
 // Measures the CPU time of four ways to append batches to files, without a broker. These are the
 // results of docs/decisions/0014-write-buffer-and-sync-journal.md.
 //
-//   cc -O2 -o write_methods write_methods.c
+//   cc -std=gnu23 -O2 -o write_methods write_methods.c
 //   ./write_methods DIRECTORY
 //
 // Each case writes 512 MiB to preallocated logs in turn, and syncs them after every 128 MiB. The

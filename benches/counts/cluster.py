@@ -45,7 +45,8 @@ class Cluster:
         self.nodes: list[Node] = []
         self.connections: list[Connection] = []
         preload, source = self.directory / "preload.so", Path(__file__).with_name("preload.c")
-        subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", preload, source], check=True)
+        compiler = ["cc", "-std=gnu23", "-O2", "-shared", "-fPIC"]
+        subprocess.run([*compiler, "-o", preload, source], check=True)
         for index in range(size):
             self.start_node(index, preload)
 

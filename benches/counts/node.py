@@ -55,7 +55,7 @@ class Node:
         tasks = f"/proc/{self.pid}/task"
         try:
             return all(is_thread_asleep(f"{tasks}/{thread}/stat") for thread in os.listdir(tasks))
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return False
 
     def last_output(self) -> str:

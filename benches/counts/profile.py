@@ -20,7 +20,7 @@ class Cost:
     system_calls: float = 0
     calls: float = 0
 
-    def add(self, other: "Cost") -> None:
+    def add(self, other: Cost) -> None:
         self.instructions += other.instructions
         self.atomics += other.atomics
         self.system_calls += other.system_calls

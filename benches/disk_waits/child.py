@@ -4,13 +4,11 @@ import gc
 import multiprocessing
 import os
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
-T = TypeVar("T")
 StopCheck = Callable[[], bool]
 
 
-class Child(Generic[T]):
+class Child[T]:
     def __init__(self, work: Callable[[StopCheck], T]) -> None:
         """Starts `work`, which must return once its argument returns true."""
         context, parent = multiprocessing.get_context("fork"), os.getpid()

@@ -57,7 +57,7 @@ class Sample:
 class Link(asyncio.BufferedProtocol):
     """One connection of a sender. It ends at the first error."""
 
-    def __init__(self, sender: "Sender") -> None:
+    def __init__(self, sender: Sender) -> None:
         self.sender, self.received = sender, b""
         self.buffer = memoryview(bytearray(1 << 16))
         self.ended = asyncio.Event()
@@ -146,7 +146,7 @@ class Sender:
                 with contextlib.closing(writer):
                     writer.write(messages.frame(messages.metadata_request(self.stream.topic)))
                     response = await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
-        except (OSError, EOFError):
+        except OSError, EOFError:
             self.metadata_node = self.metadata_node % len(self.ports) + 1
             return None
         partition = messages.decode_metadata(Response(response[4:]))[1].get(self.stream.partition)

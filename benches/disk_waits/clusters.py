@@ -58,7 +58,7 @@ class RequestTime:
     total_ms: float = 0
     max_ms: tuple[float, float] = (0, 0)
 
-    def add(self, other: "RequestTime") -> None:
+    def add(self, other: RequestTime) -> None:
         self.count += other.count
         self.total_ms += other.total_ms
         self.max_ms = max(self.max_ms, other.max_ms)

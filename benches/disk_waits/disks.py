@@ -49,7 +49,7 @@ class Throttle:
         advice = f"write +io to {CGROUPS}/cgroup.subtree_control"
         check(self.is_v1 or (self.path / "io.max").exists(), f"no I/O controller; {advice}")
 
-    def limit(self, disk: "Disk") -> None:
+    def limit(self, disk: Disk) -> None:
         device, rate = disk.path.stat().st_dev, self.bytes_per_second
         number = f"{os.major(device)}:{os.minor(device)}"
         if self.is_v1:

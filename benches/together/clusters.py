@@ -289,6 +289,6 @@ def running(options: Options, topology: Topology, name: str) -> Iterator[Cluster
         try:
             cluster.start()
             yield cluster
-        except (Exception, SystemExit):
+        except Exception, SystemExit:
             cluster.keep_logs()
             raise

@@ -68,7 +68,7 @@ def acls(prefix: str, count: int) -> list[wire.Acl]:
     return others + [(kind, prefix, wire.PREFIXED, USER) for kind in kinds]
 
 
-def scram_messages() -> Generator[bytes, bytes, None]:
+def scram_messages() -> Generator[bytes, bytes]:
     """Yields the client's two messages of RFC 5802, and receives the server's first between."""
     first = f"n={USER},r={secrets.token_hex(12)}".encode()
     challenge = yield b"n,," + first

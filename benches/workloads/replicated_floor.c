@@ -1,6 +1,6 @@
 // Measures the CPU time that three nodes need per record of row A if they parse nothing.
 //
-//   cc -O2 -march=native -o replicated_floor replicated_floor.c
+//   cc -std=gnu23 -O2 -march=native -o replicated_floor replicated_floor.c
 //   ./replicated_floor DIRECTORY SECONDS RECORDS_PER_SECOND REQUESTS_PER_SECOND
 //
 // Each node is a process with one thread and 1,000 mapped files, and leads a third of them. It

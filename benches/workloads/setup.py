@@ -22,7 +22,7 @@ class Cluster:
     pids: list[int]
 
     @staticmethod
-    def parse(text: str) -> "Cluster":
+    def parse(text: str) -> Cluster:
         name, address, *pids = text.split(",")
         return Cluster(name, address, [int(pid) for pid in pids])
 

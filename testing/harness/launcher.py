@@ -13,7 +13,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 # Below the ephemeral range, so that a port is still free when its server restarts.
 UNTRIED_PORTS = iter(range(20000 + os.getpid() * 1009 % 9000, 32000))
@@ -23,7 +23,6 @@ KAFKA_JVM = [
     *("-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent"),
 ]
 
-T = TypeVar("T")
 Settings = Mapping[str, object]
 
 
@@ -240,7 +239,9 @@ def check(name: str, expected: object, actual: object) -> None:
     print(f"ok: {name}", flush=True)
 
 
-def until(what: str, attempt: Callable[[], T | None], seconds: float = 90, pause: float = 0.1) -> T:
+def until[T](
+    what: str, attempt: Callable[[], T | None], seconds: float = 90, pause: float = 0.1
+) -> T:
     """Polls for a true value. A failed connection counts as a false one."""
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:

@@ -71,14 +71,14 @@ class Probe:
         try:
             connection.request("GET", request["path"])
             return 200 <= connection.getresponse().status < 400
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return False
         finally:
             connection.close()
 
 
 class Pod:
-    def __init__(self, kubelet: "Kubelet", pod: Json) -> None:
+    def __init__(self, kubelet: Kubelet, pod: Json) -> None:
         self.kubelet, self.api, self.pod = kubelet, kubelet.api, pod
         self.name, self.uid = pod["metadata"]["name"], pod["metadata"]["uid"]
         self.path = f"{CORE}/pods/{self.name}"

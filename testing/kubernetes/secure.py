@@ -59,7 +59,9 @@ def issue_certificate(directory: Path, serial: int) -> dict[str, str]:
     ca, ca_key = directory / "ca.crt", directory / "ca.key"
     key, certificate = directory / "tls.key", directory / "tls.crt"
     if not ca.exists():
-        run("openssl", "req", "-x509", *NEW_KEY, "-subj", "/CN=CA", "-keyout", ca_key, "-out", ca)
+        # Python rejects a CA that does not state its key usage.
+        authority = ["-subj", "/CN=CA", "-addext", "keyUsage=critical,keyCertSign"]
+        run("openssl", "req", "-x509", *NEW_KEY, *authority, "-keyout", ca_key, "-out", ca)
     names = f"DNS:{NAME}.{DOMAIN},DNS:*.{NAME}-nodes.{DOMAIN},DNS:*.example.test"
     request = ["-subj", f"/CN={NAME}", "-set_serial", str(serial)]
     request += ["-addext", f"subjectAltName={names}", "-addext", "basicConstraints=CA:FALSE"]

@@ -185,7 +185,7 @@ class Session:
         # When the last request that got a response was sent.
         self.renewed_at = 0.0
 
-    def connect(self, port: int, socket_timeout: float = 30) -> "Session":
+    def connect(self, port: int, socket_timeout: float = 30) -> Session:
         self.begin_handshake(port, socket_timeout)
         return self.finish_handshake()
 
@@ -199,7 +199,7 @@ class Session:
         hello = (0, Long(self.zxid), timeout_ms, Long(self.id), self.password, False)
         self.socket.sendall(encode(encode(hello)))
 
-    def finish_handshake(self) -> "Session":
+    def finish_handshake(self) -> Session:
         _, timeout_ms, session_id, _, password = self.frame().unpack("iiqi16s")
         if timeout_ms <= 0:
             raise ExpiredError

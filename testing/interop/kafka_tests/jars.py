@@ -82,7 +82,7 @@ def fetch(version: str) -> list[Path]:
     if not installed.exists():
         directory.mkdir(parents=True, exist_ok=True)
         (directory / "pom.xml").write_text(build_pom(version))
-        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
+        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
         command = ["mvn", "--quiet", "--batch-mode", goal, "-DoutputDirectory=."]
         subprocess.run(command, cwd=directory, check=True)
         installed.touch()

@@ -88,7 +88,7 @@ class Connection:
         results = (response.take("ihqq") for _ in range(response.partition_count()))
         return {partition: offset for partition, error, _, offset in results if not error}
 
-    def fetch(self, topic: str, partition: int, offset: int) -> list["Batch"]:
+    def fetch(self, topic: str, partition: int, offset: int) -> list[Batch]:
         head = struct.pack(">iiiibii", -1, 5000, 0, 1 << 23, 0, 0, -1)
         position = one_topic(topic, [partition], struct.pack(">iqqi", -1, offset, -1, 1 << 23))
         response = self.call(FETCH, 10, head + position + struct.pack(">i", 0))

@@ -82,7 +82,7 @@ def install_java(release: Release) -> list[str]:
 
 def fetch_jar(artifact: str) -> str:
     directory = CACHE / artifact.replace(":", "-")
-    goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy"
+    goal = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy"
     options = [f"-Dartifact={artifact}", f"-DoutputDirectory={directory}"]
     run_once(directory, ["mvn", "--quiet", "--batch-mode", goal, *options])
     return f"{directory}/*"

@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from functools import partial
-from typing import TypeVar
 
 from confluent_kafka import (
     OFFSET_BEGINNING,
@@ -40,15 +39,12 @@ import check
 
 SERVER = sys.argv[1]
 
-Key = TypeVar("Key")
-Result = TypeVar("Result")
-
 
 def is_code(code: int) -> Callable[[Exception], bool]:
     return lambda raised: isinstance(raised, KafkaException) and raised.args[0].code() == code
 
 
-def done(futures: Mapping[Key, Future[Result]]) -> Result:
+def done[Key, Result](futures: Mapping[Key, Future[Result]]) -> Result:
     """The result of the only future of an answer."""
     (future,) = futures.values()
     return future.result(20)

@@ -64,7 +64,7 @@ def matches(expected: object, actual: object) -> bool:
             is_complete = wanted.keys() == found.keys()
             return is_complete and all(matches(wanted[key], found[key]) for key in wanted)
         case list() as items, list() as others:
-            return len(items) == len(others) and all(map(matches, items, others))
+            return len(items) == len(others) and all(map(matches, items, others, strict=True))
         case float() as number, _:
             return is_same_float(number, actual)
         case int(), float():

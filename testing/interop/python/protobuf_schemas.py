@@ -25,7 +25,7 @@ class Declaration:
     name: str
     is_enum: bool
     syntax: str
-    nested: list["Declaration"] = field(default_factory=list)
+    nested: list[Declaration] = field(default_factory=list)
 
 
 class FileGenerator:

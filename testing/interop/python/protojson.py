@@ -59,7 +59,7 @@ class Parsers:
             return "unknown fields"
         try:
             fields = json_format.MessageToDict(message, descriptor_pool=self.pool)
-        except (ValueError, TypeError, json_format.SerializeToJsonError):
+        except ValueError, TypeError, json_format.SerializeToJsonError:
             return str(message)
         return json.dumps(fields, sort_keys=True)
 

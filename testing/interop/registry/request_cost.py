@@ -38,7 +38,7 @@ class Load:
     def cpu_seconds(self) -> float:
         return sum(process.cpu_seconds() for process in self.cluster.processes)
 
-    def microseconds_each(self, request: Callable[["Load", Api, int], None], count: int) -> float:
+    def microseconds_each(self, request: Callable[[Load, Api, int], None], count: int) -> float:
         numbers = range(self.sent, self.sent + count)
         self.sent += count
 

@@ -108,8 +108,9 @@ def report(arguments: argparse.Namespace) -> None:
         with running(arguments.binary, 1, "milena") as cluster:
             samples = measure(cluster, size, codec, batch_bytes, 3 * arguments.rounds)
         cells = [summary(runs, 1) for runs in samples.values()]
-        added = [
-            f"{statistics.median(map(operator.truediv, samples[mode], samples['none'])) - 1:+.0%}"
+        ratios = [
+            map(operator.truediv, samples[mode], samples["none"], strict=True)
             for mode in ("id", "full")
         ]
+        added = [f"{statistics.median(each) - 1:+.0%}" for each in ratios]
         print_row(str(size), codec, str(batch_bytes >> 10), *cells, *added)
