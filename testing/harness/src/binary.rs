@@ -7,9 +7,9 @@ use std::sync::LazyLock;
 pub fn milena() -> &'static str {
     static PATH: LazyLock<String> = LazyLock::new(|| {
         std::env::var("MILENA_BIN").unwrap_or_else(|_| {
-            // A test runs from `target/PROFILE/deps`.
+            // A test runs from `target/PROFILE/build/PACKAGE/HASH/out`.
             let test = std::env::current_exe().unwrap();
-            test.ancestors().nth(2).unwrap().join("milena").to_str().unwrap().to_owned()
+            test.ancestors().nth(5).unwrap().join("milena").to_str().unwrap().to_owned()
         })
     });
     &PATH
