@@ -16,6 +16,8 @@ CACHE = Path(
 PYTHON_VERSION = "3.10"
 LOGGING_JARS = ["org.slf4j:slf4j-api:1.7.36", "org.slf4j:slf4j-simple:1.7.36"]
 JVM_OPTIONS = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx128m"]
+# Otherwise the JVM warns of the Protobuf in the clients, and any warning fails a release.
+JVM_OPTIONS += ["--sun-misc-unsafe-memory-access=allow"]
 
 
 @dataclass(frozen=True)
