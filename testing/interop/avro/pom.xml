@@ -10,9 +10,10 @@
   <packaging>pom</packaging>
   <dependencies>
     <dependency>
+      <!-- 1.12.2 rejects forms of "type" that this version and Milena accept. -->
       <groupId>org.apache.avro</groupId>
       <artifactId>avro</artifactId>
-      <version>1.12.2</version>
+      <version>1.12.1</version>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>
