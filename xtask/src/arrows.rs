@@ -22,7 +22,7 @@ pub fn violations(root: &Path) -> io::Result<Vec<String>> {
             folders.push((layer, folder));
         } else {
             for entry in fs::read_dir(folder)? {
-                folders.push((layer, entry?.path()));
+                folders.extend(Some(entry?.path()).filter(|it| it.is_dir()).map(|it| (layer, it)));
             }
         }
     }

@@ -108,8 +108,10 @@ mod tests {
     #[test]
     fn a_context_with_a_large_window_is_not_kept() {
         static POOL: ContextPool = ContextPool::new();
-        let frame = zstd::encode_all(&b"record"[..], 19).unwrap();
-        assert_eq!(read(&POOL, &frame).unwrap(), b"record");
+        let (plain, mut stream) = (vec![7; 9 << 20], zstd::Encoder::new(Vec::new(), 1).unwrap());
+        stream.window_log(23).unwrap();
+        io::Write::write_all(&mut stream, &plain).unwrap();
+        assert!(read(&POOL, &stream.finish().unwrap()) == Some(plain));
         assert_eq!(POOL.0.lock().unwrap().len(), 0);
     }
 }

@@ -51,7 +51,7 @@ scheduled.rebalance.max.delay.ms=500
 
 /// Suite `connect`: a standalone worker.
 pub fn standalone(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
-    let tools = java::programs(target.place, "connect")?;
+    let tools = java::programs(target.place, "java")?;
     let server = target.start("connect")?;
     let scratch = target.place.scratch("connect-files")?;
     let mut files = ConnectorFiles::at(scratch.path());
@@ -75,7 +75,7 @@ pub fn standalone(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskRes
 
 /// Suite `connect-group`: distributed workers.
 pub fn distributed(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
-    let tools = java::programs(target.place, "connect")?;
+    let tools = java::programs(target.place, "java")?;
     let server = target.start("connect")?;
     let scratch = target.place.scratch("connect-files")?;
     let mut files = ConnectorFiles::at(scratch.path());

@@ -376,7 +376,11 @@ fn build_tests(place: &TestEnvironment) -> TaskResult<PathBuf> {
     step("make").args(["-j2", "libs"]).current_dir(&copy).run_for_stdout()?;
     let three_copies = copy.join("three_copies.o");
     let own = place.sources("librdkafka").join("three_copies.c");
-    step("cc").args(["-O2", "-c", "-o"]).arg(&three_copies).arg(own).run_for_stdout()?;
+    step("cc")
+        .args(["-std=gnu23", "-O2", "-c", "-o"])
+        .arg(&three_copies)
+        .arg(own)
+        .run_for_stdout()?;
     let wraps: Vec<String> = WRAPPED.iter().map(|name| format!("-Wl,--wrap={name}")).collect();
     step("make")
         .args(["-j2", "build"])

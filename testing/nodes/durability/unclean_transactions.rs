@@ -16,6 +16,8 @@ async fn an_unclean_election_fences_the_transactional_producers() {
         "transaction.state.log.num.partitions=1",
         "transaction.state.log.replication.factor=2",
         "transaction.state.log.min.isr=1",
+        // It could keep the paused node from leading for long.
+        "milena.fault.detection.enable=false",
     ];
     let mut cluster = Cluster::split(1, 3, FindBy::Voters, &settings);
     cluster.until_live(&[2, 3, 4]);

@@ -86,7 +86,7 @@ pub(super) const LOGINS: [Login; 18] = [
             "SaslAuthenticationFailed",
             // This client mistakes the rejection for success.
             "Closed connection",
-            "unexpected data in oauth response",
+            "invalid_token",
             "invalid_token",
         ]),
         ..BY_PASSWORD

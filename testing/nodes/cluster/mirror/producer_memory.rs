@@ -12,7 +12,7 @@ const PRODUCERS: i64 = 500;
 #[test]
 fn a_mirror_waits_for_memory_for_its_producers_and_resumes_by_itself() {
     let key = "milena.client.state.max.bytes";
-    let (source, destination) = (start(1, &[]), start(1, &[&format!("{key}=153600")]));
+    let (source, destination) = (start(1, &[]), start(1, &[&format!("{key}=76800")]));
     source.create("t", 1, 1, &[]);
     let mut connection = source.connect();
     for id in 0..PRODUCERS {
