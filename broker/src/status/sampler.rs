@@ -8,6 +8,8 @@ use milena_protocol::api::ApiKey;
 use milena_reports::health::PartitionHealth;
 use milena_reports::history::Metric;
 use milena_runtime::jobs::{Job, JobSpec, Step, Wake};
+use milena_runtime::limits::memory_plan::node_bytes;
+use milena_runtime::system::platform::memory::anonymous_bytes;
 use milena_runtime::telemetry::history::{GROUP_INTERVAL, INTERVAL};
 use milena_runtime::telemetry::logging::problems_logged;
 use milena_runtime::telemetry::metrics::DURATION_BOUNDS_US;
@@ -66,6 +68,7 @@ impl Job for NodeSampler {
             // Finds a jump even if nothing is due to expire.
             broker.metadata.clock().check();
             self.memory.sample(broker.limits.requests());
+            self.memory.sample_heap(anonymous_bytes().unwrap_or(0), node_bytes());
             self.states.sample(&broker.state_budgets);
             self.blocked.sample(broker);
             broker.coordinators.setbacks.report();

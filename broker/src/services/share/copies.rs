@@ -24,8 +24,7 @@ const SMALL_STEP_BYTES: usize = 64 << 10;
 const STEPS: usize = 4;
 /// The memory of a copy, apart from its contents.
 const RECORD_BYTES: usize = 256;
-/// The most headers of a copy. A header of two bytes takes [`HEADER_BYTES`] in memory.
-const MAX_HEADERS: usize = 100_000;
+/// The memory of a header, even of one that takes two bytes in its record.
 const HEADER_BYTES: usize = size_of::<(String, Option<Bytes>)>();
 
 /// What is copied, and from where.
@@ -98,7 +97,8 @@ impl CopyBudget {
         let mut room = SMALL_STEP_BYTES.max(if memory.is_some() { step_bytes } else { 0 });
         loop {
             let mut step = run_in_place_if(is_costly, || self.fill(&request, room));
-            let is_enough = !step.records.is_empty() && room >= step_bytes;
+            // Small steps through a costly batch would decompress it again and again.
+            let is_enough = !step.records.is_empty() && (room >= step_bytes || !is_costly);
             let Some(next_bytes) = step.next_bytes.filter(|_| !is_enough) else {
                 let unused = |it: &SemaphorePermit<'_>| it.num_permits().saturating_sub(step.bytes);
                 drop(memory.as_mut().and_then(|it| it.split(unused(it))));
@@ -219,8 +219,8 @@ fn size_of_copy(
     let size = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
     let (mut bytes, mut count) = (size(record.key) + size(record.value), 0);
     for header in record.headers().take_while(|_| request.header_name.is_some()) {
-        if count == MAX_HEADERS {
-            return Err("it has too many headers".to_owned());
+        if count * HEADER_BYTES > max_bytes {
+            return Err("it has more headers than this node has memory for".to_owned());
         }
         let (name, value) = header.map_err(|_| "its headers are unreadable")?;
         (bytes, count) = (bytes + name.len() + size(value), count + 1);
@@ -293,5 +293,6 @@ mod tests {
         assert_eq!(sizes(&whole_budget), [(3, Some(largest))]);
         assert!(read(&budget, &view, &[(0, 1)]).is_none());
         assert_eq!(sizes(&read(&budget, &view, &[(4, 5)]).unwrap()), [(4, Some(5))]);
+        assert!(!read(&budget, &batch(&[100; 1000]), &[(0, 1000)]).unwrap().records.is_empty());
     }
 }

@@ -52,6 +52,8 @@ struct OffsetCommitBatch<'a> {
     topics: Vec<(Text, Uuid, Vec<PartitionCommit>)>,
     expires_at: Timestamp,
     transaction: Option<ProducerIdentity>,
+    /// Whether its consumer would go on after a rejection, and leave a partition without an offset.
+    is_of_member: bool,
     caller: &'a GroupRequestContext,
     gate: &'a dyn GrowthGate,
 }
@@ -61,6 +63,7 @@ struct OffsetCommitBatch<'a> {
 struct CommitGrowth {
     /// The growth and the bytes of each record that adds some, by its index.
     records: Vec<(usize, Growth, usize)>,
+    has_large_metadata: bool,
 }
 
 impl CommitGrowth {
@@ -80,6 +83,7 @@ impl CommitGrowth {
         } else {
             added.unwrap_or(whole)
         };
+        self.has_large_metadata |= !is_known && metadata.len() > METADATA_VARIATION_BYTES;
         if bytes > 0 {
             self.records.push((index, if is_known { Growth::Ongoing } else { Growth::New }, bytes));
         }
@@ -98,8 +102,10 @@ impl CommitGrowth {
         for (growth, base) in [(Growth::New, new_group_bytes), (Growth::Ongoing, 0)] {
             let alike = self.records.iter().filter(|it| it.1 == growth);
             let bytes: usize = alike.clone().map(|it| it.2).sum();
-            if bytes > 0 && commits.gate.admit(ClientState::Offsets, growth, base + bytes).is_err()
-            {
+            let admits = |it| commits.gate.admit(ClientState::Offsets, it, base + bytes).is_ok();
+            // The budget comes first, because only it counts the growth for the client.
+            let may_use_reserve = commits.is_of_member && !self.has_large_metadata;
+            if bytes > 0 && !admits(growth) && !(may_use_reserve && admits(Growth::Ongoing)) {
                 rejected.extend(alike.map(|it| it.0));
             }
         }
@@ -160,6 +166,7 @@ impl GroupCoordinator {
             topics: topics.collect(),
             expires_at,
             transaction: None,
+            is_of_member: request.generation_id_or_member_epoch >= 0,
             caller,
             gate,
         };
@@ -199,6 +206,7 @@ impl GroupCoordinator {
                 id: request.producer_id,
                 epoch: request.producer_epoch,
             }),
+            is_of_member: false,
             caller,
             gate,
         };

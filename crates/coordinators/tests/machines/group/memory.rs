@@ -44,6 +44,18 @@ fn only_the_partitions_of_a_commit_that_add_state_are_rejected() {
     assert_eq!(world.held_bytes(Offsets), 0);
 }
 
+/// Without an offset, the partition's next owner would start at the end.
+#[test]
+fn the_first_offset_of_a_member_comes_from_the_reserve() {
+    let mut world = CoordinatorFixture::new();
+    let (members, generation) = world.stable(1);
+    world.gate = Gate::Full(Offsets);
+    let mut request = commit_of(1, &members[0].id, generation);
+    assert_eq!(commit(&mut world, request.clone(), 9), NONE);
+    request.topics[0].partitions[0].committed_metadata = Some("m".repeat(4000).into());
+    assert_eq!(commit(&mut world, request, 9), ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
+}
+
 #[test]
 fn a_transaction_replaces_an_offset_from_the_reserve() {
     let mut world = CoordinatorFixture::new();
