@@ -8,6 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::{Args, Subcommand};
 use milena_client::admin::{Admin, DelegationToken};
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 use milena_reports::format::duration::format_duration;
 use milena_reports::format::timestamp;
@@ -105,6 +106,9 @@ struct Shared {
     connect: Connect,
 }
 
+const TOO_MANY: &str = "the user has 10,000 tokens, or the nodes have no memory for more; end \
+                        unused ones with `milena token expire`, and see `milena cluster health`";
+
 /// Runs a delegation token command.
 pub fn run(command: TokenCommand, out: &mut impl Write) -> CliResult {
     block_on(async {
@@ -134,7 +138,13 @@ async fn create(arguments: &Create, out: &mut impl Write) -> CliResult {
     let admin = arguments.shared.admin().await?;
     let renewers: Vec<&str> = arguments.renewers.iter().map(String::as_str).collect();
     let created = admin.create_token(arguments.owner.as_deref(), &renewers, arguments.max_lifetime);
-    let token = await_controller(&admin, created).await?;
+    let explained = async {
+        created.await.map_err(|error| match error.code() {
+            Some(ErrorCode::POLICY_VIOLATION) => CliError::Cannot(TOO_MANY.to_owned()),
+            _ => error.into(),
+        })
+    };
+    let token = await_controller(&admin, explained).await?;
     let secret = BASE64.encode(&token.secret.0);
     if arguments.shared.json {
         let mut told = token_json(&token);

@@ -38,8 +38,7 @@ fn only_a_user_that_may_alter_the_cluster_expires_the_tokens_of_others() {
 }
 
 #[test]
-fn a_broker_expires_the_tokens_that_a_dedicated_controller_leaves() {
-    // The removal of a user takes at most 1,000 tokens with it.
+fn many_tokens_end_with_their_user_under_a_dedicated_controller() {
     const TOKEN_COUNT: usize = 1_001;
     const CONNECTIONS: usize = 8;
     const KEY: &str = "delegation.token.secret.key=Xq3vT8nLw1ZbK6dYp0RsJ4mHc9GfE2uA7oNi5BtV";

@@ -23,7 +23,11 @@ use crate::metadata::image::MetadataImage;
 
 /// 3.6-IV2 added the records of tokens.
 const MINIMUM_METADATA_VERSION: i16 = 14;
-/// Upper bound on the tokens that are removed at once; the rest follows in the next run.
+/// The most tokens that a principal may own or have requested.
+const MAX_TOKENS_OF_PRINCIPAL: usize = 10_000;
+/// The most tokens that a change of passwords removes. They fill half of a metadata batch.
+const MAX_REVOCATIONS: usize = 10 * MAX_TOKENS_OF_PRINCIPAL;
+/// Upper bound on the expired tokens that are removed at once; the rest follows in the next run.
 const MAX_REMOVALS: usize = 1000;
 /// Delay of the next run if one run was not enough.
 const SOON: Duration = Duration::from_secs(1);
@@ -108,6 +112,13 @@ impl Controller {
                 Upgrade it first.";
             return reject(ErrorCode::UNSUPPORTED_VERSION, message);
         }
+        let has_too_many = |principal: &Text| {
+            let own = |it: &&DelegationTokenRecord| [&it.owner, &it.requester].contains(&principal);
+            self.image.tokens().filter(own).count() >= MAX_TOKENS_OF_PRINCIPAL
+        };
+        if has_too_many(&token.owner) || has_too_many(&token.requester) {
+            return reject(ErrorCode::POLICY_VIOLATION, "");
+        }
         let longest = self.resolver().broker(broker_keys::DELEGATION_TOKEN_MAX_LIFETIME_MS);
         let max_lifetime = token.max_lifetime.map_or(longest, |requested| requested.min(longest));
         let max_timestamp = after(now, max_lifetime);
@@ -188,7 +199,7 @@ impl Controller {
     pub(super) fn remove_tokens_of(&self, users: &BTreeSet<Text>) -> Vec<MetadataRecord> {
         let is_revoked =
             |token: &&DelegationTokenRecord| users_of(token).any(|it| users.contains(it));
-        self.image.tokens().filter(is_revoked).take(MAX_REMOVALS).map(removal).collect()
+        self.image.tokens().filter(is_revoked).take(MAX_REVOCATIONS).map(removal).collect()
     }
 
     /// Removes expired tokens and returns their number.
@@ -360,6 +371,24 @@ mod tests {
             assert_eq!(orphans.len(), usize::from(is_revoked), "{change:?}");
             assert_eq!(removals.len(), usize::from(is_revoked), "{change:?}");
         }
+    }
+
+    /// Tokens that waited for a later change would outlive the user if the nodes restart.
+    #[test]
+    fn a_user_has_no_more_tokens_than_its_removal_takes_with_it() {
+        let mut cluster = Cluster::with_token(None);
+        let first = cluster.0.image().token("id").unwrap().clone();
+        let with_id =
+            |id: usize| DelegationTokenRecord { token_id: id.to_string().into(), ..first.clone() };
+        cluster.0.replay_next(&Vec::from_iter((1..10_000).map(|id| with_id(id).into())));
+        assert_eq!(cluster.0.remove_tokens_of(&["alice".into()].into()).len(), 10_000);
+        let create = |owner: &str| {
+            let (id, owner, requester) = ("new".into(), Text::from(owner), owner.into());
+            let (renewers, max_lifetime, origin) = Default::default();
+            let token = NewToken { id, owner, requester, renewers, max_lifetime, origin };
+            cluster.0.create_token(Timestamp(0), token).response.map(drop).map_err(|it| it.code)
+        };
+        assert_eq!([create(ALICE), create("User:bob")], [Err(ErrorCode::POLICY_VIOLATION), Ok(())]);
     }
 
     #[test]
