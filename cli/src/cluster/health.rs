@@ -54,29 +54,43 @@ pub fn run(arguments: &Health, out: &mut impl Write) -> CliResult {
 }
 
 async fn check(connect: &Connect) -> CliResult<ClusterHealth> {
-    check_same_cluster(connect).await?;
+    let silent = check_same_cluster(connect).await?;
     let admin = connect.admin().await?;
-    check_cluster(&admin).await.map_err(|error| match error.code() {
+    let health = check_cluster(&admin).await.map_err(|error| match error.code() {
         Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => CliError::Cannot(DENIED.to_owned()),
         _ => error.into(),
-    })
+    })?;
+    // One silent address may be another spelling of the broker's own.
+    if health.diagnosis.healthy && health.brokers == 1 && silent.len() > 1 {
+        return Err(CliError::Cannot(printable(format!(
+            "the cluster has one broker, but {} do not respond. If they belong to it, that broker \
+             has started on an empty directory: stop it, and start the others first",
+            silent.join(" and ")
+        ))));
+    }
+    Ok(health)
 }
 
 /// Fails if the bootstrap brokers belong to different clusters, of which a check sees only one.
-async fn check_same_cluster(connect: &Connect) -> CliResult {
+/// Returns the addresses that do not respond.
+async fn check_same_cluster(connect: &Connect) -> CliResult<Vec<String>> {
     let settings = connect.settings()?;
-    let Some(given) = settings.bootstrap().filter(|it| it.contains(',')) else { return Ok(()) };
+    let Some(given) = settings.bootstrap().filter(|it| it.contains(',')) else {
+        return Ok(Vec::new());
+    };
     let given = bootstrap(given).map_err(CliError::Usage)?;
     let transport = Transport { security: settings.security()?, ..Transport::default() };
     let ids = given.split(',').map(|at| timeout(CLUSTER_ID_TIMEOUT, cluster_id(at, &transport)));
     let mut clusters: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    let mut silent = Vec::new();
     for (address, id) in given.split(',').zip(join_all(ids).await) {
-        if let Ok(Some(id)) = id {
-            clusters.entry(id).or_default().push(address);
+        match id {
+            Ok(Some(id)) => clusters.entry(id).or_default().push(address),
+            _ => silent.push(address.to_owned()),
         }
     }
     if clusters.len() < 2 {
-        return Ok(());
+        return Ok(silent);
     }
     let found: Vec<String> =
         clusters.iter().map(|(id, at)| format!("{} in cluster {id}", at.join(", "))).collect();

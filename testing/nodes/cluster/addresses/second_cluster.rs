@@ -54,7 +54,9 @@ fn health_fails_for_addresses_of_different_clusters() {
     let health = |more: &str| milena_line(&format!("cluster health -b {first},{more}"));
     let refusal = failed(health(&second).output().unwrap());
     assert_contains(&refusal, &["different clusters", &first, &second]);
-    assert_contains(&stdout_of(&mut health(&Node::new().address())), &["healthy"]);
+    let silent = [Node::new().address(), Node::new().address()];
+    assert_contains(&stdout_of(&mut health(&silent[0])), &["healthy"]);
+    assert_contains(&failed(health(&silent.join(",")).output().unwrap()), &["empty directory"]);
 }
 
 #[test]
