@@ -96,6 +96,7 @@ mod tests {
         };
         assert_eq!(admitted(limit - 1), [true; 4]);
         assert_eq!(admitted(limit), [false, true, true, true]);
+        assert_eq!(admitted(limit + 1), [true; 4], "the budget's reserve for small origins");
         assert_eq!(admitted(limit + limit / 2 - 1), [false, false, true, true]);
         assert_eq!(admitted(limit + limit / 2), [false, false, false, true]);
         meter.set(3 * limit);

@@ -59,12 +59,14 @@ fn admit(
     let Some(growth) = controller.tightest_growth(records, budget.level().limit_bytes) else {
         return Ok(());
     };
-    let (origin, node) = (Origin::of(context), growth.node);
+    // An operator who has created topics must still be able to stop another client.
+    let has_partitions = records.iter().any(|it| matches!(it, MetadataRecord::Partition(_)));
+    let what = if has_partitions { "topics" } else { "settings, ACLs, users or tokens" };
+    let (origin, node) = (format!("{} ({what})", Origin::of(context)), growth.node);
     budget.admit_at(growth.level, &origin, growth.bytes).map_err(|refusal| {
         let message = format!("Node {node} cannot hold this change. {refusal}");
         // The health check of a broker cannot name the origin, which only the controller knows.
         if budget.rejections().is_power_of_two() {
-            let origin = origin.to_string();
             warn!(?origin, reason = %message, "rejected a change of the metadata");
         }
         ControllerError::new(ErrorCode::POLICY_VIOLATION, message)

@@ -116,9 +116,9 @@ fn send_back(
     }
     Err(CliError::Cannot(format!(
         "{} left, without key and value: the share group did not copy them. Read the original \
-         record with `milena topic consume TOPIC -p PARTITION -o OFFSET -c 1`. To copy future \
-         records, run `milena group config GROUP --set \
-         errors.deadletterqueue.copy.record.enable=true`",
+         record with `milena topic consume TOPIC -p PARTITION -o OFFSET -c 1`. Their headers say \
+         if they were too large. If not, copy future records with `milena group config GROUP \
+         --set errors.deadletterqueue.copy.record.enable=true`",
         counted(without_copy, "dead letter")
     )))
 }

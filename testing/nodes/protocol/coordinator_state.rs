@@ -51,9 +51,10 @@ fn offsets_have_a_limit_and_can_be_deleted_from_a_node_with_half_the_memory() {
     for group in &deletion.groups_names {
         until("a load", || commit(connection, "flood", group, 4000).is_none());
     }
-    assert_eq!(commit(connection, "other", "new", 0), no_room);
+    assert_eq!(commit(connection, "other", "small", 0), NONE);
+    assert_eq!(commit(connection, "other", "new", 4000), no_room);
     assert!(connection.ask(&deletion, 2).results.iter().all(|it| it.error_code.is_none()));
-    assert_eq!(commit(connection, "other", "new", 0), NONE);
+    assert_eq!(commit(connection, "other", "new", 4000), NONE);
 }
 
 #[test]

@@ -115,7 +115,8 @@ fn a_node_starts_on_more_state_than_its_limit_and_applies_a_shorter_expiry_while
     let tiny = "milena.client.state.max.bytes=20000";
     let mut broker = filled().restart(&[tiny]);
     assert_eq!(broker.produce("t", recent(5, 0)).base_offset, Offset(5), "a retry");
-    assert_eq!(send(&mut broker, "shop", recent(1000, 0)), REJECTED);
+    let codes = [1010, 1011, 1012, 1013].map(|id| send(&mut broker, "shop", recent(id, 0)));
+    assert_eq!((codes[0], codes[3]), (ErrorCode::NONE, REJECTED), "only a little passes");
     assert_eq!(write_abort_marker(&mut broker.connection, "t", 6, 0), ErrorCode::NONE);
     assert_eq!(write_abort_marker(&mut broker.connection, "t", 1001, 0), REJECTED);
 

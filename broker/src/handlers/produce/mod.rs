@@ -706,7 +706,11 @@ impl<'a> ProduceAppender<'a> {
     ) {
         self.node.metrics.failed_produce(partition.counters(&self.node.metrics));
         let AppendFault { code, message, records } = fault;
-        partition.last_rejection().note(code);
+        // The partition still works for others, and a predecessor's error is noted already.
+        let is_own = |why: &String| why == FOLLOWS_REJECTED || why.starts_with(NEW_PRODUCER);
+        if !message.as_ref().is_some_and(is_own) {
+            partition.last_rejection().note(code);
+        }
         *reply = ProducePartitionResponse {
             record_errors: records
                 .into_iter()
@@ -753,7 +757,7 @@ fn admit_producer(
     batch: &Batch<'_>,
 ) -> Result<(), AppendFault> {
     partition.admit_producers(&Origin::of(context), &[batch.producer_id()]).map_err(|refusal| {
-        let message = Some(refusal.to_string());
+        let message = Some(format!("{NEW_PRODUCER} {refusal}"));
         AppendFault { message, ..AppendFault::from(NO_PRODUCER_MEMORY) }
     })
 }
@@ -777,6 +781,7 @@ fn charge_expansion(budget: &mut ExpansionBudget, batch: &Batch<'_>) -> Result<(
     Ok(())
 }
 
+const NEW_PRODUCER: &str = "The partition does not know this producer yet.";
 const EXPANDS_TOO_FAR: &str = "the batches of a request may decompress to at most 1100 times their \
     size plus 256 MiB: send smaller requests";
 const NO_TRANSACTION: &str = "the transaction coordinator rejected the batch";

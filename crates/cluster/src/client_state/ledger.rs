@@ -2,7 +2,8 @@
 //!
 //! Kafka's formats do not store who made an entry, so the ledger counts the growth that it has
 //! admitted. When state goes away, every origin is relieved in proportion. The last quarter of the
-//! kind's limit, and of that for all kinds, is kept for origins that have caused little.
+//! kind's limit, and of that for all kinds, is kept for origins that have caused little. A node
+//! that finds itself above a limit, as after a start with less memory, lets these add as much.
 
 use std::collections::BTreeMap;
 
@@ -28,9 +29,8 @@ impl StateLevel {
         self.used_bytes >= self.limit_bytes / 4 * 3
     }
 
-    /// Whether not even the smallest origins can count on room.
-    pub fn is_full(self) -> bool {
-        self.used_bytes >= self.limit_bytes - self.limit_bytes / SMALL_PARTS
+    pub fn is_exceeded(self) -> bool {
+        self.used_bytes > self.limit_bytes
     }
 
     /// Whether rejections are near enough for a warning.
@@ -44,9 +44,9 @@ impl StateLevel {
 pub enum Shortage {
     /// The rest is kept for other origins.
     OwnGrowth,
-    /// It would exceed the limit.
+    /// Not even a small origin has room, in this kind's limit or in that for all kinds.
     Limit,
-    /// The other kinds of state leave too little.
+    /// The rest of the memory for all kinds is kept for other origins.
     OtherKinds,
 }
 
@@ -56,6 +56,8 @@ pub struct GrowthLedger {
     caused: BTreeMap<String, usize>,
     /// The sum of `caused`.
     total_bytes: usize,
+    /// The least that this kind has used since the node was found above a limit.
+    excess_base_bytes: Option<usize>,
 }
 
 impl GrowthLedger {
@@ -71,17 +73,23 @@ impl GrowthLedger {
         bytes: usize,
     ) -> Result<(), Shortage> {
         self.follow(level);
+        let base = self.excess_base_bytes.unwrap_or(usize::MAX).min(level.used_bytes);
+        self.excess_base_bytes = (level.is_exceeded() || all.is_exceeded()).then_some(base);
         let (after, all) = (level.plus(bytes), all.plus(bytes));
         let caused = self.caused.get(origin).map_or(bytes, |it| it.saturating_add(bytes));
         let is_large = caused > level.limit_bytes / SMALL_PARTS;
         if is_large && after.is_tight() {
             return Err(Shortage::OwnGrowth);
         }
-        if after.used_bytes > level.limit_bytes {
-            return Err(Shortage::Limit);
-        }
-        if is_large && all.is_tight() || all.used_bytes > all.limit_bytes {
+        if is_large && all.is_tight() {
             return Err(Shortage::OtherKinds);
+        }
+        let has_room = match self.excess_base_bytes {
+            Some(base) => after.used_bytes - base <= level.limit_bytes / 4,
+            None => !after.is_exceeded() && !all.is_exceeded(),
+        };
+        if !has_room {
+            return Err(Shortage::Limit);
         }
         self.caused.insert(origin.to_owned(), caused);
         self.total_bytes += bytes;
@@ -174,7 +182,15 @@ mod tests {
         assert_eq!((state.flood("flood"), state.used_bytes), (Shortage::OtherKinds, 7_990));
         assert_eq!(state.grow("ordinary", 100), Ok(()));
         state.other_kinds_bytes = 2 * LIMIT - state.used_bytes;
-        assert_eq!(state.grow("ordinary", 1), Err(Shortage::OtherKinds));
+        assert_eq!(state.grow("ordinary", 1), Err(Shortage::Limit));
+    }
+
+    #[test]
+    fn small_origins_have_a_reserve_on_a_node_that_starts_above_its_limits() {
+        let mut state =
+            State { used_bytes: 2 * LIMIT, other_kinds_bytes: LIMIT, ..State::default() };
+        let rejection = (0..).find_map(|index| state.grow(&format!("o{index}"), 100).err());
+        assert_eq!((rejection, state.used_bytes), (Some(Shortage::Limit), 2 * LIMIT + LIMIT / 4));
     }
 
     #[test]

@@ -84,7 +84,7 @@ impl ClientState {
                 name: "topics and other metadata",
                 unit: "A topic, partition, setting, ACL, user, quota or token",
                 at_limit: "`POLICY_VIOLATION` for the whole request",
-                remedy: "delete unused topics, settings, ACLs or users",
+                remedy: "delete unused topics, settings, ACLs, users or tokens",
             },
         }
     }

@@ -215,7 +215,8 @@ pub(super) const MEMORY_PRESSURE: FindingKind = FindingKind {
     one: "1 node is short of memory",
     many: "nodes are short of memory",
     advice: "Large requests wait, or the clients that cause most of the node's state may not add \
-             to it. Fix these clients, or give the node more memory.",
+             to it. Fix these clients, or give the node more memory. If it has some to spare, \
+             raise queued.max.request.bytes or milena.client.state.max.bytes.",
     command: None,
 };
 
@@ -224,7 +225,8 @@ pub(super) const FULL_CLIENT_STATE: FindingKind = FindingKind {
     one: "1 node has no memory for more client state",
     many: "nodes have no memory for more client state",
     advice: "The node rejects what would add to this state, such as new groups or producers. \
-             Remove some of it, or give the node more memory.",
+             Remove some of it, or give the node more memory. If it has some to spare, raise \
+             milena.client.state.max.bytes.",
     command: None,
 };
 
@@ -599,8 +601,8 @@ pub(super) const DISCARDED_RECORDS: FindingKind = FindingKind {
     many: "share partitions have dropped failed records",
     advice: "They were rejected or reached the delivery limit, and have no dead letter, or one \
              without a copy that says why. The leader's log has their offsets. To keep such \
-             records, set the group's errors.deadletterqueue.topic.name. This warning ends after \
-             a day.",
+             records, set the group's errors.deadletterqueue.topic.name, or fix what the dead \
+             letter names. This warning ends after a day.",
     command: None,
 };
 

@@ -63,8 +63,14 @@ impl StateBudgets {
         let kinds = ClientState::ALL.map(unused);
         let shared = Arc::new(SharedMemory { all_bytes: all_bytes.into(), kinds });
         let budgets = ClientState::ALL.map(|state| {
-            let (rejections, ledger) = Default::default();
-            Arc::new(StateBudget { state, shared: Arc::clone(&shared), rejections, ledger })
+            let (rejections, last_rejection, ledger) = Default::default();
+            Arc::new(StateBudget {
+                state,
+                shared: Arc::clone(&shared),
+                rejections,
+                last_rejection,
+                ledger,
+            })
         });
         Self { shared, budgets }
     }
@@ -94,6 +100,7 @@ pub struct StateBudget {
     state: ClientState,
     shared: Arc<SharedMemory>,
     rejections: AtomicU64,
+    last_rejection: Mutex<Option<(String, Shortage)>>,
     ledger: Mutex<GrowthLedger>,
 }
 
@@ -151,13 +158,17 @@ impl StateBudget {
     pub fn admit_at(
         &self,
         level: StateLevel,
-        origin: &Origin<'_>,
+        origin: &dyn fmt::Display,
         bytes: usize,
     ) -> Result<(), StateRefusal> {
         let name = origin.to_string();
         let admitted = self.ledger.lock().admit(level, self.shared.level(), &name, bytes);
         admitted.map_err(|shortage| {
             self.rejections.fetch_add(1, Relaxed);
+            let mut last = self.last_rejection.lock();
+            if !matches!(*last, Some((_, Shortage::Limit))) {
+                *last = Some((name, shortage));
+            }
             StateRefusal { state: self.state, shortage, limit_bytes: level.limit_bytes }
         })
     }
@@ -165,6 +176,11 @@ impl StateBudget {
     /// How many requests it has rejected.
     pub fn rejections(&self) -> u64 {
         self.rejections.load(Relaxed)
+    }
+
+    /// An origin that it has rejected since the last call, and why. One without fault comes first.
+    pub fn take_rejection(&self) -> Option<(String, Shortage)> {
+        self.last_rejection.lock().take()
     }
 
     /// The origin that has caused most of the growth since the node's start, unless that is little.
@@ -243,7 +259,7 @@ impl fmt::Display for StateRefusal {
         let (row, limit) = (self.state.row(), format_bytes(self.limit_bytes as i64));
         let why = match self.shortage {
             Shortage::OwnGrowth => "this client would take too much of it",
-            Shortage::Limit => "it is used up",
+            Shortage::Limit => "it is used up, by that or by other state of clients",
             Shortage::OtherKinds => "other state of clients leaves too little of it",
         };
         let (name, remedy) = (row.name, row.remedy);
