@@ -103,9 +103,10 @@ def measure(binary: str, load: Load) -> list[Row]:
     with ExitStack() as cleanup:
         cluster = Cluster(cleanup, binary, load.nodes)
         traffic = Traffic(cluster, load)
-        # What follows the start, such as adding voters, ends here.
-        for _ in range(20):
-            cluster.advance(100 * MS)
+        # What follows the start, such as adding voters, ends here. Which periodic work falls into
+        # a window depends on the last node's age. A first node has waited 250 ms for a claim.
+        for _ in range(35 if load.nodes == 1 else 40):
+            cluster.advance(50 * MS)
         traffic.stagger()
         traffic.send(load.warm_up_requests)
         cluster.instrument()
