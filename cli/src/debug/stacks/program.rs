@@ -138,9 +138,10 @@ fn open(path: String, parts: &[MemoryMap]) -> Option<(MappedFile, Module<Vec<u8>
     let object = object::File::parse(&bytes).ok()?;
     // An executable has one code segment. Its mapping starts at the page that contains its first
     // byte.
-    let segment = object.segments().find(
-        |segment| matches!(segment.flags(), SegmentFlags::Elf { p_flags, .. } if p_flags.contains(PF_X)),
-    )?;
+    let segment = object.segments().find(|segment| match segment.flags() {
+        SegmentFlags::Elf { p_flags, .. } => p_flags.contains(PF_X),
+        _ => false,
+    })?;
     let (position, _) = segment.file_range();
     let stated = segment.address().wrapping_add(code.offset).wrapping_sub(position);
     let bias = code.address.0.wrapping_sub(stated);

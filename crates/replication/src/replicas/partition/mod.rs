@@ -53,7 +53,6 @@ pub use self::last_rejection::LastRejection;
 use self::location::LogLocation;
 pub use self::lost_records::LostRecords;
 pub(crate) use self::lost_records::NextLeader;
-pub use self::producer_admission::NO_PRODUCER_MEMORY;
 pub use self::producer_states::ProducerStates;
 use self::settings::PublishedSettings;
 use self::throttle::PartitionThrottle;
@@ -96,6 +95,10 @@ mod role_changes;
 mod settings;
 pub mod throttle;
 mod tier_cuts;
+
+/// The error for a producer that finds no memory. Clients retry the same batch after it, know that
+/// it was not stored, and request no metadata. For librdkafka, a quota error would be final.
+pub const NO_PRODUCER_MEMORY: ErrorCode = ErrorCode::NOT_ENOUGH_REPLICAS;
 
 /// A partition whose log this broker keeps.
 // With thousands of partitions no visit finds one in the cache, so its fields are in the order of

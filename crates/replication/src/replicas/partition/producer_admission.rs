@@ -3,7 +3,6 @@
 //! Only a leader asks, before it appends. A known producer is never rejected, so neither is a retry
 //! of a stored batch.
 
-use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{ProducerId, Sequence};
 use milena_protocol::record::Batch;
 use milena_runtime::limits::state_budget::{Origin, StateRefusal};
@@ -11,10 +10,6 @@ use milena_runtime::system::thread_work::Work;
 use milena_storage::PRODUCER_ENTRY_BYTES;
 
 use super::Partition;
-
-/// The error for a producer that finds no memory. Clients retry the same batch after it, know that
-/// it was not stored, and request no metadata. For librdkafka, a quota error would be final.
-pub const NO_PRODUCER_MEMORY: ErrorCode = ErrorCode::NOT_ENOUGH_REPLICAS;
 
 impl Partition {
     /// Whether a batch's producer must pass [`Self::admit_producers`]. Takes no lock. Until memory
