@@ -109,7 +109,10 @@ impl Duty {
 }
 
 async fn save_periodically(broker: &Broker, duty: Option<Duty>) -> Infallible {
-    let Some(duty) = duty else { std::future::pending::<Infallible>().await };
+    let duty = match duty {
+        Some(duty) => duty,
+        None => std::future::pending().await,
+    };
     let mut saver =
         TreeSaver { broker, duty, standby: Standby::default(), uploaded: None, tree_bytes: 0 };
     loop {
