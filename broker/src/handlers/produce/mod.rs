@@ -9,6 +9,7 @@
 //! Unlike in Apache Kafka, a batch that follows one which this connection temporarily rejected does
 //! not count as a sequence gap: see `milena_cluster::replica::rejected_batches`.
 
+mod batch_cost;
 pub mod batches;
 mod blocked_partitions;
 mod client_recovery;
@@ -20,6 +21,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use batch_cost::{charge_expansion, is_compressed, is_costly};
 use batches::{
     FIRST_BY_ID, PartitionBatch, PartitionSlot, ProducedBatches, SMALL_BATCH_BYTES, TopicBatches,
 };
@@ -35,7 +37,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::expansion::ExpansionBudget;
-use milena_protocol::record::{Batch, Compression, SharedBatch};
+use milena_protocol::record::{Batch, SharedBatch};
 use milena_replication::replicas::error_codes::{AppendFault, append_fault};
 use milena_replication::replicas::partition::{
     AckRequirement, AppendReceipt, NO_PRODUCER_MEMORY, NotAcknowledged, Partition, ProduceError,
@@ -43,7 +45,7 @@ use milena_replication::replicas::partition::{
 use milena_runtime::limits::state_budget::Origin;
 use milena_runtime::request::{ConnectionPeer, RequestContext};
 use milena_runtime::security::AclOperation;
-use milena_runtime::system::blocking::{run_blocking_in_place, run_in_place_if};
+use milena_runtime::system::blocking::run_in_place_if;
 use milena_runtime::system::task_timer;
 use milena_runtime::telemetry::otlp::stages;
 use milena_storage::{AppendError, ContentCheck, StorageError};
@@ -762,28 +764,7 @@ fn admit_producer(
     })
 }
 
-fn is_compressed(batch: &Batch<'_>) -> bool {
-    batch.attributes().codec().unwrap_or_default() != Compression::None
-}
-
-/// Whether a compressed batch may take long for a reason that [`ProducedBatches::is_costly`] does
-/// not cover: it expands far, or it is compressed again.
-fn is_costly(partition: &Partition, batch: &Batch<'_>) -> bool {
-    ExpansionBudget::must_measure(batch)
-        || (batch.total_bytes() >= SMALL_BATCH_BYTES && partition.reader().recompresses(batch))
-}
-
-/// Rejects a batch that decompresses to more than its request has left.
-fn charge_expansion(budget: &mut ExpansionBudget, batch: &Batch<'_>) -> Result<(), AppendFault> {
-    if ExpansionBudget::must_measure(batch) && !run_blocking_in_place(|| budget.charge(batch)) {
-        return Err(AppendFault::explained(ErrorCode::MESSAGE_TOO_LARGE, EXPANDS_TOO_FAR));
-    }
-    Ok(())
-}
-
 const NEW_PRODUCER: &str = "The partition does not know this producer yet.";
-const EXPANDS_TOO_FAR: &str = "the batches of a request may decompress to at most 1100 times their \
-    size plus 256 MiB: send smaller requests";
 const NO_TRANSACTION: &str = "the transaction coordinator rejected the batch";
 const FOLLOWS_REJECTED: &str = "the previous batch was rejected: send both again";
 
