@@ -611,7 +611,7 @@ impl<'a> ProduceAppender<'a> {
         if let Some(code) = batch.error_before
             && may_overtake(partition, &records)
         {
-            return Err(AppendFault::explained(code, FOLLOWS_REJECTED));
+            return Err(AppendFault::explained(code, FOLLOWS_REJECTED).of_one_producer());
         }
         let producer = producer_in_transaction(&records);
         let verified = producer.and_then(|_| self.progress.verified.get(&batch.at).copied());
@@ -660,7 +660,7 @@ impl<'a> ProduceAppender<'a> {
         };
         match (batch.error_before, fault.code) {
             (Some(code), ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER) => {
-                AppendFault::explained(code, FOLLOWS_REJECTED)
+                AppendFault::explained(code, FOLLOWS_REJECTED).of_one_producer()
             }
             _ => fault,
         }
@@ -707,10 +707,8 @@ impl<'a> ProduceAppender<'a> {
         reply: &mut ProducePartitionResponse,
     ) {
         self.node.metrics.failed_produce(partition.counters(&self.node.metrics));
-        let AppendFault { code, message, records } = fault;
-        // The partition still works for others, and a predecessor's error is noted already.
-        let is_own = |why: &String| why == FOLLOWS_REJECTED || why.starts_with(NEW_PRODUCER);
-        if !message.as_ref().is_some_and(is_own) {
+        let AppendFault { code, message, records, is_of_one_producer } = fault;
+        if !is_of_one_producer {
             partition.last_rejection().note(code);
         }
         *reply = ProducePartitionResponse {
@@ -759,12 +757,11 @@ fn admit_producer(
     batch: &Batch<'_>,
 ) -> Result<(), AppendFault> {
     partition.admit_producers(&Origin::of(context), &[batch.producer_id()]).map_err(|refusal| {
-        let message = Some(format!("{NEW_PRODUCER} {refusal}"));
-        AppendFault { message, ..AppendFault::from(NO_PRODUCER_MEMORY) }
+        let message = Some(refusal.to_string());
+        AppendFault { message, ..AppendFault::from(NO_PRODUCER_MEMORY) }.of_one_producer()
     })
 }
 
-const NEW_PRODUCER: &str = "The partition does not know this producer yet.";
 const NO_TRANSACTION: &str = "the transaction coordinator rejected the batch";
 const FOLLOWS_REJECTED: &str = "the previous batch was rejected: send both again";
 

@@ -13,18 +13,26 @@ pub struct AppendFault {
     pub message: Option<String>,
     /// The bad records of the batch (KIP-467).
     pub records: Vec<(i32, Option<String>)>,
+    /// Whether the partition would take other producers' batches, although the code suggests not.
+    pub is_of_one_producer: bool,
 }
 
 impl AppendFault {
     /// Rejects a whole batch with an explanation.
     pub fn explained(code: ErrorCode, why: &str) -> Self {
-        Self { code, message: Some(code.explained(why)), records: Vec::new() }
+        Self { message: Some(code.explained(why)), ..code.into() }
+    }
+
+    /// Keeps the health check from taking it for a fault of the partition.
+    #[must_use]
+    pub fn of_one_producer(self) -> Self {
+        Self { is_of_one_producer: true, ..self }
     }
 }
 
 impl From<ErrorCode> for AppendFault {
     fn from(code: ErrorCode) -> Self {
-        Self { code, message: None, records: Vec::new() }
+        Self { code, message: None, records: Vec::new(), is_of_one_producer: false }
     }
 }
 
@@ -53,7 +61,7 @@ pub fn append_fault(error: &AppendError) -> AppendFault {
         }
         _ => Vec::new(),
     };
-    AppendFault { code, message: Some(fault_message(code, error)), records }
+    AppendFault { message: Some(fault_message(code, error)), records, ..code.into() }
 }
 
 fn fault_message(code: ErrorCode, error: &AppendError) -> String {
