@@ -16,8 +16,6 @@ async fn an_unclean_election_fences_the_transactional_producers() {
         "transaction.state.log.num.partitions=1",
         "transaction.state.log.replication.factor=2",
         "transaction.state.log.min.isr=1",
-        // It could keep the paused node from leading for long.
-        "milena.fault.detection.enable=false",
     ];
     let mut cluster = Cluster::split(1, 3, FindBy::Voters, &settings);
     cluster.until_live(&[2, 3, 4]);
@@ -41,6 +39,8 @@ async fn an_unclean_election_fences_the_transactional_producers() {
     until("node 4 is out of sync", || cluster.partition(STATE).isr_nodes.len() == 1);
     cluster.node(3).stop();
     behind.resume();
+    // While no replica is live, the command would move the partition to an empty one.
+    cluster.until_live(&[2, 4]);
     let elect = "--unclean --i-accept-that-records-may-be-lost";
     until("the election", || {
         cluster.output(&format!("cluster leaders elect {STATE} {elect}"));
