@@ -1,7 +1,7 @@
 # Three nodes for development. The image is not published, and is never pulled, so build and load it:
 #
 #   cargo xtask dist
-#   docker load -i target/dist/milena-0.6.0-image-amd64.tar
+#   docker load -i target/dist/milena-0.7.0-image-amd64.tar
 #   docker compose -f packaging/compose.yaml up --wait
 #
 # Clients on this machine connect to localhost:9092, and containers in the same network to
@@ -13,7 +13,7 @@
 name: milena
 
 x-node: &node
-  image: localhost/milena:0.6.0
+  image: localhost/milena:0.7.0
   pull_policy: never
   restart: unless-stopped
   stop_grace_period: 30s

@@ -9,6 +9,6 @@ pub const VERSION: &str = crate::release_version!();
 #[macro_export]
 macro_rules! release_version {
     () => {
-        "0.6.0"
+        "0.7.0"
     };
 }

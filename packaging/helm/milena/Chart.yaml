@@ -1,5 +1,5 @@
 # The default image is not published, and is never pulled. Build it with `cargo xtask dist`, and
-# load target/dist/milena-0.6.0-image-amd64.tar on every machine with one of these commands:
+# load target/dist/milena-0.7.0-image-amd64.tar on every machine with one of these commands:
 #
 #   kind load image-archive FILE
 #   minikube image load FILE
@@ -10,6 +10,6 @@ apiVersion: v2
 name: milena
 description: Milena, an event-streaming broker that speaks the Apache Kafka protocol
 type: application
-version: 0.6.0
-appVersion: 0.6.0
+version: 0.7.0
+appVersion: 0.7.0
 keywords: [kafka, streaming]
