@@ -24,10 +24,7 @@ runs:
         # The runner owns the checkout, which some steps also clone.
         git config --global --add safe.directory '*'
         rustup component add clippy rustfmt
-        apt-get update
-        apt-get install -y --no-install-recommends \
-          binutils btrfs-progs e2fsprogs iproute2 libssl-dev lz4 make \
-          jq libfaketime nftables perl pkg-config procps strace valgrind xfsprogs
+        .ci/system-tools
     # Debian's versions of these are too old.
     - name: Install Maven, Python and GCC
       shell: bash

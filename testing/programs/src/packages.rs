@@ -126,6 +126,8 @@ pub fn ensure_program(program: &str, package: &str) -> TaskResult {
 
 /// Installs a package of the distribution.
 fn apt_install(package: &str) -> TaskResult {
+    // Suites run side by side, and a second `apt-get` fails instead of waiting.
+    let _alone = lock_file(&std::env::temp_dir().join("milena-apt.lock"))?;
     ExternalProgram::new("apt-get", LIMIT).args(["update", "-qq"]).run_for_stdout()?;
     ExternalProgram::new("apt-get", LIMIT)
         .args(["install", "-y", "-qq", package])
@@ -233,8 +235,11 @@ fn files(folder: &Path) -> TaskResult<Vec<PathBuf>> {
 
 /// Prevents other installations until the result is dropped.
 fn lock(place: &TestEnvironment) -> TaskResult<File> {
-    let path = place.installed.join("lock");
-    let locked = File::create(&path).and_then(|file| file.lock().map(|()| file));
+    lock_file(&place.installed.join("lock"))
+}
+
+fn lock_file(path: &Path) -> TaskResult<File> {
+    let locked = File::create(path).and_then(|file| file.lock().map(|()| file));
     locked.map_err(TaskError::context(format!("cannot lock {}", path.display())))
 }
 
