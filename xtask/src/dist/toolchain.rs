@@ -100,7 +100,10 @@ impl Toolchain {
             return Ok(path.into());
         }
         let version = rustc_version("LLVM version")?;
-        let advice = format!("set LLVM_PROFDATA to the llvm-profdata of LLVM {version}");
+        let advice = format!(
+            "set LLVM_PROFDATA to the llvm-profdata of LLVM {version}, which `rustup component \
+             add llvm-tools` installs"
+        );
         let prefix = self.conda("llvm", &format!("llvm-tools={version}"));
         Ok(prefix.map_err(TaskError::context(advice))?.join("bin/llvm-profdata"))
     }

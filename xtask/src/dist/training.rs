@@ -25,9 +25,11 @@ const LIMIT: Duration = Duration::from_secs(600);
 /// The variable that tells an instrumented process where to write its counters.
 const PROFILE_VARIABLE: &str = "LLVM_PROFILE_FILE";
 /// The options of each `milena bench produce`. Its records are consumed afterwards.
-const PRODUCE_LOADS: [&str; 11] = [
+const PRODUCE_LOADS: [&str; 13] = [
     "--partitions=7 --size=330 --producers=2 --linger=3 --batch-bytes=150000",
     "--partitions=240 --size=700 --producers=3 --linger=1 --rate=40000",
+    "--partitions=900 --size=1400 --producers=2 --linger=1 --rate=12000",
+    "--partitions=300 --size=4000 --linger=150 --rate=7000",
     "--partitions=3 --size=6000 --acks=1 --batch-bytes=400000",
     "--partitions=5 --size=250 --producers=6 --prepared=2",
     "--partitions=2 --size=170 --producers=2 --prepared=30",
@@ -39,8 +41,23 @@ const PRODUCE_LOADS: [&str; 11] = [
     "--partitions=30 --size=380 --rate=50000 --compression=zstd",
 ];
 /// The options of each `milena bench latency`, whose consumer waits at the end of the log.
-const LATENCY_LOADS: [&str; 2] =
-    ["--partitions=2 --size=230 --rate=7000", "--partitions=60 --size=900 --rate=20000 --linger=2"];
+const LATENCY_LOADS: [&str; 3] = [
+    "--partitions=2 --size=230 --rate=7000",
+    "--partitions=60 --size=900 --rate=20000 --linger=2",
+    "--partitions=140 --size=1300 --rate=12000 --linger=1",
+];
+/// The topics of the loads take these prefixes in turn.
+const PREFIXES: [&str; 2] = ["owned.", "granted."];
+/// The user of the secure cluster's loads owns one prefix, and has an ACL for the other. The
+/// requests of a super user would skip the ACLs. No load reaches a limit or the quota.
+const USER_SETUP: [&str; 6] = [
+    "user add trainer --client-config",
+    "user group add trainers trainer",
+    "namespace create owned --owner Group:trainers --limit partitions=9000 --limit disk=1TiB",
+    "acl add trainer all --topic granted. --prefixed",
+    "acl add trainer all --topic secrets --deny",
+    "quota set --user Group:trainers producer_byte_rate=9000000000",
+];
 /// Transactions, consumer groups and share groups with librdkafka, and a queue over HTTP.
 const APPLICATIONS: &str = "packaging/profile/train.py";
 
@@ -86,7 +103,7 @@ impl Training<'_> {
         node.stop()
     }
 
-    /// Covers replication and TLS.
+    /// Covers replication, TLS, ACLs, namespaces and quotas.
     fn secure_cluster(&self) -> TaskResult {
         let listeners = |address: &str| -> TaskResult<String> {
             Ok(format!("SASL_SSL://{address},NODES://127.0.0.1:{}", free_port()?))
@@ -100,8 +117,12 @@ impl Training<'_> {
             let listeners = listeners(&format!("127.0.0.1:{}", free_port()?))?;
             nodes.push(self.start(name, &listeners, &["--join", token.trim()])?);
         }
-        let credentials = format!("--command-config={}", data.join("admin.properties").display());
-        self.run_loads(&address, 3, &[&credentials])?;
+        let credentials = |file: PathBuf| format!("--command-config={}", file.display());
+        for line in USER_SETUP {
+            let command = self.milena().args(line.split(' ')).current_dir(&self.directory);
+            command.arg(credentials(data.join("admin.properties"))).run_for_stdout()?;
+        }
+        self.run_loads(&address, 3, &[&credentials(self.directory.join("trainer.properties"))])?;
         nodes.into_iter().rev().try_for_each(MilenaNode::stop)
     }
 
@@ -109,7 +130,7 @@ impl Training<'_> {
         let produce = PRODUCE_LOADS.iter().map(|load| ("produce", load));
         let loads = produce.chain(LATENCY_LOADS.iter().map(|load| ("latency", load)));
         for (number, (command, load)) in loads.enumerate() {
-            let topic = format!("training-{number}");
+            let topic = format!("{}{number}", PREFIXES[number % PREFIXES.len()]);
             let milena = |words: [&str; 2]| {
                 self.milena().args(words).args(["--bootstrap", address]).args(options)
             };
