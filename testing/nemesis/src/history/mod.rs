@@ -11,4 +11,5 @@ pub mod partition;
 pub mod queue;
 pub mod recorder;
 pub mod schemas;
+pub mod writes;
 pub mod znodes;

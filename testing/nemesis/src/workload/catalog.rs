@@ -20,6 +20,8 @@ pub const WORKLOADS: &[(&str, &str, Create)] = &[
     ("table", "Transactions that set and delete keys of a compacted topic.", super::table::create),
     ("tiering", "Tiers the topics of the others, and checks the bucket.", super::tiering::create),
     ("backup", "Restores copies of a default bucket; needs copier.", super::backup::create),
+    ("namespace", "An owner shares a topic, and fills its limits.", super::team::create_namespace),
+    ("undo", "An owner trims, deletes and restores topics.", super::team::create_undo),
     ("mirroring", "Mirrors those topics, and fails its own over.", super::mirroring::create),
     ("operator", "Trims, copies and restores clusters with a bucket.", super::operator::create),
     ("crowd", "Thousands of connections, large batches, slow readers.", super::crowd::create),

@@ -21,6 +21,7 @@ pub mod schemas;
 pub mod set;
 pub mod settings;
 pub mod table;
+pub mod team;
 pub mod threads;
 pub mod tiering;
 pub mod topics;

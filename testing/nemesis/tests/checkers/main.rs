@@ -8,4 +8,5 @@ mod numbers;
 mod outages;
 mod queues;
 mod schemas;
+mod writes;
 mod znodes;
