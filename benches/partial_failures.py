@@ -178,7 +178,8 @@ def main() -> int:
     rows = [cells[it, name] for it in situations for name in brokers]
     for row in [COLUMNS, ["---"] * len(COLUMNS), *rows]:
         print(format_line(row))
-    return int(any("not measured" in row for row in rows))
+    # Kafka may not survive a situation, which is a result.
+    return int(any("not measured" in row and "Milena" in row for row in rows))
 
 
 if __name__ == "__main__":

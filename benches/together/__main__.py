@@ -16,6 +16,7 @@ import traceback
 from contextlib import ExitStack
 from itertools import groupby
 from pathlib import Path
+from typing import NoReturn
 
 from disk_waits.clusters import Kafka
 from workloads.setup import progress
@@ -145,6 +146,7 @@ def create_parser() -> argparse.ArgumentParser:
     )
     add = parser.add_argument
     add("rows", nargs="*", metavar="ROW", help="the rows to measure (default: all)")
+    add("--except", dest="left_out", nargs="+", default=[], metavar="ROW", help="leave these out")
     add("--milena", required=True, help=argparse.SUPPRESS)
     add("--jars", required=True, type=Path, help=argparse.SUPPRESS)
     add("--baseline", metavar="BINARY", help="another binary of Milena (default: $BASELINE)")
@@ -159,20 +161,36 @@ def create_parser() -> argparse.ArgumentParser:
     add("--reuse", type=Path, metavar="FILE", help="take the other brokers from such a file")
     add("--profile", action="store_true", help="divide Milena's CPU time by purpose, with perf")
     add("--update-budgets", action="store_true", help="set the budgets to the counts plus 25 %%")
+    add("--budgets-from", type=Path, metavar="FILE", help="the same from --json, and exit")
     add("--no-check", dest="check", action="store_false", help="ignore the budgets")
     parser.set_defaults(**DEFAULTS)
     return parser
+
+
+def adopt_budgets(parser: argparse.ArgumentParser, file: Path) -> NoReturn:
+    report = Report(dict(DEFAULTS), [])
+    try:
+        report.reuse(file)
+    except (OSError, ValueError, KeyError) as error:
+        parser.error(f"cannot take budgets from {file}: {error}")
+    for row, brokers in report.values.items():
+        budgets.update_budgets(row, brokers.get("milena", {}))
+    parser.exit()
 
 
 def parse_arguments() -> tuple[argparse.Namespace, Report]:
     parser = create_parser()
     arguments = parser.parse_intermixed_args()
     names, arguments.brokers = arguments.rows, arguments.brokers.split(",")
-    for given, known in ((names, [it.name for it in ROWS]), (arguments.brokers, BROKERS)):
+    if arguments.budgets_from:
+        adopt_budgets(parser, arguments.budgets_from)
+    named = names + arguments.left_out
+    for given, known in ((named, [it.name for it in ROWS]), (arguments.brokers, BROKERS)):
         if unknown := set(given) - set(known):
             parser.error(f"there is no {min(unknown)!r}; choose from {', '.join(known)}")
     by_default = [it for it in ROWS if it.scales or arguments.scale <= 1]
-    arguments.rows = [it for it in ROWS if it.name in names] or by_default
+    selected = [it for it in ROWS if it.name in names] or by_default
+    arguments.rows = [it for it in selected if it.name not in arguments.left_out]
     if arguments.slow_partitions < 1:
         parser.error("--slow-partitions must be at least 1")
     if arguments.workers < 0:

@@ -90,6 +90,7 @@ def keyed(trial: Trial) -> Values:
     return {
         "device bytes per byte": window.device["written_bytes"] / replicated_bytes,
         "CPU µs per record": 1e6 * window.cpu_per(producer),
+        "produce p99 ms": window.quantile(producer, 0.99),
         **window.reached(),
     }
 

@@ -30,6 +30,10 @@ def argument_parser(description: str | None, has_server: bool = True) -> argpars
     return parser
 
 
+def has_karapace() -> bool:
+    return bool(os.environ.get("KARAPACE_PYTHON"))
+
+
 def karapace_python() -> str:
     return os.environ.get("KARAPACE_PYTHON") or sys.exit(
         "failed: set KARAPACE_PYTHON to a Python that has Karapace; see docs/internals/testing.md"

@@ -1,13 +1,13 @@
 """The CPU time of a request, in Milena and in Karapace with its broker."""
 
 import argparse
-import statistics
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 
 from .api import Api, Json, avro_schema
-from .cluster import Cluster, running
+from .cluster import Cluster, has_karapace, running
 from .table import print_header, print_row, summary
 
 CONNECTIONS, SUBJECTS = 4, 40
@@ -67,13 +67,11 @@ def report(arguments: argparse.Namespace) -> None:
         ("Latest version", Load.latest, 600),
         ("Registration", Load.register, 120),
     ]
-    with (
-        running(arguments.binary, 1, "milena") as milena,
-        running(arguments.binary, 1, "karapace") as karapace,
-    ):
-        loads = [Load(milena), Load(karapace)]
+    servers = ["milena", "karapace"] if has_karapace() else ["milena"]
+    with ExitStack() as stack:
+        loads = [Load(stack.enter_context(running(arguments.binary, 1, it))) for it in servers]
         title = f"CPU of registry and broker, in µs per request, on {CONNECTIONS} connections"
-        print_header(title, "Request", "Milena", "Karapace", "Ratio")
+        print_header(title, "Request", *map(str.title, servers))
         for name, request, count in requests:
             for load in loads:
                 load.microseconds_each(request, count // 3)
@@ -81,10 +79,8 @@ def report(arguments: argparse.Namespace) -> None:
                 [load.microseconds_each(request, count) for load in loads]
                 for _ in range(arguments.rounds)
             ]
-            ours, theirs = zip(*rounds, strict=True)
-            ratio = statistics.median(theirs) / statistics.median(ours)
-            print_row(name, summary(ours), summary(theirs), f"{ratio:.1f}")
+            print_row(name, *map(summary, zip(*rounds, strict=True)))
         before = [load.cpu_seconds() for load in loads]
         time.sleep(1)
         idle = [(load.cpu_seconds() - it) * 1e6 for load, it in zip(loads, before, strict=True)]
-        print_row("An idle second", *(f"{it:,.0f}" for it in idle), "")
+        print_row("An idle second", *(f"{it:,.0f}" for it in idle))

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from launcher import Process, until
 
 from .api import Api, avro_schema
-from .cluster import TOPIC, Cluster, end_offset, running
+from .cluster import TOPIC, Cluster, end_offset, has_karapace, running
 from .table import print_header, print_row, summary
 
 VERSIONS = 10
@@ -84,4 +84,5 @@ def report(arguments: argparse.Namespace) -> None:
                 if not has_listener:
                     cells.insert(1, "")
                 print_row(f"{count:,}", name, *cells)
-            print_row(f"{count:,}", "Karapace alone", "", *measure_karapace(cluster, count))
+            if has_karapace():
+                print_row(f"{count:,}", "Karapace alone", "", *measure_karapace(cluster, count))
