@@ -2,6 +2,7 @@
 
 mod bad_days;
 mod compaction;
+mod elections;
 mod fixture;
 mod flush;
 mod outdated;
