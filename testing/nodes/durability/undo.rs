@@ -4,6 +4,7 @@ use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use milena_harness::command::{CommandLine, assert_contains, stderr, succeeded};
+use milena_harness::group_client::write_in_open_transaction;
 use milena_harness::process::broker::{batch, now_ms, produce, until};
 use milena_harness::process::cluster::Cluster;
 use milena_harness::rest_client::{Reply, http_get, send_http};
@@ -150,6 +151,21 @@ fn a_deleted_topic_is_copied_while_a_new_one_has_its_name() {
 }
 
 #[test]
+fn a_switch_off_is_undone_after_the_deletion_of_its_topic() {
+    let shop = Shop::start(1, &[]);
+    shop.cluster.run("tier flush");
+    let off = "--set remote.storage.enable=false --set remote.log.delete.on.disable=true";
+    shop.cluster.run(&format!("topic alter orders {off} --set milena.undo.ms=7200000 --yes"));
+    shop.cluster.run("topic delete orders");
+    let status = shop.cluster.json("tier status");
+    let deleted = status["deleted_topics"].as_object().and_then(|it| it.values().next());
+    let remaining = deleted.and_then(|it| it["remaining_seconds"].as_i64());
+    assert!(remaining.is_some_and(|it| it <= 7200), "{status}");
+    shop.cluster.run("topic restore orders");
+    assert_eq!(shop.records("orders"), "0=a,1=b,2=c,");
+}
+
+#[test]
 fn nothing_is_removed_that_the_bucket_lacks() {
     let shop = Shop::start(1, &[]);
     shop.set_store_away(true);
@@ -171,12 +187,20 @@ fn a_deletion_waits_for_the_bucket_before_the_upgrade_is_finished_too() {
 }
 
 #[test]
-fn the_undo_of_a_deletion_leaves_an_earlier_trim_in_place() {
+fn the_undo_of_a_deletion_leaves_an_earlier_trim_in_place_once_its_output_is_uploaded() {
     let shop = Shop::start(1, &[]);
     for command in ["trim orders --before 2", "delete orders", "restore orders"] {
         shop.cluster.run(&format!("topic {command}"));
     }
     assert_eq!(shop.records("orders"), "2=c,");
+
+    shop.cluster.run("topic create invoices --partitions 1");
+    write_in_open_transaction(&mut shop.cluster.connect(), "id", "invoices", now_ms());
+    shop.cluster.run("group seek billing --topic orders --to 3");
+    for command in ["trim orders --all", "delete orders --timeout 8", "restore orders"] {
+        shop.cluster.run(&format!("topic {command}"));
+    }
+    assert_eq!(shop.records("orders"), "2=c,", "a restored cluster would need it");
 }
 
 #[test]

@@ -67,7 +67,8 @@ impl UploadedTopics {
             return Self::default();
         }
         let started_at = Instant::now();
-        // A deletion must not depend on other topics, so the seal ends this wait in any case.
+        // A deletion must not depend on other topics. Records that are still held stay in the
+        // manifest, and return with the topic.
         let _ = timeout(wait / 2, Box::pin(pass_held_starts(broker, &sealed))).await;
         // A group that is younger than the last periodic save would get no offsets back.
         save_everywhere(broker).await;

@@ -63,6 +63,7 @@ struct PreviewSource {
     /// The topic whose partitions are listed.
     topic_id: Uuid,
     partition_count: usize,
+    is_tiered: bool,
     /// Whether removed records count too.
     has_history: bool,
     until: Option<Timestamp>,
@@ -89,7 +90,14 @@ pub async fn restore_preview(
     };
     let owner = BucketOwner::of(&broker.metadata.image()).unwrap_or_default();
     let listed = list(&store, owner, &source, &mut preview).await;
-    listed.map(|()| preview).map_err(|error| format!("The bucket cannot be read: {error}"))
+    listed.map_err(|error| format!("The bucket cannot be read: {error}"))?;
+    if !source.is_tiered && preview.partitions.iter().all(|it| it.start_offset == it.end_offset) {
+        let name = preview.source_name;
+        return Err(format!(
+            "The bucket no longer has records of topic '{name}', whose tiering was switched off."
+        ));
+    }
+    Ok(preview)
 }
 
 async fn select_source(
@@ -123,6 +131,7 @@ async fn select_source(
     let source = PreviewSource {
         topic_id: source.topic.id,
         partition_count: source.topic.partition_count,
+        is_tiered: source.topic.is_tiered(),
         has_history: is_copy,
         until: request.until(),
         log_starts,
@@ -146,6 +155,7 @@ fn find_begun(broker: &Broker, name: &str) -> Result<(RestorePreview, PreviewSou
     let source = PreviewSource {
         topic_id: if restore.is_pending { restore.source_id } else { restore.topic.id },
         partition_count: restore.topic.partition_count,
+        is_tiered: true,
         has_history: true,
         // No group may start behind the records that were written after the restore.
         until: if restore.is_pending { restore.until } else { Some(restore.as_of) },

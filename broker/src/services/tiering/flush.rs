@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_cluster::backup::LogStarts;
-use milena_cluster::tier::Change;
+use milena_cluster::tier::Manifest;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 use milena_replication::replicas::partition::Partition;
@@ -83,10 +83,9 @@ impl Tiering {
         logs.retain(|log| log.partition.topic().as_str() == topic);
         let seal = |log: &Arc<RemoteLog>| {
             let (end, start) = (log.partition.seal(until)?, log.partition.low_watermark().ok());
-            if let Some(Change::Expire { log_start }) =
-                log.manifest().and_then(|it| it.expiry(start))
-            {
-                release(log, log_start);
+            let followed = |it: Arc<Manifest>| it.expiry(self.followed_start(log, &it, start));
+            if log.manifest().and_then(followed).is_some() {
+                hasten_expiry(log);
                 return None;
             }
             Some((log.partition.index(), end))
@@ -119,6 +118,19 @@ impl Tiering {
         })
     }
 
+    /// How far a manifest may follow the log start that all replicas have `confirmed`.
+    pub(super) fn followed_start(
+        &self,
+        log: &RemoteLog,
+        manifest: &Manifest,
+        confirmed: Option<Offset>,
+    ) -> Option<Offset> {
+        confirmed.map(|start| match self.cleanup_rules(log).holds_start(manifest, start) {
+            true => start.min(log.state.lock().released_start),
+            false => start,
+        })
+    }
+
     /// The start of a manifest that waits before it follows its log.
     fn held_start(&self, log: &RemoteLog) -> Option<Offset> {
         let start = log.partition.reader().offsets().log_start_offset;
@@ -137,6 +149,12 @@ impl Tiering {
 
 fn release(log: &RemoteLog, start: Offset) {
     let mut state = log.state.lock();
-    (state.released_start, state.is_expiry_urgent) = (start.max(state.released_start), true);
+    state.released_start = start.max(state.released_start);
+    drop(state);
+    hasten_expiry(log);
+}
+
+fn hasten_expiry(log: &RemoteLog) {
+    log.state.lock().is_expiry_urgent = true;
     log.changed.notify_one();
 }

@@ -28,11 +28,7 @@ pub(super) async fn apply_retention(
         Ok(partition.low_watermark().ok())
     })
     .await?;
-    let released = log.state.lock().released_start;
-    let followed = confirmed.map(|start| match rules.holds_start(writer.manifest(), start) {
-        true => start.min(released),
-        false => start,
-    });
+    let followed = tiering.followed_start(log, writer.manifest(), confirmed);
     if let Some(change) = writer.manifest().expiry(followed) {
         commit(tiering, log, writer, &change).await?;
     }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use milena_cluster::backup::Omission;
-use milena_cluster::configs::{ConfigResolver, StaticValues, TopicTiering, broker_keys};
+use milena_cluster::configs::{
+    ConfigResolver, StaticValues, TopicTiering, broker_keys, undo_ms_with,
+};
 use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::{DeletedTopic, controller_failure};
 use milena_reports::format::duration::format_seconds;
@@ -67,7 +69,6 @@ pub fn tier_report(broker: &TierSources<'_>) -> Option<TierReport> {
             lag_seconds: partition.lag_ms / 1000,
         });
     }
-    let grace_ms = broker.tiering.setting(broker_keys::MILENA_TIER_DELETED_TOPIC_RETENTION_MS);
     let (image, now) = (broker.metadata.image_owned(), WallClock.now());
     let resolver = broker.resolver(&image);
     report.tiered_partitions =
@@ -79,6 +80,7 @@ pub fn tier_report(broker: &TierSources<'_>) -> Option<TierReport> {
         report.led_partitions += 1;
     }
     for deleted in DeletedTopic::all(&image).filter(|deleted| !deleted.is_purging) {
+        let grace_ms = undo_ms_with(&resolver, &deleted.topic.overrides);
         let remaining_ms = grace_ms.saturating_sub(now.0 - deleted.deleted_at.unwrap_or(now).0);
         let topic = RestorableTopic {
             name: deleted.topic.name.to_string(),

@@ -370,6 +370,34 @@ fn a_copy_appears_only_when_it_is_finished_and_keeps_its_source_until_then() {
 }
 
 #[test]
+fn what_a_switch_off_has_removed_outlasts_the_deletion_of_its_topic() {
+    for (undo_ms, expected) in [("10", Some(COPY_ID)), ("0", None)] {
+        let mut controller = with_restored(7, "t", &[("remote.log.delete.on.disable", "true")]);
+        controller.set_key("t", "milena.undo.ms", Some(undo_ms)).unwrap();
+        controller.set_key("t", "remote.storage.enable", Some("false")).unwrap();
+        delete_at(&mut controller, ID, 2000);
+        assert_eq!(begin_restore(&mut controller, &restore_request("t", None)).ok(), expected);
+    }
+}
+
+#[test]
+fn a_copy_has_a_schedule_target_only_in_the_place_of_its_original() {
+    let settings = &[("milena.schedule.max.ms", "1000"), ("milena.schedule.target", "due")];
+    let mut controller = with_restored(7, "t", settings);
+    let copy = |controller: &mut Controller, name: &str, target, id| {
+        let request = RestoreRequest { name: name.to_owned(), ..restore_request(target, None) };
+        let quota = &mut MutationQuota::unlimited();
+        controller.commit(|it| it.restore_topic(&request, id, Timestamp(5000), quota)).unwrap();
+        controller.commit(|it| it.finish_copy(id, LeaderEpoch(0), Timestamp(5000))).unwrap();
+        crate::configs::queues::schedule_target(&controller.image, target).map(str::to_owned)
+    };
+    assert_eq!(copy(&mut controller, "t", "old", COPY_ID), None);
+    delete_at(&mut controller, ID, 6000);
+    assert_eq!(copy(&mut controller, "old", "other", Uuid::from_u128(0xc1)), None);
+    assert_eq!(copy(&mut controller, "old", "t", Uuid::from_u128(0xc2)).as_deref(), Some("due"));
+}
+
+#[test]
 fn a_cancelled_copy_is_purged_and_never_created() {
     let mut controller = with_restored(7, "t", &[]);
     begin_restore(&mut controller, &restore_request("copy", None)).unwrap();

@@ -8,7 +8,9 @@ use milena_protocol::ids::{Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 
 use super::machine::{Controller, ControllerDecision, ControllerError};
-use crate::configs::{SAFE_REPLICATION_FACTOR, TopicTiering, topic_keys, undo_ms_with};
+use crate::configs::{
+    RemovalUndo, SAFE_REPLICATION_FACTOR, TopicTiering, topic_keys, undo_ms_with,
+};
 use crate::metadata::growth::is_growing;
 use crate::metadata::image::{ConfigOverrides, ConfigResource, TopicImage};
 use crate::tier::{self, BucketOwner, DeletedTopic, PendingSwitchOff, SavedTopic, TopicRestore};
@@ -29,11 +31,14 @@ impl Controller {
         if is_growing(&self.image, topic.id()) {
             saved.replication_factor = saved.replication_factor.max(SAFE_REPLICATION_FACTOR);
         }
+        let was_switched_off = TopicTiering::was_switched_off(&self.image, topic);
+        let keeps_removed = was_switched_off
+            && matches!(RemovalUndo::of(&self.resolver(), topic.name()), RemovalUndo::Kept(_));
         // A topic that is not tiered may have been, and then still has manifests.
-        let is_purging = !saved.is_tiered();
+        let is_purging = !saved.is_tiered() && !keeps_removed;
         let deleted = DeletedTopic { topic: saved, deleted_at: None, is_purging };
         let mut records = vec![deleted.record()];
-        if TopicTiering::was_switched_off(&self.image, topic) {
+        if was_switched_off {
             records.push(PendingSwitchOff::removal(topic.id()));
         }
         records

@@ -94,9 +94,24 @@ impl RestoreRequest {
         })
     }
 
-    /// Whether the restore copies the records of `source`, instead of taking its objects.
+    /// Whether the restore copies the records of `source`, instead of taking its objects. Those of
+    /// a topic whose tiering was switched off are in no manifest.
     pub fn is_copy_of(&self, source: &RestoreSource) -> bool {
-        !source.is_deleted || self.until_ms.is_some() || self.target != self.name
+        !source.is_deleted
+            || !source.topic.is_tiered()
+            || self.until_ms.is_some()
+            || self.target != self.name
+    }
+
+    /// The topic whose name and records a copy takes: its source, or the deleted topic of which
+    /// that is a copy.
+    fn replaced(&self, image: &MetadataImage, source: &RestoreSource) -> Option<SavedTopic> {
+        if self.target == self.name {
+            return Some(source.topic.clone());
+        }
+        let copy = TopicRestore::all(image).find(|it| it.topic.id == source.topic.id)?;
+        let mut deleted = DeletedTopic::all(image).map(|it| it.topic);
+        deleted.find(|it| it.id == copy.source_id && it.name == *self.target)
     }
 }
 
@@ -130,6 +145,7 @@ pub struct TopicRestore {
 impl TopicRestore {
     /// Describes the result of a request. A copy gets `new_id`.
     pub(crate) fn new(
+        image: &MetadataImage,
         request: &RestoreRequest,
         source: &RestoreSource,
         new_id: Uuid,
@@ -139,15 +155,15 @@ impl TopicRestore {
         if is_pending {
             (topic.id, topic.name) = (new_id, request.target.as_str().into());
             // The source delivers its own jobs, and a copy must stay in the bucket to be readable.
+            let schedule_target = topic_keys::MILENA_SCHEDULE_TARGET.name();
             let dropped = [
-                topic_keys::MILENA_SCHEDULE_TARGET.name(),
+                schedule_target,
                 topic_keys::REMOTE_LOG_COPY_DISABLE.name(),
                 topic_keys::REMOTE_LOG_DELETE_ON_DISABLE.name(),
             ];
-            let replaces_source = request.target == request.name;
-            topic.overrides.retain(|key, _| {
-                !dropped.contains(&key.as_str()) || replaces_source && key == dropped[0]
-            });
+            topic.overrides.retain(|key, _| !dropped.contains(&key.as_str()));
+            let replaced = request.replaced(image, source).into_iter().flat_map(|it| it.overrides);
+            topic.overrides.extend(replaced.filter(|(key, _)| *key == schedule_target));
             topic.overrides.insert(topic_keys::REMOTE_STORAGE_ENABLE.name().into(), "true".into());
         }
         Self {

@@ -577,7 +577,7 @@ impl<'a> TopicCreation<'a> {
         let invalid = |message| ControllerError::new(ErrorCode::INVALID_REQUEST, message);
         self.check_unused(target)?;
         let source = request.source(&self.controller.resolver()).map_err(invalid)?;
-        let mut restore = TopicRestore::new(request, &source, new_id, now);
+        let mut restore = TopicRestore::new(image, request, &source, new_id, now);
         match TopicRestore::of(image, target) {
             Some(running)
                 if (running.source_id, running.until) == (source.topic.id, restore.until) =>

@@ -146,7 +146,8 @@ impl Partition {
         if self.fence().has_outdated_config() {
             return Ok(0);
         }
-        let removed = start.apply_retention(now)?.len();
+        let now = now.into();
+        let removed = self.expire(&start, now.now, || start.apply_retention(now))?.len();
         if removed > 0 {
             self.wake_all();
         }

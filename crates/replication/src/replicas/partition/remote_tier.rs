@@ -116,7 +116,33 @@ impl Partition {
     /// it waits for the end of a pause and for their upload. Blocks.
     pub fn expire_before(&self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
         let start = self.start_handle();
-        self.raise_log_start(offset.min(start.expirable_end(now)))
+        self.expire(&start, now, || self.raise_log_start(offset.min(start.expirable_end(now))))
+    }
+
+    /// Runs a removal of expired records, and reports those that were not uploaded. Blocks.
+    pub(super) fn expire<T>(
+        &self,
+        start: &StartHandle,
+        now: Timestamp,
+        remove: impl FnOnce() -> T,
+    ) -> T {
+        let log_start = || self.reader.offsets().log_start_offset;
+        let skips_upload = |_: &Offset| {
+            self.is_leading()
+                && start.expirable_end(now) == Offset(i64::MAX)
+                && self.state.lock(Work::Delete).log.config().retains_until_upload
+        };
+        let first = self.reader.uploaded_end().filter(skips_upload).map(|it| it.max(log_start()));
+        let removed = remove();
+        if let Some(first) = first.filter(|first| *first < log_start()) {
+            error!(
+                partition = %self,
+                "the disk is full, so the expired offsets {first} to {} were deleted before their \
+                 upload, and cannot be restored; free space, and see `milena tier status`",
+                log_start().plus(-1)
+            );
+        }
+        removed
     }
 
     /// Reports records that were deleted from the bucket, as the log reports its own losses.
