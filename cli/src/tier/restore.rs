@@ -3,14 +3,14 @@
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use milena_protocol::ids::Timestamp;
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_reports::format::timestamp;
 use milena_runtime::system::entropy::new_uuid;
 use milena_runtime::system::private_file;
 use milena_tier::backup::{
-    RestoreMode, RestorePlan, RestoreReport, RestoredTopic, prepare_restore,
+    RestoreMode, RestorePlan, RestoreReport, RestoredTopic, UndatedOffsets, prepare_restore,
 };
 use serde_json::json;
 
@@ -50,6 +50,9 @@ pub struct Restore {
     /// Confirms, without prompting, that the old cluster can never write to the bucket again.
     #[arg(long)]
     fence_old_cluster: bool,
+    /// What to do with group offsets that have no time, and so can be ahead of their output.
+    #[arg(long, value_name = "CHOICE")]
+    undated_offsets: Option<UndatedChoice>,
     /// Shows what would be restored, without changing anything.
     #[arg(long, conflicts_with = "fence_old_cluster")]
     dry_run: bool,
@@ -58,10 +61,23 @@ pub struct Restore {
     json: bool,
 }
 
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum UndatedChoice {
+    /// Their groups may skip input whose output is lost.
+    Keep,
+    /// Their groups skip nothing, and may process all their input again.
+    Rewind,
+}
+
 /// Runs `milena restore`.
 pub fn run(arguments: &Restore, out: &mut impl Write) -> CliResult {
     let store = arguments.bucket.open()?;
-    let prepare = |mode| block_on(async { prepare_restore(&store, mode).await.map_err(failure) });
+    let undated = arguments.undated_offsets.map(|choice| match choice {
+        UndatedChoice::Keep => UndatedOffsets::Keep,
+        UndatedChoice::Rewind => UndatedOffsets::Rewind,
+    });
+    let prepare =
+        |mode| block_on(async { prepare_restore(&store, mode, undated).await.map_err(failure) });
     let directory = arguments.log_dir.as_deref();
     directory.map(check_empty).transpose()?;
     let Some(directory) = directory.filter(|_| !arguments.dry_run) else {
@@ -75,6 +91,7 @@ pub fn run(arguments: &Restore, out: &mut impl Write) -> CliResult {
         }
         let (plan, report) = prepare(RestoreMode::DryRun)?;
         write_report(&plan, &report, false, out)?;
+        report.require_choice(undated).map_err(failure)?;
         writeln!(out, "\nIf the old cluster still runs, it can never write to the bucket again.")?;
         let words = format!("fence {}", printable(plan.cluster.cluster_id.to_string()));
         confirmation::confirm(&words, FENCE_ARGUMENT, out)?;
@@ -197,8 +214,8 @@ fn write_report(
     if report.has_undated_offsets {
         writeln!(
             out,
-            "             saved before milena.version 7, so they can be ahead of their output; \
-             move them back to the time above with `milena group seek`"
+            "             some offsets have no time, so they can be ahead of their output; \
+             --undated-offsets decides whether they are kept"
         )?;
     }
     if !restarted.is_empty() {

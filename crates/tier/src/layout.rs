@@ -14,8 +14,8 @@
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>.until.<time>` | an unlisted last upload |
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>.damaged` | marks a damaged object |
 //! | `cluster/metadata` | the cluster's metadata, and the owner of the bucket |
-//! | `cluster/offsets/<owner>/<coordinator>` | group offsets |
-//! | `cluster/shares/<owner>/<coordinator>` | the start offsets of share groups |
+//! | `cluster/offsets/<owner>/…` | group offsets |
+//! | `cluster/shares/<owner>/…` | the start offsets of share groups |
 //! | `cluster/zookeeper/<owner>` | the ZooKeeper tree |
 //! | `cluster/checkpoints/<node id>` | as of when a broker's partitions are complete |
 //! | `cluster/writers/<owner>/<node id>` | which data directory of a node may write |

@@ -108,6 +108,8 @@ restore:
   # The id of the cluster in tieredStorage.url that a new installation restores. That cluster can
   # never write to the bucket again. `milena restore URL --dry-run` prints the id.
   clusterId: ""
+  # keep or rewind, if the first pod's log says that the restore needs --undated-offsets.
+  undatedOffsets: ""
 
 # Topics, schemas, ACLs and quotas in the TOML of `milena apply`, which runs after each installation
 # and upgrade: --set-file manifest=cluster.toml.

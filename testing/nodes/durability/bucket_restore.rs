@@ -108,9 +108,17 @@ impl Site {
     }
 
     pub fn restore(&self, name: &str) -> Value {
-        let directory = self.path(name).display().to_string();
-        let line = format!("restore {} --log-dir {directory} --fence-old-cluster --json", self.url);
-        serde_json::from_str(&stdout_of(&mut milena_line(&line))).unwrap()
+        serde_json::from_str(&stdout_of(&mut self.restore_command(name))).unwrap()
+    }
+
+    /// Restores a bucket whose offsets are saved as earlier releases do.
+    pub fn restore_undated(&self, name: &str) {
+        stdout_of(self.restore_command(name).args(["--undated-offsets", "keep"]));
+    }
+
+    fn restore_command(&self, name: &str) -> Command {
+        let (url, directory) = (&self.url, self.path(name).display().to_string());
+        milena_line(&format!("restore {url} --log-dir {directory} --fence-old-cluster --json"))
     }
 
     pub fn verify(&self) -> Output {
@@ -152,6 +160,26 @@ fn a_cluster_is_restored_with_records_settings_access_and_group_offsets() {
     new.run_with_input("topic produce orders", "d\n");
     assert_eq!(records(&new), "0=a,1=b,2=c,3=d,");
     assert_eq!(new.run("topic consume orders --group billing --count 1"), "c\n");
+}
+
+#[test]
+fn no_group_is_ahead_of_its_output_before_the_upgrade_is_finished_either() {
+    let site = Site::new();
+    let settings = ["milena.initial.version=6", "milena.tier.upload.interval.ms=3600000"];
+    let old = site.start("old", &[&settings[..], &FREQUENT_TASKS].concat());
+    old.run("topic create orders invoices --partitions 1 --config remote.storage.enable=true");
+    old.run_with_input("topic produce orders", "a\nb\nc\n");
+    old.run("group seek billing --topic orders --to 1");
+    old.run("tier flush");
+    old.run_with_input("topic produce invoices", "b\n");
+    old.run("group seek billing --topic orders --to 2");
+    old.run("topic trim orders --before 2");
+    // This saves the group, and does not wait for `invoices`.
+    old.run("tier flush orders");
+    old.kill();
+    site.restore("new");
+    let new = site.start("new", &[]);
+    assert_eq!(new.run("topic consume orders --group billing --count 1"), "b\n");
 }
 
 #[test]
@@ -713,7 +741,9 @@ fn a_bucket_of_format_3_is_read_and_restored_whole() {
     for directory in ["data", "restored"] {
         let site = Site::in_directory(unpack("bucket-3"));
         if directory == "restored" {
-            site.restore(directory);
+            let rejection = failed(site.restore_command(directory).output().unwrap());
+            assert_contains(&rejection, &["--undated-offsets"]);
+            site.restore_undated(directory);
         }
         let node = site.start(directory, &[]);
         assert_eq!(records(&node), lines(5), "{directory}");

@@ -107,7 +107,7 @@ fn without_versions_a_copy_is_uploaded_before_the_state_that_finishes_its_record
     pass_through(&old, "t", "due", "one");
     old.run("tier flush t");
     old.kill();
-    site.restore("new");
+    site.restore_undated("new");
     assert_eq!(pass_through(&site.start("new", &SETTINGS), "t", "due", "two"), "one,two,");
 }
 

@@ -70,7 +70,7 @@ fn format_5_opens_whole() {
 #[test]
 fn a_bucket_of_format_5_is_restored_whole() {
     let site = Site::in_directory(unpack("format-5"));
-    site.restore("restored");
+    site.restore_undated("restored");
     let broker = site.start("restored", &SERVICES);
     check_backed_up_state(&broker);
     check_queues(&broker);
@@ -88,7 +88,7 @@ fn format_6_opens_whole() {
 #[test]
 fn a_bucket_of_format_6_is_restored_whole() {
     let site = Site::in_directory(unpack("format-6"));
-    site.restore("restored");
+    site.restore_undated("restored");
     let broker = site.start("restored", &SERVICES);
     check_backed_up_state(&broker);
     check_queues(&broker);
@@ -129,7 +129,7 @@ fn check_directory(site: &Site) {
 #[test]
 fn a_bucket_of_format_4_is_restored_whole() {
     let site = Site::in_directory(unpack("format-4"));
-    site.restore("restored");
+    site.restore_undated("restored");
     check_backed_up_state(&site.start("restored", &SERVICES));
 }
 

@@ -161,7 +161,8 @@ impl<'a> UnpackedCluster<'a> {
     fn restore(archive: &'a Archive) -> Self {
         let mut cluster = Self::unpack(archive);
         cluster.add_single_node("restored");
-        let line = format!("restore {} --fence-old-cluster --log-dir", cluster.bucket_url());
+        let url = cluster.bucket_url();
+        let line = format!("restore {url} --fence-old-cluster --undated-offsets keep --log-dir");
         stdout_of(milena_line(&line).arg(cluster.broker_directory()));
         cluster.start();
         cluster

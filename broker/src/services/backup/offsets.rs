@@ -103,18 +103,17 @@ async fn save(broker: &Broker, source: Source) -> Result<bool, TierError> {
     }
     if !changed.is_empty() {
         let time = match source {
-            Source::Groups if image.is_upgrade_finished() => reading_time(broker, &image).await,
-            _ => ReadingTime { at: broker.clock.now(), is_restored: source == Source::Bucket },
+            Source::Groups => reading_time(broker, &image).await,
+            Source::Bucket => ReadingTime { at: broker.clock.now(), is_restored: true },
         };
         let store = broker.tiering.probed_store().await?;
         check_owner(&*store, owner).await?;
-        for (kind, readings) in changed {
+        for (kind, mut readings) in changed {
             let (folder, saver) = ((owner, kind), savers.entry(kind).or_default());
-            if image.is_upgrade_finished() {
-                save_versions(&*store, folder, saver, &readings, time).await?;
-            } else {
-                is_complete &= overwrite(broker, &*store, folder, saver, &readings, source).await?;
+            if !image.is_upgrade_finished() {
+                is_complete &= overwrite(broker, &*store, folder, &mut readings, source).await?;
             }
+            save_versions(&*store, folder, saver, &readings, time).await?;
         }
     }
     if source == Source::Groups && letter_notes::has_notes(&image) {
@@ -124,14 +123,14 @@ async fn save(broker: &Broker, source: Source) -> Result<bool, TierError> {
     Ok(is_complete)
 }
 
-/// Saves offsets where the previous release reads them, and returns whether it has saved all. A
-/// restore takes these at once, so the outputs of share groups are uploaded first.
+/// Saves offsets where the previous release reads them, and returns whether it has saved all. Its
+/// restore takes these at once, so the outputs of share groups are uploaded first. Readings that
+/// must wait for that are removed.
 async fn overwrite(
     broker: &Broker,
     store: &dyn Store,
     (owner, kind): (BucketOwner, GroupKind),
-    saver: &mut OffsetSaver,
-    readings: &[OffsetReading],
+    readings: &mut Vec<OffsetReading>,
     source: Source,
 ) -> Result<bool, TierError> {
     let outputs = |reading: &OffsetReading| match (kind, source) {
@@ -140,14 +139,12 @@ async fn overwrite(
     };
     let all: BTreeSet<Text> = readings.iter().flat_map(outputs).collect();
     let failed = upload_topics(broker, all).await;
-    for reading in readings {
-        if let Some(topic) = outputs(reading).intersection(&failed).next() {
-            warn!(%topic, "the backup of share groups waits for the upload of this topic");
-            continue;
-        }
-        let OffsetReading { coordinator, epoch, offsets } = reading;
+    if let Some(topic) = failed.first() {
+        warn!(%topic, "the backup of share groups waits for the upload of this topic");
+    }
+    readings.retain(|reading| outputs(reading).is_disjoint(&failed));
+    for OffsetReading { coordinator, epoch, offsets } in readings.iter() {
         save_offsets(store, owner, (kind, *coordinator), *epoch, offsets).await?;
-        saver.note_saved(reading, None);
     }
     Ok(failed.is_empty())
 }

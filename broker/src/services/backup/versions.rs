@@ -76,9 +76,7 @@ impl VersionThinning {
     async fn thin(&mut self) -> Result<(), TierError> {
         let (broker, image) = (&*self.broker, self.broker.metadata.image_owned());
         // A controller that cannot use the bucket has reported that already.
-        let is_due = broker.controllers.local.is_active()
-            && image.is_upgrade_finished()
-            && controller_failure(&image).is_none();
+        let is_due = broker.controllers.local.is_active() && controller_failure(&image).is_none();
         let Some(owner) = BucketOwner::of(&image).filter(|_| is_due) else {
             self.horizon = Horizon::default();
             return Ok(());

@@ -66,9 +66,14 @@ impl ReadingTime {
 }
 
 impl OffsetVersion {
-    /// Stands for the one object that a coordinator overwrites until the upgrade is finished.
+    /// Stands for the one object that the previous release knows. A coordinator overwrites it until
+    /// the upgrade is finished.
     pub fn unversioned(coordinator: PartitionIndex) -> Self {
         Self { coordinator, epoch: LeaderEpoch::NONE, sequence: 0, read_at: Timestamp::NONE }
+    }
+
+    pub fn is_unversioned(&self) -> bool {
+        *self == Self::unversioned(self.coordinator)
     }
 
     /// Whether a restore may take it.

@@ -6,7 +6,7 @@ use milena_protocol::ids::Timestamp;
 use super::resolve::ConfigResolver;
 use super::tiering::TopicTiering;
 use super::topic_keys as keys;
-use crate::metadata::image::{ConfigOverrides, MILENA_VERSION, NEWEST_LEVEL};
+use crate::metadata::image::{BrokerImage, ConfigOverrides, MILENA_VERSION, NEWEST_LEVEL};
 use crate::metadata::private::has_pending_purge;
 
 /// The shortest pause of a restored topic's cleanup.
@@ -64,9 +64,25 @@ impl RemovalUndo {
         }
     }
 
-    /// Whether retention waits until the records are uploaded, so that the bucket can keep them.
+    /// Whether trims and retention wait until the records are uploaded, so that the bucket can keep
+    /// them for an undo, or for the groups of a restore.
     pub fn uploads_first(resolver: &ConfigResolver<'_>, topic: &str) -> bool {
-        Self::uploads(resolver, topic) && matches!(Self::configured(resolver, topic), Self::Kept(_))
+        Self::uploads(resolver, topic)
+            && matches!(Self::configured(resolver, topic), Self::Kept(_) | Self::UpgradeUnfinished)
+    }
+
+    /// Whether removed records stay in the manifest until no restored group would need them. A
+    /// broker of the previous release never confirms that.
+    pub(crate) fn awaits_groups(resolver: &ConfigResolver<'_>, topic: &str) -> bool {
+        let is_upgraded = |broker: &BrokerImage| {
+            broker.features.get(MILENA_VERSION).is_some_and(|(_, max)| *max >= NEWEST_LEVEL)
+        };
+        match Self::configured(resolver, topic) {
+            Self::UpgradeUnfinished => {
+                resolver.image.brokers().all(|it| it.fenced || is_upgraded(it))
+            }
+            undo => matches!(undo, Self::Kept(_)),
+        }
     }
 
     /// Whether the topic's new records go to the bucket.

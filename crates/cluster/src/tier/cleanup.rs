@@ -53,8 +53,7 @@ impl CleanupRules {
         });
         let topic_id = resolver.image.topic(topic).map(|topic| topic.id());
         let keeps_history = topic_id.is_some_and(|id| TopicRestore::is_reading(resolver.image, id));
-        let awaits_groups =
-            matches!(RemovalUndo::configured(resolver, topic), RemovalUndo::Kept(_));
+        let awaits_groups = RemovalUndo::awaits_groups(resolver, topic);
         Self { retention, compaction, hold, undo, awaits_groups, keeps_history }
     }
 

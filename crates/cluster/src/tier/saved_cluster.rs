@@ -100,10 +100,15 @@ impl SavedMetadata {
         self.records.iter().find_map(level_in).unwrap_or(0).max(OWN_FORMATS_LEVEL)
     }
 
+    /// Whether the cluster was at the newest level of `milena.version`.
+    pub fn is_upgrade_finished(&self) -> bool {
+        self.required_level() >= NEWEST_LEVEL
+    }
+
     /// Prepares a restore at the newest level. As a raise to that level does, it removes the
     /// `min.insync.replicas` of 1 that a cluster below it stores by default.
     pub fn remove_default_minimum(&mut self) {
-        if self.required_level() < NEWEST_LEVEL {
+        if !self.is_upgrade_finished() {
             let key = broker_keys::MIN_INSYNC_REPLICAS.name();
             let all = ConfigResource::broker(Text::default());
             let default = all.record(key.into(), Some("1".into()));

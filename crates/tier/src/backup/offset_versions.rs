@@ -2,7 +2,8 @@
 //!
 //! | key | content |
 //! |---|---|
-//! | `<offsets folder>/<coordinator>.<epoch>.<sequence>.<time>` | one version |
+//! | `<offsets folder>/versions/<coordinator>.<epoch>.<sequence>.<time>` | one version |
+//! | `<offsets folder>/<coordinator>` | the newest offsets, until the upgrade is finished |
 //! | `cluster/horizons/<owner>` | the [`Horizon`] that was last found |
 
 use milena_cluster::backup::{
@@ -17,23 +18,28 @@ use super::metadata::{load_cluster, unless_missing};
 use crate::error::{StoreErrorKind, TierError};
 use crate::format::backup::{self, StoredHorizon};
 use crate::layout::{GroupKind, offsets_folder};
-use crate::store::{Condition, Store};
+use crate::store::{Condition, Listing, Store};
 
 const HORIZONS: &str = "cluster/horizons";
+/// A folder of their own, because the previous release restores every object in the offsets folder.
+const VERSIONS: &str = "versions";
 
 /// Versions with their sizes, in order.
 pub(super) type Versions = Vec<(OffsetVersion, u64)>;
 
 pub(super) fn version_key(folder: &str, version: OffsetVersion) -> String {
     let OffsetVersion { coordinator, epoch, sequence, read_at } = version;
-    match version == OffsetVersion::unversioned(coordinator) {
+    match version.is_unversioned() {
         true => format!("{folder}/{coordinator}"),
-        false => format!("{folder}/{coordinator}.{:010}.{sequence:010}.{}", epoch.0, read_at.0),
+        false => format!(
+            "{folder}/{VERSIONS}/{coordinator}.{:010}.{sequence:010}.{}",
+            epoch.0, read_at.0
+        ),
     }
 }
 
 /// Parses the last part of a [`version_key`].
-pub(super) fn parse_version(name: &str) -> Option<OffsetVersion> {
+fn parse_version(name: &str) -> Option<OffsetVersion> {
     match name.split('.').collect::<Vec<_>>()[..] {
         [coordinator] => {
             Some(OffsetVersion::unversioned(PartitionIndex(coordinator.parse().ok()?)))
@@ -48,19 +54,39 @@ pub(super) fn parse_version(name: &str) -> Option<OffsetVersion> {
     }
 }
 
+/// The keys and sizes of all objects below an offsets folder.
+async fn list_keys(store: &dyn Store, folder: &str) -> Result<Vec<(String, u64)>, TierError> {
+    let Listing { mut objects, folders } = store.list(folder).await?;
+    if folders.iter().any(|name| name == VERSIONS) {
+        let versions = store.list(&format!("{folder}/{VERSIONS}")).await?.objects;
+        objects
+            .extend(versions.into_iter().map(|(name, size)| (format!("{VERSIONS}/{name}"), size)));
+    }
+    Ok(objects.into_iter().map(|(name, bytes)| (format!("{folder}/{name}"), bytes)).collect())
+}
+
 pub(super) async fn list_versions(store: &dyn Store, folder: &str) -> Result<Versions, TierError> {
-    let objects = store.list(folder).await?.objects;
-    let parse = |(name, bytes): &(String, u64)| {
-        let version = parse_version(name)?;
-        (version_key(folder, version) == format!("{folder}/{name}")).then_some((version, *bytes))
+    let parse = |(key, bytes): &(String, u64)| {
+        let version = parse_version(key.rsplit('/').next()?)?;
+        (version_key(folder, version) == *key).then_some((version, *bytes))
     };
-    let mut versions: Versions = objects.iter().filter_map(parse).collect();
+    let mut versions: Versions = list_keys(store, folder).await?.iter().filter_map(parse).collect();
     versions.sort();
     Ok(versions)
 }
 
 pub(super) fn by_coordinator(versions: &Versions) -> impl Iterator<Item = &[(OffsetVersion, u64)]> {
     versions.chunk_by(|left, right| left.0.coordinator == right.0.coordinator)
+}
+
+/// Separates the unversioned object of a coordinator from its versions.
+pub(super) fn split_unversioned(
+    own: &[(OffsetVersion, u64)],
+) -> (Option<OffsetVersion>, &[(OffsetVersion, u64)]) {
+    match own {
+        [(first, _), rest @ ..] if first.is_unversioned() => (Some(*first), rest),
+        _ => (None, own),
+    }
 }
 
 pub(super) async fn load_version(
@@ -112,10 +138,12 @@ pub async fn save_versions(
             };
             let own = versions.iter().rfind(|(it, _)| it.coordinator == reading.coordinator);
             if let Some(&(version, _)) = own {
-                let is_equal = match load_version(store, &folder, version).await {
-                    Err(error) if error.is_damage() => false,
-                    loaded => loaded? == reading.offsets,
-                };
+                // Offsets without a time get one, even if they never change.
+                let is_equal = !version.is_unversioned()
+                    && match load_version(store, &folder, version).await {
+                        Err(error) if error.is_damage() => false,
+                        loaded => loaded? == reading.offsets,
+                    };
                 newest = Some((version, is_equal));
             }
         }
@@ -168,6 +196,7 @@ struct HorizonUpdate {
     stored: Option<StoredHorizon>,
     condition: Condition,
     new: StoredHorizon,
+    is_upgrade_finished: bool,
 }
 
 impl HorizonUpdate {
@@ -187,7 +216,8 @@ impl HorizonUpdate {
             horizon.advance(stored.and_then(|it| it.at), &checkpoints, &cluster.metadata.topics);
         let now = checkpoints.latest().map_or(now, |latest| latest.max(now));
         let new = StoredHorizon { since: stored.map_or(now, |it| it.since), at };
-        Ok(Some(Self { stored, condition, new }))
+        let is_upgrade_finished = cluster.metadata.is_upgrade_finished();
+        Ok(Some(Self { stored, condition, new, is_upgrade_finished }))
     }
 
     /// Returns false if another node has stored a horizon meanwhile, which may be later.
@@ -261,6 +291,7 @@ pub async fn thin_versions(
         let versions = list_versions(store, &folder).await?;
         has_changed |= versions.iter().any(|it| it.0.is_restorable(old) != it.0.is_restorable(new));
         let surplus = by_coordinator(&versions).flat_map(|it| retention.surplus(it, new));
+        let surplus = surplus.filter(|it| update.is_upgrade_finished || !it.is_unversioned());
         keys.extend(surplus.map(|version| version_key(&folder, version)));
     }
     if has_changed && !update.write(store, owner).await? {
@@ -292,8 +323,7 @@ async fn keys_of_earlier_owners(
     }
     for kind in GroupKind::ALL {
         for folder in earlier_folders(store, owner, kind).await? {
-            let objects = store.list(&folder).await?.objects;
-            keys.extend(objects.iter().map(|(name, _)| format!("{folder}/{name}")));
+            keys.extend(list_keys(store, &folder).await?.into_iter().map(|(key, _)| key));
         }
     }
     keys.extend(horizons.iter().map(|(name, _)| format!("{HORIZONS}/{name}")));

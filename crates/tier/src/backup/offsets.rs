@@ -3,13 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use milena_cluster::backup::{Horizon, OffsetVersion, RestoredOffsets};
+use milena_cluster::backup::{Horizon, RestoredOffsets};
 use milena_cluster::tier::{BucketOwner, Checkpoints, SavedCluster, SavedOffset};
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Timestamp};
 
 use super::metadata::unless_missing;
 use super::offset_versions::{
-    by_coordinator, earlier_folders, list_versions, load_horizon, load_version, parse_version,
+    by_coordinator, earlier_folders, list_versions, load_horizon, load_version, split_unversioned,
 };
 use crate::error::{StoreErrorKind, TierError};
 use crate::format::backup;
@@ -20,6 +20,15 @@ use crate::store::{Condition, Store};
 const INHERITED: &str = "inherited";
 /// A running cluster can delete a version between its listing and its reading.
 const LOAD_ATTEMPTS: usize = 3;
+
+/// What a restore does with offsets that have no time, and so can be ahead of their output.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UndatedOffsets {
+    /// Their groups may skip input whose output is lost.
+    Keep,
+    /// Their groups return to the last offsets that skip nothing, or else to the first record.
+    Rewind,
+}
 
 /// Replaces the unversioned offsets of a coordinator, unless a later leader has saved some.
 pub async fn save_offsets(
@@ -51,13 +60,8 @@ pub async fn delete_stale_offsets(store: &dyn Store, owner: BucketOwner) -> Resu
     for kind in GroupKind::ALL {
         keys.push(format!("{}/{INHERITED}", offsets_folder(owner, kind)));
         for folder in earlier_folders(store, owner, kind).await? {
-            for (name, _) in store.list(&folder).await?.objects {
-                if parse_version(&name)
-                    .is_none_or(|it| it == OffsetVersion::unversioned(it.coordinator))
-                {
-                    keys.push(format!("{folder}/{name}"));
-                }
-            }
+            let objects = store.list(&folder).await?.objects;
+            keys.extend(objects.iter().map(|(name, _)| format!("{folder}/{name}")));
         }
     }
     Ok(store.delete(&keys).await?)
@@ -117,7 +121,7 @@ pub async fn verify_offsets(
 ) -> Result<Vec<String>, TierError> {
     let mut damage = find_lost_offsets(store, cluster.owner, checkpoints).await?;
     for kind in GroupKind::ALL {
-        damage.extend(load_offsets(store, cluster, checkpoints, kind).await?.damage);
+        damage.extend(load_offsets(store, cluster, checkpoints, kind, None).await?.damage);
     }
     Ok(damage)
 }
@@ -125,7 +129,7 @@ pub async fn verify_offsets(
 pub(super) struct LoadedOffsets {
     pub(super) restored: RestoredOffsets,
     pub(super) horizon: Option<Timestamp>,
-    /// Whether some are from before `milena.version` 7, and so have no time.
+    /// Whether some are [`UndatedOffsets`].
     pub(super) has_undated: bool,
     pub(super) damage: Vec<String>,
 }
@@ -136,14 +140,15 @@ pub(super) async fn load_offsets(
     cluster: &SavedCluster,
     checkpoints: &Checkpoints,
     kind: GroupKind,
+    choice: Option<UndatedOffsets>,
 ) -> Result<LoadedOffsets, TierError> {
     for _ in 1..LOAD_ATTEMPTS {
-        match try_load(store, cluster, checkpoints, kind).await {
+        match try_load(store, cluster, checkpoints, kind, choice).await {
             Err(error) if error.is_not_found() => {}
             result => return result,
         }
     }
-    try_load(store, cluster, checkpoints, kind).await
+    try_load(store, cluster, checkpoints, kind, choice).await
 }
 
 async fn try_load(
@@ -151,6 +156,7 @@ async fn try_load(
     cluster: &SavedCluster,
     checkpoints: &Checkpoints,
     kind: GroupKind,
+    choice: Option<UndatedOffsets>,
 ) -> Result<LoadedOffsets, TierError> {
     let folder = offsets_folder(cluster.owner, kind);
     let versions = list_versions(store, &folder).await?;
@@ -172,21 +178,35 @@ async fn try_load(
     }
     let mut has_undated = false;
     for own in by_coordinator(&versions) {
-        let mut has_newest = false;
+        let (unversioned, own) = split_unversioned(own);
+        let (mut safe, mut pending) = (None, None);
         for (version, _) in own.iter().rev() {
-            let is_restorable = version.is_restorable(horizon);
-            if has_newest && !is_restorable {
-                continue;
+            let found = if version.is_restorable(horizon) { &mut safe } else { &mut pending };
+            if found.is_none() {
+                *found = unless_damaged(load_version(store, &folder, *version).await)?;
             }
-            let loaded = load_version(store, &folder, *version).await;
-            let Some(offsets) = unless_damaged(loaded)? else { continue };
-            if is_restorable {
-                has_undated |= version.read_at == Timestamp::NONE && !offsets.is_empty();
-                restorable.extend(offsets);
+            if safe.is_some() {
                 break;
             }
-            newest.extend(offsets);
-            has_newest = true;
+        }
+        // Until the upgrade is finished, it is written before each version.
+        let is_needed = safe.is_none() || !cluster.metadata.is_upgrade_finished();
+        let last = match unversioned.filter(|_| is_needed) {
+            Some(version) => unless_damaged(load_version(store, &folder, version).await)?,
+            None => None,
+        };
+        let are_notes = unversioned.is_some_and(|it| it.coordinator == LETTER_NOTES.1);
+        let is_undated = last.as_ref().is_some_and(|last| match &safe {
+            None => !last.is_empty() && !are_notes,
+            // The previous release has taken over, and writes no versions.
+            Some(safe) => pending.is_none() && last != safe,
+        });
+        has_undated |= is_undated;
+        restorable.extend(safe.into_iter().flatten());
+        newest.extend(pending.into_iter().flatten());
+        match are_notes || (is_undated && choice != Some(UndatedOffsets::Rewind)) {
+            true => restorable.extend(last.into_iter().flatten()),
+            false => newest.extend(last.into_iter().flatten()),
         }
     }
     let restored = RestoredOffsets::of(restorable, newest);

@@ -19,6 +19,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, ProducerIdsRecord};
 
+use super::offsets::UndatedOffsets;
 use super::verify::{self, PartitionCheck, VerifyDepth};
 use super::zookeeper::{self, TreeCheck};
 use super::{checkpoints, metadata, offset_versions, offsets};
@@ -102,7 +103,7 @@ pub struct RestoreReport {
     pub lowered_offset_count: usize,
     /// The groups have the offsets that they last saved before this time, if that is known.
     pub offsets_as_of: Option<Timestamp>,
-    /// Whether some offsets are from before `milena.version` 7, and can be ahead of their output.
+    /// Whether the bucket has [`UndatedOffsets`].
     pub has_undated_offsets: bool,
     /// The groups that start at the beginning of a partition, because they have no such offset.
     pub restarted_groups: BTreeSet<Text>,
@@ -118,10 +119,12 @@ pub struct RestoreReport {
 /// Reads the bucket, and returns the plan for a new cluster. It can be repeated after a failure.
 ///
 /// # Errors
-/// If the bucket has no usable metadata, or a request fails.
+/// If the bucket has no usable metadata, or a request fails. Except in a dry run, also if it has
+/// undated offsets and there is no choice for those.
 pub async fn prepare_restore(
     store: &Arc<dyn Store>,
     mode: RestoreMode,
+    undated: Option<UndatedOffsets>,
 ) -> Result<(RestorePlan, RestoreReport), TierError> {
     let mut report = RestoreReport::default();
     let (saved, condition) = metadata::load_for_update(&**store).await?;
@@ -130,7 +133,7 @@ pub async fn prepare_restore(
         TierError::Configuration(reason.to_owned())
     })?;
     let checkpoints = checkpoints::load_checkpoints(&**store, cluster.owner).await?;
-    let load = |kind| offsets::load_offsets(&**store, &cluster, &checkpoints, kind);
+    let load = |kind| offsets::load_offsets(&**store, &cluster, &checkpoints, kind, undated);
     let loaded = [load(GroupKind::Consumer).await?, load(GroupKind::Share).await?];
     let [mut offsets, mut share_offsets] = loaded.map(|loaded| {
         report.missing.extend(loaded.damage);
@@ -144,6 +147,7 @@ pub async fn prepare_restore(
     let tree = zookeeper::check_tree(&**store, &cluster).await?;
     let mut writer = None;
     if let RestoreMode::Fence(id) = mode {
+        report.require_choice(undated)?;
         // Later restores of single topics take no offsets beyond it either.
         offset_versions::store_horizon(&**store, cluster.owner, cluster.saved_at).await?;
         cluster.owner = BucketOwner { incarnation: cluster.owner.incarnation + 1, id };
@@ -317,6 +321,22 @@ fn skip_producer_ids(cluster: &mut SavedCluster) {
 }
 
 impl RestoreReport {
+    /// Checks that the restore need not guess what to do with undated offsets.
+    ///
+    /// # Errors
+    /// The message for the operator.
+    pub fn require_choice(&self, undated: Option<UndatedOffsets>) -> Result<(), TierError> {
+        let reason = "some group offsets have no time, as the previous release saves them, so they \
+                      can be ahead of output that the bucket lacks; add `--undated-offsets rewind` \
+                      to skip nothing, for which these groups may process all their input again, \
+                      or `--undated-offsets keep` if the cluster was flushed after its last write, \
+                      or if you move them back yourself with `milena group seek`";
+        match self.has_undated_offsets && undated.is_none() {
+            true => Err(TierError::Configuration(reason.to_owned())),
+            false => Ok(()),
+        }
+    }
+
     /// Adds a topic, and raises its leader epoch above those of its records.
     fn add_topic(
         &mut self,

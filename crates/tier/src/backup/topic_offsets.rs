@@ -8,7 +8,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 
 use super::offset_versions::{
-    by_coordinator, earlier_folders, final_horizon, list_versions, load_version,
+    by_coordinator, earlier_folders, final_horizon, list_versions, load_version, split_unversioned,
 };
 use crate::error::TierError;
 use crate::layout::{GroupKind, LETTER_NOTES, offsets_folder};
@@ -18,7 +18,7 @@ use crate::store::Store;
 /// ordered by group and partition. For a deleted topic, pass at most the time of its deletion.
 ///
 /// They can be older than `until` by a minute, or by an eighth of its age. They are not limited to
-/// the records in the bucket. Until the upgrade is finished, they are the newest offsets. Those of
+/// the records in the bucket. From the previous release, they are the newest offsets. Those of
 /// a lost cluster are not ahead of the output that its restore has brought back.
 ///
 /// `removed_ends` has, by partition, the offset below which records were removed, or 0. A group
@@ -46,9 +46,12 @@ pub async fn load_topic_offsets(
     let mut found: BTreeMap<_, Found> = BTreeMap::new();
     for (folder, horizon) in &folders {
         let mut versions = list_versions(store, folder).await?;
-        versions.retain(|(it, _)| it.read_at <= until && it.coordinator != LETTER_NOTES.1);
+        versions.retain(|(it, _)| it.coordinator != LETTER_NOTES.1);
         for own in by_coordinator(&versions) {
-            for (age, (version, _)) in own.iter().rev().enumerate() {
+            // The unversioned object can be of any time.
+            let own = Some(split_unversioned(own).1).filter(|it| !it.is_empty()).unwrap_or(own);
+            let earlier = own.iter().rev().filter(|(it, _)| it.read_at <= until);
+            for (age, (version, _)) in earlier.enumerate() {
                 let found = found.entry(version.coordinator).or_default();
                 // The last one may have been read between the topic's deletion and its noted time.
                 let is_final = match found.offsets.is_empty() {

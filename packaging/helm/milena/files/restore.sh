@@ -13,7 +13,8 @@ restore_cluster() {
     echo "not restoring: the bucket has cluster $saved, not $RESTORE_CLUSTER_ID"
     return 1
   fi
-  milena restore "$RESTORE_URL" --log-dir "$data" --fence-old-cluster
+  milena restore "$RESTORE_URL" --log-dir "$data" --fence-old-cluster \
+    ${RESTORE_UNDATED_OFFSETS:+--undated-offsets "$RESTORE_UNDATED_OFFSETS"}
 }
 
 # Returns once the node can start, and adds its bootstrap servers to the arguments.

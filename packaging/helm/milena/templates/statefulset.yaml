@@ -97,6 +97,9 @@ spec:
             - {name: RESTORE_CLUSTER_ID, value: {{ quote . }}}
             - {name: RESTORE_URL, value: {{ include "milena.tierUrl" $ | quote }}}
             {{- end }}
+            {{- with ($values.restore).undatedOffsets }}
+            - {name: RESTORE_UNDATED_OFFSETS, value: {{ quote . }}}
+            {{- end }}
             {{- range $values.extraEnv }}
             - {{ toJson . }}
             {{- end }}

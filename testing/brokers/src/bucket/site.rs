@@ -11,7 +11,7 @@ use milena_nemesis::operator::{CopyKind, Failure, Plan, Site, StoreFault};
 use milena_runtime::config::{Config, ConfigSources, Secret};
 use milena_runtime::system::entropy::new_uuid;
 use milena_storage::disk::FaultDisk;
-use milena_tier::backup::{RestoreMode, RestorePlan, prepare_restore};
+use milena_tier::backup::{RestoreMode, RestorePlan, UndatedOffsets, prepare_restore};
 use milena_tier::store::Store;
 use tokio::time::sleep;
 use turmoil::Sim;
@@ -166,7 +166,8 @@ impl Site for SimulatedSite {
     }
 
     async fn prepare_restore(&mut self) -> Result<RestorePlan, Failure> {
-        let (plan, _) = prepare_restore(&self.store()?, RestoreMode::Fence(new_uuid())).await?;
+        let (mode, undated) = (RestoreMode::Fence(new_uuid()), Some(UndatedOffsets::Rewind));
+        let (plan, _) = prepare_restore(&self.store()?, mode, undated).await?;
         self.restore_plan = plan.encode()?;
         Ok(plan)
     }

@@ -160,7 +160,8 @@ pub fn objects() -> Harness {
         let memory = bucket_with(&objects, key, sealed(bytes));
         let store: Arc<dyn Store> = memory.clone();
         Ok(runtime.block_on(async {
-            let is_restored = backup::prepare_restore(&store, RestoreMode::DryRun).await.is_ok();
+            let is_restored =
+                backup::prepare_restore(&store, RestoreMode::DryRun, None).await.is_ok();
             let has_token = StoredToken::load(&*store, OWNER, NODE).await.is_ok();
             let is_read = read_partition(&store).await.is_ok_and(|is_intact| is_intact);
             let is_rebuilt = rebuild_manifest(&memory).await.is_ok();

@@ -9,8 +9,8 @@ use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 
 use super::fixture::{PARTITION, append, claimed, content};
 use crate::backup::{
-    EmptyBucket, RestoreMode, RestorePlan, SavedTree, check_owner, load_tree, prepare_restore,
-    save_cluster, save_offsets, save_tree,
+    EmptyBucket, RestoreMode, RestorePlan, SavedTree, UndatedOffsets, check_owner, load_tree,
+    prepare_restore, save_cluster, save_offsets, save_tree,
 };
 use crate::layout::GroupKind;
 use crate::layout::object_key;
@@ -61,7 +61,7 @@ async fn saved() -> (Arc<MemoryStore>, TierWriter) {
 
 async fn restore(store: &Arc<MemoryStore>, mode: RestoreMode) -> (RestorePlan, Vec<String>) {
     let store: Arc<dyn Store> = store.clone();
-    let (plan, report) = prepare_restore(&store, mode).await.unwrap();
+    let (plan, report) = prepare_restore(&store, mode, Some(UndatedOffsets::Keep)).await.unwrap();
     (plan, report.missing)
 }
 

@@ -8,8 +8,8 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestam
 
 use super::{OWNER, cluster, committed, restore, saved};
 use crate::backup::{
-    RestoreMode, delete_stale_offsets, load_checkpoints, load_topic_offsets, save_checkpoints,
-    save_versions, thin_versions, verify_offsets,
+    RestoreMode, UndatedOffsets, delete_stale_offsets, load_checkpoints, load_topic_offsets,
+    prepare_restore, save_checkpoints, save_offsets, save_versions, thin_versions, verify_offsets,
 };
 use crate::layout::{GroupKind, offsets_folder};
 use crate::store::{CountedStore, MemoryStore, Store};
@@ -62,6 +62,35 @@ async fn a_group_without_a_restorable_offset_starts_at_the_first_record() {
         let offsets = restore(&store, RestoreMode::DryRun).await.0.offsets;
         assert_eq!(Vec::from_iter(offsets.iter().map(|it| it.offset.0)), expected);
     }
+}
+
+#[tokio::test]
+async fn offsets_of_the_previous_release_need_a_choice_until_they_have_a_restorable_version() {
+    let store: Arc<dyn Store> = saved().await.0;
+    let restored = async |undated| {
+        let (plan, report) = prepare_restore(&store, RestoreMode::DryRun, undated).await.unwrap();
+        report.require_choice(undated).ok().map(|()| plan.offsets[0].offset.0)
+    };
+    let choices = async || {
+        let [keep, rewind] = [UndatedOffsets::Keep, UndatedOffsets::Rewind].map(Some);
+        [restored(None).await, restored(keep).await, restored(rewind).await]
+    };
+    let overwrite = async |offset| {
+        let object = (GroupKind::Consumer, PartitionIndex(3));
+        save_offsets(&*store, OWNER, object, LeaderEpoch(2), &committed(offset)).await.unwrap();
+    };
+    overwrite(4).await;
+    save(&*store, &mut OffsetSaver::default(), 100, committed(4)).await;
+    assert_eq!(choices().await, [None, Some(4), Some(0)]);
+    note_complete(&*store, 150).await;
+    thin(&*store, OWNER, 3 * DAY, &[]).await;
+    assert_eq!(choices().await, [Some(4); 3]);
+    let visible = store.list(&offsets_folder(OWNER, GroupKind::Consumer)).await.unwrap().objects;
+    assert_eq!(Vec::from_iter(visible.iter().map(|it| it.0.as_str())), ["3"]);
+    overwrite(8).await;
+    assert_eq!(choices().await, [None, Some(8), Some(4)], "after a rollback");
+    save(&*store, &mut OffsetSaver::default(), 200, committed(8)).await;
+    assert_eq!(choices().await, [Some(4); 3]);
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ async fn restore_copy(world: &World) -> Result<Option<(RestorePlan, RestoreRepor
     }
     objects.into_iter().for_each(|(key, bytes)| copy.overwrite(&key, Some(bytes)));
     let copy: Arc<dyn Store> = Arc::new(copy);
-    prepare_restore(&copy, RestoreMode::DryRun).await.map(Some).map_err(|it| it.to_string())
+    prepare_restore(&copy, RestoreMode::DryRun, None).await.map(Some).map_err(|it| it.to_string())
 }
 
 fn input_start(world: &World) -> i64 {

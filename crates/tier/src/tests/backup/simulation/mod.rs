@@ -147,7 +147,8 @@ impl Simulation {
     /// Restores the cluster, while the old one goes on and deletes its topics.
     async fn take_over(&mut self) -> Result<(), String> {
         let store: Arc<dyn Store> = self.world.store.clone();
-        let restored = prepare_restore(&store, RestoreMode::Fence(Uuid::from_u128(501))).await;
+        let restored =
+            prepare_restore(&store, RestoreMode::Fence(Uuid::from_u128(501)), None).await;
         let (plan, _) = restored.map_err(|error| error.to_string())?;
         for _ in 0..3 {
             self.world.delete_topic(&mut self.rng);
