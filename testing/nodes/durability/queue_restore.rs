@@ -172,6 +172,29 @@ fn a_restore_marks_exactly_the_letters_whose_jobs_are_in_the_bucket() {
     assert_eq!(finish_letters(&site.start("new", &SETTINGS)), "one,two,");
 }
 
+#[test]
+fn the_search_for_resent_jobs_outlasts_unreadable_records_and_a_restart() {
+    let (site, old) = with_sent_letter();
+    old.run("topic alter dlq --set errors.deadletterqueue.group.enable=true");
+    old.run("tier flush");
+    let jobs =
+        format!("bucket/topics/{}/0", old.json("topic describe t")[0]["id"].as_str().unwrap());
+    old.kill();
+    for owner in files_ending(&site.path("bucket/cluster/shares"), "") {
+        std::fs::remove_file(owner.join("-1")).unwrap();
+    }
+    site.restore("new");
+    let (manifest, aside) = (site.path(&jobs).join("manifest"), site.path("manifest"));
+    std::fs::rename(&manifest, &aside).unwrap();
+    std::fs::create_dir(&manifest).unwrap();
+    let new = site.start("new", &[SETTINGS[0], "request.timeout.ms=1000"]);
+    until("the saved marks", || !site.path("new/restore-notes").exists());
+    new.kill();
+    std::fs::remove_dir(&manifest).unwrap();
+    std::fs::rename(&aside, &manifest).unwrap();
+    assert_eq!(finish_letters(&site.start("new", &SETTINGS)), "one,two,");
+}
+
 /// Starts a cluster whose letter `four` has the offset of one that was sent back, and then lost.
 fn with_reused_offset() -> (Site, Process) {
     let (site, node) = with_sent_letter();

@@ -1,4 +1,4 @@
-//! Saves and restores the notes that say which dead letters were sent back.
+//! Saves the notes that say which dead letters were sent back.
 //!
 //! A note must not reach the bucket before its resent records, or a restore would lose them. The
 //! records can therefore be ahead of the notes, and a restore searches them for the rest.
@@ -8,40 +8,27 @@ use std::time::Duration;
 
 use milena_client::ClientError;
 use milena_client::client::Client;
-use milena_client::dead_letters::{NOTES_TOPIC, notes, recovery};
+use milena_client::dead_letters::{NOTES_TOPIC, notes};
 use milena_cluster::backup::{OffsetReading, OffsetSaver};
 use milena_cluster::configs::TopicTiering;
-use milena_cluster::configs::topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE;
 use milena_cluster::finished_ranges::{FinishedRange, FinishedRanges};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::tier::{BucketOwner, DeletedTopic, SavedOffset};
 use milena_protocol::codec::Text;
-use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
+use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_replication::peers::{BrokerConnector, PeerPurpose};
 use milena_tier::TierError;
 use milena_tier::backup::{check_owner, save_offsets};
 use milena_tier::layout::LETTER_NOTES;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::timeout;
 
 use super::outputs::upload_topics;
 use crate::broker::Broker;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long the notes may delay the start of a restored cluster.
-const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) fn has_notes(image: &MetadataImage) -> bool {
     image.topic(NOTES_TOPIC).is_some()
-}
-
-/// Whether a restored cluster may have sent letters back. The metadata that it has saved can be
-/// older than the topic of the notes.
-pub(super) fn may_have_notes(broker: &Broker, saved: &[SavedOffset]) -> bool {
-    let image = broker.metadata.image_owned();
-    let resolver = broker.resolver(&image);
-    let takes_letters = |name| resolver.topic(name, ERRORS_DEADLETTERQUEUE_GROUP_ENABLE);
-    !saved.is_empty() || has_notes(&image) || image.topics().any(|it| takes_letters(it.name()))
 }
 
 /// Returns whether the notes are saved now, or are the duty of another broker. It is that of the
@@ -92,7 +79,7 @@ fn uploaded_topics(broker: &Broker) -> BTreeSet<Text> {
     topics
 }
 
-async fn connect(broker: &Broker) -> Result<Client, ClientError> {
+pub(super) async fn connect(broker: &Broker) -> Result<Client, ClientError> {
     let metadata = broker.metadata.clone();
     BrokerConnector::new(PeerPurpose::DeadLetters, &broker.config, metadata).client().await
 }
@@ -116,48 +103,4 @@ async fn read(broker: &Broker, image: &MetadataImage) -> Result<Vec<SavedOffset>
         }
     }
     Ok(saved)
-}
-
-/// Writes the saved notes, and adds those of later records. A failure repeats letters and loses
-/// none, so it does not stop the node.
-pub(super) async fn restore(broker: &Broker, saved: &[SavedOffset], since: Option<Timestamp>) {
-    let deadline = Instant::now() + RESTORE_TIMEOUT;
-    let mut error = "the search for their records takes too long".to_owned();
-    let restoring = async {
-        while let Err(failure) = try_restore(broker, saved, since).await {
-            error = failure.to_string();
-            sleep(RETRY_PAUSE).await;
-        }
-    };
-    if timeout_at(deadline, restoring).await.is_err() {
-        warn!(%error, "dead letters that were sent back before the restore may be pending again");
-    }
-}
-
-async fn try_restore(
-    broker: &Broker,
-    saved: &[SavedOffset],
-    since: Option<Timestamp>,
-) -> Result<(), ClientError> {
-    let client = connect(broker).await?;
-    // If the notes' own topic is tiered, it can be ahead of the records.
-    let mut all = notes::read_all(&client, &notes::consumer_options()).await?;
-    all.values_mut().flat_map(|sent| sent.values_mut()).for_each(|it| *it = Default::default());
-    for note in saved {
-        let ranges = note.finished.iter().map(|it| (it.first, it.end)).collect();
-        all.entry(note.topic_id).or_default().insert(note.partition, ranges);
-    }
-    let mut records = Vec::new();
-    for (id, sent) in &all {
-        records.extend(sent.iter().map(|(index, ranges)| notes::note(*id, *index, ranges)));
-    }
-    if !records.is_empty() {
-        notes::write(&client, records).await?;
-    }
-    let image = broker.metadata.image_owned();
-    let names = Vec::from_iter(image.topics().map(|it| it.name().as_str()));
-    for name in recovery::find_topics(&client, &names).await {
-        recovery::note_resent(&client, name, since).await?;
-    }
-    Ok(())
 }

@@ -26,19 +26,17 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::LeaderEpoch;
 use milena_runtime::system::blocking_calls::check_may_block;
-use milena_runtime::system::private_file;
 use milena_tier::backup::{RestorePlan, delete_stale_offsets, load_cluster, save_offsets};
 use milena_tier::layout::{GroupKind, LETTER_NOTES};
 use tokio::time::{Instant, sleep};
 
-use super::letter_notes;
 use super::offsets::save_restored;
 use super::zookeeper::restore_tree;
 use crate::broker::Broker;
 use crate::request_steps::groups;
 
 /// The name of the plan once only the notes of dead letters are left to restore.
-const NOTES_FILE_NAME: &str = "restore-notes";
+pub(super) const NOTES_FILE_NAME: &str = "restore-notes";
 /// The number of offsets in one batch.
 const BATCH_SIZE: usize = 200;
 /// How long a coordinator may take to become available.
@@ -101,25 +99,7 @@ pub async fn finish_restore(broker: &Broker) -> Result<bool, String> {
     Ok(true)
 }
 
-/// Finishes a restore with the notes of dead letters, for which the node must serve its own client.
-/// The backup must start afterwards, or it would save their absence.
-///
-/// # Errors
-/// When the data directory fails.
-pub async fn restore_letter_notes(broker: &Broker) -> Result<(), String> {
-    let path = broker.config.metadata_log_dir.join(NOTES_FILE_NAME);
-    let Some(mut plan) = read_plan(&path)? else { return Ok(()) };
-    let has_notes = plan.cluster.metadata.has_letter_notes();
-    plan.share_offsets.retain(SavedOffset::is_letter_note);
-    if has_notes && letter_notes::may_have_notes(broker, &plan.share_offsets) {
-        letter_notes::restore(broker, &plan.share_offsets, plan.noted_at).await;
-        sync_partitions(broker).await?;
-    }
-    let removed = private_file::remove(&path).and_then(|()| sync_directory(broker));
-    removed.map_err(|error| about_file(&path, &error))
-}
-
-fn read_plan(path: &Path) -> Result<Option<RestorePlan>, String> {
+pub(super) fn read_plan(path: &Path) -> Result<Option<RestorePlan>, String> {
     check_may_block("read a state file");
     match std::fs::read(path) {
         Ok(bytes) => RestorePlan::decode(&bytes.into()).map(Some).map_err(describe),
@@ -128,16 +108,16 @@ fn read_plan(path: &Path) -> Result<Option<RestorePlan>, String> {
     }
 }
 
-fn about_file(path: &Path, error: &std::io::Error) -> String {
+pub(super) fn about_file(path: &Path, error: &std::io::Error) -> String {
     format!("{}: {error}", path.display())
 }
 
 /// A plan that returned after a power failure would reset what has changed since.
-fn sync_directory(broker: &Broker) -> std::io::Result<()> {
+pub(super) fn sync_directory(broker: &Broker) -> std::io::Result<()> {
     std::fs::File::open(&broker.config.metadata_log_dir)?.sync_all()
 }
 
-async fn sync_partitions(broker: &Broker) -> Result<(), String> {
+pub(super) async fn sync_partitions(broker: &Broker) -> Result<(), String> {
     for partition in broker.replicas.all() {
         let synced = partition.sync_below(partition.reader().offsets().log_end_offset).await;
         synced.map_err(|code| format!("cannot sync {partition}: {code}"))?;
