@@ -28,6 +28,7 @@ mod manifest;
 mod mirror;
 mod namespace;
 mod near_names;
+mod one_command;
 mod outage;
 mod output;
 mod permitted;
@@ -158,9 +159,9 @@ Examples:
 
 Exit codes: 0 success, 1 failure, 2 invalid arguments, 3 conflict with another client."
 )]
-struct Line {
+struct Line<C: Subcommand = Command> {
     #[command(subcommand)]
-    command: Option<Command>,
+    command: Option<C>,
     #[command(flatten)]
     serve: Serve,
     /// The profile for commands that connect to a cluster. They accept the option too; this one
@@ -196,8 +197,8 @@ struct DevLine {
 
 impl Line {
     /// Parses the process's arguments, or exits with help or an error. The full parser takes 0.7 MB
-    /// of memory that a broker would never release, so it runs only if the arguments do not start a
-    /// broker.
+    /// of memory that a broker would never release, so it runs only if no smaller one accepts the
+    /// arguments.
     fn of_process() -> Self {
         if is_first_argument("dev")
             && let Ok(DevLine { dev, log_format, log_level, .. }) = DevLine::try_parse()
@@ -205,18 +206,21 @@ impl Line {
             let serve = Serve { log_format, log_level, ..Serve::default() };
             return Self { command: Some(Command::Dev(dev)), serve, profile: None };
         }
-        match ServeLine::try_parse() {
-            Ok(line) => Self { command: None, serve: line.serve, profile: None },
-            Err(_) => Self::parse_command()
-                .unwrap_or_else(|error| usage_error::exit(error, &parsers::command())),
-        }
+        let matches = match one_command::parse() {
+            Some(matches) => Ok(matches),
+            None => match ServeLine::try_parse() {
+                Ok(line) => return Self { command: None, serve: line.serve, profile: None },
+                Err(_) => parsers::command().try_get_matches(),
+            },
+        };
+        let line = matches.and_then(|matches| Self::of_command(&matches));
+        line.unwrap_or_else(|error| usage_error::exit(error, &parsers::command()))
     }
 
-    fn parse_command() -> Result<Self, clap::Error> {
-        let matches = parsers::command().try_get_matches()?;
-        denial::remember_command(&matches);
-        usage_error::check_broker_options(&matches)?;
-        Self::from_arg_matches(&matches)
+    fn of_command(matches: &clap::ArgMatches) -> Result<Self, clap::Error> {
+        denial::remember_command(matches);
+        usage_error::check_broker_options(matches)?;
+        Self::from_arg_matches(matches)
     }
 }
 
