@@ -153,7 +153,6 @@ fn open(path: String, parts: &[MemoryMap]) -> Option<(MappedFile, Module<Vec<u8>
     let data = |name: &str| section(name)?.1.data().ok().map(<[u8]>::to_vec);
     let sections = ExplicitModuleSectionInfo {
         text_svma: range(".text"),
-        text: data(".text"),
         got_svma: range(".got"),
         eh_frame_svma: range(".eh_frame"),
         eh_frame: data(".eh_frame"),
