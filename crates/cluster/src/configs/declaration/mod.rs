@@ -5,6 +5,7 @@
 //! converted by [`ConfigDeclaration::normalised`].
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::fmt;
 
 use milena_base::quotes::unquoted;
@@ -352,10 +353,10 @@ impl ConfigDeclaration {
         {
             return None;
         }
-        let mut words: Vec<&str> = Vec::new();
+        let (mut words, mut seen) = (Vec::new(), BTreeSet::new());
         for element in elements(value) {
             let word = self.word(trimmed(unquoted(element)))?;
-            if !words.contains(&word) {
+            if seen.insert(word) {
                 words.push(word);
             }
         }
