@@ -38,7 +38,15 @@ impl PathProbeQuery {
 
 impl StatusQuery for PathProbeQuery {
     const KIND: StatusKind = StatusKind::PathProbe;
-    milena_reports::json_report!(String);
+    type Report = ();
+
+    fn from_json(_: &str) -> Option<()> {
+        Some(())
+    }
+
+    fn to_json((): &()) -> Option<String> {
+        Some(format!("\"{}\"", " ".repeat(PROBE_BYTES)))
+    }
 
     fn name(&self) -> &str {
         &self.0
@@ -99,8 +107,8 @@ impl NetworkStatus {
         std::mem::take(&mut *self.hints.lock())
     }
 
-    /// Builds the report of [`PathProbeQuery`].
-    pub fn respond_to_probe(&self, name: &str) -> String {
+    /// Keeps the hints in the name of a [`PathProbeQuery`].
+    pub fn respond_to_probe(&self, name: &str) {
         for (id, overdue) in name.split(' ').map_while(parse_hint).take(MAX_HINTS) {
             let mut hints = self.hints.lock();
             if hints.len() < MAX_HINTS {
@@ -109,7 +117,6 @@ impl NetworkStatus {
                 self.hinted.notify_one();
             }
         }
-        " ".repeat(PROBE_BYTES)
     }
 }
 
