@@ -89,7 +89,8 @@ impl FileWindow {
         let kept = kept as usize;
         let from = self.skew + self.len - kept;
         if self.buffer.len() < len + BLOCK_BYTES {
-            self.buffer.resize(len + BLOCK_BYTES, 0);
+            let old = std::mem::replace(&mut self.buffer, vec![0; len + BLOCK_BYTES]);
+            self.buffer[..old.len()].copy_from_slice(&old);
         }
         self.skew = self.buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
         self.buffer.copy_within(from..from + kept, self.skew);
