@@ -118,7 +118,7 @@ fn a_broker_gets_the_metadata_over_a_slow_link() {
     cluster.node(1).set(voters.clone());
     cluster.node(1).set(format!("advertised.listeners={advertised}"));
     cluster.start_all();
-    let replicas = Vec::from_iter((0..4000).map(|partition| format!("{partition}:1"))).join(",");
+    let replicas = format!("0:{:027000}", 1);
     let configs = [("leader.replication.throttled.replicas", replicas.as_str())];
     for number in 0..16 {
         cluster.create(&format!("t{number}"), 1, 1, &configs);

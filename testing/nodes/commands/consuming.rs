@@ -5,6 +5,7 @@ use milena_harness::command::{CommandLine, assert_exit};
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::Cluster;
 use milena_harness::settings::{NO_FAILOVER, SPREAD_TOPICS};
+use milena_seeds::is_long_run;
 use serde_json::{Value, json};
 
 use super::records::write_three_records;
@@ -18,11 +19,13 @@ fn three_nodes() -> Cluster {
     cluster
 }
 
-/// Runs a test with the empty topic `t`.
+/// Runs a test with the empty topic `t`. The quick tests leave out the single node.
 fn on_one_and_three_nodes(test: impl Fn(&Cluster)) {
-    let single = Cluster::alone(&[]);
-    single.run("topic create t");
-    test(&single);
+    if is_long_run() {
+        let single = Cluster::alone(&[]);
+        single.run("topic create t");
+        test(&single);
+    }
     test(&three_nodes());
 }
 

@@ -49,8 +49,7 @@ fn changes_proceed_while_the_log_is_blocked_and_dropped_events_are_reported() {
     work_until("audit events are dropped", || {
         for _ in 0..25 {
             changes += topics.len() * SETTINGS.len();
-            let replicas = (10..60).map(|it| format!("10000000{it}:{}", 1_000_000_000 + changes));
-            let value = replicas.collect::<Vec<_>>().join(",");
+            let value = format!("0:{changes:01100}");
             let change =
                 |topic: &str| alter_request(TOPIC, topic, &SETTINGS.map(|it| (it, &*value)));
             let mut request = change("");

@@ -10,6 +10,7 @@ use milena_cluster::configs::{
 use milena_harness::command::stdout_of;
 use milena_harness::process::broker::{Broker, CLIENT_METRICS, GROUP, TOPIC, alter_request};
 use milena_runtime::config::Config;
+use milena_seeds::quick_or_long;
 
 const LOGIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required \
                      username=\"node\" password=\"changeit\" user_node=\"changeit\";";
@@ -32,27 +33,46 @@ fn is_supported(key: &ConfigDeclaration) -> bool {
     key.scope != ConfigUpdateMode::Internal && key.effect == ConfigEffect::Acts
 }
 
-/// A key must accept each of its choices, a number other than its default, or its text.
-fn assert_accepted(key: &ConfigDeclaration, mut set: impl FnMut(&str) -> Result<(), String>) {
-    let mut accepts_any = |values: &[&str]| {
-        let errors: Vec<String> = values.iter().map_while(|value| set(value).err()).collect();
-        assert!(errors.len() < values.len(), "{} rejects {values:?}: {errors:?}", key.name);
-    };
+/// A key must accept each of its choices, a number other than its default, or its text. Returns
+/// these cases, each with the values of which one must be accepted.
+fn cases_of(key: &ConfigDeclaration) -> Vec<Vec<String>> {
+    let each = |values: &[&str]| values.iter().map(|it| vec![(*it).to_owned()]).collect();
+    let any = |values: [&str; 2]| vec![values.map(str::to_owned).to_vec()];
     if let Some(choices) = key.valid_values().strip_prefix("one of ") {
-        return choices.split(", ").for_each(|choice| accepts_any(&[choice]));
+        return each(&Vec::from_iter(choices.split(", ")));
     }
     let default = key.default_value().and_then(|text| text.parse::<u64>().ok());
     match key.kind {
-        ConfigType::Boolean => ["true", "false"].into_iter().for_each(|it| accepts_any(&[it])),
-        ConfigType::Double => accepts_any(&["0.75", "1.5"]),
+        ConfigType::Boolean => each(&["true", "false"]),
+        ConfigType::Double => any(["0.75", "1.5"]),
         ConfigType::Short | ConfigType::Int | ConfigType::Long => match default {
-            Some(it @ 1..) => accepts_any(&[&(it + 1).to_string(), &(it - 1).to_string()]),
-            _ => accepts_any(&["1", "268435456"]),
+            Some(it @ 1..) => any([&(it + 1).to_string(), &(it - 1).to_string()]),
+            _ => any(["1", "268435456"]),
         },
         ConfigType::String | ConfigType::List | ConfigType::Class | ConfigType::Password => {
             let text = TEXTS.iter().find(|(name, _)| *name == key.name);
-            accepts_any(&[text.unwrap_or_else(|| panic!("add a value for {}", key.name)).1]);
+            each(&[text.unwrap_or_else(|| panic!("add a value for {}", key.name)).1])
         }
+    }
+}
+
+fn assert_accepts_any(
+    key: &str,
+    values: &[String],
+    mut set: impl FnMut(&str) -> Result<(), String>,
+) {
+    let errors: Vec<String> = values.iter().map_while(|value| set(value).err()).collect();
+    assert!(errors.len() < values.len(), "{key} rejects {values:?}: {errors:?}");
+}
+
+/// Each load opens all keystores, so the cases of different keys are first tried together.
+fn assert_loaded(cases: &[(&str, &Vec<String>)], load: &dyn Fn(&str) -> Result<(), String>) {
+    if let [(key, values)] = cases {
+        return assert_accepts_any(key, values, |value| load(&format!("{key}={value}")));
+    }
+    let lines = cases.iter().map(|(key, values)| format!("{key}={}\n", values[0]));
+    if load(&String::from_iter(lines)).is_err() {
+        cases.chunks(cases.len().div_ceil(2)).for_each(|half| assert_loaded(half, load));
     }
 }
 
@@ -88,23 +108,13 @@ fn every_key_of_a_node_is_accepted() {
         Config::from_settings(&Vec::from_iter(lines)).map(drop).map_err(|error| error.to_string())
     };
     alternatives.split("\n\n").for_each(|more| load(more).unwrap());
-    let check = |key: &ConfigDeclaration| {
-        assert_accepted(key, |value| load(&format!("{}={value}", key.name)));
-    };
-    let mut numbers = Vec::new();
-    for key in configs::of_brokers() {
-        if is_supported(key) && !text.contains(&format!("\n{}=", key.name)) {
-            match key.default_value().and_then(|text| text.parse::<u64>().ok()) {
-                Some(default) => numbers.push((key, format!("{}={}\n", key.name, default + 1))),
-                None => check(key),
-            }
-        }
-    }
-    // Each load opens all keystores, so numbers are first tried together.
-    for group in numbers.chunks(5) {
-        if load(&group.iter().map(|it| it.1.as_str()).collect::<String>()).is_err() {
-            group.iter().for_each(|it| check(it.0));
-        }
+    let keys = configs::of_brokers().iter().filter(|key| is_supported(key));
+    let keys = keys.filter(|key| !text.contains(&format!("\n{}=", key.name)));
+    let keys = Vec::from_iter(keys.map(|key| (key.name, cases_of(key))));
+    for round in 0..keys.iter().map(|it| it.1.len()).max().unwrap() {
+        let cases = keys.iter().filter_map(|(key, cases)| Some((*key, cases.get(round)?)));
+        let together = Vec::from_iter(cases);
+        together.chunks(quick_or_long(32, 1)).for_each(|cases| assert_loaded(cases, &load));
     }
 }
 
@@ -125,7 +135,7 @@ fn every_key_of_a_topic_a_group_and_a_subscription_is_accepted() {
         (CLIENT_METRICS, configs::of_client_metrics()),
     ] {
         for key in keys.iter().filter(|key| is_supported(key)) {
-            assert_accepted(key, |value| {
+            let mut set = |value: &str| {
                 let mut settings = vec![(key.name, value)];
                 if key.name == "milena.schedule.target" {
                     settings.push(("milena.schedule.max.ms", "60000"));
@@ -134,7 +144,8 @@ fn every_key_of_a_topic_a_group_and_a_subscription_is_accepted() {
                 request.validate_only = true;
                 let response = broker.connection.ask(&request, 1).responses.remove(0);
                 if response.error_code.is_none() { Ok(()) } else { Err(format!("{response:?}")) }
-            });
+            };
+            cases_of(key).iter().for_each(|values| assert_accepts_any(key.name, values, &mut set));
         }
     }
 }

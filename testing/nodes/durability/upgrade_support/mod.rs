@@ -6,6 +6,7 @@ use milena_harness::group_client::commit_request;
 use milena_harness::process::broker::until_some;
 use milena_harness::process::cluster::{FindBy, NodeLayout};
 use milena_harness::process::{Connection, Process};
+use milena_harness::settings::STABLE_LEADERS;
 use milena_protocol::api::delete_groups::DeleteGroupsRequest;
 use milena_protocol::api::end_txn::EndTxnRequest;
 use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
@@ -27,10 +28,11 @@ const RETRIABLE: [ErrorCode; 5] = [
     ErrorCode::UNSTABLE_OFFSET_COMMIT,
 ];
 /// The archives keep ageing, and their offsets must not expire.
-const SETTINGS: [&str; 3] = [
+const SETTINGS: [&str; 4] = [
     "offsets.retention.minutes=2000000000",
     "transaction.state.log.replication.factor=1",
-    "log.cleaner.backoff.ms=100",
+    "log.cleaner.backoff.ms=300",
+    STABLE_LEADERS,
 ];
 
 /// A transactional producer.
