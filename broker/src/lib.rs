@@ -59,6 +59,7 @@ pub mod api {
 
 /// Authentication, authorization and auditing, for servers that run beside the Kafka listeners.
 pub mod access {
+    pub use crate::request_steps::sign_out::store_sign_out;
     pub use milena_runtime::security::authentication_guard::{
         AuthenticationGuard, THROTTLED, UNKNOWN_MECHANISM,
     };

@@ -125,7 +125,7 @@ impl LeaderDuties {
             controller.remove_expired_tokens(clock.expiry_time());
         self.next_token_check = now.plus(controller.token_check_interval(tokens));
         if tokens > 0 {
-            info!(tokens, "expired delegation tokens were removed");
+            info!(tokens, "expired tokens were removed");
         }
         records
     }

@@ -14,6 +14,7 @@ pub mod listener_change;
 pub mod owner;
 pub mod resolve;
 pub mod schedule_target;
+pub mod sign_out;
 pub mod throttle;
 pub mod token_origin;
 pub mod transactions;

@@ -44,6 +44,7 @@ pub mod reachability;
 pub mod release;
 pub mod replica;
 pub mod request_limits;
+pub mod sign_out;
 pub mod teams;
 pub mod tier;
 pub mod time;

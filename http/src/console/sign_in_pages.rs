@@ -20,6 +20,20 @@ pub fn failed(status: StatusCode, why: &str) -> Response {
     Page::new(Section::Overview, "The sign-in has failed").status(status).respond(None, &content)
 }
 
+pub fn partly_signed_out(why: &str) -> Response {
+    let details = html! {
+        p { (sentence(why)) }
+        p { "A copy of this browser's cookies stays valid until the session's token expires. If "
+            "someone may have one, ask an administrator to deny your user all operations." }
+    };
+    let content = html! {
+        (alert(Tone::Danger, "Only this browser is signed out", &details))
+        p { a href=(LOGIN_PATH) { "Sign in again" } }
+    };
+    let page = Page::new(Section::Overview, "The sign-out is incomplete");
+    page.status(StatusCode::SERVICE_UNAVAILABLE).respond(None, &content)
+}
+
 /// `at_provider` ends the session at the identity provider.
 pub fn signed_out(at_provider: Option<&str>) -> Response {
     let content = html! {

@@ -37,7 +37,7 @@ pub async fn check<F: Future<Output = Response>>(
     let cookies = Cookies::take(&mut head.headers, &sign_on.url);
     if sign_in::is_route(head.uri.path()) {
         let guard = logins.broker.guard(LISTENER, client.ends.remote.ip());
-        let response = sign_in::respond(sign_on, guard, &head, cookies).await;
+        let response = sign_in::respond(&logins.broker, sign_on, guard, &head, cookies).await;
         return make_relative(head.uri.path(), response).await;
     }
     if head.uri.path() == PASSWORD_PATH {

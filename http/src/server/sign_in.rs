@@ -14,8 +14,10 @@ use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use milena_auth::token::{SignInAttempt, encode_form};
-use milena_broker::access::{AuthenticationGuard, CALLBACK_PATH, SingleSignOn};
+use milena_auth::token::{SignInAttempt, TokenError, encode_form};
+use milena_broker::access::{AuthenticationGuard, CALLBACK_PATH, SingleSignOn, store_sign_out};
+use milena_broker::api::Broker;
+use milena_cluster::sign_out::SignOut;
 use milena_runtime::system::clock::WallClock;
 
 use crate::console::is_from_own_page;
@@ -52,6 +54,7 @@ pub fn redirect(sign_on: &SingleSignOn, request: &Parts) -> Option<Response> {
 
 /// Responds to a request for which [`is_route`] holds.
 pub async fn respond(
+    broker: &Broker,
     sign_on: &SingleSignOn,
     guard: AuthenticationGuard<'_>,
     request: &Parts,
@@ -71,9 +74,16 @@ pub async fn respond(
             })
         }
         (&Method::POST, LOGOUT_PATH) if is_from_own_page(&request.headers) => {
+            // Also after a failure, because the next user of the browser must not get the session.
             cookies.end_session();
             cookies.set(SIGNED_OUT, "1", SIGNED_OUT_LIFETIME);
-            Redirect::to(LOGOUT_PATH).into_response()
+            match revoke(broker, sign_on, cookies.session()).await {
+                Ok(()) => Redirect::to(LOGOUT_PATH).into_response(),
+                Err(why) => {
+                    tracing::warn!(why, "cannot revoke the token of a user who has signed out");
+                    sign_in_pages::partly_signed_out(&why)
+                }
+            }
         }
         (&Method::GET, LOGOUT_PATH) if cookies.session().is_none() => {
             sign_in_pages::signed_out(sign_on.end_session_url().await.as_deref())
@@ -132,6 +142,27 @@ async fn finish<'a>(
         "a user has signed in to the console"
     );
     Ok(Redirect::to(own_page(&page)).into_response())
+}
+
+/// Makes all nodes reject the token of a session, of which someone may have a copy.
+async fn revoke(
+    broker: &Broker,
+    sign_on: &SingleSignOn,
+    token: Option<String>,
+) -> Result<(), String> {
+    let Some(token) = token else { return Ok(()) };
+    let owner = match sign_on.owner(&token).await {
+        Ok(owner) => owner,
+        // Other nodes may have the key.
+        Err(error @ TokenError::UnknownKey(_)) => return Err(error.to_string()),
+        Err(_) => return Ok(()),
+    };
+    let sign_out =
+        SignOut { token_id: owner.token_id, user: owner.name, expires_at_ms: owner.valid_until_ms };
+    let stored = store_sign_out(broker, &sign_out).await;
+    stored.map_err(|code| format!("the active controller has not stored the sign-out ({code})"))?;
+    tracing::info!(user = sign_out.user, "a user has signed out of the console");
+    Ok(())
 }
 
 /// The page to return to. A link must not lead a user who has just signed in to another site.

@@ -132,9 +132,11 @@ async function main() {
 
   await check("after a logout the provider asks again", async () => {
     const page = await signIn("alice");
+    const copy = await cookiesOf(page);
     await page.getByRole("button", { name: "Sign out" }).click();
     await page.getByRole("heading", { name: "You have signed out" }).waitFor();
     assert.equal(await statusWith(await cookiesOf(page)), 401);
+    await eventually(async () => assert.equal(await statusWith(copy), 401));
     await page.goto(`${url}/console/topics`);
     await page.locator("[name=login]").waitFor();
   });

@@ -106,6 +106,10 @@ async fn run(
             response.records = client_change::decide(broker, context, rotate).await??.0;
             None
         }
+        Command::SignOut(sign_out) => {
+            broker.controllers.local.call(move |it, _| it.sign_out(&sign_out)).await??;
+            None
+        }
         Command::StoreEndpoints(endpoints) => {
             broker.controllers.local.call(move |it, _| it.store_endpoints(&endpoints)).await??;
             None
@@ -184,6 +188,7 @@ fn authorize(
         | Command::StoreSettings(_)
         | Command::StoreEndpoints(_)
         | Command::CheckCertificate(_)
+        | Command::SignOut(_)
         | Command::EndPurge { .. }
         | Command::NoteFills(_) => {
             let is_node =

@@ -40,6 +40,7 @@ mod schema_validation;
 pub mod scram;
 pub mod sessions;
 mod shared_settings;
+mod sign_out;
 mod teams;
 mod tier;
 pub mod tokens;

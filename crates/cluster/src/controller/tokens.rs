@@ -21,6 +21,7 @@ use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::configs::broker_keys;
 use crate::metadata::image::MetadataImage;
 use crate::previous_password::PreviousPassword;
+use crate::sign_out::SignOut;
 
 /// 3.6-IV2 added the records of tokens.
 const MINIMUM_METADATA_VERSION: i16 = 14;
@@ -221,10 +222,11 @@ impl Controller {
         tokens.filter(|token| token.max_timestamp > limit).map(|it| limited(it).into()).collect()
     }
 
-    /// Removes expired tokens and returns their number.
+    /// Removes expired tokens, and the sign-outs of expired ones. Returns their number.
     pub fn remove_expired_tokens(&self, now: Timestamp) -> ControllerDecision<usize> {
         let expired = self.image.tokens().filter(|token| is_expired(token, now));
-        let records: Vec<MetadataRecord> = expired.take(MAX_REMOVALS).map(removal).collect();
+        let removals = expired.map(removal).chain(SignOut::remove_expired(&self.image, now));
+        let records: Vec<MetadataRecord> = removals.take(MAX_REMOVALS).collect();
         ControllerDecision { response: records.len(), records }
     }
 

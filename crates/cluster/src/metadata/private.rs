@@ -38,8 +38,8 @@ pub const BUCKET: PrivateResource<'_> = PrivateResource { kind: 120, name: "" };
 pub const PURGES: PrivateResource<'_> = PrivateResource { kind: 121, name: "" };
 /// The CA, the nodes' keys and the join tokens; see `trust::registry`.
 pub const TRUST: PrivateResource<'_> = PrivateResource { kind: 127, name: "" };
-/// The SCRAM decoy secret, and previous passwords. Its broker cannot exist, and Apache Kafka
-/// accepts the type.
+/// The SCRAM decoy secret, previous passwords and sign-outs. Its broker cannot exist, and Apache
+/// Kafka accepts the type.
 pub const SCRAM: PrivateResource<'_> = PrivateResource { kind: ConfigResource::BROKER, name: "-1" };
 
 /// Whether a purge of this name is not done, also if its entry is unreadable.

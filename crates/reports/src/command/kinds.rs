@@ -8,6 +8,7 @@ use milena_cluster::controller::endpoints::BrokerEndpoints;
 use milena_cluster::mirror::commands::{LinkStep, MirrorCommand};
 use milena_cluster::previous_password::PasswordRotation;
 use milena_cluster::purge::PurgeRequest;
+use milena_cluster::sign_out::SignOut;
 use milena_cluster::teams::{FillReport, TeamChanges};
 use milena_cluster::tier::RestoreRequest;
 use milena_protocol::api::execute_command::ExecuteCommandRequest;
@@ -37,6 +38,8 @@ pub enum Command {
     RotatePassword(PasswordRotation),
     /// Only brokers send it.
     StoreEndpoints(BrokerEndpoints),
+    /// Only nodes send it.
+    SignOut(SignOut),
     /// Only nodes send it.
     CheckCertificate(CheckCertificate),
     /// Only brokers send it.
@@ -68,6 +71,7 @@ impl Command {
             Self::Balance(_)
             | Self::ReadSalts(_)
             | Self::RotatePassword(_)
+            | Self::SignOut(_)
             | Self::StoreEndpoints(_)
             | Self::Ca(_)
             | Self::RestoreTopic(_)

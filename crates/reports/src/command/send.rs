@@ -36,6 +36,7 @@ pub async fn execute(
         Command::ReadSalts(user) | Command::RotatePassword(PasswordRotation { user, .. }) => {
             format!("user {user}")
         }
+        Command::SignOut(sign_out) => format!("user {}", sign_out.user),
         Command::Teams(_) | Command::NoteFills(_) => "the cluster".to_owned(),
         Command::Mirror(_) | Command::LinkStep(_) => "mirroring".to_owned(),
     };

@@ -34,7 +34,7 @@ pub enum Credential {
         /// When the token expires.
         expires_at: Timestamp,
         signing_key: Option<SigningKeyId>,
-        /// Whether the current key set accepts it.
+        /// Whether the current key set accepts it, and its user has not signed out.
         check: CredentialCheck,
     },
     /// A client's certificate chain.

@@ -1,5 +1,5 @@
-//! The console as a client of an OpenID Connect provider. Nodes keep no state about a sign-in or a
-//! session, so any of them can serve any step.
+//! The console as a client of an OpenID Connect provider. Only a sign-out is stored, in the
+//! metadata, so any node can serve any step.
 
 use std::sync::Arc;
 

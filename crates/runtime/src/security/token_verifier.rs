@@ -11,6 +11,7 @@ use futures_util::future::select_ok;
 use milena_auth::token::{
     KeySet, KeySetSchedule, SigningKeyId, TokenError, TokenOwner, TokenRules,
 };
+use milena_cluster::sign_out::SignOut;
 use milena_protocol::ids::Timestamp;
 use milena_reports::health::ProblemKind;
 use parking_lot::Mutex;
@@ -151,13 +152,17 @@ impl TokenVerifier {
     }
 
     /// The credential of a session that has authenticated with the token of `owner`. It is valid
-    /// while the key set has the key that signed the token.
+    /// while the key set has the key that signed the token, and its user has not signed out.
     pub fn credential(&self, owner: &TokenOwner) -> Credential {
         let (keys, signing_key) = (self.keys.subscribe(), owner.signing_key);
+        let token_id = owner.token_id.clone();
         Credential::BearerToken {
             expires_at: Timestamp(owner.valid_until_ms),
             signing_key,
-            check: Arc::new(move |_| signing_key.is_some_and(|key| keys.borrow().contains(&key))),
+            check: Arc::new(move |image| {
+                signing_key.is_some_and(|key| keys.borrow().contains(&key))
+                    && !SignOut::exists(image, &token_id)
+            }),
         }
     }
 

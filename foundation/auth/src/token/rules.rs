@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
@@ -45,6 +46,9 @@ pub struct TokenOwner {
     /// The key that signed the token; `None` for an unsigned token. The session must also end when
     /// this key leaves the key set.
     pub signing_key: Option<SigningKeyId>,
+    /// A digest of what was signed; empty for an unsigned token. It omits the signature, of which
+    /// anyone can derive another valid one.
+    pub token_id: String,
 }
 
 impl TokenRules {
@@ -89,7 +93,8 @@ impl TokenRules {
             claims.owner(&self.subject_claim, &self.scope_claim, self.clock_skew, now_ms)?;
         let groups = self.groups_claim.iter().flat_map(|claim| claims.list(claim));
         let groups = groups.map(str::to_owned).collect();
-        Ok(TokenOwner { signing_key: Some(signing_key), groups, ..owner })
+        let token_id = URL_SAFE_NO_PAD.encode(digest(&SHA256, parts.signed.as_bytes()));
+        Ok(TokenOwner { signing_key: Some(signing_key), groups, token_id, ..owner })
     }
 }
 
@@ -245,6 +250,7 @@ impl Claims {
             // immediately.
             valid_until_ms: if expires_ms > now_ms { expires_ms } else { last_ms },
             signing_key: None,
+            token_id: String::new(),
         })
     }
 }

@@ -6,4 +6,5 @@ mod key_endpoint;
 mod otlp_export;
 mod otlp_logs;
 mod schema_registry;
+mod sign_out;
 mod token_endpoint;

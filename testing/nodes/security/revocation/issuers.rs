@@ -128,9 +128,13 @@ impl SigningKey {
 
     /// A bearer token with the claim `groups`.
     pub fn issue_in(&self, groups: &[&str], user: &str, expires_at_s: i64) -> String {
+        self.issue_by("issuer", groups, user, expires_at_s)
+    }
+
+    pub fn issue_by(&self, issuer: &str, groups: &[&str], user: &str, expires_at_s: i64) -> String {
         let header = json!({ "alg": "ES256", "kid": self.id });
         let claims = json!({
-            "iss": "issuer", "aud": "kafka", "sub": user, "groups": groups,
+            "iss": issuer, "aud": "kafka", "sub": user, "groups": groups,
             "iat": now_ms() / 1000 - 60, "exp": expires_at_s,
         });
         let signed =

@@ -7,6 +7,7 @@ use milena_cluster::controller::endpoints::BrokerEndpoints;
 use milena_cluster::mirror::commands::{LinkChange, LinkStep, MirrorCommand};
 use milena_cluster::previous_password::PasswordRotation;
 use milena_cluster::purge::{PurgeGoal, PurgeRequest};
+use milena_cluster::sign_out::SignOut;
 use milena_cluster::teams::TeamChanges;
 use milena_cluster::tier::RestoreRequest;
 use milena_reports::command::{
@@ -65,6 +66,9 @@ pub fn cases() -> Vec<Case> {
             "error_code",
             CLUSTER,
         ),
+        case(|user| Command::SignOut(SignOut { token_id: String::new(), user, expires_at_ms: 0 }))
+            .when("to end a session of the console")
+            .needs(&[(ClusterAction, Cluster)], "error_code", CLUSTER),
         case(|_| {
             Command::StoreEndpoints(BrokerEndpoints { broker: 9, epoch: 0, endpoints: vec![] })
         })

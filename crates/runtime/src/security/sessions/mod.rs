@@ -6,7 +6,7 @@
 //!
 //! | Credential | Changes with | Hook |
 //! | --- | --- | --- |
-//! | password, delegation token | users and tokens in the metadata | [`Sessions::follow`] |
+//! | password, tokens | users, tokens and sign-outs in the metadata | [`Sessions::follow`] |
 //! | node | any metadata | [`Sessions::follow`] |
 //! | bearer token | the provider's key set | [`Sessions::recheck`] |
 //! | certificate | the truststore and its CRLs | [`Sessions::recheck`] |
@@ -112,8 +112,7 @@ impl Sessions {
         }
         drop(registry);
         if changes.security {
-            self.recheck(CredentialKind::Password);
-            self.recheck(CredentialKind::DelegationToken);
+            CredentialKind::SASL.into_iter().for_each(|kind| self.recheck(kind));
         }
         self.recheck(CredentialKind::Node);
     }
