@@ -5,15 +5,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::previous_password::PreviousPassword;
 use milena_protocol::api::describe_user_scram_credentials::{
     DescribeUserScramCredentialsCredential, DescribeUserScramCredentialsRequest,
     DescribeUserScramCredentialsResponse, DescribeUserScramCredentialsResult,
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Timestamp;
 use milena_protocol::metadata_record::UserScramCredentialRecord;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
+use milena_runtime::system::clock::WallClock;
 
 use crate::broker::Broker;
 
@@ -46,10 +49,10 @@ fn all(image: &MetadataImage) -> Vec<DescribeUserScramCredentialsResult> {
     let mut results: Vec<DescribeUserScramCredentialsResult> = Vec::new();
     for credential in image.credentials() {
         match results.last_mut().filter(|last| last.user == credential.name) {
-            Some(last) => last.credential_infos.push(summary(credential)),
+            Some(last) => last.credential_infos.push(summary(image, credential)),
             None => results.push(DescribeUserScramCredentialsResult {
                 user: credential.name.clone(),
-                credential_infos: vec![summary(credential)],
+                credential_infos: vec![summary(image, credential)],
                 ..Default::default()
             }),
         }
@@ -60,7 +63,7 @@ fn all(image: &MetadataImage) -> Vec<DescribeUserScramCredentialsResult> {
 /// Describes a user that the request names `count` times.
 fn one(image: &MetadataImage, user: Text, count: usize) -> DescribeUserScramCredentialsResult {
     let credentials = image.credentials_of(&user);
-    let credential_infos: Vec<_> = credentials.map(summary).collect();
+    let credential_infos: Vec<_> = credentials.map(|it| summary(image, it)).collect();
     let rejection = if count > 1 {
         let why = "Cannot describe SCRAM credentials for the same user twice in a single request";
         Some((ErrorCode::DUPLICATE_RESOURCE, why))
@@ -81,9 +84,15 @@ fn one(image: &MetadataImage, user: Text, count: usize) -> DescribeUserScramCred
     }
 }
 
-fn summary(credential: &UserScramCredentialRecord) -> DescribeUserScramCredentialsCredential {
+fn summary(
+    image: &MetadataImage,
+    credential: &UserScramCredentialRecord,
+) -> DescribeUserScramCredentialsCredential {
+    let previous = PreviousPassword::valid(image, &credential.name, WallClock.now())
+        .filter(|it| it.keys.iter().any(|keys| keys.mechanism == credential.mechanism));
     DescribeUserScramCredentialsCredential {
         mechanism: credential.mechanism,
         iterations: credential.iterations,
+        old_password_expires_at: previous.map_or(Timestamp::NONE, |it| it.expires_at()),
     }
 }

@@ -5,6 +5,7 @@ use std::io::Write;
 use clap::Args;
 use milena_admin::users;
 use milena_client::admin::UserCredential;
+use milena_reports::format::timestamp;
 use serde_json::json;
 
 use crate::connect::Connect;
@@ -28,8 +29,9 @@ pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
         let credential =
             |it: &UserCredential| json!({ "mechanism": it.mechanism, "iterations": it.iterations });
         let user = |(user, credentials): &(String, Vec<UserCredential>)| {
+            let expiry = users::old_password_expiry(credentials).and_then(timestamp::write);
             let credentials: Vec<_> = credentials.iter().map(credential).collect();
-            json!({ "user": user, "credentials": credentials })
+            json!({ "user": user, "credentials": credentials, "old_password_expires_at": expiry })
         };
         return Ok(write_json(&users.iter().map(user).collect::<Vec<_>>(), out)?);
     }
@@ -37,11 +39,16 @@ pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
         writeln!(out, "there are no users with passwords; `milena user add NAME` adds one")?;
         return Ok(());
     }
-    let mut table = Table::new(&["USER", "MECHANISM", ">ITERATIONS"]);
+    let mut titles = vec!["USER", "MECHANISM", ">ITERATIONS"];
+    if users.iter().any(|(_, credentials)| users::old_password_expiry(credentials).is_some()) {
+        titles.push("OLD PASSWORD VALID UNTIL");
+    }
+    let mut table = Table::new(&titles);
     for (user, credentials) in &users {
         for credential in credentials {
             let iterations = credential.iterations.to_string();
-            table.row([user.clone(), credential.mechanism.clone(), iterations]);
+            let cells = [user.clone(), credential.mechanism.clone(), iterations].into_iter();
+            table.row(cells.chain(credential.old_password_expires_at.and_then(timestamp::write)));
         }
     }
     Ok(table.write("", out)?)

@@ -44,7 +44,10 @@ pub fn run(arguments: &Remove, out: &mut impl Write) -> CliResult {
                     told.push(json!({ "user": user, "removed": true, "removed_acls": acls }));
                 }
                 Ok(acls) => {
-                    writeln!(out, "{user} removed")?;
+                    match arguments.mechanism.map(ScramMechanism::name) {
+                        Some(name) => writeln!(out, "{user}: only the {name} password is removed")?,
+                        None => writeln!(out, "{user} removed")?,
+                    }
                     acls.iter().try_for_each(|acl| writeln!(out, "removed: {acl}"))?;
                 }
                 Err(error) => {

@@ -11,6 +11,7 @@ use milena_protocol::api::describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsUser,
 };
 use milena_protocol::codec::SecretBytes;
+use milena_protocol::ids::Timestamp;
 
 use super::ask::{Admin, Each};
 use crate::error::{ClientError, Refused};
@@ -23,6 +24,8 @@ pub struct UserCredential {
     pub mechanism: String,
     /// The number of hash iterations.
     pub iterations: i32,
+    /// Until when the user's previous password is valid too, if it still is.
+    pub old_password_expires_at: Option<Timestamp>,
 }
 
 /// A change to one user's credential. Brokers accept one change per user in a request.
@@ -98,6 +101,8 @@ impl Admin {
                 mechanism: ScramMechanism::of_id(info.mechanism)
                     .map_or_else(|| format!("mechanism {}", info.mechanism), |it| it.name().into()),
                 iterations: info.iterations,
+                old_password_expires_at: Some(info.old_password_expires_at)
+                    .filter(|at| *at != Timestamp::NONE),
             });
             each.push((result.user.to_string(), checked.map(|()| credentials.collect())));
         }

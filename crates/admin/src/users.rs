@@ -52,6 +52,11 @@ pub async fn credentials(admin: &Admin, user: &str) -> Result<Vec<UserCredential
     }
 }
 
+/// Returns until when a user's previous password is valid too, if it still is.
+pub fn old_password_expiry(credentials: &[UserCredential]) -> Option<Timestamp> {
+    credentials.iter().filter_map(|it| it.old_password_expires_at).max()
+}
+
 /// Returns the mechanisms for a new user: `only`, or else all.
 ///
 /// # Errors

@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use milena_broker::access::Principal;
+use milena_broker::access::{Principal, Session};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
@@ -51,6 +51,8 @@ pub struct Caller {
     pub is_admitted: bool,
     /// Whether the user has a session of single sign-on.
     pub can_sign_out: bool,
+    /// It ends when the user's credential is revoked.
+    pub session: Option<Arc<Session>>,
 }
 
 impl ClientConnection {

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use axum::extract::OriginalUri;
 use axum::http::request::Parts;
-use milena_broker::access::{AclOperation, AclResource, Requester};
+use milena_broker::access::{AclOperation, AclResource, Requester, Session};
 use milena_broker::admission::{HeldResponse, MIN_COUNTED_BYTES};
 use milena_broker::api::{Broker, ConnectionPeer, ListenerScope, RequestContext, metadata};
 use milena_client::admin::{ClusterDescription, DescribedBroker};
@@ -37,6 +37,7 @@ pub struct HttpRequestContext {
     pub nodes: Arc<KnownNodes>,
     pub schemas: Arc<SchemaCache>,
     peer: Arc<ConnectionPeer>,
+    session: Option<Arc<Session>>,
     /// Whether the caller is authenticated, or authentication is not required.
     is_admitted: bool,
     /// Whether the caller has a session of single sign-on.
@@ -77,11 +78,20 @@ impl HttpRequestContext {
             nodes: nodes.clone(),
             schemas: schemas.clone(),
             peer: Arc::new(peer),
+            session: caller.session.clone(),
             is_admitted: caller.is_admitted,
             can_sign_out: caller.can_sign_out,
             evicted: client.evicted.clone(),
             base: (root + prefix).into(),
         })
+    }
+
+    /// Returns a context whose handlers know the caller's session. They keep it open while the
+    /// caller changes its own password.
+    #[must_use]
+    pub fn with_session(&self) -> Self {
+        let peer = ConnectionPeer { session: self.session.clone(), ..(*self.peer).clone() };
+        Self { peer: Arc::new(peer), ..self.clone() }
     }
 
     /// Returns the identity on whose behalf the request is made.

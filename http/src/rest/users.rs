@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use milena_admin::users::{self, Mechanisms};
 use milena_client::admin::{MIN_ITERATIONS, UserCredential};
 use milena_protocol::api::ApiKey;
+use milena_reports::format::timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -17,7 +18,7 @@ use crate::context::body::JsonBody;
 use crate::context::error::Failure;
 use crate::context::path::{ClusterPath, ClusterRequest, UserPath};
 use crate::context::permissions::{ALTER_CLUSTER, DESCRIBE_CLUSTER};
-use crate::context::request_context::HttpRequestContext;
+use crate::context::request_context::{HttpRequestContext, run_to_completion};
 use crate::context::resource::{List, ResourceMetadata, encode_path_segment};
 
 /// The iteration counts that brokers accept. They are checked here too, because this node hashes.
@@ -31,6 +32,8 @@ pub struct User {
     cluster_id: String,
     user_name: String,
     credentials: Vec<Credential>,
+    /// Until when the previous password is valid too; null if it is not.
+    old_password_expires_at: Option<String>,
 }
 
 /// A user's credential for one mechanism.
@@ -78,6 +81,8 @@ impl User {
             metadata: call.resource(&format!("/users/{name}"), &format!("/user={name}")),
             cluster_id: call.broker.cluster_id.to_string(),
             user_name,
+            old_password_expires_at: users::old_password_expiry(&credentials)
+                .and_then(timestamp::write),
             credentials: credentials.into_iter().map(credential).collect(),
         }
     }
@@ -92,7 +97,7 @@ impl HttpRequestContext {
         let mechanisms = users::new_mechanisms(&self.admin(), &user_name, only).await;
         let mechanisms = mechanisms.map_err(|error| self.failure(error, DESCRIBE_CLUSTER))?;
         let password = NewPassword { password, iterations, keep_old_ms: None };
-        self.set_password(&user_name, &mechanisms, password).await
+        self.set_password(&user_name, mechanisms, password).await
     }
 
     /// Changes a user's password for all its mechanisms.
@@ -103,19 +108,24 @@ impl HttpRequestContext {
         self.check(ApiKey::AlterUserScramCredentials, ALTER_CLUSTER)?;
         let mechanisms = users::existing_mechanisms(&self.admin(), user, None).await;
         let mechanisms = mechanisms.map_err(|error| self.failure(error, DESCRIBE_CLUSTER))?;
-        self.set_password(user, &mechanisms, new).await
+        self.set_password(user, mechanisms, new).await
     }
 
     pub async fn delete_user(&self, user: &str) -> Result<(), Failure> {
         self.check(ApiKey::AlterUserScramCredentials, ALTER_CLUSTER)?;
-        let result = users::remove(&self.admin(), user, None).await.map(drop);
-        result.map_err(|error| self.failure(error, ALTER_CLUSTER))
+        // It takes several requests, and the first ends the session of a user who removes itself.
+        let (context, user) = (self.clone(), user.to_owned());
+        run_to_completion(async move {
+            let result = users::remove(&context.admin(), &user, None).await.map(drop);
+            result.map_err(|error| context.failure(error, ALTER_CLUSTER))
+        })
+        .await
     }
 
     async fn set_password(
         &self,
         user: &str,
-        mechanisms: &Mechanisms,
+        mechanisms: Mechanisms,
         NewPassword { password, iterations, keep_old_ms }: NewPassword,
     ) -> Result<(), Failure> {
         if password.is_empty() {
@@ -125,15 +135,21 @@ impl HttpRequestContext {
             let (min, max) = ITERATIONS.into_inner();
             return Err(Failure::bad_request(format!("iterations must be from {min} to {max}")));
         }
-        let admin = self.admin();
-        let result = match keep_old_ms.map(Duration::from_millis) {
-            None => users::set_password(&admin, user, &password, mechanisms, iterations).await,
-            Some(_) if iterations.is_some() => {
-                return Err(Failure::bad_request("iterations cannot change with keep_old_ms"));
-            }
-            Some(time) => users::rotate_password(&admin, user, &password, time).await.map(drop),
-        };
-        result.map_err(|error| self.failure(error, ALTER_CLUSTER))
+        if keep_old_ms.is_some() && iterations.is_some() {
+            return Err(Failure::bad_request("iterations cannot change with keep_old_ms"));
+        }
+        // Each mechanism takes a request. One that is left out would keep the old password.
+        let (context, user) = (self.with_session(), user.to_owned());
+        run_to_completion(async move {
+            let admin = context.admin();
+            let result = if let Some(time) = keep_old_ms.map(Duration::from_millis) {
+                users::rotate_password(&admin, &user, &password, time).await.map(drop)
+            } else {
+                users::set_password(&admin, &user, &password, &mechanisms, iterations).await
+            };
+            result.map_err(|error| context.failure(error, ALTER_CLUSTER))
+        })
+        .await
     }
 }
 

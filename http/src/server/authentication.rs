@@ -264,7 +264,9 @@ pub async fn check<F: Future<Output = Response>>(
     if !is_probe && !is_scrape && logins.may_miss_revocation(credential.as_ref()) {
         return Failure::not_ready(OUTDATED_USERS).into_response();
     }
-    request.extensions_mut().insert(Caller { principal, is_admitted, can_sign_out });
-    let response = revocation::while_valid(logins.sessions.open(credential), next(request));
+    let session = logins.sessions.open(credential);
+    let caller = Caller { principal, is_admitted, can_sign_out, session: session.clone() };
+    request.extensions_mut().insert(caller);
+    let response = revocation::while_valid(session, next(request));
     response.await.unwrap_or_else(|end| logins.authentication_challenge(end.to_string()))
 }

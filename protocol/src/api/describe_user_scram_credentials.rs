@@ -3,6 +3,7 @@
 use super::request;
 use crate::codec::Text;
 use crate::error_code::ErrorCode;
+use crate::ids::Timestamp;
 use crate::message;
 
 message! {
@@ -38,6 +39,9 @@ message! {
         mechanism: i8 [0..],
         /// The number of hash iterations.
         iterations: i32 [0..],
+        /// Until when the user's previous password is valid too; −1 if it is not. Only Milena has
+        /// this field.
+        old_password_expires_at: Timestamp [0.., tag 10000, default Timestamp::NONE],
     }
 }
 

@@ -34,7 +34,8 @@ fn users_are_added_changed_and_removed() {
                 alice  SCRAM-SHA-512        4096\n\
                 app    SCRAM-SHA-512        8192\n";
     assert_eq!(broker.run("user list"), list);
-    assert_eq!(broker.run("user remove alice --mechanism sha-256"), "alice removed\n");
+    let removed = broker.run("user remove alice --mechanism sha-256");
+    assert_eq!(removed, "alice: only the SCRAM-SHA-256 password is removed\n");
     assert_eq!(broker.json("user list")[0]["credentials"].as_array().unwrap().len(), 1);
     assert_eq!(broker.run("user remove alice app"), "alice removed\napp removed\n");
     for (line, step) in [

@@ -6,8 +6,8 @@ use milena_reports::format::duration::parse_duration;
 
 use super::header::{USERS, form_id, page};
 use crate::console::ui::{
-    ButtonStyle, Field, Form, FormError, FormInput, PageResult, Table, TableQuery, redirect,
-    user_text,
+    ButtonStyle, Field, Form, FormError, FormInput, PageResult, Table, TableQuery, format,
+    redirect, user_text,
 };
 use crate::context::error::Failure;
 use crate::context::permissions::{ALTER_CLUSTER, DESCRIBE_CLUSTER};
@@ -24,16 +24,19 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
         .text("Name")
         .sort("name", |user| user.0.as_str().into())
         .text("Mechanisms")
+        .text("Old password valid until (UTC)")
         .actions()
         .empty("No SCRAM users", hint)
         .render(|(name, credentials)| {
             let mechanisms: Vec<&str> =
                 credentials.iter().map(|it| it.mechanism.as_str()).collect();
+            let expiry = users::old_password_expiry(credentials);
             let change = password_form(&context, name, &input);
             let remove = remove_form(&context, name, &input);
             vec![
                 user_text(name),
                 html! { (mechanisms.join(", ")) },
+                html! { (expiry.map(format::utc_time).unwrap_or_default()) },
                 html! {
                     (change.dialog("Change password", ButtonStyle::Small)) " "
                     (remove.dialog("Remove", ButtonStyle::Small))
