@@ -4,6 +4,7 @@ use clap::ArgMatches;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use milena_auth::redact;
+use milena_cluster::configs;
 
 use crate::vocabulary::tips;
 
@@ -55,7 +56,14 @@ fn quoted_secret<'a>(error: &'a clap::Error, arguments: &[String]) -> Option<&'a
     let has_credentials = |text: &str| {
         text.split_once(':').is_some_and(|(user, rest)| user != "User" && rest.contains('@'))
     };
-    let is_secret = |text: &&str| redact::may_contain_secret(text) || has_credentials(text);
+    // A password's key and its value, with something else than `=` between them.
+    let is_password_setting = |text: &str| {
+        let mut keys = configs::of_brokers().iter().filter(|key| key.is_sensitive());
+        keys.any(|key| text.split_once(key.name).is_some_and(|(_, value)| !value.is_empty()))
+    };
+    let is_secret = |text: &&str| {
+        redact::may_contain_secret(text) || has_credentials(text) || is_password_setting(text)
+    };
     let argument = context(ContextKind::InvalidArg);
     // A stray word is often a password, or the second half of one with a space in it.
     let stray = match error.kind() {

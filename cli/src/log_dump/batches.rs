@@ -202,7 +202,7 @@ fn describe_record(batch: &Batch<'_>, record: &Record<'_>, is_metadata: bool) ->
     let mut told = json!({ "offset": offset, "timestamp": timestamp });
     if batch.attributes().is_control() {
         told["control"] = json!(control(record));
-    } else if is_metadata {
+    } else if is_metadata || may_be_secret_metadata(record) {
         let value = Bytes::copy_from_slice(record.value.unwrap_or_default());
         told["metadata"] = match MetadataRecord::decode(value) {
             Ok(record) => json!(format!("{:?}", without_secrets(record))),
@@ -221,6 +221,14 @@ fn describe_record(batch: &Batch<'_>, record: &Record<'_>, is_metadata: bool) ->
         told["value"] = record.value.map_or(Value::Null, |value| json!(text(value)));
     }
     told
+}
+
+/// Recognizes settings and user keys in a file that was copied or moved out of the metadata's
+/// directory, where they would be printed as plain bytes.
+fn may_be_secret_metadata(record: &Record<'_>) -> bool {
+    let value = record.value.filter(|_| record.key.is_none());
+    let decoded = value.map(|value| MetadataRecord::decode(Bytes::copy_from_slice(value)));
+    matches!(decoded, Some(Ok(MetadataRecord::Config(_) | MetadataRecord::UserScramCredential(_))))
 }
 
 /// Makes a metadata record safe to display by masking broker settings that may be passwords. User

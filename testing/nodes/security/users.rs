@@ -284,8 +284,16 @@ fn passwords_and_tokens_are_displayed_nowhere() {
 fn a_dump_shows_no_secrets() {
     let broker = Broker::start(&[]);
     broker.run_with_input("user add alice --password-file -", "alice's secret\n");
+    let set = "cluster config set milena.tier.secret.access.key";
+    broker.run(&format!("{set}=planted"));
+    assert!(!broker.error(&format!("{set}:planted")).contains("planted"));
     let log = broker.directory.path().join("__cluster_metadata-0/00000000000000000000.log");
-    let dump = broker.run(&format!("log dump --records {}", log.display()));
-    let user = "mechanism: 1, salt: [hidden], stored_key: [hidden], server_key: [hidden]";
-    assert!(dump.contains("alice") && dump.contains(user), "{dump}");
+    let copy = broker.directory.path().join("00000000000000000000.log");
+    std::fs::copy(&log, &copy).unwrap();
+    for file in [log, copy] {
+        let dump = broker.run(&format!("log dump --records {}", file.display()));
+        assert!(!dump.contains("planted"), "{dump}");
+        let user = "mechanism: 1, salt: [hidden], stored_key: [hidden], server_key: [hidden]";
+        assert!(dump.contains("alice") && dump.contains(user), "{dump}");
+    }
 }
