@@ -32,6 +32,7 @@ pub mod listener_settings;
 mod min_in_sync;
 mod offset_reset;
 pub mod protection;
+pub mod provider_reference;
 pub mod queues;
 mod reasons;
 mod resolve;

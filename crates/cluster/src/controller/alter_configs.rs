@@ -18,6 +18,7 @@ use super::isr::renewed;
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::client_metrics::ClientPatterns;
 use crate::configs::listener_settings::{self, is_listener_setting};
+use crate::configs::provider_reference::{EXPECTED_INSTEAD, names_provider};
 use crate::configs::queues::{self, SCHEDULE_GROUP, ScheduleTargets};
 use crate::configs::{
     self, BrokenRule, ConfigDeclaration, ConfigResolver, ConfigType, ConfigUpdateMode,
@@ -453,6 +454,10 @@ impl Controller {
             let message = format!("Null value not supported for : {name}");
             return Err(ControllerError::new(ErrorCode::INVALID_REQUEST, message));
         };
+        let is_added = operation != ConfigOperation::Subtract;
+        if resource.kind == ConfigResource::BROKER && is_added && names_provider(value) {
+            return Err(invalid(resource, format!("{name} must be {EXPECTED_INSTEAD}.")));
+        }
         let verb = match operation {
             ConfigOperation::Append => Some("APPEND"),
             ConfigOperation::Subtract => Some("SUBTRACT"),
@@ -654,6 +659,15 @@ mod tests {
     fn a_sole_controller_can_have_its_own_settings() {
         let resource = ConfigResource::broker(Text::from("1"));
         assert_eq!(Controller::empty().check_resource(&resource), Ok(()));
+    }
+
+    #[test]
+    fn a_reference_to_a_config_provider_does_not_become_a_password() {
+        let mut controller = Controller::bootstrapped();
+        controller.replay_next(&[broker_record(7, 0, true)]);
+        let set = |value| set_on_node_7(&controller, "milena.tier.secret.access.key", value);
+        assert_eq!(set("a${b}${file:/secrets:key}"), Err(ErrorCode::INVALID_REQUEST));
+        assert_eq!(set("a${b}:c"), Ok(()));
     }
 
     #[test]

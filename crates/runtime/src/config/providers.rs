@@ -7,6 +7,9 @@
 use std::path::{Component, Path, PathBuf};
 
 use milena_auth::{properties, text};
+use milena_cluster::configs::provider_reference::{
+    EXPECTED_INSTEAD, names_provider, next_reference,
+};
 use milena_cluster::configs::{Secret, broker_keys, elements};
 use regex::Regex;
 
@@ -54,18 +57,13 @@ pub fn resolve(
     problems
 }
 
-/// Rejects the references in dynamic settings. Resolving one would let a client use the node's
-/// secrets, and its text must not become a password.
+/// Rejects the references in dynamic settings, which Apache Kafka may have stored.
 pub fn reject_dynamic(settings: &ExplicitSettings) -> impl Iterator<Item = ConfigProblem> {
     let rejected = settings.iter().filter(|(_, setting)| {
-        let first = next_reference(setting.value.reveal());
-        let mut references = std::iter::successors(first, |(.., behind)| next_reference(behind));
         matches!(setting.source, SettingSource::Dynamic { .. })
-            && references.any(|(_, reference, _)| reference.contains(':'))
+            && names_provider(setting.value.reveal())
     });
-    let valid =
-        "the value itself, because config providers resolve only a node's own configuration";
-    rejected.map(|(key, setting)| invalid(key, setting, valid.to_owned()))
+    rejected.map(|(key, setting)| invalid(key, setting, EXPECTED_INSTEAD.to_owned()))
 }
 
 fn invalid(key: &str, setting: &Setting, valid: String) -> ConfigProblem {
@@ -100,13 +98,6 @@ fn replaced(
     }
     result.push_str(rest);
     Ok(Some(result).filter(|result| result != text))
-}
-
-/// Splits a text into the parts before, inside and after the next `${…}`.
-fn next_reference(text: &str) -> Option<(&str, &str, &str)> {
-    let (before, rest) = text.split_once("${")?;
-    let (reference, behind) = rest.split_once('}')?;
-    Some((before, reference, behind))
 }
 
 /// A source of values.
