@@ -5,13 +5,14 @@
 //! controller removes a token together with the password.
 
 use std::fmt::Write as _;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::{Duration, UNIX_EPOCH};
 
 use milena_auth::rustls::pki_types::CertificateDer;
 use milena_auth::sasl::token::TokenKey;
 use milena_auth::token::SigningKeyId;
 use milena_protocol::codec::Text;
+use milena_protocol::ids::NodeId;
 use milena_protocol::metadata_record::DelegationTokenRecord;
 use milena_runtime::config::ListenerSecurity;
 use milena_runtime::request::ConnectionPeer;
@@ -83,9 +84,18 @@ impl TokenOrigin {
         (json.len() <= MAX_BYTES).then(|| json.into())
     }
 
-    /// Returns `None` for a token that was stored without its origin.
+    /// Of a token that was stored without its origin, only the permission to create it for another
+    /// user can be judged. It counts as revoked once a node has seen it granted, and then denied.
     pub fn of(token: &DelegationTokenRecord) -> Option<Self> {
-        serde_json::from_str(&token.origin).ok()
+        let unknown = || Self {
+            node: NodeId::NONE.0,
+            accepted_at_ms: i64::MAX,
+            listener: String::new(),
+            address: Ipv4Addr::UNSPECIFIED.into(),
+            credentials: Vec::new(),
+        };
+        let stored = serde_json::from_str(&token.origin).ok();
+        stored.or_else(|| (token.owner != token.requester).then(unknown))
     }
 
     /// Whether this node would still let the requester create the token; `None` if it cannot tell.

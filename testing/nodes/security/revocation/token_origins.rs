@@ -1,13 +1,30 @@
 //! A delegation token ends with the credential or the permission with which it was created.
 
+use milena_cluster::metadata::snapshot;
+use milena_cluster::quorum::QuorumMembership;
 use milena_harness::process::Process;
 use milena_harness::process::broker::until;
-use milena_harness::settings::{PLAIN_USERS, SASL_LISTENERS};
+use milena_harness::settings::{AUTHORIZER, PLAIN_USERS, SASL_LISTENERS};
 use milena_protocol::api::create_delegation_token::CreateDelegationTokenRequest;
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::metadata_record::DelegationTokenRecord;
 
 use super::cluster::TestCluster;
 use super::issuers::tomorrow;
 use super::wire::{Kafka, Login};
+
+const TOKEN_KEY: &str = "delegation.token.secret.key=Xq3vT8nLw1ZbK6dYp0RsJ4mHc9GfE2uA7oNi5BtV";
+
+fn run_by_plain(node: &Process, user: &str, password: &str, line: &str) -> String {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let properties = format!(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username={user}\n\
+         sasl.password={password}\n"
+    );
+    std::fs::write(&file, properties).unwrap();
+    let address = &node.listeners["SASL_PLAINTEXT"];
+    node.run(&format!("{line} -b {address} --command-config {}", file.path().display()))
+}
 
 #[test]
 fn a_token_ends_with_the_certificate_or_signing_key_of_its_creator() {
@@ -48,31 +65,56 @@ fn a_token_for_another_user_ends_when_its_creator_is_locked_out() {
     until("the token ends", || !is_listed());
 }
 
+/// Apache Kafka and earlier releases store no origin.
+#[test]
+fn a_token_without_an_origin_ends_when_its_creator_is_locked_out() {
+    const FORMATTED: &[u8] =
+        include_bytes!("../../../../broker/tests/fixtures/formatted-by-kafka-4.3.checkpoint");
+    let mut image = snapshot::read(FORMATTED, Offset::ZERO, LeaderEpoch(0)).unwrap().image;
+    let token = DelegationTokenRecord {
+        owner: "User:bob".into(),
+        requester: "User:alice".into(),
+        token_id: "planted".into(),
+        max_timestamp: Timestamp(tomorrow() * 1000),
+        expiration_timestamp: Timestamp(tomorrow() * 1000),
+        ..Default::default()
+    };
+    image.replay(image.offset().plus(1), LeaderEpoch(0), &token.into()).unwrap();
+    let file = snapshot::write(&image, &QuorumMembership::default(), Timestamp(0)).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("bootstrap.checkpoint"), file).unwrap();
+    let settings = [
+        SASL_LISTENERS,
+        "sasl.enabled.mechanisms=PLAIN",
+        PLAIN_USERS,
+        TOKEN_KEY,
+        AUTHORIZER,
+        "super.users=User:ANONYMOUS",
+    ];
+    let node = Process::start(directory.path(), &settings);
+    let is_listed = || run_by_plain(&node, "bob", "pw", "token list").contains("planted");
+    node.run("acl add alice all --user *");
+    assert!(is_listed());
+    node.run("acl add alice all --deny --user *");
+    until("the token ends", || !is_listed());
+}
+
 #[test]
 fn a_token_ends_with_the_plain_password_of_its_creator() {
     let directory = tempfile::tempdir().unwrap();
     let start = |users: &str| {
-        let key = "delegation.token.secret.key=Xq3vT8nLw1ZbK6dYp0RsJ4mHc9GfE2uA7oNi5BtV";
-        let settings = [SASL_LISTENERS, "sasl.enabled.mechanisms=PLAIN", key, users];
+        let settings = [SASL_LISTENERS, "sasl.enabled.mechanisms=PLAIN", TOKEN_KEY, users];
         Process::start(&directory.path().join("data"), &settings)
-    };
-    let run_as = |node: &Process, user: &str, password: &str, line: &str| {
-        let file = directory.path().join("client.properties");
-        let properties = format!(
-            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username={user}\n\
-             sasl.password={password}\n"
-        );
-        std::fs::write(&file, properties).unwrap();
-        let address = &node.listeners["SASL_PLAINTEXT"];
-        node.run(&format!("{line} -b {address} --command-config {}", file.display()))
     };
     let node = start(PLAIN_USERS);
     for user in ["alice", "bob"] {
-        run_as(&node, user, "pw", "token create");
+        run_by_plain(&node, user, "pw", "token create");
     }
-    assert!(run_as(&node, "alice", "pw", "token list").contains("User:alice"));
+    assert!(run_by_plain(&node, "alice", "pw", "token list").contains("User:alice"));
     assert!(node.stop().success());
     let node = start(&PLAIN_USERS.replace("alice=\"pw\"", "alice=\"new\""));
-    until("the token ends", || !run_as(&node, "alice", "new", "token list").contains("User:alice"));
-    assert!(run_as(&node, "bob", "pw", "token list").contains("User:bob"));
+    until("the token ends", || {
+        !run_by_plain(&node, "alice", "new", "token list").contains("User:alice")
+    });
+    assert!(run_by_plain(&node, "bob", "pw", "token list").contains("User:bob"));
 }
