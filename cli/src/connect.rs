@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::pin::{Pin, pin};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::Args;
@@ -40,6 +41,10 @@ pub const THIS_MACHINE: &str = "127.0.0.1:9092";
 /// arise in many places, and all of them should name the file.
 static USED_FILE: OnceLock<PropertiesFile> = OnceLock::new();
 
+/// Whether the command could not connect to the address in `MILENA_BOOTSTRAP`. A variable is easily
+/// forgotten, and hides the local node's credentials.
+static HAS_VARIABLE_FAILED: AtomicBool = AtomicBool::new(false);
+
 /// A client for the command's cluster that has no connections, so any runtime can use it.
 static USED_CLUSTER: OnceLock<Client> = OnceLock::new();
 
@@ -53,6 +58,11 @@ pub fn with_suggestion(error: CliError) -> CliError {
 /// Returns the properties file or profile that the command connected with, if any.
 pub fn used_file() -> Option<&'static PropertiesFile> {
     USED_FILE.get()
+}
+
+/// Returns whether the command could not connect to the address in `MILENA_BOOTSTRAP`.
+pub fn has_variable_failed() -> bool {
+    HAS_VARIABLE_FAILED.load(Ordering::Relaxed)
 }
 
 /// Options for connecting to a cluster.
@@ -130,7 +140,12 @@ impl Connect {
     /// When no broker responds, or the one that does cannot join its cluster because no controller
     /// is active, or the cluster is not that of `--cluster-id`.
     pub async fn client(&self) -> CliResult<Client> {
-        let client = self.client_with(self.settings()?).await?;
+        let settings = self.settings()?;
+        let is_of_variable = self.bootstrap.is_none()
+            && std::env::var("MILENA_BOOTSTRAP").is_ok_and(|it| settings.bootstrap() == Some(&it));
+        let client = self.client_with(settings).await;
+        HAS_VARIABLE_FAILED.store(is_of_variable && client.is_err(), Ordering::Relaxed);
+        let client = client?;
         let found = client.metadata().cluster_id.clone().unwrap_or_default();
         match &self.cluster_id {
             Some(expected) if *expected != found => Err(CliError::Usage(printable(format!(

@@ -564,6 +564,9 @@ pub fn exit_code_of(result: CliResult) -> ExitCode {
             if let Some(file) = connect::used_file() {
                 print_stderr(format_args!("        connected with {file}"));
             }
+            if connect::has_variable_failed() {
+                print_stderr("        the address comes from MILENA_BOOTSTRAP");
+            }
             ExitCode::from(error.exit_code())
         }
     }
@@ -594,11 +597,9 @@ fn run_node(line: Serve, began: Instant) -> Result<(), String> {
     let runtime = ManuallyDrop::new(runtime);
     let entered = runtime.enter();
     let signals = StopSignals::listen().map_err(|error| text(&error))?;
-    let mut settings = line.set;
-    settings.extend(line.join.as_ref().and_then(JoinTarget::setting));
-    let sources = ConfigSources::of_process(line.config, settings);
+    let sources = ConfigSources::of_process(line.config, line.set);
     let config =
-        secure_start::load(&sources, line.secure, line.join).map_err(|error| text(&error))?;
+        secure_start::load(sources, line.secure, line.join).map_err(|error| text(&error))?;
     logging::export_lines(&config.otlp);
     let first_login = FirstLogin::find(&config);
     // Without a record, commands need --command-config, which the banner shows.

@@ -188,6 +188,10 @@ pub fn ensure_complete(failures: &[(NodeId, String)], missing: &str) -> CliResul
 const LOOK_AT_HEALTH: &str =
     "`milena cluster health` shows what is wrong; --bootstrap HOST:PORT connects to another broker";
 
+/// What to do if SCRAM has rejected a password.
+const OUTDATED_PASSWORD: &str = "if the password has changed, the client's file still has the old \
+    one; correct it, or let an administrator run `milena user password USER --client-config`";
+
 /// Returns the suggested next step for an error.
 fn next_step(error: &ClientError) -> Option<String> {
     match error {
@@ -195,6 +199,15 @@ fn next_step(error: &ClientError) -> Option<String> {
         | ClientError::Disconnected { .. }
         | ClientError::TimedOut { .. }
         | ClientError::GaveUp { .. } => Some(LOOK_AT_HEALTH.to_owned()),
+        ClientError::Refused { refused, .. }
+            if refused.code == ErrorCode::SASL_AUTHENTICATION_FAILED
+                && refused
+                    .message
+                    .as_ref()
+                    .is_some_and(|it| it.contains("invalid credentials")) =>
+        {
+            Some(OUTDATED_PASSWORD.to_owned())
+        }
         _ => denial::next_step_after(error).or_else(|| next_step_of(error.code()?)),
     }
 }

@@ -9,7 +9,7 @@ use milena_broker::server::{
     SecureError, check_secure, make_secure, make_secure_by_token, restore_secure_files,
 };
 use milena_broker::tools::NewAdministrator;
-use milena_runtime::config::{ADMINISTRATOR, Config, ConfigSources, HostPort, SecureFiles};
+use milena_runtime::config::{ADMINISTRATOR, Config, ConfigSources, HostPort, Secret, SecureFiles};
 
 use crate::address::bootstrap;
 
@@ -42,7 +42,7 @@ impl JoinTarget {
     }
 
     /// The setting that a list of servers stands for.
-    pub fn setting(&self) -> Option<String> {
+    fn setting(&self) -> Option<String> {
         match self {
             Self::Servers(servers) => {
                 Some(format!("controller.quorum.bootstrap.servers={servers}"))
@@ -54,17 +54,22 @@ impl JoinTarget {
 
 /// Loads a node's configuration, first setting up security if requested.
 pub fn load(
-    sources: &ConfigSources,
+    mut sources: ConfigSources,
     is_secure: bool,
     join: Option<JoinTarget>,
 ) -> Result<Config, SecureError> {
     match &join {
         // Joining with the token provides the certificate authority.
         Some(JoinTarget::Token(_)) => {}
-        Some(JoinTarget::Server(_) | JoinTarget::Servers(_)) if is_secure => check_secure(sources)?,
-        None if is_secure => make_secure(sources)?,
+        Some(JoinTarget::Server(_) | JoinTarget::Servers(_)) if is_secure => {
+            check_secure(&sources)?
+        }
+        None if is_secure => make_secure(&sources)?,
         Some(JoinTarget::Server(_) | JoinTarget::Servers(_)) | None => {}
     }
+    // Only now, so that the error of --secure does not name a setting that the user has not set.
+    sources.set.extend(join.as_ref().and_then(JoinTarget::setting).map(Secret::new));
+    let sources = &sources;
     let server = match join {
         Some(JoinTarget::Token(token)) => {
             make_secure_by_token(sources, &token)?;

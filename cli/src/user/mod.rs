@@ -1,5 +1,6 @@
 //! `milena user …`: users that authenticate with a password, using SCRAM, and groups of users.
 
+mod administrator_file;
 mod client_config;
 mod group;
 mod list;

@@ -9,6 +9,7 @@ use milena_client::admin::{Admin, ScramMechanism};
 use milena_reports::format::timestamp;
 use serde_json::json;
 
+use super::administrator_file;
 use super::client_config::{self, NewLogin};
 use super::new_password::{NewPassword, PasswordSource};
 use crate::connect::Connect;
@@ -122,6 +123,7 @@ impl PasswordSetting {
             await_controller(admin, setting).await.map_err(warn_of_partial_password)?;
             None
         };
+        let updated_file = administrator_file::update(user, &password);
         let set: Vec<&str> = mechanisms.iter().map(|(mechanism, _)| mechanism.name()).collect();
         let file = match (&self.client_config, set.last()) {
             (Some(file), Some(mechanism)) => {
@@ -137,6 +139,7 @@ impl PasswordSetting {
                 "mechanisms": set,
                 "password": shown,
                 "old_password_expires_at": old_expires_at,
+                "updated_file": updated_file,
                 "client_config": file.as_ref().map(|files| &files.java),
                 "librdkafka_config": file.as_ref().and_then(|files| files.librdkafka.as_ref()),
             });
@@ -145,6 +148,9 @@ impl PasswordSetting {
         writeln!(out, "{user} {done}, for {}", set.join(" and "))?;
         if let Some(time) = old_expires_at {
             writeln!(out, "the old password and the user's delegation tokens end at {time}")?;
+        }
+        if let Some(path) = updated_file {
+            writeln!(out, "{} has the new password", path.display())?;
         }
         if let Some(client_config::ClientFiles { java, librdkafka }) = file {
             writeln!(out, "for Java clients and Kafka's tools: {}", java.display())?;

@@ -34,6 +34,22 @@ impl ClientProperties {
         })
     }
 
+    /// Replaces the password in a file that this type has written. Returns `None` if the file has
+    /// no such entry for the user.
+    pub fn with_password(file: &str, user: &str, password: &str) -> Option<String> {
+        let entries = properties::parse(file.as_bytes()).ok()?;
+        let stored = entries.iter().rfind(|entry| entry.key == "sasl.jaas.config")?;
+        let stored = JaasConfig::read(&stored.value).ok()?;
+        let entry = |password: &str| {
+            let mut entry = String::new();
+            let value =
+                jaas::format(LoginModule::Scram, [("username", user), ("password", password)]);
+            write_entry(&mut entry, "sasl.jaas.config", &value).ok().map(|()| entry)
+        };
+        let (old, new) = (entry(stored.option("password")?)?, entry(password)?);
+        file.contains(&old).then(|| file.replace(&old, &new))
+    }
+
     /// The same in the format of librdkafka and kcat, which read the CA certificates from
     /// `ca_file`. `None` if a value has a line break or outer white space: the format has no
     /// escapes.

@@ -36,13 +36,15 @@ fn a_secure_node_serves_only_those_who_log_in() {
     assert_eq!(succeeded(node.output_as("admin.properties", read)), "hello\n");
 
     let server = format!("127.0.0.1:{}", node.client_port);
-    failed(milena_at(&server, "topic list --timeout 2").output().unwrap());
+    let without_tls = failed(milena_at(&server, "topic list --timeout 2").output().unwrap());
+    assert_contains(&without_tls, &["MILENA_BOOTSTRAP"]);
     let without_sasl = node.output_as("local.properties", &format!("topic list -b {server}"));
     assert_contains(&failed(without_sasl), &["if it requires authentication"]);
     let text = node.read("admin.properties");
     let wrong = node.file("wrong.properties");
     std::fs::write(&wrong, text.replace("password=\"", "password=\"x")).unwrap();
-    assert_contains(&failed(node.output_as("wrong.properties", "topic list")), &["credentials"]);
+    let outdated = failed(node.output_as("wrong.properties", "topic list"));
+    assert_contains(&outdated, &["credentials", "if the password has changed", "wrong.properties"]);
     for port in [node.client_port, node.node_port] {
         let mut plain = TcpStream::connect(("127.0.0.1", port)).unwrap();
         plain.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -68,6 +70,11 @@ fn a_secure_node_serves_only_those_who_log_in() {
     let allow = "acl add app --producer --topic orders";
     succeeded(node.output_as("admin.properties", allow));
     produce(&node, "app.properties", "orders", "one\n");
+
+    for file in ["admin.properties", "local.properties"] {
+        succeeded(node.output_as(file, "user password admin --generate"));
+        succeeded(node.output_as("admin.properties", "user password app --generate"));
+    }
 
     node.kill();
     // The files suffice, so forgetting the flag does not make the node insecure.
@@ -129,7 +136,10 @@ fn certificates_are_renewed_while_a_node_runs() {
 /// A node without a token must not form its own cluster instead of joining.
 #[test]
 fn a_secure_cluster_is_joined_with_a_token() {
-    assert_contains(&rejected(&["--secure", "--join", "127.0.0.1:1"]), &["milena cluster token"]);
+    for servers in ["127.0.0.1:1", "127.0.0.1:1,127.0.0.1:2"] {
+        let error = rejected(&["--secure", "--join", servers]);
+        assert!(error.contains("milena cluster token") && !error.contains("quorum"), "{error}");
+    }
 }
 
 /// A setting that opens a listener must neither be ignored nor override `--secure`.
