@@ -18,6 +18,7 @@ use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 use crate::controller::metadata_log::TOPIC;
+use crate::request_steps::quorum_members;
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -28,14 +29,10 @@ pub async fn handle(
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return DescribeQuorumResponse { error_code, ..Default::default() };
     }
-    let response =
-        match broker.controllers.local.call_quorum(quorum::QuorumRequest::DescribeQuorum).await {
-            Ok(response) => response,
-            Err(_) => {
-                let error_code = ErrorCode::REQUEST_TIMED_OUT;
-                return DescribeQuorumResponse { error_code, ..Default::default() };
-            }
-        };
+    let Ok(response) = quorum_members::describe(&broker).await else {
+        let error_code = ErrorCode::REQUEST_TIMED_OUT;
+        return DescribeQuorumResponse { error_code, ..Default::default() };
+    };
     let view = broker.controllers.local.quorum();
     let mut named = NamedPartitions::default();
     let topics = request.topics.iter().map(|topic| {

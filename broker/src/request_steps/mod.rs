@@ -12,6 +12,7 @@ pub mod isolation;
 pub mod leader_hint;
 pub mod listener_change;
 pub mod owner;
+pub mod quorum_members;
 pub mod resolve;
 pub mod schedule_target;
 pub mod sign_out;

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use milena_auth::tls::LiveIdentity;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
-use milena_cluster::quorum::{QuorumRequest, QuorumResponse, ReplicaDescription, ResponseBody};
+use milena_cluster::quorum::{QuorumResponse, ReplicaDescription, ResponseBody};
 use milena_protocol::ids::NodeId;
 use milena_reports::health::PartitionHealth;
 use milena_runtime::config::Config;
@@ -26,6 +26,7 @@ use super::network_metrics::NetworkMetrics;
 use super::space_metrics::SpaceMetrics;
 use super::{group_scrape, share_scrape};
 use crate::broker::Broker;
+use crate::request_steps::quorum_members;
 
 /// Collects the current state. `address` is the node's client-facing address, if known.
 pub fn of_node(broker: &Arc<Broker>, address: Option<String>) -> BoxFuture<'_, NodeState> {
@@ -42,7 +43,7 @@ pub fn of_node(broker: &Arc<Broker>, address: Option<String>) -> BoxFuture<'_, N
 
 /// Returns the progress of each replica of the metadata quorum, if this node is its leader.
 async fn quorum_replicas(broker: &Broker) -> Vec<QuorumReplicaState> {
-    let response = broker.controllers.local.call_quorum(QuorumRequest::DescribeQuorum).await;
+    let response = quorum_members::describe(broker).await;
     let Ok(QuorumResponse { body: ResponseBody::DescribeQuorum(described), .. }) = response else {
         return Vec::new();
     };

@@ -145,6 +145,10 @@ fn a_cluster_grows_to_five_loses_one_and_shrinks_to_three_under_load() {
         is_idle(it) && counts(it, "replicas") == [15, 15, 15, 15, 0]
     });
     nodes.run("cluster remove 5");
+    until("the quorum does not list it", || {
+        let info = nodes.json("cluster info");
+        info["quorum"]["observers"].as_array().unwrap().iter().all(|it| it["node_id"] != 5)
+    });
 
     // The active controller cannot remove itself, so its successor has to finish.
     let controller = nodes.cluster.controller();

@@ -215,6 +215,16 @@ pub struct QuorumDescription {
     pub observers: Vec<ReplicaDescription>,
 }
 
+impl QuorumDescription {
+    /// Omits the observers that are not registered and have stopped fetching. The leader remembers
+    /// a removed node for minutes, and a new one fetches before it registers.
+    pub fn omit_removed(&mut self, is_registered: impl Fn(NodeId) -> bool, now: Timestamp) {
+        const SILENT_AFTER_MS: i64 = 3000;
+        let since = now.0.saturating_sub(SILENT_AFTER_MS);
+        self.observers.retain(|it| it.last_fetch_at.0 >= since || is_registered(it.key.id));
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaDescription {
     pub key: ReplicaKey,
