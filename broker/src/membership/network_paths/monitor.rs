@@ -12,7 +12,9 @@ use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::{BrokerEpoch, NodeId};
 use milena_replication::peers::{BrokerConnector, PeerPurpose};
 use milena_reports::health::ProblemKind;
+use milena_runtime::config::Config;
 use milena_runtime::jobs::Failure;
+use milena_runtime::security::sasl::SaslMechanism;
 use milena_runtime::system::clock::SteadyClock;
 use tokio::time::{sleep_until, timeout};
 
@@ -65,7 +67,7 @@ pub async fn watch_paths(broker: Arc<Broker>) {
             local.disks().heartbeat_due.notify_one();
         }
         let holds = local.network().holds.borrow().clone();
-        let cause = describe(broker.node_id, &findings, &holds);
+        let cause = describe(broker.node_id, &findings, &holds, uses_kerberos(config));
         problems.report(cause.iter().map(|cause| Failure::new(cause).permanent()).collect());
         if findings.len() > 1 {
             watch.resign_if_faulty(now, &holds).await;
@@ -143,11 +145,18 @@ impl PathWatch {
     }
 }
 
+fn uses_kerberos(config: &Config) -> bool {
+    config.peer_security.brokers.has_login()
+        && config.get(broker_keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL)
+            == SaslMechanism::Gssapi.name()
+}
+
 /// Names the faulty paths and the controller's verdict; `None` if all paths work.
 fn describe(
     node: NodeId,
     findings: &[(NodeId, PathCondition)],
     holds: &[NetworkHold],
+    uses_kerberos: bool,
 ) -> Option<String> {
     let mut parts = Vec::new();
     for (peer, condition) in findings {
@@ -164,6 +173,10 @@ fn describe(
         let is_witness = |it: &&NetworkHold| it.blames(it.broker) && it.peers.contains(&node);
         let held = holds.iter().find(is_witness)?.broker;
         parts.push(format!("connections between node {node} and node {held} fail or lose packets"));
+    }
+    // A probe that gets no ticket looks like one whose packets are dropped.
+    if uses_kerberos && findings.iter().any(|(_, it)| *it == PathCondition::Broken) {
+        parts.push("they need Kerberos tickets, so first check that the KDC is running".to_owned());
     }
     for hold in holds {
         parts.push(if hold.peers.len() > 1 {
@@ -186,10 +199,20 @@ mod tests {
 
     #[test]
     fn the_peers_of_a_faulty_broker_report_it_without_findings_of_their_own() {
-        let text = describe(NodeId(2), &[], &hold(&[2, 3], PathCondition::Broken));
+        let text = describe(NodeId(2), &[], &hold(&[2, 3], PathCondition::Broken), false);
         let expected = "connections between node 2 and node 1 fail or lose packets; node 1 is \
                         demoted, because several of its paths are faulty";
         assert_eq!(text.as_deref(), Some(expected));
+    }
+
+    #[test]
+    fn a_broken_path_names_the_kdc_if_it_needs_tickets() {
+        let names_kdc = |condition, uses_kerberos| {
+            let text = describe(NodeId(2), &[(NodeId(1), condition)], &[], uses_kerberos);
+            text.unwrap().contains("KDC")
+        };
+        assert!(names_kdc(PathCondition::Broken, true));
+        assert!(!names_kdc(PathCondition::Broken, false) && !names_kdc(PathCondition::Lossy, true));
     }
 
     #[test]
@@ -199,7 +222,7 @@ mod tests {
             (2, hold(&[2, 3], PathCondition::Recovering)),
             (2, hold(&[2], PathCondition::Broken)),
         ] {
-            assert_eq!(describe(NodeId(node), &[], &holds), None, "node {node}, {holds:?}");
+            assert_eq!(describe(NodeId(node), &[], &holds, false), None, "node {node}, {holds:?}");
         }
     }
 }
