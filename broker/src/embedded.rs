@@ -20,12 +20,14 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use milena_runtime::config::{Config, ConfigError};
+use milena_runtime::config::Config;
+pub use milena_runtime::config::ConfigError;
 use milena_runtime::system::environment::NodeEnvironment;
 use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 
-use crate::node::{Node, ServeError, StartError, runtime};
+use crate::node::{Node, runtime};
+pub use crate::node::{ServeError, StartError};
 
 /// How long a stopping node waits for its threads, which may be blocked on a slow disk.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
