@@ -128,13 +128,18 @@ def gitops(release: Release) -> None:
             failure = application.sync(VALUES | change)
             assert failure and f"{NAME}-fixed-values" in failure, f"{change}: {failure}"
             assert specifications(release) == before and not release.api.items(JOBS), change
+    with release.scenario("a wrong first record of the fixed values changes no node"):
+        record_wrong_values(application)
     with release.scenario("kubectl applies all but the StatefulSet, and a pod restarts"):
         apply_rejected_changes(application)
-    with release.scenario("a sync decommissions a broker before it deletes its pod"):
+    with release.scenario("a scale-down without its job keeps the broker and its records"):
         assert (failure := application.sync(VALUES | {"replicas": 4})) is None, failure
         until("a move", lambda: release.report("cluster info")["brokers"][3]["replicas"], 60)
+        scale_down_selectively(application)
+    with release.scenario("a sync decommissions a broker before it deletes its pod"):
         assert (failure := application.sync(VALUES)) is None, failure
         assert len(release.report("cluster info")["brokers"]) == 3
+        assert release.milena("topic consume alone --exit") == "kept\n"
     with release.scenario("a sync starts the brokers while their client is down", min_in_sync=0):
         for ordinal in range(3):
             release.take_down(ordinal)
@@ -144,6 +149,38 @@ def gitops(release: Release) -> None:
         assert (failure := application.sync(VALUES)) is None, failure
     release.check_nodes()
     load.verify()
+
+
+def record_wrong_values(application: Application) -> None:
+    release, record = application.release, f"{CORE}/configmaps/{NAME}-fixed-values"
+    before = list(release.nodes().values())
+    # An earlier release of the chart has not created this.
+    release.api.expect("DELETE", record)
+    failure = application.sync(VALUES | {"storage": {"size": "30Gi"}})
+    assert failure and "updates to statefulset spec" in failure, failure
+    failure = application.sync(VALUES)
+    assert failure and f"{NAME}-fixed-values" in failure, failure
+    release.api.expect("DELETE", record)
+    assert (failure := application.sync(VALUES)) is None, failure
+    assert before == list(release.nodes().values()), "a pod was replaced"
+
+
+def scale_down_selectively(application: Application) -> None:
+    """Removes the pod of the only replica of a partition, and starts it again."""
+    release = application.release
+    release.milena("topic create alone --partitions 1 --replication-factor 1")
+    release.milena("topic move alone --to 3")
+    produce = "echo kept | milena topic produce alone"
+    assert release.pod(0).sandbox.attempt("/bin/bash", "-c", produce)[0] == 0
+    sets = [it for it in application.render(VALUES) if it["kind"] == "StatefulSet"]
+    assert application.apply(sets)[0] == 0
+    until("the end of the pod", release.is_rolled_out)
+    status, health = release.pod(0).sandbox.attempt("milena", "cluster", "health")
+    assert status != 0 and "alone-0" in health and "Start node 3" in health, health
+    assert application.sync(VALUES) == f"the job {NAME}-scale-down has failed"
+    assert "nothing was changed" in release.job_log("scale-down")
+    application.kubectl.run("scale", f"statefulset/{NAME}", "--replicas=4")
+    release.values = VALUES | {"replicas": 4}
 
 
 def apply_rejected_changes(application: Application) -> None:
