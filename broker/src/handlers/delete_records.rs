@@ -14,7 +14,7 @@ use milena_protocol::api::delete_records::{
     DeleteRecordsResponse, DeleteRecordsTopic, DeleteRecordsTopicResult,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use milena_replication::replicas::error_codes::storage_code;
 use milena_replication::replicas::partition::Partition;
 use milena_replication::replicas::partition::deletion::DeleteRecordsError;
@@ -90,8 +90,12 @@ type Trim = Result<(Arc<Partition>, Offset), ErrorCode>;
 fn prepare(broker: &Broker, context: &RequestContext, requested: &DeleteRecordsTopic) -> Vec<Trim> {
     let topic =
         resolve::topic(broker, context, AclOperation::Delete, TopicKey::Name(&requested.name));
+    let topic_id = requested.topic_id;
     let check = |requested: &DeleteRecordsPartition| {
         let topic = topic.as_ref().map_err(|code| *code)?;
+        if topic_id != Uuid::ZERO && topic_id != topic.id {
+            return Err(ErrorCode::INCONSISTENT_TOPIC_ID);
+        }
         if topic.is_internal {
             return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
         }

@@ -32,6 +32,7 @@ use milena_protocol::api::offset_for_leader_epoch::OffsetForLeaderEpochRequest;
 use milena_protocol::api::produce::{ProduceRequest, ProduceTopicData};
 use milena_protocol::api::share_group_describe::ShareGroupDescribeRequest;
 use milena_protocol::api::streams_group_describe::StreamsGroupDescribeRequest;
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
 use milena_replication::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
 use milena_reports::status::StatusKind;
@@ -239,7 +240,9 @@ impl Rule for DeleteRecordsRequest {
                 let (index, before) = (result.partition_index, result.low_watermark);
                 if result.error_code.is_none() {
                     delete_records::audit_deletion(broker, context, &topic.name, index, before);
-                } else if result.error_code.is_retriable() {
+                } else if result.error_code.is_retriable()
+                    && result.error_code != ErrorCode::INCONSISTENT_TOPIC_ID
+                {
                     // The leader deletes first, and may then fail while it waits for its followers.
                     delete_records::audit_attempt(broker, context, &topic.name, requested);
                 }

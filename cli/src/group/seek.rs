@@ -78,11 +78,14 @@ pub fn run(arguments: &Seek, out: &mut impl Write) -> CliResult {
         print_effect(&preview);
         let question = format!("Overwrite the offsets of group {group} in topic {topic}");
         arguments.confirmation.confirm(&arguments.connect, &question)?;
-        (positions, confirmed) = (preview.positions(), Some(preview.resets));
+        (positions, confirmed) = (preview.positions(), Some(preview));
     }
     let plan = arguments.connect.run(async |admin| {
         let plan = arguments.plan(&admin, &positions).await?;
-        if confirmed.as_ref().is_some_and(|resets| *resets != plan.resets) {
+        if confirmed
+            .as_ref()
+            .is_some_and(|it| it.topic_id != plan.topic_id || it.resets != plan.resets)
+        {
             let message = "nothing was changed, because the group or the topic has changed since \
                            the question; run the command again";
             return Err(CliError::Cannot(message.to_owned()));

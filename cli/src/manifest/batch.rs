@@ -26,7 +26,7 @@ fn weight(change: &Change) -> Option<usize> {
         Change::Configure { settings, .. } | Change::ConfigureGroup { settings, .. } => {
             Some(settings.len() + 1)
         }
-        Change::DeleteTopic(_) => Some(TOPIC_WEIGHT),
+        Change::DeleteTopic(..) => Some(TOPIC_WEIGHT),
         _ => None,
     }
 }
@@ -60,7 +60,7 @@ pub async fn make(
     validate_only: bool,
 ) -> CliResult<Vec<CliResult>> {
     let mut results = Vec::with_capacity(batch.len());
-    let is_unsent = validate_only && matches!(batch[0], Change::DeleteTopic(_));
+    let is_unsent = validate_only && matches!(batch[0], Change::DeleteTopic(..));
     if is_unsent || weight(batch[0]).is_none() {
         for change in batch {
             results.push(change.make(admin, validate_only).await);
@@ -99,7 +99,7 @@ async fn send(
     for change in batch {
         match change {
             Change::CreateTopic(topic) => created.push(topic.clone()),
-            Change::DeleteTopic(topic) => deleted.push(topic.as_str()),
+            Change::DeleteTopic(topic, id) => deleted.push((topic.as_str(), *id)),
             change => configured.extend(change.config_changes()),
         }
     }
@@ -107,7 +107,7 @@ async fn send(
         let results = admin.create_topics(&created, validate_only).await?;
         in_order(created.iter().map(|topic| topic.name.as_str()), results)
     } else if !deleted.is_empty() {
-        in_order(deleted.iter().copied(), admin.delete_topics(&deleted).await?)
+        in_order(deleted.iter().map(|it| it.0), admin.delete_topics_by_id(&deleted).await?)
     } else {
         admin.change_configs_of(&configured, validate_only).await?
     })

@@ -10,6 +10,7 @@ use milena_client::admin::{
     Acl, AclFilter, Admin, ConfigChange, ConfigResource, NewTopic, QuotaEntity, Resource,
 };
 use milena_cluster::configs::topic_keys;
+use milena_protocol::ids::Uuid;
 use serde_json::json;
 
 use super::change_line::{Action, ChangeLine, ValueChange};
@@ -38,7 +39,7 @@ pub enum Change {
         from: usize,
         to: i32,
     },
-    DeleteTopic(String),
+    DeleteTopic(String, Uuid),
     Queue(Box<NewQueue>, Vec<QueueChange>),
     Quota {
         entity: QuotaEntity,
@@ -80,7 +81,7 @@ impl Change {
                 let counts = (Some(json!(from)), Some(json!(to)));
                 vec![ChangeLine::new("topic", topic, counts, description).of_setting("partitions")]
             }
-            Self::DeleteTopic(topic) => {
+            Self::DeleteTopic(topic, _) => {
                 let description = format!("topic {topic} with all its records");
                 vec![ChangeLine::new("topic", topic, (None, None), description)]
             }
@@ -119,7 +120,7 @@ impl Change {
             Self::Configure { .. } => "ALTER_CONFIGS on the topic",
             Self::ConfigureGroup { .. } => "ALTER_CONFIGS on the group",
             Self::AddPartitions { .. } => "ALTER on the topic",
-            Self::DeleteTopic(_) => "DELETE on the topic",
+            Self::DeleteTopic(..) => "DELETE on the topic",
             Self::Queue(..) => CREATE_PERMISSIONS,
             Self::Quota { .. } => "ALTER_CONFIGS on the cluster",
             Self::Schemas(..) => "a permission of the schema registry",
@@ -167,7 +168,7 @@ impl Change {
                 await_controller(admin, teams::change(admin, changes, validate_only)).await
             }
             Self::Schemas(registry, change) => change.make(registry).await,
-            Self::DeleteTopic(topic) if validate_only => check_unprotected(admin, topic).await,
+            Self::DeleteTopic(topic, _) if validate_only => check_unprotected(admin, topic).await,
             _ => await_controller(admin, self.send(admin, validate_only)).await,
         }
     }
@@ -191,7 +192,7 @@ impl Change {
             Self::CreateTopic(_)
             | Self::Configure { .. }
             | Self::ConfigureGroup { .. }
-            | Self::DeleteTopic(_) => unreachable!("these are sent in batches"),
+            | Self::DeleteTopic(..) => unreachable!("these are sent in batches"),
             Self::AddPartitions { topic, to, .. } => {
                 admin.grow_topic(topic, *to, validate_only).await?;
             }

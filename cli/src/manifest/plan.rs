@@ -15,6 +15,7 @@ use milena_client::admin::{
 };
 use milena_cluster::configs::{TopicTiering, topic_keys};
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Uuid;
 use milena_reports::teams::TeamsReport;
 
 use super::change::Change;
@@ -134,8 +135,9 @@ impl Plan {
                     format!("a topic or the group of queue {} is declared twice", queue.name);
                 self.problems.push(Problem::at(*line, message));
             }
-            self.changes
-                .retain(|(_, it)| !matches!(it, Change::DeleteTopic(name) if own.contains(&name)));
+            self.changes.retain(
+                |(_, it)| !matches!(it, Change::DeleteTopic(name, _) if own.contains(&name)),
+            );
             if !setup.changes.is_empty() {
                 let change = Change::Queue(Box::new(queue.clone()), setup.changes);
                 self.changes.push((Some(*line), change));
@@ -189,7 +191,8 @@ impl Plan {
             let omitted = existing.into_iter().filter(|(name, state)| {
                 !state.topic.is_internal && !name.starts_with('_') && !declared.contains_key(*name)
             });
-            self.prune_topics(admin, omitted.map(|(name, _)| name).collect(), scope).await?;
+            let ids = omitted.map(|(name, state)| (name, state.topic.id)).collect();
+            self.prune_topics(admin, ids, scope).await?;
         }
         Ok(())
     }
@@ -208,11 +211,11 @@ impl Plan {
     async fn prune_topics(
         &mut self,
         admin: &Admin,
-        omitted: Vec<&str>,
+        ids: BTreeMap<&str, Uuid>,
         scope: &Scope,
     ) -> Result<(), ClientError> {
         let (reached, others): (Vec<_>, Vec<_>) =
-            omitted.into_iter().partition(|it| scope.reaches(it));
+            ids.keys().copied().partition(|it| scope.reaches(it));
         if !scope.is_confined {
             self.note_unnamed("the topics", others.iter().filter_map(|it| scope.namespace_of(it)));
             if others.iter().any(|it| scope.namespace_of(it).is_none()) {
@@ -240,7 +243,8 @@ impl Plan {
             kept => kept?,
         };
         let deleted = omitted.into_iter().filter(|name| !kept.contains(*name));
-        self.changes.extend(deleted.map(|name| (None, Change::DeleteTopic(name.to_owned()))));
+        let deletions = deleted.map(|name| (None, Change::DeleteTopic(name.to_owned(), ids[name])));
+        self.changes.extend(deletions);
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::confirmation::Confirmation;
 use crate::connect::Connect;
-use crate::output::{CliResult, counted, print_stderr, write_json};
+use crate::output::{CliError, CliResult, counted, print_stderr, write_json};
 
 /// The arguments of `milena queue retry` and `milena queue skip`.
 #[derive(Args, Clone, Debug)]
@@ -62,8 +62,10 @@ async fn warn_of_transactions(admin: &Admin, selection: JobSelection<'_>) -> Cli
 pub fn run(arguments: &Jobs, action: JobAction, out: &mut impl Write) -> CliResult {
     let (topic, group) = (&arguments.name, arguments.group.as_ref().unwrap_or(&arguments.name));
     let Jobs { partition, dry_run, .. } = *arguments;
-    let selection = JobSelection { group, topic, partition, action };
     let asks = !dry_run && arguments.confirmation.is_needed();
+    let identify = async |admin: Admin| Ok(admin.describe_topic(topic).await?.id);
+    let topic_id = if asks { Some(arguments.connect.run(identify)?) } else { None };
+    let selection = JobSelection { group, topic, topic_id, partition, action };
     let format_jobs = |jobs: i64| counted(usize::try_from(jobs).unwrap_or(0), "job");
     let mut ends = None;
     let (done, dropped) = match action {
@@ -76,7 +78,7 @@ pub fn run(arguments: &Jobs, action: JobAction, out: &mut impl Write) -> CliResu
                 let jobs = purge_before(&admin, selection, &ends, true).await?;
                 Ok((ends, jobs))
             })?;
-            ends = Some(offsets);
+            ends = Some((offsets, jobs));
             ("purged", Some(format!("up to {}", format_jobs(jobs))))
         }
         _ => ("purged", None),
@@ -91,7 +93,15 @@ pub fn run(arguments: &Jobs, action: JobAction, out: &mut impl Write) -> CliResu
     }
     let jobs = arguments.connect.run(async |admin| match &ends {
         // The jobs that have arrived since the question stay.
-        Some(ends) => Ok(purge_before(&admin, selection, ends, false).await?),
+        Some((ends, stated)) => {
+            // A reset makes finished jobs unfinished again.
+            if purge_before(&admin, selection, ends, true).await? > *stated {
+                let message = "nothing was changed, because there are more jobs than in the \
+                               question; run the command again";
+                return Err(CliError::Cannot(message.to_owned()));
+            }
+            Ok(purge_before(&admin, selection, ends, false).await?)
+        }
         None => Ok(alter_jobs(&admin, selection, dry_run).await?),
     })?;
     if arguments.json {

@@ -6,7 +6,10 @@ use std::io::Write;
 use clap::Args;
 use futures_util::future::join_all;
 use milena_admin::undo::undo_of;
+use milena_client::Refused;
+use milena_client::admin::{Admin, Each};
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Uuid;
 use milena_reports::undo::Undo;
 use serde_json::json;
 
@@ -34,9 +37,36 @@ pub struct Delete {
     confirmation: Confirmation,
 }
 
+/// Returns the ids of the topics, and the results of those that do not exist. A topic that is
+/// created while the question is open is not the one that the user agrees to delete.
+async fn identify<'a>(
+    admin: &Admin,
+    names: &[&'a str],
+) -> CliResult<(Vec<(&'a str, Uuid)>, Each<()>)> {
+    let (mut topics, mut absent) = (Vec::new(), Vec::new());
+    for &name in names {
+        match admin.describe_topic(name).await {
+            Ok(topic) => topics.push((name, topic.id)),
+            Err(error) => match error.code() {
+                // Delete on the cluster is enough to delete a topic, but not to describe it.
+                Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => topics.push((name, Uuid::ZERO)),
+                Some(code @ ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
+                    absent.push((name.to_owned(), Refused::check(code, None)));
+                }
+                _ => return Err(error.into()),
+            },
+        }
+    }
+    Ok((topics, absent))
+}
+
 pub fn run(arguments: &Delete, out: &mut impl Write) -> CliResult {
     let names: Vec<&str> = arguments.names.iter().map(String::as_str).collect();
     let (undos, each) = arguments.connect.run(async |admin| {
+        let (topics, absent) = match arguments.confirmation.is_needed() {
+            true => identify(&admin, &names).await?,
+            false => (names.iter().map(|name| (*name, Uuid::ZERO)).collect(), Vec::new()),
+        };
         let reports = join_all(names.iter().map(|name| undo_of(&admin, name))).await;
         let known = names.iter().zip(reports).filter_map(|(name, it)| Some((*name, it?.deletion)));
         let undos: BTreeMap<&str, Undo> = known.collect();
@@ -45,7 +75,9 @@ pub fn run(arguments: &Delete, out: &mut impl Write) -> CliResult {
         let notices: String = undos.iter().map(notice).collect();
         let question = format!("{notices}Delete topic {} with all records", names.join(", "));
         arguments.confirmation.confirm(&arguments.connect, &question)?;
-        Ok((undos, await_controller(&admin, admin.delete_topics(&names)).await?))
+        let mut each = await_controller(&admin, admin.delete_topics_by_id(&topics)).await?;
+        each.extend(absent);
+        Ok((undos, each))
     })?;
     let mut failed = false;
     let mut told = Vec::new();

@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use clap::Args;
+use milena_admin::offsets::trim::TrimPlan;
 use milena_admin::offsets::{Position, trim};
 use milena_admin::undo::undo_of;
 use milena_client::admin::Admin;
@@ -65,6 +66,14 @@ fn cutoff(text: &str) -> Result<Timestamp, String> {
 }
 
 impl Trim {
+    fn position(&self) -> Position {
+        match (self.before, self.before_time) {
+            (Some(offset), _) => Position::Offset(Offset(offset)),
+            (None, Some(time)) => Position::Timestamp(time),
+            (None, None) => Position::Latest,
+        }
+    }
+
     fn question(&self) -> String {
         let records = match (self.before, self.before_time) {
             (Some(offset), _) => format!("the records before offset {offset}"),
@@ -85,12 +94,15 @@ type TrimmedPartition = (PartitionIndex, Offset);
 pub fn run(arguments: &Trim, out: &mut impl Write) -> CliResult {
     let (undo, (trimmed, ended)) = block_on(async {
         let admin = arguments.connect.admin().await?;
+        // Before the question, so that the records that arrive while it is open stay.
+        let partition = arguments.partition.map(PartitionIndex);
+        let plan = trim::plan(&admin, &arguments.name, partition, arguments.position()).await?;
         let undo = undo_of(&admin, &arguments.name).await.map(|report| report.removal);
         let notice = undo.as_ref().map(|undo| format!("The trim {}.\n", undo.predicate()));
         let question = notice.unwrap_or_default() + &arguments.question();
         arguments.confirmation.confirm(&arguments.connect, &question)?;
         let is_kept = undo.as_ref().and_then(Undo::within_ms).is_some();
-        Ok((undo, trim(&admin, arguments, is_kept).await?))
+        Ok((undo, trim(&admin, &arguments.name, plan, is_kept).await?))
     })?;
     if arguments.json {
         let told: Vec<_> = trimmed
@@ -122,17 +134,11 @@ pub fn run(arguments: &Trim, out: &mut impl Write) -> CliResult {
 /// Trims each partition. A failure is reported and does not stop the others.
 async fn trim(
     admin: &Admin,
-    arguments: &Trim,
+    name: &str,
+    plan: TrimPlan,
     is_kept: bool,
 ) -> CliResult<(Vec<TrimmedPartition>, CliResult)> {
-    let name = arguments.name.as_str();
-    let before = match (arguments.before, arguments.before_time) {
-        (Some(offset), _) => Position::Offset(Offset(offset)),
-        (None, Some(time)) => Position::Timestamp(time),
-        (None, None) => Position::Latest,
-    };
-    let planned = trim::plan(admin, name, arguments.partition.map(PartitionIndex), before).await?;
-    let trimming = trim::apply(admin, name, planned);
+    let trimming = trim::apply(admin, name, plan);
     let trimming = await_replicas(admin, "the replicas to remove records", trimming).await;
     let outcomes = trimming.map_err(|error| {
         error.with_left_behind(format!(

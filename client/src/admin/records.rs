@@ -155,7 +155,8 @@ impl Admin {
 
     /// Deletes the records below an offset in each of the given partitions; `None` deletes all
     /// acknowledged records. Returns each new log start offset or error. As in
-    /// [`Admin::offsets_at_leaders`], there is no wait for elections.
+    /// [`Admin::offsets_at_leaders`], there is no wait for elections. If the topic has been
+    /// recreated since it was described, Milena rejects the request with INCONSISTENT_TOPIC_ID.
     pub async fn delete_records_at_leaders(
         &self,
         topic: &Topic,
@@ -169,6 +170,7 @@ impl Admin {
                 topics: vec![DeleteRecordsTopic {
                     name: (*topic.name).into(),
                     partitions: partitions.iter().map(|index| wanted(*index, before)).collect(),
+                    topic_id: topic.id,
                 }],
                 timeout_ms: self.timeout_ms(),
             };
@@ -200,7 +202,8 @@ impl Admin {
         before: Option<Offset>,
     ) -> Result<Offset, ClientError> {
         let wanted = wanted(partition, &BTreeMap::from([(partition, before)]));
-        let topics = vec![DeleteRecordsTopic { name: topic.into(), partitions: vec![wanted] }];
+        let (name, partitions) = (topic.into(), vec![wanted]);
+        let topics = vec![DeleteRecordsTopic { name, partitions, ..Default::default() }];
         let request = DeleteRecordsRequest { topics, timeout_ms: self.timeout_ms() };
         self.retry_on_leader(topic, partition, async |leader| {
             let response = leader.connection.ask(&request).await?;

@@ -8,6 +8,7 @@ use milena_protocol::api::create_topics::{
     CreateTopicsTopicResult,
 };
 use milena_protocol::api::delete_topics::{DeleteTopicsRequest, DeleteTopicsTopic};
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 
 use super::ask::{Admin, Each};
@@ -143,18 +144,41 @@ impl Admin {
     /// # Errors
     /// When there is no response.
     pub async fn delete_topics(&self, names: &[&str]) -> Result<Each<()>, ClientError> {
-        let by_name =
-            |name: &&str| DeleteTopicsTopic { name: Some((*name).into()), topic_id: Uuid::ZERO };
+        self.delete_topics_by_id(&Vec::from_iter(names.iter().map(|it| (*it, Uuid::ZERO)))).await
+    }
+
+    /// Like [`Admin::delete_topics`], but takes each name with its [`Topic::id`]. A topic that has
+    /// been recreated since then stays, and fails with UNKNOWN_TOPIC_ID. The zero id selects
+    /// whichever topic has the name.
+    ///
+    /// # Errors
+    /// When there is no response.
+    pub async fn delete_topics_by_id(
+        &self,
+        topics: &[(&str, Uuid)],
+    ) -> Result<Each<()>, ClientError> {
+        let names: Vec<&str> = topics.iter().map(|(name, _)| *name).collect();
+        let wanted = |&(name, topic_id): &(&str, Uuid)| DeleteTopicsTopic {
+            name: (topic_id == Uuid::ZERO).then(|| name.into()),
+            topic_id,
+        };
         let request = DeleteTopicsRequest {
-            topics: names.iter().map(by_name).collect(),
+            topics: topics.iter().map(wanted).collect(),
             topic_names: names.iter().map(|name| (*name).into()).collect(),
             timeout_ms: self.timeout_ms(),
         };
         let response = self.client.ask_controller(&request).await?;
-        self.client.forget(names);
+        self.client.forget(&names);
         let each = response.responses.iter().map(|result| {
-            let name = result.name.as_ref().map(ToString::to_string).unwrap_or_default();
-            (name, Refused::check(result.error_code, result.error_message.as_deref()))
+            let requested = || topics.iter().find(|it| it.1 == result.topic_id).map(|it| it.0);
+            let name = result.name.as_deref().or_else(requested).unwrap_or_default();
+            let message = match result.error_code {
+                ErrorCode::UNKNOWN_TOPIC_ID => {
+                    Some("it was deleted in the meantime; any new topic of this name is kept")
+                }
+                _ => result.error_message.as_deref(),
+            };
+            (name.to_owned(), Refused::check(result.error_code, message))
         });
         Ok(each.collect())
     }

@@ -101,7 +101,7 @@ impl HttpRequestContext {
                 return Ok((jobs, Preview::of(facts).at(ends).at_most(jobs)));
             }
             Step::Confirm(preview) => {
-                let ends = &preview.offsets;
+                let (selection, ends) = (JobSelection { topic_id, ..selection }, &preview.offsets);
                 // A reset makes finished jobs unfinished again.
                 let counted = queues::purge_before(&admin, selection, ends, true).boxed().await;
                 preview.check_count(counted.map_err(failure)?)?;
@@ -124,7 +124,8 @@ impl HttpRequestContext {
 
 impl ShareJob {
     fn select<'a>(&'a self, group: &'a str, action: JobAction) -> JobSelection<'a> {
-        JobSelection { group, topic: &self.topic_name, partition: self.partition_id, action }
+        let (topic, partition) = (&self.topic_name, self.partition_id);
+        JobSelection { group, topic, topic_id: None, partition, action }
     }
 }
 
@@ -182,7 +183,8 @@ pub async fn purge(
 ) -> Result<Json<AlteredJobs>, Failure> {
     let (group, topic, partition) =
         (&at.path.share_group_id, &purge.topic_name, purge.partition_id);
-    let selection = JobSelection { group, topic, partition, action: JobAction::Purge };
+    let selection =
+        JobSelection { group, topic, topic_id: None, partition, action: JobAction::Purge };
     let step = Step::of(purge.validate_only, purge.preview.as_deref())?;
     let (jobs, preview) = at.purge_jobs(selection, &step).await?;
     Ok(Json(AlteredJobs { jobs, preview: step.token(&preview) }))

@@ -14,7 +14,7 @@ use milena_client::admin::{self, CreatedTopic};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::metadata::MetadataTopic;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::NodeId;
+use milena_protocol::ids::{NodeId, Uuid};
 use milena_reports::format::setting::implausible_amount;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -144,9 +144,10 @@ impl HttpRequestContext {
         Ok(created)
     }
 
-    pub async fn delete_topic(&self, name: &str) -> Result<(), Failure> {
+    /// Deletes the topic with this id, or if that is zero, whichever has the name.
+    pub async fn delete_topic(&self, name: &str, id: Uuid) -> Result<(), Failure> {
         let right = (AclOperation::Delete, AclResource::Topic(name));
-        for (_, result) in self.admin().delete_topics(&[name]).await? {
+        for (_, result) in self.admin().delete_topics_by_id(&[(name, id)]).await? {
             result.map_err(|refused| self.rejection(refused, right))?;
         }
         Ok(())
@@ -303,7 +304,7 @@ pub async fn one(
     operation_id = "deleteTopic", tag = "Topics", params(TopicPath),
     responses((status = 204, description = "Deleted."), Failure))]
 pub async fn delete(at: ClusterRequest<TopicPath>) -> Result<StatusCode, Failure> {
-    at.delete_topic(&at.path.topic_name).await?;
+    at.delete_topic(&at.path.topic_name, Uuid::ZERO).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -2,6 +2,7 @@
 
 use axum::Json;
 use axum::http::StatusCode;
+use milena_admin::offsets::trim::TrimPlan;
 use milena_admin::offsets::{Position, trim};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::monitoring::undo_report;
@@ -13,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::position::OffsetTarget;
-use super::preview::{Preview, Step};
+use super::preview::{Preview, Step, outdated};
 use crate::context::body::JsonBody;
 use crate::context::error::{ErrorBody, Failure};
 use crate::context::path::{ClusterRequest, TopicPath};
@@ -70,8 +71,8 @@ impl HttpRequestContext {
         self.check(ApiKey::DeleteRecords, right)?;
         let topic_id = self.broker.metadata.image().topic(topic).map(|it| it.id());
         let undo = undo_report(&self.broker, topic).removal.predicate();
-        let facts = (topic_id, partition, target, &undo);
-        step.check(facts)?;
+        let facts = |topic_id| (topic_id, partition, target, &undo);
+        step.check(facts(topic_id))?;
         if let Position::Timestamp(time) = before {
             trim::check_time(time, self.broker.clock.now()).map_err(|why| {
                 Failure::bad_request(format!("{why}; trim to the end of the log for that"))
@@ -90,15 +91,19 @@ impl HttpRequestContext {
             Failure::from_error_code(ErrorCode::INVALID_REQUEST, Some(&message.into()))
         };
         let admin = self.admin();
-        let mut offsets = match step {
-            Step::Confirm(preview) => preview.offsets.iter().map(|it| (*it.0, Ok(*it.1))).collect(),
+        let plan = match step {
+            Step::Confirm(preview) => TrimPlan {
+                topic_id: topic_id.ok_or_else(outdated)?,
+                offsets: preview.offsets.iter().map(|it| (*it.0, Ok(*it.1))).collect(),
+            },
             _ => trim::plan(&admin, topic, partition, before).await.map_err(failure)?,
         };
-        let known = offsets.iter().filter_map(|(index, it)| Some((*index, *it.as_ref().ok()?)));
-        let preview = Preview::of(facts).at(known);
-        if *step != Step::Preview {
-            offsets = trim::apply(&admin, topic, offsets).await.map_err(failure)?;
-        }
+        let known = plan.offsets.iter().filter_map(|it| Some((*it.0, *it.1.as_ref().ok()?)));
+        let preview = Preview::of(facts(Some(plan.topic_id))).at(known);
+        let offsets = match step {
+            Step::Preview => plan.offsets,
+            _ => trim::apply(&admin, topic, plan).await.map_err(failure)?,
+        };
         let results = offsets.into_iter().map(|(index, offset)| (index, offset.map_err(failure)));
         Ok((results.collect(), preview))
     }

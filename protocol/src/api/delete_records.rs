@@ -3,7 +3,7 @@
 use super::request;
 use crate::codec::Text;
 use crate::error_code::ErrorCode;
-use crate::ids::{Offset, PartitionIndex};
+use crate::ids::{Offset, PartitionIndex, Uuid};
 use crate::message;
 
 message! {
@@ -17,6 +17,8 @@ message! {
     pub struct DeleteRecordsTopic {
         name: Text [0..],
         partitions: Vec<DeleteRecordsPartition> [0..],
+        /// Milena's own: unless zero, a topic with another id fails with INCONSISTENT_TOPIC_ID.
+        topic_id: Uuid [2.., tag 10000],
     }
 
     pub struct DeleteRecordsPartition {

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{Read, Write};
+use std::process::Command;
 
 use milena_harness::command::CommandLine;
 use milena_harness::process::shell::Shell;
@@ -9,19 +10,37 @@ use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
 /// Runs a command on a pseudo-terminal. Returns whether it succeeded, and what the terminal shows.
 pub fn on_terminal(shell: &Shell, line: &str, typed: &str) -> (bool, String) {
-    let screen = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
+    converse(shell.command(line), |screen, _| screen.write_all(typed.as_bytes()).unwrap())
+}
+
+/// As [`on_terminal`], but makes a change while the question is open, and then agrees.
+pub fn agree_after(command: Command, change: impl FnOnce()) -> (bool, String) {
+    converse(command, |screen, shown| {
+        while !shown.ends_with(b"[y/N] ") {
+            let mut byte = [0];
+            assert!(screen.read_exact(&mut byte).is_ok(), "{}", String::from_utf8_lossy(shown));
+            shown.extend(byte);
+        }
+        change();
+        screen.write_all(b"y\n").unwrap();
+    })
+}
+
+fn converse(mut command: Command, user: impl FnOnce(&mut File, &mut Vec<u8>)) -> (bool, String) {
+    let screen = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
     grantpt(&screen).unwrap();
     unlockpt(&screen).unwrap();
     let path = ptsname(&screen, Vec::new()).unwrap().into_string().unwrap();
     let terminal = File::options().read(true).write(true).open(path).unwrap();
-    let mut screen = File::from(screen);
-    screen.write_all(typed.as_bytes()).unwrap();
     let [input, output] = [(); 2].map(|()| terminal.try_clone().unwrap());
-    let output = shell.command(line).stdin(input).stdout(output).stderr(terminal).output();
-    let mut shown = Vec::new();
+    let mut child = command.stdin(input).stdout(output).stderr(terminal).spawn().unwrap();
+    // It holds the terminal open.
+    drop(command);
+    let (mut screen, mut shown) = (File::from(screen), Vec::new());
+    user(&mut screen, &mut shown);
     // Linux reports the end of a terminal's output as an error.
     let _ = screen.read_to_end(&mut shown);
-    (output.unwrap().status.success(), String::from_utf8(shown).unwrap())
+    (child.wait().unwrap().success(), String::from_utf8(shown).unwrap())
 }
 
 #[test]
@@ -70,6 +89,44 @@ fn a_typed_yes_or_the_option_confirms() {
 }
 
 #[test]
+fn a_yes_does_not_reach_what_was_created_while_the_question_was_open() {
+    let shell = Shell::start();
+    let create = || {
+        shell.run("queue create t -p 1");
+        shell.run_with_input("topic produce t", "kept\n");
+    };
+    let recreate = || {
+        shell.run("topic delete t");
+        create();
+    };
+    let file = shell.write("none.toml", "topic = []");
+    let prune = format!("apply -f {} --prune topics", file.display());
+    let (succeeded, shown) = agree_after(shell.command("topic delete t"), create);
+    let mut reached = Vec::from_iter(succeeded.then_some(shown));
+    create();
+    for (line, message) in [
+        ("topic trim t --all", "recreated"),
+        ("queue purge t", "recreated"),
+        ("queue skip t --offset 0", "recreated"),
+        ("group seek g --topic t --to end", "has changed"),
+        (prune.as_str(), "any new topic of this name is kept"),
+        ("topic delete t", "any new topic of this name is kept"),
+    ] {
+        let (succeeded, shown) = agree_after(shell.command(line), recreate);
+        if succeeded || !shown.contains(message) {
+            reached.push(shown);
+            create();
+        }
+    }
+    assert_eq!(reached, [""; 0]);
+    assert_eq!(shell.json("queue purge t --dry-run")["jobs"], 1);
+    let produce = || drop(shell.run_with_input("topic produce t", "late\n"));
+    let (succeeded, shown) = agree_after(shell.command("topic trim t --all"), produce);
+    assert!(succeeded, "{shown}");
+    assert_eq!(shell.run("topic consume t -e"), "late\n");
+}
+
+#[test]
 fn the_question_of_a_purge_has_the_number_of_jobs() {
     let shell = Shell::start();
     shell.run("queue create q -p 1");
@@ -78,6 +135,10 @@ fn the_question_of_a_purge_has_the_number_of_jobs() {
     let is_counted =
         shown.contains("Drop up to 2 jobs of group q") && shown.contains("2 jobs purged");
     assert!(succeeded && is_counted, "{shown}");
+    shell.run_with_input("topic produce q", "c\n");
+    let rewind = || drop(shell.run("group seek q --topic q --to beginning"));
+    let (succeeded, shown) = agree_after(shell.command("queue purge q"), rewind);
+    assert!(!succeeded && shown.contains("more jobs than in the question"), "{shown}");
 }
 
 #[test]

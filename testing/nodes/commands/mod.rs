@@ -3,7 +3,7 @@
 mod basics;
 mod bench;
 mod conditional_append;
-mod confirmation;
+pub mod confirmation;
 mod consuming;
 mod dead_letters;
 mod decode;

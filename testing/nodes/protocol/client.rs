@@ -251,7 +251,7 @@ fn clients_are_unwind_safe() {
 }
 
 #[tokio::test]
-async fn a_consumer_of_a_recreated_topic_starts_over_or_fails() {
+async fn a_recreated_topic_is_not_taken_for_the_old_one() {
     let directory = tempfile::tempdir().unwrap();
     let broker = Process::start(directory.path(), &[]);
     let create = async |values: &[&'static str]| {
@@ -270,8 +270,13 @@ async fn a_consumer_of_a_recreated_topic_starts_over_or_fails() {
         consumers.push(consumer);
     }
     let admin = Admin::new(connect(&broker.address).await);
-    admin.delete_topics(&["t"]).await.unwrap().remove(0).1.unwrap();
+    let old = admin.describe_topic("t").await.unwrap();
+    admin.delete_topics_by_id(&[("t", old.id)]).await.unwrap().remove(0).1.unwrap();
     create(&["first", "second"]).await;
+    let trimmed = admin.delete_records_at_leaders(&old, &[(P0, None)].into()).await;
+    assert_eq!(trimmed[&P0].clone().unwrap_err().code(), Some(ErrorCode::INCONSISTENT_TOPIC_ID));
+    let (name, deleted) = admin.delete_topics_by_id(&[("t", old.id)]).await.unwrap().remove(0);
+    assert_eq!((name.as_str(), deleted.unwrap_err().code), ("t", ErrorCode::UNKNOWN_TOPIC_ID));
     let records = consumers[0].poll(TIMEOUT).await.unwrap();
     assert_eq!(records[0].value.as_deref(), Some(b"first".as_slice()));
     let error = consumers[1].poll(TIMEOUT).await.unwrap_err();

@@ -133,7 +133,11 @@ fn records_and_topics_that_are_gone_are_no_lag() {
     commit_without_membership(&mut connection, "g", ("t", 0, 0));
     let before = DeleteRecordsPartition { partition_index: PartitionIndex(0), offset: Offset(2) };
     let request = DeleteRecordsRequest {
-        topics: vec![DeleteRecordsTopic { name: "t".into(), partitions: vec![before] }],
+        topics: vec![DeleteRecordsTopic {
+            name: "t".into(),
+            partitions: vec![before],
+            ..Default::default()
+        }],
         timeout_ms: 10_000,
     };
     assert!(connection.ask(&request, 2).topics[0].partitions[0].error_code.is_none());

@@ -48,6 +48,10 @@ async fn execute_here(broker: &Broker, command: &AlterJobs) -> Result<i64, Contr
     groups::check_share_protocol(broker)?;
     let name = command.topic.as_str().into();
     let topic_id = resolve::existing_topic(broker, TopicKey::Name(&name))?.id;
+    if command.topic_id.as_ref().is_some_and(|id| *id != topic_id.to_string()) {
+        let message = "the topic was deleted and recreated in the meantime; nothing was changed";
+        return Err(ControllerError::new(ErrorCode::INVALID_REQUEST, message));
+    }
     let (group, partition) = (command.group.as_str().into(), PartitionIndex(command.partition));
     let led = broker.replicas.leading(&topic_id, partition)?;
     let key = SharePartitionKey { group, topic_id, partition };

@@ -10,14 +10,14 @@ use milena_protocol::api::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequestTopic, DescribeShareGroupOffsetsResponsePartition,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use milena_reports::format::counts::counted;
 use tokio::time::{Instant, sleep};
 
 use super::description::SHARE;
 use super::retry::retry_request;
 use crate::brokers::RETRY_INTERVAL;
-use crate::offsets::{Position, Positions, ShorterPartitions, resolve};
+use crate::offsets::{Position, Positions, ShorterPartitions, describe_again, resolve};
 
 #[derive(Clone, Copy, Debug)]
 pub struct ResetRequest<'a> {
@@ -35,6 +35,7 @@ pub struct ResetRequest<'a> {
 pub struct ResetPlan {
     group: String,
     topic: String,
+    pub topic_id: Uuid,
     /// Whether it sets the start offsets of a share group.
     pub is_share: bool,
     has_members: bool,
@@ -120,6 +121,7 @@ pub async fn plan(admin: &Admin, request: ResetRequest<'_>) -> Result<ResetPlan,
     Ok(ResetPlan {
         group: group.to_owned(),
         topic: topic.to_owned(),
+        topic_id: described.id,
         is_share: is_share || has_jobs,
         has_members: existing.is_some_and(|group| !group.members.is_empty()),
         resets,
@@ -220,7 +222,8 @@ impl ResetPlan {
     /// internal topic has only just been created.
     ///
     /// # Errors
-    /// When the group has members, or the coordinator does not respond or rejects a partition.
+    /// When the group has members, the topic has been recreated, or the coordinator does not
+    /// respond or rejects a partition.
     pub async fn apply(&self, admin: &Admin) -> Result<(), ClientError> {
         self.check_inactive()?;
         let offsets: BTreeMap<TopicPartition, Offset> =
@@ -247,6 +250,9 @@ impl ResetPlan {
         offsets: &BTreeMap<TopicPartition, Offset>,
     ) -> Result<(), ClientError> {
         let group = &self.group;
+        // The commit names the topic, so the wait for a coordinator must precede the check.
+        admin.client().coordinator(group).await?;
+        describe_again(admin, &self.topic, self.topic_id).await?;
         let results = match self.is_share {
             true => admin.set_share_group_offsets(group, offsets).await?,
             false => admin.set_group_offsets(group, offsets).await?,

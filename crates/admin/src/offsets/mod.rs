@@ -6,4 +6,4 @@ pub mod trim;
 
 pub use lookup::{PerPartition, offset_ranges};
 pub use position::{Position, Positions};
-pub(crate) use position::{ShorterPartitions, resolve};
+pub(crate) use position::{ShorterPartitions, describe_again, resolve};

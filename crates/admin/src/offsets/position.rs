@@ -1,6 +1,7 @@
 //! Positions in partitions as users name them, and the offsets that they stand for.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use milena_client::admin::{Admin, OffsetSpec, TopicPartition};
@@ -8,7 +9,7 @@ use milena_client::consumer::Isolation;
 use milena_client::metadata::Topic;
 use milena_client::{ClientError, Refused};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
+use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_reports::format::timestamp;
 use milena_reports::lag::OffsetRange;
 
@@ -166,11 +167,7 @@ pub(crate) async fn resolve(
     }
     let mut by_time = find_offsets(admin, times, isolation).await?;
     // The lookups name the topic, and can wait for a leader for a long time.
-    if admin.describe_topic(&topic.name).await?.id != topic.id {
-        let message =
-            "it was deleted and recreated in the meantime; nothing was changed".to_owned();
-        return Err(Refused { code: ErrorCode::INVALID_REQUEST, message: Some(message) }.of(name));
-    }
+    describe_again(admin, &topic.name, topic.id).await?;
     let positions: BTreeMap<_, _> = positions.into_iter().collect();
     let resolved = ranges.into_iter().filter_map(|(partition, range)| {
         let position = positions.get(&partition)?;
@@ -182,6 +179,22 @@ pub(crate) async fn resolve(
         Some((partition.1, offset))
     });
     Ok(resolved.collect())
+}
+
+/// Describes a topic, unless its name now belongs to another.
+pub(crate) async fn describe_again(
+    admin: &Admin,
+    name: &str,
+    id: Uuid,
+) -> Result<Arc<Topic>, ClientError> {
+    let topic = admin.describe_topic(name).await?;
+    if topic.id == id { Ok(topic) } else { Err(recreated(name)) }
+}
+
+pub(super) fn recreated(topic: &str) -> ClientError {
+    let message = "it was deleted and recreated in the meantime; nothing was changed".to_owned();
+    let rejected = Refused { code: ErrorCode::INVALID_REQUEST, message: Some(message) };
+    rejected.of(format!("topic {topic}"))
 }
 
 fn nothing_to_shift((topic, index): &TopicPartition) -> ClientError {

@@ -4,12 +4,20 @@ use std::collections::BTreeMap;
 
 use milena_client::ClientError;
 use milena_client::admin::Admin;
-use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 
-use super::position::{Position, Positions, ShorterPartitions, resolve};
+use super::position::{Position, Positions, ShorterPartitions, describe_again, recreated, resolve};
 
 /// The log start offset of each partition, or why it cannot be trimmed.
 pub type StartOffsets = BTreeMap<PartitionIndex, Result<Offset, ClientError>>;
+
+/// The offset before which each partition is trimmed, in the topic that has this id.
+#[derive(Debug)]
+pub struct TrimPlan {
+    pub topic_id: Uuid,
+    pub offsets: StartOffsets,
+}
 
 /// How far the caller's clock may be ahead, in milliseconds.
 const MAX_SKEW_MS: i64 = 60_000;
@@ -32,25 +40,32 @@ pub async fn plan(
     topic: &str,
     partition: Option<PartitionIndex>,
     before: Position,
-) -> Result<StartOffsets, ClientError> {
+) -> Result<TrimPlan, ClientError> {
     let topic = admin.describe_topic(topic).await?;
     let positions = Positions::new(partition, before);
-    resolve(admin, &topic, &positions, &BTreeMap::new(), ShorterPartitions::OnlyEmpty).await
+    let offsets =
+        resolve(admin, &topic, &positions, &BTreeMap::new(), ShorterPartitions::OnlyEmpty).await?;
+    Ok(TrimPlan { topic_id: topic.id, offsets })
 }
 
 /// Deletes the records before the planned offsets, and waits for the replicas. A partition that
 /// fails does not stop the others.
 pub async fn apply(
     admin: &Admin,
-    topic: &str,
-    mut planned: StartOffsets,
+    name: &str,
+    TrimPlan { topic_id, offsets: mut planned }: TrimPlan,
 ) -> Result<StartOffsets, ClientError> {
-    let topic = admin.describe_topic(topic).await?;
+    // The leaders check the id too, unless they are Apache Kafka's.
+    let topic = describe_again(admin, name, topic_id).await?;
     let mut before = BTreeMap::new();
     for (index, offset) in &planned {
         before.extend(offset.as_ref().ok().map(|offset| (*index, Some(*offset))));
     }
+    let explain = |error: ClientError| match error.code() {
+        Some(ErrorCode::INCONSISTENT_TOPIC_ID) => recreated(name),
+        _ => error,
+    };
     let trimmed = admin.delete_records_at_leaders(&topic, &before).await;
-    planned.extend(trimmed);
+    planned.extend(trimmed.into_iter().map(|(index, start)| (index, start.map_err(explain))));
     Ok(planned)
 }

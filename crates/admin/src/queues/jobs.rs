@@ -7,7 +7,7 @@ use milena_client::client::Topics;
 use milena_client::consumer::Isolation;
 use milena_client::{ClientError, Refused};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use milena_reports::command::{self, AlterJobs, Command, JobAction};
 use milena_reports::format::counts::counted;
 use tokio::time::{Instant, sleep};
@@ -20,6 +20,8 @@ use crate::offsets::offset_ranges;
 pub struct JobSelection<'a> {
     pub group: &'a str,
     pub topic: &'a str,
+    /// The id that the topic had in a preview. The jobs of a recreated topic are then left alone.
+    pub topic_id: Option<Uuid>,
     /// `None` for all partitions. A retry or a skip may omit it only if the topic has just one.
     pub partition: Option<i32>,
     pub action: JobAction,
@@ -138,7 +140,7 @@ async fn alter_partitions(
 
 async fn alter_partition(
     admin: &Admin,
-    JobSelection { group, topic, action, .. }: JobSelection<'_>,
+    JobSelection { group, topic, topic_id, action, .. }: JobSelection<'_>,
     partition: i32,
     validate_only: bool,
 ) -> Result<i64, ClientError> {
@@ -146,7 +148,9 @@ async fn alter_partition(
     loop {
         let broker = admin.client().leader(topic, PartitionIndex(partition)).await?.node_id.0;
         let (group, name) = (group.to_owned(), topic.to_owned());
-        let jobs = AlterJobs { broker, group, topic: name, partition, action, validate_only };
+        let topic_id = topic_id.map(|id| id.to_string());
+        let jobs =
+            AlterJobs { broker, group, topic: name, topic_id, partition, action, validate_only };
         let error = match command::execute(admin, &Command::AlterJobs(jobs)).await {
             Ok(response) => return Ok(response.records),
             Err(error) => error,

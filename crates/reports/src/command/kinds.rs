@@ -149,6 +149,8 @@ pub struct AlterJobs {
     pub broker: i32,
     pub group: String,
     pub topic: String,
+    /// The id that the topic must have, if the caller has previewed the change.
+    pub topic_id: Option<String>,
     pub partition: i32,
     pub action: JobAction,
     pub validate_only: bool,

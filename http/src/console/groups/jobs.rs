@@ -108,8 +108,9 @@ async fn alter(
     step: Step,
 ) -> Result<Option<(i64, Preview)>, FormError> {
     let topic = input.text("topic");
+    let topic_id = topic_id(context, topic);
     if input.raw("shown") == Some(topic) {
-        input.confirm(topic_id(context, topic))?;
+        input.confirm(topic_id)?;
     }
     let action = match input.text("verb") {
         "retry" => JobAction::Retry(input.parse("offset", read_offset)?),
@@ -120,7 +121,7 @@ async fn alter(
     let found = context.topic(topic).await.map_err(|failure| FormError::at("topic", failure))?;
     let count = found.partitions.len() as i32;
     let partition = input.parse("partition", |text| read_partition(text, count))?.map(|it| it.0);
-    let selection = JobSelection { group, topic, partition, action };
+    let selection = JobSelection { group, topic, topic_id, partition, action };
     if action == JobAction::Purge {
         return Ok(Some(context.purge_jobs(selection, &step).await?));
     }

@@ -134,5 +134,5 @@ async fn delete_confirmed(
     if input.text("name") != name {
         return Err(FormError::invalid("name", format!("type `{name}` to delete this topic")));
     }
-    Ok(context.delete_topic(name).await?)
+    Ok(context.delete_topic(name, topic.id()).await?)
 }

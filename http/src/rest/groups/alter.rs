@@ -120,7 +120,7 @@ impl HttpRequestContext {
             let each = preview.offsets.iter().map(|(index, at)| (*index, Position::Offset(*at)));
             positions = Positions::Each(each.collect());
         }
-        let topic_id = self.topic(topic).await?.topic_id;
+        self.topic(topic).await?;
         let found = self.find_group(id).await?;
         let request = ResetRequest {
             group: id,
@@ -140,7 +140,7 @@ impl HttpRequestContext {
         check_repeated_ids(plan.resets.iter().map(|_| id.len()))?;
         plan.check_inactive()?;
         let OffsetAlteration { partition_id, to, partitions, .. } = alteration;
-        let facts = (id, topic_id, partition_id, to, partitions, plan.is_share, &plan.resets);
+        let facts = (id, plan.topic_id, partition_id, to, partitions, plan.is_share, &plan.resets);
         step.check(facts)?;
         let preview = Preview::of(facts).at(plan.resets.iter().map(|it| (it.partition, it.next)));
         if *step != Step::Preview {

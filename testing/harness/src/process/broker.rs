@@ -230,7 +230,8 @@ pub fn delete_records(
 ) -> DeleteRecordsPartitionResult {
     let partition =
         DeleteRecordsPartition { partition_index: PartitionIndex(0), offset: Offset(offset) };
-    let topics = vec![DeleteRecordsTopic { name: topic.into(), partitions: vec![partition] }];
+    let (name, partitions) = (topic.into(), vec![partition]);
+    let topics = vec![DeleteRecordsTopic { name, partitions, ..Default::default() }];
     let request = DeleteRecordsRequest { topics, timeout_ms: 10_000 };
     connection.ask(&request, 2).topics.remove(0).partitions.remove(0)
 }

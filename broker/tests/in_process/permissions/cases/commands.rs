@@ -30,8 +30,15 @@ pub fn cases() -> Vec<Case> {
     };
     let purge = |name: String| {
         let (group, action) = (name.clone(), JobAction::Purge);
-        let jobs =
-            AlterJobs { broker: 1, group, topic: name, partition: 9, action, validate_only: true };
+        let jobs = AlterJobs {
+            broker: 1,
+            group,
+            topic: name,
+            topic_id: None,
+            partition: 9,
+            action,
+            validate_only: true,
+        };
         Command::AlterJobs(jobs)
     };
     let rotate =

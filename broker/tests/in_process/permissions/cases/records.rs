@@ -77,6 +77,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
                         partition_index: PARTITION,
                         offset: Offset(-1),
                     }],
+                    ..Default::default()
                 }],
                 timeout_ms: 30_000,
             };
