@@ -161,15 +161,18 @@ fn a_copy_writes_exactly_the_previewed_records_once() {
 
 #[test]
 fn a_copy_that_the_target_would_reject_has_no_preview() {
-    let rest = Rest::start();
+    let rest = Rest::start_with(&[REGISTRY]);
+    register(&rest.process, "checked-value", 1);
     rest.process.run("topic create orders --partitions 1 -c milena.schedule.max.ms=1d");
     produce(&rest, &json!({"key": text("k"), "value": text("first")}));
     send(&rest.process, "orders --delay 12h", &"x".repeat(200));
+    let validated = "milena.value.schema.validation=id -c milena.schedule.max.ms=1d";
     for (target, setting, reason) in [
         ("compacted", "cleanup.policy=compact", "offset 1 of partition 0: it has no key"),
         ("plain", "cleanup.policy=delete", "does not allow delivery times"),
         ("small", "max.message.bytes=200", "offset 1 of partition 0: it exceeds"),
         ("conditional", "milena.conditional.append=required", "only conditional appends"),
+        ("checked", validated, "offset 0 of partition 0: its value has no schema id"),
     ] {
         rest.process.run(&format!("topic create {target} --partitions 1 -c {setting}"));
         assert_response(&submit(&rest, "/copy", &format!("target={target}")), 400, reason);
@@ -178,12 +181,12 @@ fn a_copy_that_the_target_would_reject_has_no_preview() {
 
 #[test]
 fn a_copy_that_fails_commits_no_record() {
-    let rest = Rest::start_with(&[REGISTRY]);
-    rest.create("orders", 3);
-    rest.process.run("topic create checked --partitions 3 -c milena.value.schema.validation=id");
-    register(&rest.process, "checked-value", 1);
-    // A tombstone needs no schema.
-    for (partition, value) in [(0, Value::Null), (1, text("no schema")), (2, Value::Null)] {
+    let rest = start("orders", 3);
+    // Only the leader finds out that its compression makes this value too large.
+    let settings = "-c compression.type=lz4 -c max.message.bytes=110";
+    rest.process.run(&format!("topic create checked --partitions 3 {settings}"));
+    let large = text("abcdefghijklmnopqrstuvwxyz0123456789");
+    for (partition, value) in [(0, Value::Null), (1, large), (2, Value::Null)] {
         produce(&rest, &json!({"partition_id": partition, "key": text("k"), "value": value}));
     }
     let failed = preview_and_confirm(&rest, &format!("{RECORDS}/copy"), "target=checked");

@@ -14,6 +14,7 @@ pub mod batches;
 mod blocked_partitions;
 mod client_recovery;
 mod decompression;
+pub mod dry_run;
 mod namespace_checks;
 mod schema_checks;
 pub mod transaction_verification;

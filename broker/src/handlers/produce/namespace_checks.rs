@@ -9,7 +9,9 @@ use milena_cluster::metadata::image::{LETTER_NOTES_TOPIC, MetadataImage};
 use milena_cluster::teams::FillLevel;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
-use milena_protocol::record::validate::{Invalid, Rules, Scratch, validate, validate_contents};
+use milena_protocol::record::validate::{
+    Invalid, Rules, Scratch, Validated, validate, validate_contents,
+};
 use milena_protocol::record::{Batch, record::Record};
 use milena_replication::peers::PeerPurpose;
 use milena_replication::replicas::partition::{AppendReceipt, ProduceError};
@@ -79,19 +81,31 @@ impl Restriction {
         append: impl FnOnce(Option<ContentCheck<'_>>) -> Result<AppendReceipt, ProduceError>,
     ) -> Result<AppendReceipt, ProduceError> {
         append(Some(&mut |batch: &Batch<'_>, rules: &Rules, scratch: &mut Scratch| {
-            let mut is_admitted = rules.is_compacted;
-            let validated = match is_admitted {
-                true => validate_contents(batch, rules, scratch, |_, record| {
-                    is_admitted = is_admitted && self.admits(broker, context, record);
-                })?,
-                false => validate(batch, rules, scratch)?,
-            };
+            let (validated, rejection) = self.check(broker, context, batch, rules, scratch)?;
             match &mut inner {
-                _ if !is_admitted => Ok((validated, Some(self.rejection()))),
-                Some(inner) => inner(batch, rules, scratch),
-                None => Ok((validated, None)),
+                Some(inner) if rejection.is_none() => inner(batch, rules, scratch),
+                _ => Ok((validated, rejection)),
             }
         }))
+    }
+
+    /// Validates a batch as a [`ContentCheck`] does.
+    pub fn check(
+        &self,
+        broker: &Broker,
+        context: &RequestContext,
+        batch: &Batch<'_>,
+        rules: &Rules,
+        scratch: &mut Scratch,
+    ) -> Result<(Validated, Option<Invalid>), Invalid> {
+        let mut is_admitted = rules.is_compacted;
+        let validated = match is_admitted {
+            true => validate_contents(batch, rules, scratch, |_, record| {
+                is_admitted = is_admitted && self.admits(broker, context, record);
+            })?,
+            false => validate(batch, rules, scratch)?,
+        };
+        Ok((validated, (!is_admitted).then(|| self.rejection())))
     }
 
     fn admits(&self, broker: &Broker, context: &RequestContext, record: &Record<'_>) -> bool {

@@ -12,18 +12,15 @@ use axum::http::StatusCode;
 use maud::{Html, html};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::api::PeerPurpose;
+use milena_broker::api::produce::dry_run::ProduceDryRun;
 use milena_client::admin::Admin;
 use milena_client::producer::{Producer, ProducerOptions};
-use milena_cluster::configs::queues::accepted_delay_ms;
-use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::TopicImage;
 use milena_protocol::api::ApiKey;
-use milena_protocol::record::Batch;
-use milena_protocol::record::deliver_at::check_delivery_times;
-use milena_protocol::record::expected_offset::ConditionalAppend;
-use milena_protocol::record::outline::Scratch;
+use milena_protocol::api::produce::ProduceRequest;
 use milena_runtime::system::entropy::random_u64;
 use tokio::sync::Semaphore;
+use tokio::task::coop::consume_budget;
 
 use super::cursor::{self, Cursor};
 use super::draft::Draft;
@@ -164,7 +161,7 @@ async fn search(
         return Err(Failure::bad_request(format!("the search found no record{scope}")).into());
     }
     matches.records.sort_by_key(|(position, _)| *position);
-    check_accepted(context, name, &matches).map_err(|failure| FormError::at("target", failure))?;
+    check_accepted(context, &target, &matches).await.map_err(|it| FormError::at("target", it))?;
     let positions = Vec::from_iter(matches.records.iter().map(|(position, _)| *position));
     let keeps_partitions = source.partition_count() == target.partition_count();
     Ok((matches, keeps_partitions, (source.id(), target.id(), keeps_partitions, positions)))
@@ -175,42 +172,28 @@ fn content_of(context: &HttpRequestContext, draft: &Draft) -> RecordContent {
     RecordContent { timestamp: context.broker.clock.now(), key, value, headers }
 }
 
-/// Fails if the target's settings show that it would reject a record. Consumers of uncommitted
-/// records would otherwise get those before it.
-fn check_accepted(
+/// Fails if the target would reject a record. Consumers of uncommitted records would otherwise get
+/// those before it.
+async fn check_accepted(
     context: &HttpRequestContext,
-    target: &str,
+    target: &TopicImage,
     matches: &Matches,
 ) -> Result<(), Failure> {
-    let image = context.broker.metadata.image_owned();
-    let settings = context.broker.resolver(&image);
-    let mode = settings.topic(target, topic_keys::MILENA_CONDITIONAL_APPEND);
-    if mode == ConditionalAppend::Required {
-        let message = "this topic accepts only conditional appends; choose another";
-        return Err(Failure::bad_request(message));
-    }
-    let needs_keys = settings.topic(target, topic_keys::CLEANUP_POLICY).compact;
-    let max_bytes = settings.topic(target, topic_keys::MAX_MESSAGE_BYTES) as usize;
-    let (max_delay_ms, mut scratch) = (accepted_delay_ms(&image, target), Scratch::default());
+    let request = context.context::<ProduceRequest>();
+    let dry_run = ProduceDryRun::new(&context.broker, &request, target).await;
+    let mut dry_run = dry_run.map_err(Failure::bad_request)?;
     for ((partition, offset), draft) in &matches.records {
         let content = content_of(context, draft);
         let (now, bytes) = (content.timestamp, batch_of(&[content])?);
-        let reason = if needs_keys && draft.key.is_none() {
-            Some("it has no key, and the topic is compacted".to_owned())
-        } else if bytes.len() > max_bytes {
-            Some(format!("it exceeds the topic's max.message.bytes of {max_bytes}"))
-        } else {
-            max_delay_ms.zip(Batch::parse(&bytes).ok()).and_then(|(max_ms, (batch, _))| {
-                let mut invalid = check_delivery_times(&batch, now, max_ms, &mut scratch).err()?;
-                Some(invalid.record_errors.pop()?.1)
-            })
-        };
-        if let Some(reason) = reason {
-            return Err(Failure::bad_request(format!(
-                "this topic would reject offset {offset} of partition {partition}: {reason}. \
-                 Narrow the search, or choose another topic"
-            )));
-        }
+        dry_run.check(&bytes, draft.key.is_some(), now).map_err(|reason| {
+            Failure::bad_request(format!(
+                "this topic would reject offset {offset} of partition {partition}: {}. Narrow the \
+                 search, or choose another topic",
+                reason.trim_end_matches('.')
+            ))
+        })?;
+        // Decoding all records against their schemas can take long.
+        consume_budget().await;
     }
     Ok(())
 }
