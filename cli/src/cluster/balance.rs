@@ -86,8 +86,9 @@ async fn show_and_balance(admin: &Admin, arguments: &Balance, out: &mut impl Wri
         write_plan(&report, out)?;
     }
     if !arguments.dry_run && (report.planned_moves > 0 || report.is_running) {
-        let question = format!("Move {}", counted(report.planned_moves, "partition"));
-        arguments.confirmation.confirm(&arguments.shared.connect, &question)?;
+        if arguments.confirmation.is_needed() {
+            confirm_moves(admin, arguments, balance::accepted_moves(&report)).await?;
+        }
         balancer_client::execute(admin, &BalanceCommand::Start).await?;
         report = follow(admin, &mut ProgressReporter::new(is_json, out)).await?;
         has_run = true;
@@ -104,6 +105,20 @@ async fn show_and_balance(admin: &Admin, arguments: &Balance, out: &mut impl Wri
     }
     if let Some(offline) = offline {
         writeln!(out, "offline, and cannot be moved: {offline}; see `milena cluster health`")?;
+    }
+    Ok(())
+}
+
+/// Asks the user, and fails if the plan has outgrown the question by the time of the reply.
+async fn confirm_moves(admin: &Admin, arguments: &Balance, limit: usize) -> CliResult {
+    let question = format!("Start balancing with a plan of up to {}", counted(limit, "move"));
+    arguments.confirmation.confirm(&arguments.shared.connect, &question)?;
+    let planned = balance::report(admin).await?.planned_moves;
+    if planned > limit {
+        return Err(CliError::Cannot(format!(
+            "nothing was changed, because the plan now has {}; run the command again",
+            counted(planned, "move")
+        )));
     }
     Ok(())
 }

@@ -36,6 +36,12 @@ pub async fn report(admin: &Admin) -> Result<BalanceReport, OperationError> {
     Err(failure)
 }
 
+/// Returns the most moves that the plan may have when a user confirms this one. The question must
+/// state it. It has a margin, because the plan of a busy cluster varies with the load.
+pub fn accepted_moves(report: &BalanceReport) -> usize {
+    report.planned_moves.saturating_mul(2)
+}
+
 pub async fn execute(admin: &Admin, command: &BalanceCommand) -> Result<(), ClientError> {
     command::execute(admin, &Command::Balance(command.clone())).await.map(drop)
 }

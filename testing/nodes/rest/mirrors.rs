@@ -5,9 +5,10 @@ use milena_harness::background::Background;
 use milena_harness::client::{connect, transactional_producer};
 use milena_harness::command::{CommandLine, assert_contains, milena_line};
 use milena_harness::process::broker::{until, until_some};
-use milena_harness::rest_client::{Rest, metric, schema};
+use milena_harness::rest_client::{Reply, Rest, metric, schema};
 use serde_json::{Value, json};
 
+use crate::commands::confirmation::agree_after;
 use crate::rest::fixture::{
     add_acl, assert_response, confirm, each, post, preview_of, produce_json, resource, start,
     start_with_authorizer, text,
@@ -88,6 +89,13 @@ fn a_link_is_paused_promoted_and_deleted() {
     assert_contains(&west.page("/console/cluster/mirroring"), &[PAGE]);
     assert_contains(&west.page(PAGE), &["A failover would lose", "/console/topics/orders"]);
     assert_contains(&west.page("/console/topics/orders"), &["read-only mirror of link east"]);
+    west.create("local", 1);
+    produce(&west, "local");
+    assert_response(
+        &west.submit("/console/topics/local/records/copy", "target=orders"),
+        400,
+        "east",
+    );
 
     let altered = west.json("PATCH", &west.at(LINK), r#"{"settings": {"connections": 2}}"#);
     assert_eq!(altered.0, 200, "{altered:?}");
@@ -113,20 +121,49 @@ fn a_link_is_paused_promoted_and_deleted() {
     assert_eq!(west.get(&west.at("/topics/orders")).0, 200);
 }
 
+/// Confirms the failover, again if a late report has changed its preview.
+fn confirm_failover(rest: &Rest, name: &str) -> Reply {
+    let fields = format!("command=failover&name={name}");
+    let reply = || confirm(rest, (PAGE, "failover"), PAGE, &fields);
+    until_some("a current preview", || Some(reply()).filter(|it| it.status != 409))
+}
+
+#[test]
+fn a_failover_is_held_to_the_loss_that_its_question_states() {
+    let west = Rest::start();
+    let east = linked_source(&west);
+    let until_lag = |records: i64, is_lower_bound: bool| {
+        until("the lag", || {
+            let lag = resource(&west, LINK)["lag"].take();
+            lag["records"] == records && lag["is_lower_bound"] == is_lower_bound
+        });
+    };
+    change(&west, "/links/east/mirrors:pause", &json!({}), 200);
+    until_state(&west, "paused");
+    until_lag(0, false);
+    let (succeeded, shown) = agree_after(west.process.command("mirror failover east"), || {
+        produce(&east, "orders");
+        until_lag(1, false);
+    });
+    assert!(!succeeded && shown.contains("a failover now loses"), "{shown}");
+
+    let stated = ["would lose 1 record now", "known lag of up to 2 records"];
+    let page = until_some("the accepted lag", || {
+        Some(west.page(PAGE)).filter(|page| stated.iter().all(|it| page.contains(it)))
+    });
+    drop(east);
+    until_lag(1, true);
+    let fields = format!("command=failover&name=east&{}", preview_of(&page, "failover"));
+    assert_response(&west.submit(PAGE, &fields), 409, "A failover would lose 1 record, and");
+    assert_response(&confirm_failover(&west, "east"), 303, "");
+}
+
 #[test]
 fn late_writes_after_a_failover_are_reported_and_kept_by_a_reversal() {
     let west = Rest::start();
     let east = linked_source(&west);
-    assert_response(
-        &confirm(&west, (PAGE, "failover"), PAGE, "command=failover&name=west"),
-        400,
-        "to switch this link",
-    );
-    assert_response(
-        &confirm(&west, (PAGE, "failover"), PAGE, "command=failover&name=east"),
-        303,
-        "",
-    );
+    assert_response(&confirm_failover(&west, "west"), 400, "to switch this link");
+    assert_response(&confirm_failover(&west, "east"), 303, "");
     until_state(&west, "failed_over");
     change(&west, "/links/east/mirrors:failover", &json!({}), 200);
     produce(&east, "orders");

@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 use super::control::send;
 use super::merge::LinkReports;
 use super::read::{self, Urgency};
-use super::status::{LinkStatus, MirrorTopicStatus};
+use super::status::{LinkStatus, MirrorLag, MirrorTopicStatus};
 use super::switch::{ClosedPartitions, await_leaders};
 use super::torn::{AbortedTransaction, CopiedPartition, find_aborted};
 use crate::error::OperationError;
@@ -46,6 +46,12 @@ pub struct FailoverReport {
     pub warnings: Vec<String>,
     /// The time until the leaders took writes, in milliseconds.
     pub elapsed_ms: u64,
+}
+
+/// Returns the highest lag, in records, that a user accepts by confirming a failover at this lag.
+/// The question must state it. It has a margin, because a busy link never has the same lag twice.
+pub fn accepted_lag(lag: &MirrorLag) -> i64 {
+    lag.records.saturating_mul(2)
 }
 
 /// Makes the named mirrors, or all of a link, writable at once. It needs an active controller, but

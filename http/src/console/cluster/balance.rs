@@ -3,7 +3,7 @@
 use std::hash::Hash;
 
 use maud::{Html, html};
-use milena_admin::balance::BalanceCommand;
+use milena_admin::balance::{BalanceCommand, accepted_moves};
 use milena_cluster::balance::ledger::BalanceOrders;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
@@ -35,13 +35,14 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
         page = page.action(action(&context, ("stop", ""), "Stop balancing", text, "balance stop"));
     } else if report.planned_moves > 0 {
         let text = format!(
-            "This starts about {}, which copy {}. The balancer adjusts its plan to the load. Each \
+            "The plan has {}, which copy {}. It varies with the load, and the run starts if it has \
+             up to {} when you confirm. The balancer keeps adjusting it during the run. Each \
              replica stays until its replacement is in sync, so clients keep running.",
             count(report.planned_moves, "move"),
-            size(report.remaining_bytes)
+            size(report.remaining_bytes),
+            count(accepted_moves(&report), "move")
         );
-        // The plan of a busy cluster varies from one reading to the next.
-        let preview = Preview::of(broker_states(&report)).at_most(2 * report.planned_moves);
+        let preview = Preview::of(broker_states(&report)).at_most(accepted_moves(&report));
         let input = FormInput::default();
         let form = form(&context, ("start", ""), ("Balance now", &text), "balance", &input);
         page = page.action(form.preview(&preview).dialog("Balance now", ButtonStyle::Primary));

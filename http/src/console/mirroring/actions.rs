@@ -12,6 +12,7 @@ use milena_cluster::mirror::ledger::FenceMethod;
 
 use super::display::{describe_loss, link_page, link_path, outcome};
 use crate::console::fields::PathName;
+use crate::console::ui::format::count;
 use crate::console::ui::{
     ButtonStyle, Field, Form, FormError, FormInput, Page, PageResult, command, redirect,
 };
@@ -56,8 +57,9 @@ impl LinkAction {
         let mirrors = link.topics.iter().filter(|topic| is_switch && topic.switch.is_none());
         let mirrors: Vec<&String> = mirrors.map(|topic| &topic.name).collect();
         let groups = (self == Self::Promote).then_some(&link.group_offsets.active_groups);
-        let warning = link.truncation_warning().filter(|_| self == Self::Failover);
-        (&link.source_cluster_id, mirrors, groups, warning)
+        // Once the lag is only a lower bound, its limit no longer bounds the loss.
+        let loss = (link.truncation_warning(), link.lag.is_lower_bound);
+        (&link.source_cluster_id, mirrors, groups, (self == Self::Failover).then_some(loss))
     }
 
     fn applies_to(self, link: &LinkStatus) -> bool {
@@ -97,7 +99,7 @@ fn form<'a>(
     action: LinkAction,
     input: &'a FormInput,
 ) -> Form<'a> {
-    let (id, label) = action.names();
+    let ((id, label), accepted_lag) = (action.names(), failover::accepted_lag(&link.lag));
     let line = |verb: &str| command::line(&format!("milena mirror {verb}"), &link.name, &[]);
     let confirmation = Field::text("name", "Type the link's name to confirm").required();
     let form = Form::new(id, label, &link_path(&link.name), input).hidden("command", id);
@@ -122,18 +124,22 @@ fn form<'a>(
             .done("The promotion has begun."),
         LinkAction::Failover => form
             .text(&failover_loss(link))
-            .text("If that more than doubles until you confirm, you see the new number first.")
+            .text(&format!(
+                "By confirming, you accept a known lag of up to {}. If it is higher by then, \
+                 nothing changes and you see the new number.",
+                count(accepted_lag, "record")
+            ))
             .text(
                 "All mirrors become writable at once, and their open transactions are aborted. \
-                 This does not stop writes at the source, and cannot be undone.",
+                 This cannot be undone. It does not stop writes at the source, and later ones are \
+                 not copied.",
             )
             .field(confirmation)
             .danger()
             .command(&[&line("failover")])
             .done("The topics are writable."),
     };
-    // The lag of a live source varies from one reading to the next.
-    let preview = Preview::of(action.facts(link)).at_most(link.lag.records.saturating_mul(2));
+    let preview = Preview::of(action.facts(link)).at_most(accepted_lag);
     form.preview(&preview).requires(context, ALTER_CLUSTER)
 }
 
