@@ -27,7 +27,7 @@ mod topics;
 mod transactions;
 mod users;
 mod visibility;
-mod written;
+pub(crate) mod written;
 
 pub use crate::offsets::{FoundOffset, OffsetSpec};
 pub use acls::{

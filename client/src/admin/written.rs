@@ -121,7 +121,7 @@ impl Admin {
 
     /// Sends one fetch to a partition's leader, which returns the first batch whole, however small
     /// the limit (KIP-74).
-    pub(super) async fn fetch_partition(
+    pub(crate) async fn fetch_partition(
         &self,
         leader: &Leader,
         (topic, partition): (&str, PartitionIndex),
@@ -161,7 +161,7 @@ impl Admin {
 
 /// What a single fetch may return, and how long it may wait for that.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct FetchLimits {
+pub(crate) struct FetchLimits {
     pub isolation: Isolation,
     pub max_bytes: i32,
     pub max_wait_ms: i32,

@@ -19,7 +19,7 @@ pub use options::{ConsumerOptions, Reset, Start};
 pub use place::{Ends, Key};
 pub use poll::Consumer;
 pub(crate) use poll::RECV_TURN;
-pub(crate) use record::{AbortedProducers, read_records};
+pub(crate) use record::{AbortedProducers, is_abort, read_records};
 pub use record::{ConsumedRecord, TimestampKind};
 pub use statistics::ConsumerStatistics;
 

@@ -312,7 +312,7 @@ impl AbortedProducers {
 }
 
 /// Returns whether a control batch is an abort marker.
-fn is_abort(batch: &Batch<'_>) -> bool {
+pub(crate) fn is_abort(batch: &Batch<'_>) -> bool {
     let first = Records::new(batch.records_bytes(), batch.record_count()).next();
     let key = first.and_then(Result::ok).and_then(|record| record.key);
     key.and_then(ControlType::from_key) == Some(ControlType::Abort)

@@ -19,6 +19,7 @@ mod ranges;
 #[doc(hidden)]
 pub mod recovery;
 mod sender;
+mod unstable;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -125,7 +126,7 @@ impl DeadLetterTopic {
     /// partition. Records without a known origin are omitted.
     ///
     /// # Errors
-    /// When the topic cannot be read, or a transaction in [`NOTES_TOPIC`] stays open for 45 s.
+    /// When the topic cannot be read, or a transaction of an earlier send-back stays open for 45 s.
     pub async fn waiting(
         &self,
         limit: usize,

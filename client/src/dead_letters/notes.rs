@@ -8,11 +8,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::ranges::SentRanges;
+use super::unstable::UnstableTail;
+use crate::admin::written::FetchLimits;
 use crate::admin::{Admin, NewTopic};
 use crate::client::{Client, Topics};
 use crate::consumer::{ConsumedRecord, Consumer, ConsumerOptions, Isolation, Reset, Start};
@@ -31,11 +34,12 @@ const EPOCH_LEVEL: (&str, i16) = ("milena.version", 6);
 const POLL: Duration = Duration::from_millis(10);
 /// The topic's `max.message.bytes`. A note grows with the gaps among the letters that were sent.
 const MAX_NOTE_BYTES: &str = "67108864";
+/// The largest decompressed batch of notes. Nodes read them too, and a client could write a batch
+/// that expands a thousandfold.
+pub const MAX_BATCH_BYTES: usize = 4 << 20;
 /// How long a reader waits for open transactions. It covers the transaction timeout of a killed
 /// sender, and the 10 seconds that Apache Kafka can take to notice it.
 const STABLE_TIMEOUT: Duration = Duration::from_secs(45);
-/// The pause between two lookups of the last stable offset.
-const STABLE_PAUSE: Duration = Duration::from_millis(50);
 
 /// The offsets that were sent back, for each partition of one topic.
 pub type Sent = BTreeMap<PartitionIndex, SentRanges>;
@@ -64,7 +68,8 @@ pub(super) async fn read(
     options: &ConsumerOptions,
     topic: &Topic,
 ) -> Result<Sent, ClientError> {
-    let mut sent = read_all(client, options).await?.remove(&topic.id).unwrap_or_default();
+    let mut sent =
+        read_of(client, options, Some(topic.id)).await?.remove(&topic.id).unwrap_or_default();
     remove_lost(client, &topic.name, topic.partitions.len(), &mut sent).await?;
     Ok(sent)
 }
@@ -96,33 +101,63 @@ pub async fn read_all(
     client: &Client,
     options: &ConsumerOptions,
 ) -> Result<BTreeMap<Uuid, Sent>, ClientError> {
-    let mut sent: BTreeMap<Uuid, Sent> = BTreeMap::new();
+    read_of(client, options, None).await
+}
+
+/// Like [`read_all`]. With `only`, it neither reads nor waits for the notes of other topics.
+async fn read_of(
+    client: &Client,
+    options: &ConsumerOptions,
+    only: Option<Uuid>,
+) -> Result<BTreeMap<Uuid, Sent>, ClientError> {
     let notes = match client.topic(NOTES_TOPIC, false).await {
         Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
-            return Ok(sent);
+            return Ok(BTreeMap::new());
         }
         notes => notes?,
     };
+    let wanted = |record: &ConsumedRecord| {
+        parse(record).filter(|(id, ..)| only.is_none_or(|only| only == *id))
+    };
+    let mut latest: BTreeMap<(Uuid, PartitionIndex), (Offset, SentRanges)> = BTreeMap::new();
+    let mut add = |record: ConsumedRecord| {
+        if let Some((id, partition, ranges)) = wanted(&record)
+            && latest.get(&(id, partition)).is_none_or(|(offset, _)| *offset < record.offset)
+        {
+            latest.insert((id, partition), (record.offset, ranges));
+        }
+    };
     for partition in &notes.partitions {
-        until_stable(client, partition.index).await?;
+        let is_wanted = |record: &ConsumedRecord| wanted(record).is_some();
+        let unstable = read_unstable(client, options, partition.index, is_wanted).await?;
+        unstable.into_iter().for_each(&mut add);
     }
     let partitions = notes.partitions.iter().map(|one| (one.index, Start::Beginning));
     read_to_end(client, options, NOTES_TOPIC, partitions, |record| {
-        if let Some((id, partition, ranges)) = parse(&record) {
-            sent.entry(id).or_default().insert(partition, ranges);
-        }
+        add(record);
         true
     })
     .await?;
+    let mut sent: BTreeMap<Uuid, Sent> = BTreeMap::new();
+    for ((id, partition), (_, ranges)) in latest {
+        sent.entry(id).or_default().insert(partition, ranges);
+    }
     Ok(sent)
 }
 
-/// Waits for the transactions that are open now. All dead-letter topics share the partition, so the
-/// transaction of one hides the later notes of the others.
-async fn until_stable(client: &Client, partition: PartitionIndex) -> Result<(), ClientError> {
+/// Returns the committed notes that an open transaction hides from a consumer. It waits for the
+/// transactions that have wanted notes now, because their markers may be on the way.
+async fn read_unstable(
+    client: &Client,
+    options: &ConsumerOptions,
+    partition: PartitionIndex,
+    is_wanted: impl Fn(&ConsumedRecord) -> bool,
+) -> Result<Vec<ConsumedRecord>, ClientError> {
     let high_watermark = end_offset(client, partition, Isolation::ReadUncommitted).await?;
-    let deadline = Instant::now() + STABLE_TIMEOUT;
-    while end_offset(client, partition, Isolation::ReadCommitted).await? < high_watermark {
+    let stable_end = end_offset(client, partition, Isolation::ReadCommitted).await?;
+    let (mut tail, deadline) =
+        (UnstableTail::starting_at(stable_end), Instant::now() + STABLE_TIMEOUT);
+    while !tail.is_decided_before(high_watermark) {
         if Instant::now() >= deadline {
             let what = format!("a transaction in the topic {NOTES_TOPIC} did not end");
             let hint = "it hides which dead letters were sent back; retry, or find and abort it \
@@ -130,9 +165,24 @@ async fn until_stable(client: &Client, partition: PartitionIndex) -> Result<(), 
             let last = Some(hint.to_owned());
             return Err(ClientError::GaveUp { what, after: STABLE_TIMEOUT, last });
         }
-        sleep(STABLE_PAUSE).await;
+        let from = tail.next;
+        let fetch = || fetch_uncommitted(client, partition, from, options.max_bytes);
+        let fetched = until_found(client, NOTES_TOPIC, fetch).await?;
+        tail.add((NOTES_TOPIC, partition), &fetched, options, &is_wanted)?;
     }
-    Ok(())
+    Ok(tail.committed)
+}
+
+async fn fetch_uncommitted(
+    client: &Client,
+    partition: PartitionIndex,
+    from: Offset,
+    max_bytes: i32,
+) -> Result<FetchPartitionResponse, ClientError> {
+    let limits = FetchLimits { isolation: Isolation::ReadUncommitted, max_bytes, max_wait_ms: 50 };
+    let (admin, leader) =
+        (Admin::new(client.clone()), client.leader(NOTES_TOPIC, partition).await?);
+    admin.fetch_partition(&leader, (NOTES_TOPIC, partition), from, limits).await
 }
 
 async fn end_offset(
@@ -201,8 +251,7 @@ pub fn consumer_options() -> ConsumerOptions {
         isolation: Isolation::ReadCommitted,
         reset: Reset::Beginning,
         max_wait: POLL,
-        // Nodes read them too, and a client could write a batch that expands a thousandfold.
-        max_batch_bytes: 4 << 20,
+        max_batch_bytes: MAX_BATCH_BYTES,
         ..ConsumerOptions::default()
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use milena_client::admin::{Admin, NewTopic};
 use milena_client::client::Client;
 use milena_client::consumer::{ConsumedRecord, Consumer, ConsumerOptions, Isolation, Start};
-use milena_client::dead_letters::{NOTES_TOPIC, notes};
+use milena_client::dead_letters::{DeadLetterTopic, NOTES_TOPIC, notes};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_harness::TIMEOUT;
 use milena_harness::client::{connect, write_each};
@@ -111,12 +111,12 @@ async fn two_users_at_once_send_each_record_back_once() {
 }
 
 #[tokio::test]
-async fn a_killed_send_back_of_another_topic_hides_no_note() {
+async fn a_killed_send_back_of_another_topic_neither_hides_a_note_nor_delays() {
     let (broker, client) = start(4).await;
     notes::create_topic(&client).await.unwrap();
     let options = ProducerOptions {
         transactional_id: Some("milena-dead-letters-other".to_owned()),
-        transaction_timeout: Duration::from_secs(5),
+        transaction_timeout: Duration::from_mins(15),
         ..ProducerOptions::default()
     };
     let killed = Producer::new(client.clone(), options);
@@ -124,6 +124,14 @@ async fn a_killed_send_back_of_another_topic_hides_no_note() {
     killed.begin_transaction().unwrap();
     let note = NewRecord::new(NOTES_TOPIC).key("other").value("0");
     killed.send(note).await.unwrap().wait().await.unwrap();
+    let id = DeadLetterTopic::transactional_id("dlq");
+    let options = ProducerOptions { transactional_id: Some(id), ..ProducerOptions::default() };
+    let aborted = Producer::new(client.clone(), options);
+    aborted.init_transactions().await.unwrap();
+    aborted.begin_transaction().unwrap();
+    let key = format!("{} 0", client.topic("dlq", false).await.unwrap().id);
+    let note = NewRecord::new(NOTES_TOPIC).key(key).value("0-3");
+    aborted.send(note).await.unwrap().wait().await.unwrap();
     assert_eq!(broker.run(SEND_BACK), "4 records sent back\n");
     assert_contains(&broker.run(LIST), &["no pending dead letters"]);
     assert_eq!(broker.run(SEND_BACK), "0 records sent back\n");
