@@ -82,9 +82,15 @@ async fn describe(
     if max_ranges_bytes == 0 || group_id != SCHEDULE_GROUP {
         groups::check(broker, context, AclOperation::Describe, &group_id)?;
     }
-    let requested = match topics {
-        Some(topics) => topics,
-        None => known_topics(broker, context, &group_id).await?,
+    let (requested, has_hidden_topics) = match topics {
+        Some(topics) => (topics, false),
+        None => {
+            let mut topics = known_topics(broker, &group_id).await?;
+            let count = topics.len();
+            topics.retain(|topic| resolve::is_visible(broker, context, &topic.topic_name));
+            let has_hidden_topics = topics.len() < count;
+            (topics, has_hidden_topics)
+        }
     };
     let sizes = requested.iter().map(|topic| (topic.topic_name.len(), topic.partitions.len()));
     check_partitions(&group_id, sizes).map_err(|_| ErrorCode::INVALID_REQUEST)?;
@@ -92,13 +98,17 @@ async fn describe(
     for topic in requested {
         topics.push(describe_topic(broker, context, &group_id, topic, max_ranges_bytes).await);
     }
-    Ok(DescribeShareGroupOffsetsResponseGroup { group_id, topics, ..Default::default() })
+    Ok(DescribeShareGroupOffsetsResponseGroup {
+        group_id,
+        topics,
+        has_hidden_topics,
+        ..Default::default()
+    })
 }
 
-/// The partitions that have an offset, of topics that the client may describe.
+/// The partitions that have an offset.
 async fn known_topics(
     broker: &Broker,
-    context: &RequestContext,
     group: &Text,
 ) -> Result<Vec<DescribeShareGroupOffsetsRequestTopic>, ErrorCode> {
     let requested = GroupRequest::SharePartitions(group.clone());
@@ -106,8 +116,7 @@ async fn known_topics(
     let image = broker.metadata.image_owned();
     let named = |(id, partitions)| {
         let topic_name = image.topic_by_id(id)?.name().clone();
-        let is_visible = resolve::is_visible(broker, context, &topic_name);
-        is_visible.then_some(DescribeShareGroupOffsetsRequestTopic { topic_name, partitions })
+        Some(DescribeShareGroupOffsetsRequestTopic { topic_name, partitions })
     };
     Ok(known.0.into_iter().filter_map(named).collect())
 }

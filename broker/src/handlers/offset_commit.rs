@@ -14,12 +14,13 @@ use milena_protocol::api::offset_commit::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::LeaderEpoch;
 use milena_protocol::partition::TopicIdPartition;
+use milena_reports::format::counts::counted;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 
 use crate::broker::Broker;
-use crate::request_steps::groups;
 use crate::request_steps::resolve::{self, TopicKey};
+use crate::request_steps::{client_change, groups};
 
 /// The first version that has topics by id.
 const FIRST_BY_ID: i16 = 10;
@@ -29,14 +30,52 @@ pub async fn handle(
     context: RequestContext,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
-    let group = request.group_id.clone();
-    if let Err(code) = groups::check(&broker, &context, AclOperation::Read, &group) {
+    if !request.is_reset {
+        return commit(&broker, &context, request).await;
+    }
+    let reset = client_change::to_its_end(async move {
+        let group = request.group_id.clone();
+        let response = commit(&broker, &context, request).await;
+        notify(&broker, &context, &group, &response);
+        response
+    });
+    // There is no result only if the node is shutting down.
+    reset.await.unwrap_or_default()
+}
+
+/// Records the offsets that an administrator has reset in the audit log.
+pub fn notify(
+    broker: &Broker,
+    context: &RequestContext,
+    group: &str,
+    response: &OffsetCommitResponse,
+) {
+    for topic in &response.topics {
+        let count = topic.partitions.iter().filter(|it| it.error_code.is_none()).count();
+        if count > 0 {
+            let (topic, partitions) = (&topic.name, counted(count, "partition"));
+            broker.audit_group(
+                context,
+                group,
+                &format!("offsets of {topic} reset in {partitions}"),
+            );
+        }
+    }
+}
+
+async fn commit(
+    broker: &Broker,
+    context: &RequestContext,
+    request: OffsetCommitRequest,
+) -> OffsetCommitResponse {
+    let (group, is_reset) = (request.group_id.clone(), request.is_reset);
+    if let Err(code) = groups::check(broker, context, AclOperation::Read, &group) {
         return rejected(request, code);
     }
     let mut topics = Vec::with_capacity(request.topics.len());
     let mut known = Vec::new();
     for (topic_at, topic) in request.topics.iter().enumerate() {
-        let (response, admitted) = admit(&broker, &context, topic);
+        let (response, admitted) = admit(broker, context, topic);
         topics.push(response);
         known.extend(admitted.map(|admitted| (topic_at, admitted)));
     }
@@ -59,13 +98,17 @@ pub async fn handle(
         let ends = &broker.coordinators.positions.ends;
         let (log_ends, log_starts) =
             tokio::join!(ends.for_commit(unverified), ends.log_starts(all));
-        let caller = GroupRequestContext { log_ends, log_starts, ..groups::caller(&context) };
+        let caller = GroupRequestContext { log_ends, log_starts, ..groups::caller(context) };
         let request = GroupRequest::Commit(caller, request);
         // Last, so that a client's commit cannot overtake a link's after that has passed.
         let topic_ids = known.iter().map(|(_, topic)| topic.topic_id);
         let claimed = broker.mirrors.claim_group(&context.client_id, &group, topic_ids).await;
         let requested: Result<OffsetCommitResults, _> = match claimed {
-            Ok(()) => groups::call_for_client(&broker, &context, &group, request).await,
+            Ok(()) if is_reset => {
+                groups::change_group(broker, context, &group, request, "offsets possibly reset")
+                    .await
+            }
+            Ok(()) => groups::call_for_client(broker, context, &group, request).await,
             Err(code) => Err(code),
         };
         for (index, (topic_at, sent)) in known.iter().enumerate() {

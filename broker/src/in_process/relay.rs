@@ -44,7 +44,7 @@ use milena_runtime::security::AclResource::{self, Cluster, Group, Topic, Transac
 
 use crate::broker::Broker;
 use crate::handlers::{
-    alter_share_group_offsets, delete_groups, delete_records, fetch, offset_delete,
+    alter_share_group_offsets, delete_groups, delete_records, fetch, offset_commit, offset_delete,
 };
 use crate::reports::{filter_relayed, is_open_to};
 use crate::request_steps::described_groups::{DescribedGroup, checked_topics};
@@ -330,7 +330,9 @@ impl Rule for DescribeShareGroupOffsetsRequest {
 
     fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
         for group in &mut response.groups {
+            let count = group.topics.len();
             group.topics.retain(|topic| caller.may(Describe, Topic(&topic.topic_name)));
+            group.has_hidden_topics |= group.topics.len() < count;
         }
     }
 }
@@ -423,6 +425,14 @@ impl Rule for OffsetCommitRequest {
         let mut topics = self.topics.iter();
         caller.may(Read, Group(&self.group_id))
             && topics.all(|it| it.topic_id == Uuid::ZERO && caller.may(Read, Topic(&it.name)))
+    }
+
+    fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
+        offset_commit::notify(caller.broker, caller.context, &self.group_id, response);
+        let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+        if partitions.any(|partition| is_unconfirmed(partition.error_code)) {
+            self.audit_unconfirmed(caller);
+        }
     }
 
     fn audit_unconfirmed(&self, caller: &Caller<'_>) {

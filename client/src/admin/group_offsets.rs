@@ -44,7 +44,9 @@ impl Admin {
                 ((topic.as_str().into(), *index), CommittedOffset::at(*offset))
             })
             .collect();
-        let response = send_commit(&connection, &commit_request(group, &offsets)).await?;
+        let mut request = commit_request(group, &offsets);
+        request.is_reset = true;
+        let response = send_commit(&connection, &request).await?;
         let each = response.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|reply| {
                 let place = (topic.name.to_string(), reply.partition_index);

@@ -43,6 +43,8 @@ message! {
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
+        /// Whether the group also has offsets in topics that the client may not describe.
+        has_hidden_topics: bool [0.., tag 10000],
     }
 
     pub struct DescribeShareGroupOffsetsResponseTopic {

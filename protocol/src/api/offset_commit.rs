@@ -2,6 +2,8 @@
 //!
 //! Version 5 dropped the retention time, 6 added leader epochs, 7 static members, 9 member epochs
 //! (KIP-848), 10 names topics by id.
+//!
+//! Only Milena knows the fields with tags from 10000. Apache Kafka skips them.
 
 use super::request;
 use crate::codec::Text;
@@ -22,6 +24,8 @@ message! {
         /// Milliseconds to keep the offset, or −1 for the broker's default.
         retention_time_ms: i64 [2..=4, default -1],
         topics: Vec<OffsetCommitRequestTopic> [0..],
+        /// Whether an administrator sets the offsets, which is audited, unlike a consumer's commit.
+        is_reset: bool [8.., tag 10000],
     }
 
     pub struct OffsetCommitRequestTopic, codec specialized {

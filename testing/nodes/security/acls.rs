@@ -128,6 +128,9 @@ fn denials_and_changes_are_in_the_log() {
     for _ in 0..3 {
         assert!(!node.output_as("bob", "acl list").status.success());
     }
+    node.run("topic create orders --partitions 1");
+    node.run("group seek readers --topic orders --to end --dry-run");
+    node.run("group seek readers --topic orders --to end");
     node.run("acl remove alice");
     until("the changes are logged", || node.log().contains("removed"));
     let log = node.log();
@@ -139,6 +142,7 @@ fn denials_and_changes_are_in_the_log() {
     let change = "ALLOW User:alice READ on TOPIC:LITERAL:orders from *";
     assert_eq!(lines(change).len(), 2, "{log}");
     assert!(lines(change).iter().all(|line| line.contains("User:ANONYMOUS")), "{log}");
+    assert_eq!(lines("offsets of orders reset in 1 partition").len(), 1, "{log}");
     assert!(!log.contains("pw"), "{log}");
 }
 

@@ -16,6 +16,9 @@ use milena_cluster::metadata::topic_names::check_name;
 use milena_protocol::api::describe_producers::{
     DescribeProducersRequest, DescribeProducersTopicRequest,
 };
+use milena_protocol::api::describe_share_group_offsets::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
+};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use milena_reports::format::duration::parse_duration;
@@ -142,7 +145,9 @@ pub async fn create(admin: &Admin, queue: &NewQueue) -> Result<QueueSetup, Opera
         let partitions = admin.share_group_partitions(group).await?;
         if partitions.keys().any(|it| it.0 == *topic) {
             check_nothing_skipped(admin, (existing, &current), topic).await?;
-        } else if queue.group.is_none() && !partitions.is_empty() {
+        } else if queue.group.is_none()
+            && (!partitions.is_empty() || has_hidden_topics(admin, group).await?)
+        {
             return Err(OperationError::Conflict(format!(
                 "the share group {group} consumes other topics, and the queue would change its \
                  settings; choose another name or group, or name this group explicitly"
@@ -238,6 +243,21 @@ async fn letter_topic(
         None if "dlq.".starts_with(prefix) => Ok(format!("dlq.{topic}")),
         None => Ok(format!("{prefix}{topic}")),
     }
+}
+
+/// Whether a share group consumes topics that the caller may not describe.
+async fn has_hidden_topics(admin: &Admin, group: &str) -> Result<bool, ClientError> {
+    let groups =
+        vec![DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None }];
+    let request = &DescribeShareGroupOffsetsRequest { groups, ..Default::default() };
+    let read = || async move {
+        let (_, coordinator) = admin.client().coordinator(group).await?;
+        let Some(found) = coordinator.ask(request).await?.groups.pop() else { return Ok(false) };
+        Refused::check(found.error_code, found.error_message.as_deref())
+            .map_err(|refused| refused.of(format!("offsets of share group {group}")))?;
+        Ok(found.has_hidden_topics)
+    };
+    retry_request(admin, read).await
 }
 
 /// Returns another share group with this dead-letter topic, as far as the caller can see one.

@@ -9,12 +9,11 @@ use milena_admin::offsets::{Position, Positions};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::{PartitionIndex, Timestamp};
-use milena_reports::format::counts::counted;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::context::body::JsonBody;
-use crate::context::error::{Failure, is_unconfirmed};
+use crate::context::error::Failure;
 use crate::context::path::{ClusterRequest, GroupPath, ShareGroupPath};
 use crate::context::request_context::{HttpRequestContext, run_to_completion};
 use crate::context::resource::{List, ResourceMetadata, check_repeated_ids, encode_path_segment};
@@ -143,30 +142,19 @@ impl HttpRequestContext {
         let facts = (id, plan.topic_id, partition_id, to, partitions, plan.is_share, &plan.resets);
         step.check(facts)?;
         let preview = Preview::of(facts).at(plan.resets.iter().map(|it| (it.partition, it.next)));
+        let api = if plan.is_share { ApiKey::AlterShareGroupOffsets } else { ApiKey::OffsetCommit };
+        self.check(api, right)?;
+        self.check(api, (AclOperation::Read, AclResource::Topic(topic)))?;
         if *step != Step::Preview {
-            let api =
-                if plan.is_share { ApiKey::AlterShareGroupOffsets } else { ApiKey::OffsetCommit };
-            self.check(api, (AclOperation::Read, AclResource::Topic(topic)))?;
-            let applying = self.clone().apply_reset(plan.clone(), id.to_owned(), topic.to_owned());
+            let applying = self.clone().apply_reset(plan.clone(), id.to_owned());
             run_to_completion(applying).await?;
         }
         Ok((plan, preview))
     }
 
-    async fn apply_reset(self, plan: ResetPlan, id: String, topic: String) -> Result<(), Failure> {
-        let group = AclResource::Group(&id);
+    async fn apply_reset(self, plan: ResetPlan, id: String) -> Result<(), Failure> {
         let applied = plan.apply(&self.admin()).await;
-        let outcome = match &applied {
-            Ok(()) => Some("reset"),
-            Err(error) => is_unconfirmed(error).then_some("possibly reset"),
-        };
-        // A broker cannot distinguish this from a consumer's commit, so it does not audit it.
-        if let Some(outcome) = outcome.filter(|_| !plan.is_share) {
-            let partitions = counted(plan.resets.len(), "partition");
-            let change = format!("offsets of {topic} {outcome} in {partitions}");
-            self.audit(ApiKey::OffsetCommit, group, change);
-        }
-        applied.map_err(|error| self.failure(error, (AclOperation::Read, group)))
+        applied.map_err(|error| self.failure(error, (AclOperation::Read, AclResource::Group(&id))))
     }
 }
 
