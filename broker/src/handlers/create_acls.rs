@@ -11,11 +11,11 @@ use milena_protocol::api::create_acls::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::metadata_record::AccessControlEntryRecord;
 use milena_runtime::request::RequestContext;
-use milena_runtime::security::{AclOperation, AclResource, NO_AUTHORIZER};
+use milena_runtime::security::NO_AUTHORIZER;
 use milena_runtime::system::entropy::new_uuid;
 
 use crate::broker::Broker;
-use crate::request_steps::client_change;
+use crate::request_steps::{client_change, owner};
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -32,19 +32,16 @@ pub async fn handle(
         ..Default::default()
     };
     let acls: Vec<Acl> = request.creations.iter().map(new_acl).collect();
-    let ownership = broker.security.authorizer.ownership(&context.peer.requester);
-    let is_own = !ownership.is_empty() && acls.iter().all(|acl| ownership.may_change(acl));
-    if !is_own && !broker.allows(&context, AclOperation::Alter, AclResource::Cluster) {
-        let why = "No ACL was created. An owner may add only ALLOW entries for the topics, groups \
-                   and transactional ids that begin with a prefix of its namespace.";
-        let why = (!ownership.is_empty()).then_some(why);
-        return rejected(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, why);
-    }
+    let owner = match owner::confinement_for_acls(&broker, &context, &acls) {
+        Ok(owner) => owner,
+        Err(why) => return rejected(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, why),
+    };
     if !broker.security.authorizer.is_enforced() {
         return rejected(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER));
     }
-    let decided =
-        client_change::decide(&broker, &context, move |controller, _| controller.create_acls(acls));
+    let decided = client_change::decide(&broker, &context, move |controller, _| {
+        controller.create_acls_within(acls, owner.as_ref())
+    });
     let results = match decided.await {
         Ok(results) => results,
         Err(error) => return rejected(error.code, client_change::message_of(&error).as_deref()),

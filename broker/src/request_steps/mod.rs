@@ -10,6 +10,7 @@ pub mod forward;
 pub mod groups;
 pub mod isolation;
 pub mod leader_hint;
+pub mod letter_notes;
 pub mod listener_change;
 pub mod owner;
 pub mod quorum_members;

@@ -1,6 +1,7 @@
 //! Authorizes administration that the owner of a namespace may do without a permission on the
 //! cluster.
 
+use milena_cluster::authorization::Acl;
 use milena_cluster::teams::Ownership;
 use milena_protocol::error_code::ErrorCode;
 use milena_runtime::request::RequestContext;
@@ -25,4 +26,24 @@ pub fn confinement(
     }
     let is_allowed = broker.allows(context, operation, AclResource::Cluster);
     is_allowed.then_some(None).ok_or(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
+}
+
+/// Like [`confinement`], for the creation or deletion of these ACLs.
+///
+/// # Errors
+/// The message of the denial, which is audited. Only an owner gets one.
+pub fn confinement_for_acls(
+    broker: &Broker,
+    context: &RequestContext,
+    acls: &[Acl],
+) -> Result<Option<Ownership>, Option<&'static str>> {
+    match confinement(broker, context, AclOperation::Alter).map_err(|_| None)? {
+        Some(owner) if !acls.iter().all(|acl| owner.may_change(acl)) => {
+            let why = "No ACL was changed. An owner may change only ALLOW entries for the topics, \
+                       groups and transactional ids that begin with a prefix of its namespace.";
+            let is_allowed = broker.allows(context, AclOperation::Alter, AclResource::Cluster);
+            is_allowed.then_some(None).ok_or(Some(why))
+        }
+        owner => Ok(owner),
+    }
 }

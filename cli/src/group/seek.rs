@@ -56,7 +56,9 @@ impl Seek {
         }
         let existing = found.as_ref().map(|found| &found.group);
         let request = ResetRequest { group, existing, is_share: self.share, topic, positions };
-        Ok(reset::plan(admin, request).await?)
+        let plan = reset::plan(admin, request).await?;
+        reset::check_permissions(admin, group, topic).await?;
+        Ok(plan)
     }
 }
 

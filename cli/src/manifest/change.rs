@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use milena_admin::acls;
 use milena_admin::queues::{self, CREATE_PERMISSIONS, NewQueue, QueueChange};
 use milena_admin::teams::{self, TeamChange};
 use milena_client::ClientError;
@@ -155,7 +156,7 @@ impl Change {
     }
 
     /// Makes a change that shares no request with others, or only has the controller validate it.
-    /// The protocol has no validation for ACLs and for the deletion of a topic.
+    /// The protocol has no validation for the deletion of a topic.
     pub async fn make(&self, admin: &Admin, validate_only: bool) -> CliResult {
         match self {
             // The plan has validated it.
@@ -200,7 +201,9 @@ impl Change {
                 let changes: Vec<_> = limits.iter().map(|it| (it.name.clone(), it.new)).collect();
                 admin.alter_quotas(entity, &changes, validate_only).await?;
             }
-            Self::AddAcls(_) | Self::RemoveAcls(_) if validate_only => {}
+            Self::AddAcls(acls) | Self::RemoveAcls(acls) if validate_only => {
+                acls::validate(admin, acls, matches!(self, Self::RemoveAcls(_))).await?;
+            }
             Self::AddAcls(acls) => {
                 for (acl, result) in acls.iter().zip(admin.create_acls(acls).await?) {
                     result.map_err(|refused| refused.of(format!("ACL {acl}")))?;

@@ -115,7 +115,9 @@ pub fn run(arguments: &Restore, out: &mut impl Write) -> CliResult {
         }
         let partitions = plan.preview.as_ref().map(|preview| preview.partitions.len());
         let mut topic = RestoredTopic { id: None, partitions };
-        if !arguments.dry_run {
+        if arguments.dry_run {
+            await_controller(&admin, plan.validate(&admin)).await?;
+        } else {
             restore(&admin, &plan, &mut topic).await?;
             plan.restore_groups(&admin).await;
         }

@@ -77,6 +77,9 @@ async fn skip_damaged(arguments: &SkipDamaged, out: &mut impl Write) -> CliResul
             false => format!("{name}-{partition} is being repaired; see `milena cluster health`"),
         }));
     }
+    if *dry_run {
+        request_skip(&admin, found[0].0, arguments, &lost[0]).await?;
+    }
     let mut unavailable: Vec<i32> =
         found.iter().flat_map(|(_, report)| report.unavailable_replicas.clone()).collect();
     unavailable.sort();
@@ -257,17 +260,22 @@ async fn skip(
     }
 }
 
+/// In a dry run, the broker only authorizes the request.
 async fn request_skip(
     admin: &Admin,
     node: NodeId,
-    SkipDamaged { name, partition, .. }: &SkipDamaged,
+    SkipDamaged { name, partition, dry_run, .. }: &SkipDamaged,
     lost: &Range<i64>,
 ) -> CliResult {
     let (topic, offsets) = (name.clone(), lost.clone());
     let skip = command::SkipDamaged { broker: node.0, topic, partition: *partition, offsets };
-    let code = match command::execute(admin, &Command::SkipDamaged(skip)).await {
+    let sent = match dry_run {
+        true => command::validate(admin, Command::SkipDamaged(skip)).await,
+        false => command::execute(admin, &Command::SkipDamaged(skip)).await.map(drop),
+    };
+    let code = match sent {
         Err(ClientError::Refused { refused, .. }) => refused.code,
-        response => response?.error_code,
+        sent => sent.map(|()| ErrorCode::NONE)?,
     };
     match code {
         // The range was repaired since it was reported.

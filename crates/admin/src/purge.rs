@@ -57,6 +57,7 @@ pub async fn plan(admin: &Admin, topic: &str) -> Result<PurgePlan, OperationErro
     }
     let mut report = report(admin, topic).await?;
     report.is_compacted &= request.topic_id.is_some();
+    command::validate(admin, Command::Purge(request.clone())).await?;
     Ok(PurgePlan { request, report })
 }
 

@@ -188,15 +188,37 @@ impl RestorePlan {
         &self,
         admin: &Admin,
     ) -> Result<Option<ExecuteCommandResponse>, ClientError> {
-        let Some(mut request) = self.request.clone() else { return Ok(None) };
+        let Some(command) = self.command() else { return Ok(None) };
+        command::execute(admin, &command).await.map(Some)
+    }
+
+    /// The dry run of [`Self::begin`] and [`Self::restore_groups`].
+    ///
+    /// # Errors
+    /// If the cluster would reject the restore.
+    pub async fn validate(&mut self, admin: &Admin) -> Result<(), ClientError> {
+        if let Some(command) = self.command() {
+            command::validate(admin, command).await?;
+        }
+        for (group, outcome) in &mut self.groups {
+            if *outcome == GroupOutcome::Planned
+                && let Err(error) = reset::check_permissions(admin, group, &self.target).await
+            {
+                *outcome = GroupOutcome::Failed(error.to_string());
+            }
+        }
+        Ok(())
+    }
+
+    fn command(&self) -> Option<Command> {
+        let mut request = self.request.clone()?;
         if let Some(preview) = &self.preview {
             request.id.clone_from(&preview.source_id);
         }
-        let command = match self.preview.as_ref().is_some_and(|preview| preview.is_copy) {
+        Some(match self.preview.as_ref().is_some_and(|preview| preview.is_copy) {
             true => Command::CopyTopic(request),
             false => Command::RestoreTopic(RestoreTopic { name: request.name, id: request.id }),
-        };
-        command::execute(admin, &command).await.map(Some)
+        })
     }
 
     /// Waits at most `limit` for the copy with the topic id `id`, if that is known, and passes its

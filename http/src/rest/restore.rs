@@ -114,7 +114,9 @@ pub async fn restore_topic(
     let admin = at.admin();
     let mut plan = RestorePlan::new(&admin, subject, &choice).await.map_err(failure)?;
     let mut pending = None;
-    if !request.validate_only {
+    if request.validate_only {
+        plan.validate(&admin).await.map_err(|error| failure(error.into()))?;
+    } else {
         let begun = plan.begin(&admin).await.map_err(|error| failure(error.into()))?;
         if plan.preview.as_ref().is_some_and(|preview| preview.is_copy) {
             let id = begun.map(|response| response.topic_id.to_string());

@@ -213,7 +213,8 @@ fn a_denial_that_cannot_match_is_rejected() {
         let denial = format!("{resource}\ndeny = true");
         assert_exit(&apply(principal, &denial), 2, &["-:1: ", "does not match"]);
         assert_exit(&apply(principal, resource), 0, &["warning", "does not match"]);
-        assert_eq!(apply(principal, &format!("{denial}\nverbatim = true")).stderr, b"");
+        let verbatim = format!("{}{principal}", if principal.contains(':') { "" } else { "User:" });
+        assert_eq!(apply(&verbatim, &format!("{denial}\nverbatim = true")).stderr, b"");
     }
     for principal in ["*", r"CN=*.example.com,O=A\, Inc.", "ann@example.com"] {
         succeeded(apply(principal, "topics = ['*', 'a.b']\ndeny = true"));

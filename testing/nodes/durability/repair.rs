@@ -318,7 +318,9 @@ fn a_skip_needs_the_permission_to_delete_records() {
     restrict_topic(&cluster);
     damage(&segments(&cluster.nodes[0])[1], 1, 900);
     cluster.until_unhealthy("1 damaged range has no intact replica");
-    cluster.assert_fails(CONFIRMED_SKIP, &["you are not authorized to delete records of orders"]);
+    for line in [&format!("topic skip-damaged {TOPIC} --partition 0 --dry-run"), CONFIRMED_SKIP] {
+        cluster.assert_fails(line, &["you are not authorized to delete records of orders"]);
+    }
 }
 
 /// Starts a cluster on logs from which Apache Kafka has compacted offset 3 away. On node 1, the

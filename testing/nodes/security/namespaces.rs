@@ -45,7 +45,7 @@ fn a_full_namespace_rejects_only_its_own_writes_until_it_has_room() {
 }
 
 #[test]
-fn a_full_namespace_takes_tombstones() {
+fn a_full_namespace_takes_tombstones_up_to_a_reserve() {
     let shell = Shell::start();
     shell.run("namespace create pay --limit disk=1kB");
     shell.run("topic create pay.a --partitions 1 --config cleanup.policy=compact");
@@ -55,6 +55,10 @@ fn a_full_namespace_takes_tombstones() {
     };
     until("it is full", || stderr(&write(&"v".repeat(2000))).contains("its disk limit"));
     succeeded(write(""));
+    let large = format!("{}:\n", "k".repeat(600_000));
+    let line = "topic produce pay.a --key-delimiter : --null";
+    (0..2).for_each(|_| drop(shell.run_with_input(line, &large)));
+    until("the reserve is used up", || stderr(&write("")).contains("the reserve for tombstones"));
 }
 
 #[test]
@@ -99,7 +103,11 @@ fn an_owner_has_a_queue_with_its_dead_letters_and_sees_its_quota() {
     shell.run("quota set --user Group:pay-devs producer_byte_rate=1000000");
     shell.run("quota set --user bob producer_byte_rate=2000000");
     run_as(&shell, "alice", "queue create pay.jobs");
-    run_as(&shell, "alice", "topic dead-letters dlq.pay.jobs --send-back");
+    let produce = "topic produce dlq.pay.jobs -H __dlq.errors.topic=pay.jobs";
+    run_as(&shell, "alice", produce);
+    for sent in ["1 record sent back\n", "0 records sent back\n"] {
+        assert_eq!(run_as(&shell, "alice", "topic dead-letters dlq.pay.jobs --send-back"), sent);
+    }
     let quotas = run_as(&shell, "alice", "quota list");
     assert!(quotas.contains("Group:pay-devs") && !quotas.contains("bob"), "{quotas}");
 }
@@ -122,6 +130,56 @@ fn an_owner_undoes_a_deletion_unless_that_came_before_its_namespace() {
         assert_exit(&shell.output_as("alice", line), 1, &[]);
     }
     shell.run("topic restore shop.secret");
+}
+
+#[test]
+fn a_dry_run_fails_for_a_user_whom_the_change_denies() {
+    let bucket = tempfile::tempdir().unwrap();
+    let shell = with_owner(&[&format!("milena.tier.url=file://{}", bucket.path().display())]);
+    run_as(&shell, "alice", "topic produce pay.orders");
+    shell.until_success("tier flush");
+    shell.run("acl add bob alter --cluster");
+    shell.run("acl add bob describe --topic * --group *");
+    shell.run("acl add alice describe --cluster");
+    shell.run("acl add alice read --group other");
+    shell.run("topic create other");
+    shell.run("acl add alice describe --topic other");
+    shell.write("none.toml", "acl = []");
+    shell.write(
+        "own.toml",
+        "[[acl]]\nprincipal = 'alice'\noperations = ['read']\ntopics = ['pay.a']",
+    );
+    let passes = |(user, line): &(&str, &str)| {
+        shell.output_as(user, &format!("{line} --dry-run")).status.success()
+    };
+    let (copy, purge) = ("topic restore pay.orders --as pay.old", "topic purge pay.orders");
+    let seek = "group seek pay.readers --topic pay.orders --to beginning";
+    let denied = [
+        ("bob", copy),
+        ("bob", purge),
+        ("bob", seek),
+        ("alice", "group seek other --topic other --to beginning"),
+        ("alice", "topic restore pay.orders --as other.old"),
+        ("alice", "apply -f none.toml --prune acls"),
+        ("alice", "apply -f own.toml"),
+    ];
+    let passed = Vec::from_iter(denied.into_iter().filter(passes));
+    assert!(passed.is_empty(), "{passed:?}");
+    for allowed in
+        [("alice", copy), ("alice", purge), ("alice", seek), ("bob", "apply -f own.toml")]
+    {
+        assert!(passes(&allowed), "{allowed:?}");
+    }
+    assert!(!shell.run("acl list alice").contains("pay.a"));
+}
+
+#[test]
+fn a_queue_takes_over_no_group_of_hidden_topics() {
+    let shell = with_owner(&[]);
+    shell.run("group config pay.jobs --set errors.deadletterqueue.topic.name=dlq.pay.jobs");
+    shell.run("queue create shop.jobs --group pay.jobs");
+    let created = shell.output_as("alice", "queue create pay.jobs --attempts 3");
+    assert_exit(&created, 1, &["consumes other topics"]);
 }
 
 #[test]
@@ -189,19 +247,31 @@ fn automatic_creation_takes_an_allowed_count_instead_of_the_default_of_the_broke
 }
 
 #[test]
-fn an_owner_neither_shapes_nor_fills_the_topic_of_notes_that_all_share() {
+fn an_owner_reads_and_writes_only_its_own_notes_in_the_topic_that_all_share() {
     let shell = with_owner(&[]);
     let notes = "__milena_dead_letters";
-    run_as(&shell, "alice", &format!("topic create {notes} -p 9 -c cleanup.policy=delete"));
+    let settings = "-p 9 -c cleanup.policy=delete -c max.message.bytes=1000";
+    run_as(&shell, "alice", &format!("topic create {notes} {settings}"));
     let described = &shell.json(&format!("topic describe {notes}"))[0];
     assert_eq!(described["partitions"].as_array().unwrap().len(), 1);
-    let id = shell.json("topic describe pay.orders")[0]["id"].as_str().unwrap().to_owned();
-    let write = |key: &str| {
-        let line = format!("topic produce {notes} --key-delimiter :");
-        shell.output_as_with_input("alice", &line, format!("{key}:0-1\n")).status.success()
+    shell.run("topic create shop.shared shop.hidden --partitions 1");
+    shell.run("acl add alice read --topic shop.shared");
+    let [own, shared, hidden] = ["pay.orders", "shop.shared", "shop.hidden"].map(|name| {
+        shell.json(&format!("topic describe {name}"))[0]["id"].as_str().unwrap().to_owned()
+    });
+    let produce = format!("topic produce {notes} --key-delimiter :");
+    let write = |(key, bytes): (String, usize)| {
+        let note = format!("{key}:{}\n", "1".repeat(bytes));
+        shell.output_as_with_input("alice", &produce, note).status.success()
     };
-    let keys = [format!("{id} 0"), format!("{id} 1"), format!("{id} x"), "other 0".to_owned()];
-    assert_eq!(keys.map(|key| write(&key)), [true, false, false, false]);
+    let keys = [format!("{own} 1"), format!("{own} 00"), format!("{shared} 0"), "x 0".to_owned()];
+    let (is_admitted, are_admitted) =
+        (write((format!("{own} 0"), 2000)), keys.map(|it| write((it, 1))));
+    shell.run_with_input(&produce, format!("{hidden} 0:2\n{own} 0:3\n"));
+    shell.run_with_input(&produce, format!("{hidden} 0:4\n"));
+    let read = run_as(&shell, "alice", &format!("topic consume {notes} --exit"));
+    let read = read.replace(&"1".repeat(2000), "long");
+    assert_eq!((is_admitted, are_admitted, &*read), (true, [false; 4], "long\n3\n"));
 }
 
 #[test]
@@ -230,8 +300,10 @@ fn a_trim_of_all_records_opens_a_full_namespace() {
 }
 
 #[test]
-fn the_removal_of_a_member_names_the_acls_that_it_keeps() {
+fn a_removed_owner_keeps_only_the_acls_from_an_administrator() {
     let shell = with_owner(&[]);
-    run_as(&shell, "alice", "acl add alice read --topic pay.orders");
+    let grant = "acl add alice read --topic pay.orders";
+    assert_exit(&shell.output_as("alice", grant), 1, &["as an owner of namespace pay"]);
+    shell.run(grant);
     assert_exit(&shell.output("user group remove pay-devs alice"), 0, &["still has 1 ACL"]);
 }

@@ -3,6 +3,7 @@
 
 mod alter_jobs;
 mod skip_damaged;
+mod validate;
 
 use std::sync::Arc;
 
@@ -95,6 +96,8 @@ async fn run(
                 .await??;
             None
         }
+        Command::Validate(command) => return validate::command(broker, *command).await,
+        Command::ValidateAcls(request) => return validate::acls(broker, context, request).await,
         Command::ReadSalts(user) => {
             let mut keys = current_keys(&broker.metadata.image(), &user);
             keys.iter_mut().for_each(|it| (it.stored_key, it.server_key) = Default::default());
@@ -170,6 +173,9 @@ fn authorize(
         }
     };
     match command {
+        Command::Validate(command) => authorize(broker, context, command),
+        // It depends on the ACLs, and is checked with them.
+        Command::ValidateAcls(_) => Ok(()),
         // As for reassigning partitions, adding a voter, or changing ACLs or passwords.
         Command::Balance(_)
         | Command::Ca(_)

@@ -1,6 +1,10 @@
 //! Authorizes a fetch's topics and finds its partitions, which the session then keeps.
 
+use milena_cluster::metadata::image::LETTER_NOTES_TOPIC;
+use milena_runtime::system::blocking::run_in_place_if;
+
 use super::*;
+use crate::request_steps::letter_notes;
 use crate::request_steps::resolve::{self, TopicKey};
 
 const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
@@ -53,11 +57,48 @@ impl FetchOperation<'_> {
             _ if self.access.is_impostor => Err(DENIED),
             FetcherKind::Tool if self.is_node() => resolve::existing_topic(self.broker, topic),
             FetcherKind::Consumer | FetcherKind::Tool => {
-                resolve::topic(self.broker, self.context, AclOperation::Read, topic)
+                resolve::topic(self.broker, self.context, self.needed_operation(topic), topic)
             }
             FetcherKind::Follower(..) => resolve::existing_topic(self.broker, topic),
         };
         found.map(|topic| topic.id)
+    }
+
+    /// An owner may fetch its own notes about dead letters without Read on those of all teams.
+    fn needed_operation(&self, topic: TopicKey<'_>) -> AclOperation {
+        let is_notes = match topic {
+            TopicKey::Name(name) => name == LETTER_NOTES_TOPIC,
+            TopicKey::Id(id) => {
+                let image = self.broker.metadata.image();
+                image.topic_by_id(id).is_some_and(|it| it.name() == LETTER_NOTES_TOPIC)
+            }
+        };
+        let (authorizer, requester) =
+            (&self.broker.security.authorizer, &self.context.peer.requester);
+        match is_notes && !authorizer.ownership(requester).is_empty() {
+            true => AclOperation::Describe,
+            false => AclOperation::Read,
+        }
+    }
+
+    /// Removes the notes of other teams for a client without Read on all notes, and returns whether
+    /// the records are now a copy.
+    #[cold]
+    pub(super) fn withhold_foreign_notes(&self, found: &mut PartitionReadResult) -> bool {
+        let (broker, context) = (self.broker, self.context);
+        let (authorizer, notes) =
+            (&broker.security.authorizer, AclResource::Topic(LETTER_NOTES_TOPIC));
+        if found.records.is_empty()
+            || authorizer.sees(&context.peer.requester, AclOperation::Read, notes)
+            || self.is_node()
+        {
+            return false;
+        }
+        match run_in_place_if(true, || letter_notes::visible(broker, context, &found.records)) {
+            Ok(records) => found.records = records,
+            Err(code) => *found = PartitionReadResult::fault(self.downgraded(code)),
+        }
+        true
     }
 
     /// Drops the records of topics whose ACLs were revoked while the fetch waited.

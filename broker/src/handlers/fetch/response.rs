@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use milena_cluster::metadata::image::LETTER_NOTES_TOPIC;
 use milena_protocol::api::fetch::{
     FetchCurrentLeader, FetchEpochEndOffset, FetchNodeEndpoint, FetchPartitionResponse,
     FetchTopicResponse,
@@ -44,11 +45,16 @@ impl FetchOperation<'_> {
             let rest = results.as_slice().iter();
             let count = rest.take_while(|(id, _)| session.slot(*id).topic == *topic).count();
             let mut partitions = Vec::with_capacity(count);
-            for (id, found) in results.by_ref().take(count) {
+            for (id, mut found) in results.by_ref().take(count) {
                 let slot = session.slot(id);
                 if let Ok(partition) = &slot.partition {
+                    let is_copy = partition.topic() == LETTER_NOTES_TOPIC
+                        && self.withhold_foreign_notes(&mut found);
                     self.count_sent(metrics, partition, &found);
-                    if found.records.len() >= MIN_FILE_VIEW_BYTES && !self.is_pipelined() {
+                    if found.records.len() >= MIN_FILE_VIEW_BYTES
+                        && !is_copy
+                        && !self.is_pipelined()
+                    {
                         files.extend(file_view(partition, slot.params.fetch_offset, &found));
                     }
                 }

@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
+use milena_client::dead_letters::notes;
 use milena_cluster::metadata::image::{LETTER_NOTES_TOPIC, MetadataImage};
 use milena_cluster::teams::FillLevel;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::record::validate::{
     Invalid, Rules, Scratch, Validated, validate, validate_contents,
 };
@@ -20,13 +20,19 @@ use milena_runtime::security::{AclOperation, AclResource};
 use milena_storage::ContentCheck;
 
 use crate::broker::Broker;
+use crate::request_steps::letter_notes;
+
+/// The most bytes of a record's length, attributes and timestamp.
+const MAX_RECORD_PREFIX_BYTES: usize = 16;
 
 /// Which batches a topic does not take from a client.
 #[derive(Clone, Debug)]
 pub(super) enum Restriction {
     /// Its namespace is full. Tombstones pass, or a compacted topic could never shrink.
     Full(Arc<str>),
-    /// All owners may write notes about dead letters, but only about the topics that they read.
+    /// Its namespace has also used up the reserve for tombstones.
+    Exceeded(Arc<str>),
+    /// All owners may write notes, but only about the dead letters that they may send back.
     ForeignNotes,
 }
 
@@ -57,17 +63,24 @@ impl Restriction {
             let is_exempt = may(AclOperation::ClusterAction) || may(AclOperation::Alter);
             return (!is_exempt).then_some(Self::ForeignNotes);
         };
-        // Dead letters and due records let a queue drain, and audit events must not be lost.
-        if PeerPurpose::is_own_writer(&context.client_id) && may(AclOperation::ClusterAction) {
+        let fill = image.namespaces().fill(&namespace.name);
+        let is_exceeded = fill.disk.max(fill.bucket) == FillLevel::Exceeded;
+        // Audit events must not be lost. Dead letters and due records let a queue drain, but a team
+        // can repeat them at will, and they can wait in their queue.
+        if PeerPurpose::is_own_writer(&context.client_id)
+            && !(is_exceeded && PeerPurpose::is_job_writer(&context.client_id))
+            && may(AclOperation::ClusterAction)
+        {
             return None;
         }
-        let is_disk = image.namespaces().fill(&namespace.name).disk == FillLevel::Full;
-        let (name, limit) = (&namespace.name, if is_disk { "disk" } else { "bucket" });
+        let limit = if fill.disk >= fill.bucket { "disk" } else { "bucket" };
+        let (name, extent) =
+            (&namespace.name, if is_exceeded { ", and the reserve for tombstones" } else { "" });
         let message = format!(
-            "Namespace {name} has reached its {limit} limit. Delete or trim topics, or have an \
-             administrator raise the limit; see `milena namespace describe {name}`."
+            "Namespace {name} has reached its {limit} limit{extent}. Delete or trim topics, or \
+             have an administrator raise the limit; see `milena namespace describe {name}`."
         );
-        Some(Self::Full(message.into()))
+        Some(if is_exceeded { Self::Exceeded(message.into()) } else { Self::Full(message.into()) })
     }
 
     /// Calls `append` with a check that rejects what the topic does not take, and that is
@@ -98,37 +111,44 @@ impl Restriction {
         rules: &Rules,
         scratch: &mut Scratch,
     ) -> Result<(Validated, Option<Invalid>), Invalid> {
-        let mut is_admitted = rules.is_compacted;
+        let (mut is_admitted, mut plain_bytes) = (rules.is_compacted, 0);
         let validated = match is_admitted {
             true => validate_contents(batch, rules, scratch, |_, record| {
-                is_admitted = is_admitted && self.admits(broker, context, record);
+                plain_bytes += record.behind_timestamp().len() + MAX_RECORD_PREFIX_BYTES;
+                is_admitted = is_admitted && self.admits(broker, context, record, plain_bytes);
             })?,
             false => validate(batch, rules, scratch)?,
         };
         Ok((validated, (!is_admitted).then(|| self.rejection())))
     }
 
-    fn admits(&self, broker: &Broker, context: &RequestContext, record: &Record<'_>) -> bool {
-        if let Self::Full(_) = self {
-            return record.value.is_none();
+    /// `plain_bytes` is the decompressed size of the batch up to the end of the record.
+    fn admits(
+        &self,
+        broker: &Broker,
+        context: &RequestContext,
+        record: &Record<'_>,
+        plain_bytes: usize,
+    ) -> bool {
+        match self {
+            Self::Full(_) => record.value.is_none(),
+            Self::Exceeded(_) => false,
+            // A batch that the backup cannot decode would stop it for all teams.
+            Self::ForeignNotes => {
+                plain_bytes <= notes::MAX_BATCH_BYTES
+                    && record.header_count() <= 1
+                    && letter_notes::may_write(broker, context, record)
+            }
         }
-        let key = record.key.and_then(|key| std::str::from_utf8(key).ok());
-        let image = broker.metadata.image();
-        // Any other key would keep the topic from being compacted.
-        let topic = key.and_then(|key| {
-            let (id, index) = key.rsplit_once(' ')?;
-            let topic = image.topic_by_id(Uuid::parse(id)?)?;
-            topic.partition(PartitionIndex(index.parse().ok()?)).map(|_| topic)
-        });
-        topic.is_some_and(|it| {
-            broker.allows(context, AclOperation::Read, AclResource::Topic(it.name()))
-        })
     }
 
     fn rejection(&self) -> Invalid {
         let message = match self {
-            Self::Full(message) => message,
-            Self::ForeignNotes => "A note about dead letters needs Read on their topic.",
+            Self::Full(message) | Self::Exceeded(message) => message,
+            Self::ForeignNotes => {
+                "A note about dead letters needs Read on their topic and Write on the \
+                 transactional id milena-dead-letters-TOPIC, and has at most 4 MiB."
+            }
         };
         let code = ErrorCode::POLICY_VIOLATION;
         Invalid { code, message: message.to_owned(), record_errors: Vec::new() }

@@ -52,7 +52,7 @@ fn reached_limits(image: &MetadataImage, namespace: &Namespace) -> Vec<Problem> 
         let kind = match level {
             FillLevel::Normal => continue,
             FillLevel::High => ProblemKind::NearlyFullNamespace,
-            FillLevel::Full => ProblemKind::FullNamespace,
+            FillLevel::Full | FillLevel::Exceeded => ProblemKind::FullNamespace,
         };
         let limit = format_bytes(limit.and_then(|it| it.try_into().ok()).unwrap_or(-1));
         problems.push(problem(kind, namespace, format!("its {what} limit is {limit}")));

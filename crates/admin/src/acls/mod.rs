@@ -4,8 +4,10 @@ mod explain;
 mod grant;
 mod mistakes;
 mod syntax;
+mod validate;
 
 pub use explain::{AccessRules, Explanation, Reason};
 pub use grant::{Grant, check_operations, operations_of};
 pub use mistakes::{check_denials, find_mistake};
 pub use syntax::{parse_host, parse_principal};
+pub use validate::validate;

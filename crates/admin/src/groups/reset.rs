@@ -9,6 +9,9 @@ use milena_protocol::api::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
     DescribeShareGroupOffsetsRequestTopic, DescribeShareGroupOffsetsResponsePartition,
 };
+use milena_protocol::api::offset_commit::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use milena_reports::format::counts::counted;
@@ -126,6 +129,32 @@ pub async fn plan(admin: &Admin, request: ResetRequest<'_>) -> Result<ResetPlan,
         has_members: existing.is_some_and(|group| !group.members.is_empty()),
         resets,
     })
+}
+
+/// Checks the permissions that a reset needs in a group of any kind, and in a topic that need not
+/// exist. OffsetCommit has no dry run, so it commits to a partition that no topic has.
+///
+/// # Errors
+/// GROUP_AUTHORIZATION_FAILED or TOPIC_AUTHORIZATION_FAILED, or if no broker responds.
+pub async fn check_permissions(admin: &Admin, group: &str, topic: &str) -> Result<(), ClientError> {
+    const LAST_VERSION_WITH_NAMES: i16 = 9;
+    let partitions = vec![OffsetCommitRequestPartition {
+        partition_index: PartitionIndex(-1),
+        ..Default::default()
+    }];
+    let topics =
+        vec![OffsetCommitRequestTopic { name: topic.into(), partitions, ..Default::default() }];
+    let request = OffsetCommitRequest { group_id: group.into(), topics, ..Default::default() };
+    let connection = admin.client().any().await?;
+    let version = connection.version_of::<OffsetCommitRequest>()?.min(LAST_VERSION_WITH_NAMES);
+    let response = connection.submit(&request, version)?.wait().await?;
+    let code = response.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code).next();
+    let (code, what) = match code {
+        Some(code @ ErrorCode::GROUP_AUTHORIZATION_FAILED) => (code, format!("group {group}")),
+        Some(code @ ErrorCode::TOPIC_AUTHORIZATION_FAILED) => (code, format!("topic {topic}")),
+        _ => return Ok(()),
+    };
+    Err(Refused { code, message: None }.of(what))
 }
 
 type ShareState = DescribeShareGroupOffsetsResponsePartition;

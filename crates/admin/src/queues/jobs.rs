@@ -155,7 +155,7 @@ async fn alter_partition(
             Ok(response) => return Ok(response.records),
             Err(error) => error,
         };
-        if matches!(action, JobAction::PurgeBefore(_)) && is_too_new(&error) {
+        if matches!(action, JobAction::PurgeBefore(_)) && command::is_too_new(&error) {
             let message = format!(
                 "broker {broker} runs an earlier release, which cannot keep the jobs that arrive \
                  after a preview; finish the upgrade, or drop those too with `milena queue purge \
@@ -174,9 +174,4 @@ async fn alter_partition(
         sleep(RETRY_INTERVAL).await;
         admin.client().refresh(Topics::Named(&[topic]), false).await?;
     }
-}
-
-/// Whether a broker does not know a command. Its error code alone has other causes too.
-fn is_too_new(error: &ClientError) -> bool {
-    error.code() == Some(ErrorCode::INVALID_REQUEST) && error.to_string().contains("later release")
 }

@@ -35,6 +35,15 @@ impl Controller {
         &self,
         acls: Vec<Acl>,
     ) -> ControllerDecision<Vec<Result<AclCreation, ControllerError>>> {
+        self.create_acls_within(acls, None)
+    }
+
+    /// Like [`Self::create_acls`]. An owner can grant nothing to the owners of its namespace.
+    pub fn create_acls_within(
+        &self,
+        acls: Vec<Acl>,
+        owner: Option<&Ownership>,
+    ) -> ControllerDecision<Vec<Result<AclCreation, ControllerError>>> {
         if acls.len() > MAX_ACLS {
             let rejected = Err(too_many("create"));
             return ControllerDecision {
@@ -51,12 +60,24 @@ impl Controller {
             if known.find_same(&acl).is_some() {
                 return Ok(AclCreation::Existed);
             }
+            owner.map_or(Ok(()), |owner| self.check_not_for_owner(&acl, owner))?;
             records.push(MetadataRecord::from(acl.to_record()));
             known.insert(acl);
             Ok(AclCreation::Added)
         };
         let response = acls.into_iter().map(&mut create).collect();
         ControllerDecision { records, response }
+    }
+
+    /// Such an ACL would have no effect until it defeats the removal of its principal as an owner.
+    fn check_not_for_owner(&self, acl: &Acl, owner: &Ownership) -> Result<(), ControllerError> {
+        let Some(namespace) = owner.shared_with_principal(&self.image, acl) else { return Ok(()) };
+        let (principal, name) = (acl.principal(), &namespace.name);
+        let message = format!(
+            "{principal} already has this permission as an owner of namespace {name}. Omit the \
+             ACL, or have an administrator add it if it should outlast that ownership."
+        );
+        Err(ControllerError::new(ErrorCode::POLICY_VIOLATION, message))
     }
 
     /// Rejects network ACLs until all nodes support them. An older node would never match such an

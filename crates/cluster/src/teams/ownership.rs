@@ -12,7 +12,7 @@ use milena_protocol::acl::{
 use milena_protocol::ids::Uuid;
 use milena_protocol::metadata_record::AccessControlEntryRecord;
 
-use crate::authorization::{Acl, AclSubject};
+use crate::authorization::{Acl, AclSubject, UserGroup};
 use crate::metadata::image::{LETTER_NOTES_TOPIC, MetadataImage};
 use crate::metadata::namespaces::{Namespace, Namespaces};
 use crate::metadata::team_records;
@@ -56,7 +56,7 @@ impl Namespace {
     }
 
     fn acls_of(&self, owner: &str) -> Vec<OwnerAcl> {
-        use AclOperation::{All, Create, Read, Write};
+        use AclOperation::{All, Create, Write};
         use AclPatternType::{Literal, Prefixed};
         let acl = |resource_type, pattern, name: &str, operation| OwnerAcl {
             principal: owner.to_owned(),
@@ -65,9 +65,9 @@ impl Namespace {
             resource_name: name.to_owned(),
             operation,
         };
-        // A broker admits only notes about topics that their writer may read.
+        // No Read, which would show the notes of all teams. Fetch serves an owner its own.
         let notes = |operation| acl(AclResourceType::Topic, Literal, LETTER_NOTES_TOPIC, operation);
-        let mut acls = Vec::from([Read, Write, Create].map(notes));
+        let mut acls = Vec::from([Write, Create].map(notes));
         for prefix in &self.prefixes {
             acls.extend(OWNED_TYPES.map(|kind| acl(kind, Prefixed, prefix, All)));
             let send_back_ids = format!("{SEND_BACK_ID_PREFIX}{prefix}");
@@ -89,7 +89,11 @@ impl Namespaces {
 
 /// The namespaces that one user owns, itself or through its groups.
 #[derive(Clone, Debug, Default)]
-pub struct Ownership(Vec<Arc<Namespace>>);
+pub struct Ownership {
+    /// The user's principal.
+    user: String,
+    namespaces: Vec<Arc<Namespace>>,
+}
 
 impl Ownership {
     pub fn of(image: &MetadataImage, subject: &AclSubject<'_>) -> Self {
@@ -103,30 +107,45 @@ impl Ownership {
         let mut owned = Vec::from_iter(owned.cloned());
         owned.sort_by(|one, other| one.name.cmp(&other.name));
         owned.dedup_by(|one, other| one.name == other.name);
-        Self(owned)
+        Self { user, namespaces: owned }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.namespaces.is_empty()
     }
 
     /// In the order of their names.
     pub fn namespaces(&self) -> &[Arc<Namespace>] {
-        &self.0
+        &self.namespaces
     }
 
     pub fn has_namespace(&self, name: &str) -> bool {
-        self.0.iter().any(|namespace| namespace.name == name)
+        self.namespaces.iter().any(|namespace| namespace.name == name)
     }
 
     /// Whether a topic, a group or a transactional id with this name is in one of them.
     pub fn contains(&self, name: &str) -> bool {
-        self.0.iter().any(|namespace| namespace.contains(name))
+        self.namespaces.iter().any(|namespace| namespace.contains(name))
     }
 
     /// Whether the user may create and delete an ACL. DENY entries remain the platform's.
     pub fn may_change(&self, acl: &Acl) -> bool {
         acl.allows() && has_owned_type(acl) && self.contains(acl.resource_name())
+    }
+
+    /// The namespace of an ACL's resource, if the ACL's principal owns it too. Only this user's own
+    /// groups are known from a token.
+    pub(crate) fn shared_with_principal(
+        &self,
+        image: &MetadataImage,
+        acl: &Acl,
+    ) -> Option<&Arc<Namespace>> {
+        let namespace = self.namespaces.iter().find(|it| it.contains(acl.resource_name()))?;
+        let (principal, members) = (acl.principal(), image.acls().members());
+        let groups = principal.strip_prefix("User:").map_or(&[][..], |it| members.of_user(it));
+        let mut principals = groups.iter().map(UserGroup::principal).chain([principal]);
+        (principal == self.user || principals.any(|it| namespace.owners.contains(it)))
+            .then_some(namespace)
     }
 
     /// Whether the user may see an ACL. Without the wider DENY entries, its list would show
@@ -137,7 +156,8 @@ impl Ownership {
             true => prefix.starts_with(name),
             false => name == WILDCARD,
         };
-        let is_wider = || self.0.iter().flat_map(|namespace| &namespace.prefixes).any(covers);
+        let is_wider =
+            || self.namespaces.iter().flat_map(|namespace| &namespace.prefixes).any(covers);
         has_owned_type(acl) && (self.contains(name) || acl.denies() && is_wider())
     }
 

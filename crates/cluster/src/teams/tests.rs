@@ -1,6 +1,7 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use milena_protocol::acl::{AclOperation, AclPatternType, AclResourceType};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::FeatureLevelRecord;
@@ -11,6 +12,7 @@ use super::*;
 use crate::authorization::{Acl, AclFilter, AclSubject, PatternFilter, UserGroup};
 use crate::configs::protection::InternalContent;
 use crate::configs::{ConfigResolver, StaticValues};
+use crate::controller::acls::AclCreation;
 use crate::controller::alter_configs::{ConfigAlteration, ConfigOperation};
 use crate::controller::fixture::broker_record;
 use crate::controller::reassign::PartitionReassignment;
@@ -223,6 +225,18 @@ fn a_namespace_is_full_from_its_limit_until_a_complete_measurement_is_below_95_p
 }
 
 #[test]
+fn the_reserve_of_a_full_namespace_is_a_tenth_of_its_limit_and_at_least_a_mebibyte() {
+    let exceeded = Fill { disk: FillLevel::Exceeded, ..Fill::default() };
+    for (limit, end) in [(100, 100 + (1 << 20)), (1_000_000_000, 1_100_000_000)] {
+        let limits = Limits { disk: Some(limit), ..Limits::default() };
+        let stored = |disk| StoredBytes { disk, bucket: 0, is_complete: true };
+        assert_eq!(Fill::default().next(limits, stored(end)), exceeded);
+        assert_eq!(exceeded.next(limits, stored(end - 1)).disk, FillLevel::Full);
+    }
+    assert!(exceeded.is_full());
+}
+
+#[test]
 fn a_full_namespace_opens_without_its_limit_and_ignores_a_late_measurement() {
     let mut company = Company::with_pay(json!({"limits": {"disk": 100}}));
     let limits = Limits { disk: Some(100), ..Limits::default() };
@@ -266,6 +280,32 @@ fn a_user_owns_through_a_defined_or_a_claimed_group() {
     assert!(company.ownership("devs", &["other"]).is_empty());
     company.change(vec![TeamChange::DeleteGroup("devs".to_owned())]).unwrap();
     assert!(company.ownership("ann", &[]).is_empty());
+}
+
+#[test]
+fn an_owner_grants_nothing_to_the_owners_of_its_namespace() {
+    let mut company = Company::with_pay(json!({"owners": ["Group:devs", "User:ci"]}));
+    company.put("shop", json!({"owners": ["Group:shop"]})).unwrap();
+    let (name, members) = ("devs".to_owned(), ["ann".to_owned()].into());
+    company.change(vec![TeamChange::PutGroup { name, members }]).unwrap();
+    let bob = company.ownership("bob", &["devs", "shop"]);
+    let mut grant = |principal: &str, owner| {
+        let acl = OwnerAcl {
+            principal: principal.to_owned(),
+            resource_type: AclResourceType::Topic,
+            pattern: AclPatternType::Literal,
+            resource_name: "pay.a".to_owned(),
+            operation: AclOperation::Read,
+        };
+        company.commit(|it, id| it.create_acls_within(vec![acl.with_id(id)], owner)).remove(0)
+    };
+    for principal in ["User:bob", "User:ann", "User:ci", "Group:devs"] {
+        assert_violates(grant(principal, Some(&bob)).map(drop), "as an owner of namespace pay");
+    }
+    for (principal, owner) in [("Group:shop", Some(&bob)), ("User:bob", None)] {
+        assert_eq!(grant(principal, owner), Ok(AclCreation::Added), "{principal}");
+    }
+    assert_eq!(grant("User:bob", Some(&bob)), Ok(AclCreation::Existed));
 }
 
 #[test]

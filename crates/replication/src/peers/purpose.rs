@@ -109,6 +109,12 @@ impl PeerPurpose {
         Self::is_broker_client_id(client_id) && !client_id.ends_with("-producer")
     }
 
+    /// Whether a client id is that of a broker that writes dead letters or due records.
+    pub fn is_job_writer(client_id: &str) -> bool {
+        Self::is_broker_client_id(client_id)
+            && (client_id.ends_with("-dead-letters") || client_id.ends_with("-schedule"))
+    }
+
     /// Whether a client id is that of a follower's fetcher.
     pub fn is_fetcher_client_id(client_id: &str) -> bool {
         client_id.starts_with("broker-") && client_id.ends_with("-fetcher")

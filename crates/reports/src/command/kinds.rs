@@ -32,6 +32,9 @@ pub enum Command {
     /// The response has the purge's number in `records`.
     Purge(PurgeRequest),
     Teams(TeamChanges),
+    /// The dry run of a command: it is authorized, and a restore is also checked.
+    Validate(Box<Self>),
+    ValidateAcls(ValidateAcls),
     /// The response has a user's `PasswordKeys` in `result`, with the keys left empty.
     ReadSalts(String),
     /// The response has the expiry of the previous password in `records`.
@@ -68,6 +71,7 @@ impl Command {
             Self::SkipDamaged(skip) => Some(NodeId(skip.broker)),
             Self::AlterJobs(jobs) => Some(NodeId(jobs.broker)),
             Self::CheckCertificate(check) => Some(NodeId(check.node)),
+            Self::Validate(command) => command.broker(),
             Self::Balance(_)
             | Self::ReadSalts(_)
             | Self::RotatePassword(_)
@@ -80,6 +84,7 @@ impl Command {
             | Self::Mirror(_)
             | Self::Purge(_)
             | Self::Teams(_)
+            | Self::ValidateAcls(_)
             | Self::NoteFills(_)
             | Self::EndPurge { .. }
             | Self::LinkStep(_)
@@ -112,6 +117,25 @@ pub enum CaCommand {
     ConfirmClients { generation: u32 },
     /// Revokes a node that is neither a registered broker nor a voter.
     Revoke { node_id: i32 },
+}
+
+/// The dry run of CreateAcls or DeleteAcls, for which Kafka's protocol has none.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ValidateAcls {
+    pub acls: Vec<AclFields>,
+    pub is_deletion: bool,
+}
+
+/// An ACL, with the codes of Kafka's protocol.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AclFields {
+    pub resource_type: i8,
+    pub resource_name: String,
+    pub pattern_type: i8,
+    pub principal: String,
+    pub host: String,
+    pub operation: i8,
+    pub permission_type: i8,
 }
 
 /// Skips offsets of a broker's replica that no replica has intact.

@@ -4,6 +4,7 @@ mod kinds;
 mod send;
 
 pub use kinds::{
-    AlterJobs, CaCommand, CheckCertificate, Command, JobAction, RestoreTopic, SkipDamaged,
+    AclFields, AlterJobs, CaCommand, CheckCertificate, Command, JobAction, RestoreTopic,
+    SkipDamaged, ValidateAcls,
 };
-pub use send::execute;
+pub use send::{execute, is_too_new, validate};

@@ -5,6 +5,7 @@ use milena_client::{ClientError, Refused};
 use milena_cluster::previous_password::PasswordRotation;
 use milena_cluster::purge::PurgeRequest;
 use milena_protocol::api::execute_command::ExecuteCommandResponse;
+use milena_protocol::error_code::ErrorCode;
 
 use super::kinds::Command;
 
@@ -19,7 +20,29 @@ pub async fn execute(
         Some(node) => admin.client().broker(node).await?.ask(&request).await?,
         None => admin.client().ask_controller(&request).await?,
     };
-    let subject = match command {
+    Refused::check(response.error_code, response.error_message.as_deref())
+        .map_err(|rejected| rejected.of(subject(command)))?;
+    Ok(response)
+}
+
+/// Fails as [`execute`] would for a missing permission, and changes nothing. A broker that has no
+/// dry runs of commands lets it pass.
+pub async fn validate(admin: &Admin, command: Command) -> Result<(), ClientError> {
+    match execute(admin, &Command::Validate(Box::new(command))).await {
+        Err(error) if !is_too_new(&error) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Whether a broker does not know a command. Its error code alone has other causes too.
+pub fn is_too_new(error: &ClientError) -> bool {
+    error.code() == Some(ErrorCode::INVALID_REQUEST) && error.to_string().contains("later release")
+}
+
+fn subject(command: &Command) -> String {
+    match command {
+        Command::Validate(command) => subject(command),
+        Command::ValidateAcls(_) => "the ACLs".to_owned(),
         Command::Balance(_) => "the balancer".to_owned(),
         Command::Ca(_) => "the cluster's CA".to_owned(),
         Command::SkipDamaged(skip) => format!("broker {}", skip.broker),
@@ -39,8 +62,5 @@ pub async fn execute(
         Command::SignOut(sign_out) => format!("user {}", sign_out.user),
         Command::Teams(_) | Command::NoteFills(_) => "the cluster".to_owned(),
         Command::Mirror(_) | Command::LinkStep(_) => "mirroring".to_owned(),
-    };
-    Refused::check(response.error_code, response.error_message.as_deref())
-        .map_err(|rejected| rejected.of(subject))?;
-    Ok(response)
+    }
 }

@@ -61,7 +61,9 @@ impl DeadLetters {
     /// `topic_id` and `only` tie a request to one topic of that name, and to one of its records.
     pub fn of(at: &HttpRequestContext, name: &str, input: &FormInput) -> Result<Self, Failure> {
         readable_topic(at, name, input)?;
-        at.check(ApiKey::Fetch, (AclOperation::Read, AclResource::Topic(NOTES_TOPIC)))?;
+        // As in Fetch, which serves an owner the notes about the topics that it may read.
+        let operation = if at.is_owner() { AclOperation::Describe } else { AclOperation::Read };
+        at.check(ApiKey::Fetch, (operation, AclResource::Topic(NOTES_TOPIC)))?;
         let only = cursor::parse(input.text("only"))?.pop_first();
         Ok(Self { at: at.clone(), name: name.to_owned(), only })
     }

@@ -202,11 +202,12 @@ impl Controller {
     fn completed_by_rules<'a>(&self, topic: &'a NewTopic) -> Cow<'a, NewTopic> {
         // Any owner may create it, and all depend on it.
         if topic.name == LETTER_NOTES_TOPIC && !self.image.namespaces().is_empty() {
-            let mut configs = topic.configs.clone();
-            configs.retain(|(key, _)| key == topic_keys::MAX_MESSAGE_BYTES.name());
-            configs.push((topic_keys::CLEANUP_POLICY.name().into(), Some("compact".into())));
+            let configs = [
+                (topic_keys::CLEANUP_POLICY.name(), "compact"),
+                (topic_keys::MAX_MESSAGE_BYTES.name(), "67108864"),
+            ];
             return Cow::Owned(NewTopic {
-                configs,
+                configs: configs.map(|(key, value)| (key.into(), Some(value.into()))).into(),
                 ..NewTopic::new(topic.name.clone(), topic.id, 1, -1)
             });
         }

@@ -10,6 +10,9 @@ use super::definition::Limits;
 /// For each level, the percentage of the limit at which it begins, and below which it ends.
 const THRESHOLDS: [(FillLevel, u128, u128); 2] =
     [(FillLevel::Full, 100, 95), (FillLevel::High, 80, 75)];
+/// The space beyond a limit for the records that a full namespace still takes, as a percentage of
+/// the limit and at least.
+const RESERVE: (u64, u64) = (10, 1 << 20);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -17,8 +20,10 @@ pub enum FillLevel {
     #[default]
     Normal,
     High,
-    /// Its topics reject new records.
+    /// Its topics reject new records, except those that let them shrink, such as tombstones.
     Full,
+    /// It has used up the reserve for those too.
+    Exceeded,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +53,10 @@ pub struct FillReport {
 impl FillLevel {
     fn next(self, limit: Option<u64>, bytes: u64, is_complete: bool) -> Self {
         let Some(limit) = limit else { return Self::Normal };
+        let (percent, min_bytes) = RESERVE;
+        if bytes.saturating_sub(limit) >= (limit / 100 * percent).max(min_bytes) {
+            return Self::Exceeded;
+        }
         let reached = THRESHOLDS.into_iter().find(|(level, begins, ends)| {
             let percent = if self >= *level { ends } else { begins };
             u128::from(bytes) * 100 >= u128::from(limit) * percent
@@ -68,6 +77,6 @@ impl Fill {
     }
 
     pub fn is_full(self) -> bool {
-        self.disk.max(self.bucket) == FillLevel::Full
+        self.disk.max(self.bucket) >= FillLevel::Full
     }
 }
