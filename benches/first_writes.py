@@ -45,7 +45,6 @@ def main() -> None:
     with scratch_directory() as directory, Cluster(arguments.binary, directory, NODES) as cluster:
         for node in cluster.ids:
             cluster.serve(node, {"min.insync.replicas": 2}, joins=True)
-            cluster.insist(f"cluster health --brokers {node}")
         cluster.wait_until_healthy()
         measure(cluster, arguments.partitions)
 
