@@ -151,7 +151,9 @@ def fail_over(ensemble: Ensemble, fault: str, others: list[Session]) -> tuple[fl
     pause = time.monotonic() - start
     connect_all(others, survivors)
     resumed = time.monotonic() - start
-    writer.close()
+    # Beside a frozen server, ZooKeeper may take longer for this than the socket waits.
+    with contextlib.suppress(TimeoutError):
+        writer.close()
     if fault == "kill":
         leader.start()
     else:
