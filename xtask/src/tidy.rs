@@ -179,9 +179,10 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
 /// Returns whether a line has the number of one of our releases, such as `0.4.0`.
 fn names_release(line: &str) -> bool {
     let numbers = line.split(|it: char| !it.is_ascii_digit() && it != '.');
-    numbers
-        .map(|number| number.trim_matches('.').split('.').collect::<Vec<_>>())
-        .any(|parts| matches!(parts[..], ["0", minor, "0"] if minor.len() == 1 && minor != "0"))
+    line.contains(".0")
+        && numbers
+            .map(|number| number.trim_matches('.').as_bytes())
+            .any(|number| matches!(number, [b'0', b'.', b'1'..=b'9', b'.', b'0']))
 }
 
 /// Returns whether the code borrows the same watch channel, or reads the same `RwLock`, twice. The
