@@ -17,7 +17,7 @@ use milena_schemas::payload::VALUE_HEADER;
 use milena_schemas::registry::{LookupCache, Registry};
 use milena_schemas::remote::{RegistryApi, RemoteRegistry};
 use milena_schemas::topic::{LogPart, SchemaLog, TOPIC, TopicRegistry};
-use milena_seeds::Rng;
+use milena_seeds::{Rng, quick_or_long};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -390,8 +390,8 @@ impl Damage {
 #[tokio::test]
 async fn damaged_schemas_and_records_do_no_harm() {
     let mut damage = Damage(Rng::new(7));
-    let mut decoded = 0;
-    for round in 0..400 {
+    let (rounds, mut decoded) = (quick_or_long(100, 400), 0);
+    for round in 0..rounds {
         let (mut log, registry) = (Log(Vec::new()), TopicRegistry::default());
         for mut line in lines() {
             if line.topic == TOPIC {
@@ -418,5 +418,5 @@ async fn damaged_schemas_and_records_do_no_harm() {
             decoded += usize::from(displayed.contains(" 1 "));
         }
     }
-    assert!(decoded > 400, "hardly any of them was decoded: {decoded}");
+    assert!(decoded > rounds, "hardly any of them was decoded: {decoded}");
 }

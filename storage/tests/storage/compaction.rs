@@ -598,6 +598,7 @@ fn readers_beside_a_compaction_see_every_last_value() {
     use std::sync::atomic::{AtomicBool, Ordering};
     let mut world = Replica::new(compacted());
     let (is_over, reader) = (AtomicBool::new(false), world.log.reader());
+    let key_count = milena_seeds::quick_or_long(20, 60);
     let read = |from: Offset| {
         let mut at = from;
         let mut seen = std::collections::BTreeMap::new();
@@ -638,7 +639,7 @@ fn readers_beside_a_compaction_see_every_last_value() {
                 })
             })
             .collect();
-        for number in 0..120 {
+        for number in 0..2 * key_count {
             for _ in 0..5 {
                 let key = format!("key {:05}", number / 2);
                 write(&mut world.log, NO_PRODUCER, &[pair(&key, Some(&"v".repeat(150)))]);
@@ -651,7 +652,7 @@ fn readers_beside_a_compaction_see_every_last_value() {
             assert!(reader.join().unwrap() > 0);
         }
     });
-    assert_eq!(read(Offset(0)).len(), 60);
+    assert_eq!(read(Offset(0)).len(), key_count);
     assert!(!world.directory.is_offline());
 }
 

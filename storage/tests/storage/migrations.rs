@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
-use milena_seeds::Rng;
+use milena_seeds::{Rng, quick_or_long};
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::state_files::{FORMAT_STAMP, INCOMPLETE, QUORUM_VOTERS};
 use milena_storage::{
@@ -126,8 +126,9 @@ fn a_migration_survives_a_kill_and_a_power_cut_at_every_write() {
     let mut rng = Rng::new(1);
     for is_of_0_3 in [true, false] {
         let endings = ["kill", "torn write", "power cut", "torn power cut"];
-        for ending in endings {
-            for step in 1.. {
+        for (first, ending) in (1..).zip(endings) {
+            // The quick run gives each step one of the endings.
+            for step in (quick_or_long(first, 1)..).step_by(quick_or_long(endings.len(), 1)) {
                 println!("0.3.0: {is_of_0_3}, {ending} at step {step}");
                 let (root, disk) = if is_of_0_3 { directory_of_0_3() } else { directory_of_0_6() };
                 let is_torn = ending == "torn write";

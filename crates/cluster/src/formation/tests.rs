@@ -211,8 +211,6 @@ fn explore(lists: &[&[usize]], rules: FaultModel) -> usize {
     seen.len()
 }
 
-const PROMPT: FaultModel = FaultModel { has_delays: false, wipes: 0 };
-
 /// Kafka's default configuration lists only the node itself.
 #[test]
 fn a_node_that_is_alone_in_its_list_begins_at_once() {
@@ -232,9 +230,11 @@ fn two_nodes_form_one_cluster_in_every_order() {
     }
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn three_nodes_form_one_cluster_in_every_order() {
-    let states = explore(&[&[0, 1, 2], &[0, 1, 2], &[0, 1, 2]], PROMPT);
+    let prompt = FaultModel { has_delays: false, wipes: 0 };
+    let states = explore(&[&[0, 1, 2], &[0, 1, 2], &[0, 1, 2]], prompt);
     println!("{states} states");
     assert!(states > 10_000, "{states} states");
 }

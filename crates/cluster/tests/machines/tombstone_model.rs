@@ -123,7 +123,8 @@ impl World {
 fn explore<R: TombstoneRules>() -> Result<HashSet<World>, Box<World>> {
     // The third replica has left after the value and before its tombstone.
     let replicas = [Replica::up_to(END), Replica::up_to(END), Replica::up_to(TOMBSTONE)];
-    let mut pending = vec![World { replicas, leader: 0, can_replace: true }];
+    // A replacement multiplies the states.
+    let mut pending = vec![World { replicas, leader: 0, can_replace: cfg!(feature = "long") }];
     let mut seen: HashSet<World> = pending.iter().copied().collect();
     while let Some(world) = pending.pop() {
         if world.replicas.iter().any(Replica::serves_deleted_key) {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_seeds::Rng;
+use milena_seeds::{Rng, quick_or_long};
 use milena_storage::disk::{DiskCalls, FaultDisk, InjectedFault};
 use milena_storage::{DirectoryOptions, Log, LogConfig, LogDirectory};
 
@@ -56,7 +56,8 @@ fn a_span_can_be_released_in_any_of_its_chunks() {
 /// The larger backlog spills into the page cache.
 #[test]
 fn a_crash_between_writes_that_end_out_of_order_keeps_what_was_promised() {
-    for (chunks, cuts_power) in [(6, false), (6, true), (44, false), (44, true)] {
+    let cases = [(6, true), (44, false), (6, false), (44, true)];
+    for (chunks, cuts_power) in cases.into_iter().take(quick_or_long(2, cases.len())) {
         let mut has_left_hole = false;
         for step in 1..=12 {
             let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());

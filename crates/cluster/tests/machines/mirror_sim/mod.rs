@@ -117,6 +117,7 @@ fn a_seed_gives_the_same_run_again() {
     simulation::repeats(run(None));
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn planted_bugs_are_found() {
     let found =
