@@ -52,6 +52,7 @@ fn versions(store: &MemoryStore) -> Vec<(String, usize)> {
 #[tokio::test]
 async fn a_group_without_a_restorable_offset_starts_at_the_first_record() {
     let (store, mut writer) = saved().await;
+    store.overwrite(&format!("{}/3", offsets_folder(OWNER, GroupKind::Consumer)), None);
     writer.commit(&Change::Expire { log_start: Offset(2) }).await.unwrap();
     let late = SavedOffset { group: "late".into(), ..committed(9).remove(0) };
     let saver = &mut OffsetSaver::default();
