@@ -56,7 +56,7 @@ class Case:
         return self.level >= 3
 
 
-HIGHEST_LEVELS = {"0.1.0": 0, "0.2.0": 0, "0.3.0": 3, "0.4.0": 4, "0.5.0": 5, "0.6.0": 6}
+HIGHEST_LEVELS = {"0.1.0": 0, "0.2.0": 0} | {f"0.{level}.0": level for level in [3, 4, 5, 6, 7]}
 CASES = [
     *(
         Case(release, shape, end, level)
@@ -221,11 +221,16 @@ def commit_offsets(cluster: RecordedCluster) -> None:
 
 
 def write_transactions(cluster: RecordedCluster) -> Producer:
-    """Each has a record and an offset. Returns the producer, whose last transaction stays open."""
+    """Each has a record and an offset. Returns the producer, whose last transaction stays open.
+
+    The bucket is filled before that one, because a flush would wait for its timeout.
+    """
     producer = Producer(cluster.client_settings({"transactional.id": "billing"}))
     group = Consumer({"group.id": "copier", "log_level": 0}).consumer_group_metadata()
     producer.init_transactions(TIMEOUT_SECONDS)
     for offset, fate in enumerate(["committed", "aborted", "open"], 20):
+        if fate == "open" and cluster.case.has_bucket:
+            fill_bucket(cluster)
         producer.begin_transaction()
         producer.produce("payments", fate.encode())
         assert producer.flush(TIMEOUT_SECONDS) == 0
@@ -290,15 +295,10 @@ def record(case: Case, binaries: dict[str, str]) -> None:
             if not case.founder:
                 fill(cluster)
             _producer = write_transactions(cluster)
-            if case.has_bucket:
-                fill_bucket(cluster)
             cluster.insist("cluster health")
             if case.end == "stopped":
                 cluster.stop()
         members += map(str, cluster.nodes)
-        # They are mostly zeros, which tar skips only in a file that has holes.
-        for file in [*root.glob("*/sync-journal*"), *root.glob("*/write-buffer")]:
-            subprocess.check_call(["fallocate", "--dig-holes", file])
         archive = TESTING / f"nodes/fixtures/releases/{case.name}.tar.gz"
         pack_whole(archive, root, members, *LEFT_OUT)
         print(f"{archive.name}: {archive.stat().st_size} bytes", flush=True)
@@ -315,6 +315,8 @@ def main() -> None:
         again = [sys.executable, *sys.argv, "--is-anonymous"]
         os.execvp(unshare[0], [*unshare, "sh", "-c", ANONYMOUS_MACHINE, "sh", *again])
     binaries = dict(it.split("=", 1) for it in arguments.binaries)
+    if unknown := binaries.keys() - HIGHEST_LEVELS.keys():
+        parser.error(f"add the release {min(unknown)} to HIGHEST_LEVELS")
     for case in CASES:
         has_binaries = {case.release, case.founder or case.release} <= binaries.keys()
         if has_binaries and fnmatch.fnmatch(case.name, arguments.only):

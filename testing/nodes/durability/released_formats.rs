@@ -2,14 +2,19 @@
 //!
 //! The scripts in `fixtures` made the archives, each with the release that first had its format.
 
+use std::process::Output;
+
 use milena_client::share::{ShareConsumer, ShareOptions};
 use milena_harness::TIMEOUT;
 use milena_harness::client::{block_on, connect};
-use milena_harness::command::{CommandLine, assert_contains, assert_exit, milena_line, stdout_of};
+use milena_harness::command::{
+    CommandLine, assert_contains, assert_exit, milena_at, milena_line, stdout_of, succeeded,
+};
 use milena_harness::files::unpack;
 use milena_harness::process::Process;
-use milena_harness::process::broker::until;
+use milena_harness::process::broker::{now_ms, until};
 use milena_harness::registry_client::REGISTRY;
+use milena_harness::settings::SASL_LISTENERS;
 use milena_harness::zookeeper_client::{self, LISTENER};
 use serde_json::{Value, json};
 
@@ -23,6 +28,11 @@ const GROUPS: [&str; 6] =
 const SETTINGS: [&str; 2] =
     ["offsets.retention.minutes=2000000000", "transaction.state.log.replication.factor=1"];
 const SERVICES: [&str; 4] = [SETTINGS[0], LISTENER, REGISTRY, "http.allow.unauthenticated=true"];
+const LOGINS: [&str; 3] = [
+    SASL_LISTENERS,
+    "sasl.enabled.mechanisms=SCRAM-SHA-512",
+    "delegation.token.secret.key=secret-of-tokens",
+];
 
 /// An upgrade from 0.1.0 keeps all records, settings, offsets and transactions.
 #[test]
@@ -93,6 +103,71 @@ fn a_bucket_of_format_6_is_restored_whole() {
     check_backed_up_state(&broker);
     check_queues(&broker);
     check_dead_letters(&broker);
+}
+
+#[test]
+fn format_7_opens_whole() {
+    let site = Site::in_directory(unpack("format-7"));
+    check_directory(&site);
+    let broker = site.start("data", &[&SERVICES[..], &LOGINS].concat());
+    assert_contains(&succeeded(run_as(&broker, "bob:secret-of-bob", "token list")), &["User:bob"]);
+    assert_eq!(broker.json("group describe of-trimmed")["overtaken"][0]["records"], 5);
+    assert_eq!(committed_offset(&broker, "local"), 3);
+    broker.assert_prints("cluster config list --broker 1", &["ssl.client.auth"]);
+    // No old password lasts longer than 90 days.
+    let changed_at: i64 = broker.run("topic consume pay.orders -e -f %T").parse().unwrap();
+    if now_ms() < changed_at + 89 * 24 * 3_600_000 {
+        succeeded(run_as(&broker, "alice:old", "topic list"));
+    }
+    // The purge was pending.
+    broker.until_outcome("topic restore purged --dry-run", |it| !it.status.success());
+    check_teams_and_undo(&broker);
+    assert_eq!(committed_offset(&broker, "of-deleted"), 2);
+    check_queues(&broker);
+    check_dead_letters(&broker);
+}
+
+#[test]
+fn a_bucket_of_format_7_is_restored_whole() {
+    let site = Site::in_directory(unpack("format-7"));
+    site.restore("restored");
+    let broker = site.start("restored", &[&SERVICES[..], &LOGINS].concat());
+    check_backed_up_state(&broker);
+    check_teams_and_undo(&broker);
+    check_queues(&broker);
+    check_dead_letters(&broker);
+}
+
+/// Checks what both the data directory and the bucket have from format 7 on.
+fn check_teams_and_undo(broker: &Process) {
+    let namespace = ["Group:pay-devs", "cost = 4711", "50 partitions, 1.0 GiB", "at most 3"];
+    broker.assert_prints("namespace describe pay", &namespace);
+    broker.assert_prints("quota list", &["Group:pay-devs"]);
+    broker.assert_prints("topic describe mail", &["milena.queue.groups = mail"]);
+
+    let alice = |line: &str| run_as(broker, "alice:new", line);
+    assert_eq!(succeeded(alice("topic consume jobs -e -f %o=%s,")), numbers(10));
+    assert_exit(&alice("topic consume trimmed -e"), 1, &["TOPIC_AUTHORIZATION_FAILED"]);
+    assert_exit(&alice("topic restore pay.earlier"), 1, &[]);
+    assert_eq!(succeeded(alice("topic consume pay.orders -e")), "paid\n");
+
+    broker.run("topic restore deleted");
+    let copy = broker.json("topic restore trimmed --as whole");
+    assert_eq!(copy["groups"][0]["offsets"]["0"], 2, "{copy}");
+    assert_eq!([records(broker, "deleted"), records(broker, "whole")], [numbers(10), numbers(10)]);
+    broker.run("topic restore pay.earlier --dry-run");
+    // It fails for private metadata that cannot be read.
+    broker.until_success("cluster health");
+}
+
+/// Runs a command as `USER:PASSWORD`.
+fn run_as(broker: &Process, login: &str, line: &str) -> Output {
+    let (user, password) = login.split_once(':').unwrap();
+    let mut command = milena_at(&broker.listeners["SASL_PLAINTEXT"], line);
+    command.env("MILENA_CLIENT_SECURITY_PROTOCOL", "SASL_PLAINTEXT");
+    command.env("MILENA_CLIENT_SASL_MECHANISM", "SCRAM-SHA-512");
+    command.env("MILENA_CLIENT_SASL_USERNAME", user).env("MILENA_CLIENT_SASL_PASSWORD", password);
+    command.output().unwrap()
 }
 
 /// Only the letter that had not been sent back is sent back, and both have their headers.

@@ -57,6 +57,11 @@ fn directories_of_0_6_0_open_whole() {
     check_release("0.6.0", "node-killed-6");
 }
 
+#[test]
+fn directories_of_0_7_0_open_whole() {
+    check_release("0.7.0", "node-killed-7");
+}
+
 /// The quick tests open one archive that a release has begun, and the long tests all.
 fn check_release(release: &str, quick: &str) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testing/nodes/fixtures/releases");
@@ -79,7 +84,7 @@ fn check_release(release: &str, quick: &str) {
 
 fn check_upgrade(archive: &Archive) {
     let mut cluster = UnpackedCluster::upgrade(archive);
-    cluster.until_level(if archive.level() == 0 { Value::Null } else { json!(6) });
+    cluster.until_level(json!((archive.level() > 0).then(|| archive.level().max(6))));
     cluster.check_contents(0);
 
     cluster.run_with_input("topic produce orders", "30\n");
