@@ -21,8 +21,8 @@ pub const SETTINGS: [&str; 5] = [
     "offsets.topic.num.partitions=1",
     "transaction.state.log.num.partitions=1",
     "share.coordinator.state.topic.num.partitions=1",
-    "log.cleaner.backoff.ms=50",
-    "log.retention.check.interval.ms=50",
+    "log.cleaner.backoff.ms=200",
+    "log.retention.check.interval.ms=200",
 ];
 
 /// A topic whose every write makes the earlier ones eligible for compaction.
