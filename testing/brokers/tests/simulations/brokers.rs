@@ -4,7 +4,9 @@ use std::process::Command;
 
 use milena_seeds::simulation::{Coverage, campaign};
 
-use crate::command::{SHAPE, run_seed, simulator, transcript};
+#[cfg(feature = "long")]
+use crate::command::{SHAPE, transcript};
+use crate::command::{run_seed, simulator};
 
 pub fn simulation(seed: u64) -> Command {
     simulator(&[&seed.to_string()])
@@ -30,6 +32,7 @@ fn nothing_acknowledged_is_lost_whatever_happens() {
     assert!(met.len() == holders.len() || may_miss_one, "crashes used only {met:?}");
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn the_production_shape_survives_faults_of_links_directories_and_clocks() {
     let transcript = transcript(simulation(114).env(SHAPE, "production"));

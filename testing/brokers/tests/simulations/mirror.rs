@@ -64,6 +64,7 @@ fn a_link_that_is_reversed_again_copies_a_topic_that_was_recreated_meanwhile() {
 }
 
 /// In this seed, the link's coordinator has a connection whose packets were dropped.
+#[cfg(feature = "long")]
 #[test]
 fn group_offsets_are_copied_again_after_a_partition_within_the_destination() {
     assert_eq!(violation(&mut simulation(84)), None);
@@ -76,12 +77,14 @@ fn a_reversal_leaves_no_group_ahead_of_the_output_that_it_has_removed() {
 }
 
 /// In this seed, a quota is set shortly before a failover.
+#[cfg(feature = "long")]
 #[test]
 fn a_reversal_names_a_quota_that_was_never_copied() {
     assert_eq!(violation(&mut simulator(&["regions", "5"])), None);
 }
 
 /// In this seed, a preferred leader is elected after the admin client has cached the other one.
+#[cfg(feature = "long")]
 #[test]
 fn a_trim_follows_a_change_of_leader() {
     assert_eq!(violation(&mut simulator(&["regions", "414471516"])), None);
