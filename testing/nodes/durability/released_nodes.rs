@@ -34,7 +34,7 @@ fn directories_of_0_1_0_open_whole() {
 
 #[test]
 fn directories_of_0_2_0_open_whole() {
-    check_release("0.2.0", "then-0.3.0-cluster-stopped-1");
+    check_release("0.2.0", "node-stopped-0");
 }
 
 #[test]
