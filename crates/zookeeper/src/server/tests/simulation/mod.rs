@@ -19,17 +19,20 @@ fn all_properties_hold_under_faults() {
 
 #[test]
 fn planted_bugs_are_found() {
-    for (defect, expected) in [
-        (Defect::Server(PlantedBug::ReadsWithoutLease), world::BELIEVES_IN_ENDED_SESSION),
-        (Defect::Server(PlantedBug::SyncWithoutRound), client::STALE_AFTER_SYNC),
-        (Defect::Server(PlantedBug::ReadsUncommitted), client::UNCOMMITTED_READ),
-        (Defect::Server(PlantedBug::SessionClockNeverStops), client::LIVE_SESSION_EXPIRED),
-        (Defect::Server(PlantedBug::EventsAfterResponse), client::CHANGE_BEFORE_EVENT),
-        (Defect::Server(PlantedBug::MissedEventsNotReplayed), client::CHANGE_BEFORE_EVENT),
-        (Defect::NoGraceAfterFailover, world::BELIEVES_IN_ENDED_SESSION),
-        (Defect::DeletesLogAtSnapshotStart, world::REPLAY_FAILS),
+    // Each search begins at the seed that has last found the bug.
+    for (defect, expected, first) in [
+        (Defect::Server(PlantedBug::ReadsWithoutLease), world::BELIEVES_IN_ENDED_SESSION, 76),
+        (Defect::Server(PlantedBug::SyncWithoutRound), client::STALE_AFTER_SYNC, 0),
+        (Defect::Server(PlantedBug::ReadsUncommitted), client::UNCOMMITTED_READ, 0),
+        (Defect::Server(PlantedBug::SessionClockNeverStops), client::LIVE_SESSION_EXPIRED, 0),
+        (Defect::Server(PlantedBug::EventsAfterResponse), client::CHANGE_BEFORE_EVENT, 0),
+        (Defect::Server(PlantedBug::MissedEventsNotReplayed), client::CHANGE_BEFORE_EVENT, 0),
+        (Defect::NoGraceAfterFailover, world::BELIEVES_IN_ENDED_SESSION, 6),
+        (Defect::DeletesLogAtSnapshotStart, world::REPLAY_FAILS, 64),
     ] {
-        let is_found = (0..400).any(|seed| World::new(seed, Some(defect)).run() == Err(expected));
-        assert!(is_found, "{defect:?} never caused: {expected}");
+        let reveals = |seed: &u64| World::new(*seed, Some(defect)).run() == Err(expected);
+        let seed = (first..400).chain(0..first).find(reveals);
+        assert!(seed.is_some(), "{defect:?} never caused: {expected}");
+        println!("{defect:?} is found by seed {seed:?}");
     }
 }
