@@ -236,6 +236,12 @@ fn write_text(
         }
         writeln!(out)?;
         table.write("", out)?;
+        if plan.groups.keys().any(|group| preview.groups.get(group).is_some_and(|it| it.is_share)) {
+            writeln!(
+                out,
+                "a share group receives all jobs of its LAG, also those it had finished"
+            )?;
+        }
     }
     Ok(())
 }

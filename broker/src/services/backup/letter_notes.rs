@@ -1,4 +1,4 @@
-//! Saves the notes that say which dead letters were sent back.
+//! Saves the notes that say which dead letters were sent back, and passes them on to copies.
 //!
 //! A note must not reach the bucket before its resent records, or a restore would lose them. The
 //! records can therefore be ahead of the notes, and a restore searches them for the rest.
@@ -8,18 +8,18 @@ use std::time::Duration;
 
 use milena_client::ClientError;
 use milena_client::client::Client;
-use milena_client::dead_letters::{NOTES_TOPIC, notes};
+use milena_client::dead_letters::{NOTES_TOPIC, SentRanges, notes};
 use milena_cluster::backup::{OffsetReading, OffsetSaver};
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::finished_ranges::{FinishedRange, FinishedRanges};
 use milena_cluster::metadata::image::MetadataImage;
-use milena_cluster::tier::{BucketOwner, DeletedTopic, SavedOffset};
+use milena_cluster::tier::{BucketOwner, DeletedTopic, SavedOffset, TierPartition, TopicRestore};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_replication::peers::{BrokerConnector, PeerPurpose};
-use milena_tier::TierError;
 use milena_tier::backup::{check_owner, save_offsets};
 use milena_tier::layout::LETTER_NOTES;
+use milena_tier::{TierError, load_manifest};
 use tokio::time::timeout;
 
 use super::outputs::upload_topics;
@@ -68,6 +68,27 @@ pub(super) async fn save(
     save_offsets(&*store, owner, LETTER_NOTES, epoch, &reading.offsets).await?;
     saver.note_saved(&reading, None);
     Ok(true)
+}
+
+/// Gives a complete copy the notes of its source, before its topic is created.
+pub(super) async fn copy(broker: &Broker, restore: &TopicRestore) -> Result<(), String> {
+    if !has_notes(&broker.metadata.image()) {
+        return Ok(());
+    }
+    let describe = |error: ClientError| format!("cannot copy the marks of dead letters: {error}");
+    let store = broker.tiering.probed_store().await.map_err(|error| error.to_string())?;
+    let client = connect(broker).await.map_err(describe)?;
+    let mut all = notes::read_all(&client, &notes::consumer_options()).await.map_err(describe)?;
+    let (topic_id, mut records) = (restore.topic.id, Vec::new());
+    for (index, sent) in all.remove(&restore.source_id).unwrap_or_default() {
+        let manifest = load_manifest(&*store, TierPartition { topic_id, index }, None).await;
+        let Some(manifest) = manifest.map_err(|error| error.to_string())? else { continue };
+        // New letters get the offsets from the end of the copy on.
+        let ranges = sent.iter().map(|(first, end)| (first, end.min(manifest.end_offset)));
+        let kept: SentRanges = ranges.filter(|(first, end)| first < end).collect();
+        records.push(notes::note(topic_id, index, &sent).value(kept.to_text()));
+    }
+    if records.is_empty() { Ok(()) } else { notes::write(&client, records).await.map_err(describe) }
 }
 
 /// A note does not say to which topics its letters went.

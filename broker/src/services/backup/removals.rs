@@ -70,14 +70,16 @@ impl UploadedTopics {
         // A deletion must not depend on other topics. Records that are still held stay in the
         // manifest, and return with the topic.
         let _ = timeout(wait / 2, Box::pin(pass_held_starts(broker, &sealed))).await;
-        // A group that is younger than the last periodic save would get no offsets back.
-        save_everywhere(broker).await;
         let wait = wait.saturating_sub(started_at.elapsed()).max(LEAST_WAIT);
         query_each(broker, &sealed, UploadStep::Seal).await;
         let uploads = upload_each(broker, sealed.clone(), UploadStep::Seal, wait);
         let unsaved = with_renewed_seals(broker, &sealed, uploads).await;
         query_each(broker, &unsaved, UploadStep::Unseal).await;
         sealed.retain(|name| !unsaved.contains(name));
+        if !sealed.is_empty() {
+            // Last, because an undo repeats what is processed after this.
+            with_renewed_seals(broker, &sealed, Box::pin(save_everywhere(broker))).await;
+        }
         Self { sealed, unsaved }
     }
 

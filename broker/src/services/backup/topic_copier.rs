@@ -16,6 +16,7 @@ use milena_tier::backup::{check_owner, load_cluster};
 use milena_tier::store::Store;
 use milena_tier::{CopyOptions, PartitionCopy, TierError, TierReader, TierWriter};
 
+use super::letter_notes;
 use crate::broker::Broker;
 
 const CONCURRENT_PARTITIONS: usize = 4;
@@ -85,6 +86,7 @@ async fn complete(
     }
     let copying = copy_partitions(broker, restore, copied).await;
     let Some(last_epoch) = copying.map_err(|error| error.to_string())? else { return Ok(()) };
+    Box::pin(letter_notes::copy(broker, restore)).await?;
     let local = &broker.controllers.local;
     match local.call(move |it, now| it.finish_copy(id, last_epoch, now)).await {
         Ok(Err(error)) => Err(error.message),

@@ -20,6 +20,7 @@ use milena_replication::replicas::partition_waiters::WaiterRegistration;
 use milena_runtime::system::blocking::run_in_place_if;
 
 use super::context::ShareContext;
+use super::schedule_restore::restore_progress;
 use super::state_mark::StateMark;
 
 /// A state with more batches takes milliseconds to load.
@@ -37,7 +38,13 @@ pub(super) async fn load(
     epoch: LeaderEpoch,
     append_times: AppendTimes,
 ) -> Result<(SharePartition, StateMark), ErrorCode> {
-    let state = read_state(context, key, partition, epoch).await?;
+    let mut state = read_state(context, key, partition, epoch).await?;
+    if state.start.is_none()
+        && key.group == SCHEDULE_GROUP
+        && Box::pin(restore_progress(context, key, partition, &state)).await?
+    {
+        state = context.states.read(key, epoch).await?;
+    }
     let mut mark = StateMark::of(&state);
     let start = match state.start {
         Some(start) => start,

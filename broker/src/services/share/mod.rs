@@ -25,6 +25,7 @@ mod retention;
 mod scan;
 mod schedule_copier;
 mod schedule_group;
+mod schedule_restore;
 mod schedule_writer;
 mod selection;
 mod sent_back;

@@ -165,6 +165,12 @@ impl PartitionCopier {
         let mut waiting = ShareWaiterRegistration::default();
         waiting.join(std::slice::from_ref(&live));
         while matches!(self.route.has_changed(), Ok(false)) {
+            // A deletion is saving the progress, and its undo would repeat later copies.
+            let led = self.replicas.leading(&self.key.topic_id, self.key.partition);
+            if led.is_ok_and(|it| it.is_sealed(live.context().wall_clock.now())) {
+                sleep(RETRY_AFTER).await;
+                continue;
+            }
             let acquired = live.acquire(&request, LIMITS).await;
             let acquired = acquired.map_err(|code| format!("it cannot be read: {code}"))?;
             self.failing_since = None;

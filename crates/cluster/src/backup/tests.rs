@@ -56,12 +56,15 @@ fn a_restore_raises_the_level_before_it_creates_topics_in_batches() {
 
 #[test]
 fn a_restore_lets_the_grace_period_of_a_deleted_topic_begin_again() {
-    let records = |deleted_at| {
-        let deleted = DeletedTopic { topic: SavedTopic::default(), deleted_at, is_purging: false };
-        vec![deleted.record()]
+    let records = |deleted_at, inherited_deleted_at| {
+        let new = DeletedTopic::new(SavedTopic::default(), false);
+        vec![DeletedTopic { deleted_at, inherited_deleted_at, ..new }.record()]
     };
-    let saved = SavedMetadata { records: records(Some(Timestamp(5))), ..SavedMetadata::default() };
-    assert_eq!(metadata_steps(saved, 0)[1], RestoreStep::Records(records(None)));
+    let first = Some(Timestamp(5));
+    for records_before in [records(first, None), records(Some(Timestamp(9)), first)] {
+        let saved = SavedMetadata { records: records_before, ..SavedMetadata::default() };
+        assert_eq!(metadata_steps(saved, 0)[1], RestoreStep::Records(records(None, first)));
+    }
 }
 
 #[test]

@@ -36,7 +36,7 @@ impl Controller {
             && matches!(RemovalUndo::of(&self.resolver(), topic.name()), RemovalUndo::Kept(_));
         // A topic that is not tiered may have been, and then still has manifests.
         let is_purging = !saved.is_tiered() && !keeps_removed;
-        let deleted = DeletedTopic { topic: saved, deleted_at: None, is_purging };
+        let deleted = DeletedTopic::new(saved, is_purging);
         let mut records = vec![deleted.record()];
         if was_switched_off {
             records.push(PendingSwitchOff::removal(topic.id()));

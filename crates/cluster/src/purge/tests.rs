@@ -47,7 +47,7 @@ fn note_deleted(controller: &mut Controller, name: &str, id: Uuid) {
         replication_factor: 1,
         ..Default::default()
     };
-    controller.replay_next(&[DeletedTopic { topic, deleted_at: None, is_purging: false }.record()]);
+    controller.replay_next(&[DeletedTopic::new(topic, false).record()]);
 }
 
 /// What is left if these brokers have found nothing.

@@ -94,13 +94,25 @@ pub(crate) fn failure_record(failure: Option<String>) -> MetadataRecord {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeletedTopic {
     pub topic: SavedTopic,
-    /// When the active controller first saw the deletion.
+    /// When this cluster's active controller first saw the deletion. The grace period begins then.
     pub deleted_at: Option<Timestamp>,
+    /// The same in the cluster that deleted it, if this one was restored from its bucket.
+    pub inherited_deleted_at: Option<Timestamp>,
     /// Whether its objects are being deleted. It can be restored until then.
     pub is_purging: bool,
 }
 
 impl DeletedTopic {
+    /// One whose deletion has no time yet.
+    pub fn new(topic: SavedTopic, is_purging: bool) -> Self {
+        Self { topic, deleted_at: None, inherited_deleted_at: None, is_purging }
+    }
+
+    /// When it ceased to exist. Only the group offsets that were saved before that have it.
+    pub fn ended_at(&self) -> Option<Timestamp> {
+        self.inherited_deleted_at.or(self.deleted_at)
+    }
+
     /// All of them, in the order of their ids. Unreadable ones are neither purged nor restored.
     pub fn all(image: &MetadataImage) -> impl Iterator<Item = Self> {
         entries(image, DELETED).filter_map(|(_, value)| Self::parse(value))
@@ -116,6 +128,7 @@ impl DeletedTopic {
         Some(Self {
             topic: SavedTopic::from_json(&json)?,
             deleted_at: json["deleted_at"].as_i64().map(Timestamp),
+            inherited_deleted_at: json["inherited_deleted_at"].as_i64().map(Timestamp),
             is_purging: json["purging"].as_bool()?,
         })
     }
@@ -123,6 +136,9 @@ impl DeletedTopic {
     pub(crate) fn record(&self) -> MetadataRecord {
         topic_record(DELETED, &self.topic, |json| {
             json["deleted_at"] = json!(self.deleted_at.map(|at| at.0));
+            if let Some(at) = self.inherited_deleted_at {
+                json["inherited_deleted_at"] = json!(at.0);
+            }
             json["purging"] = json!(self.is_purging);
         })
     }

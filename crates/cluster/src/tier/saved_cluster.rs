@@ -137,7 +137,9 @@ impl SavedMetadata {
                 && let Some(deleted) = config.value.as_deref().and_then(DeletedTopic::parse)
                 && !deleted.is_purging
             {
-                *record = DeletedTopic { deleted_at: None, ..deleted }.record();
+                let inherited_deleted_at = deleted.ended_at();
+                *record =
+                    DeletedTopic { deleted_at: None, inherited_deleted_at, ..deleted }.record();
             }
         }
     }

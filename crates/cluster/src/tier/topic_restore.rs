@@ -58,9 +58,9 @@ impl RestoreRequest {
         let deleted = DeletedTopic::all(image).filter(|it| !it.is_purging && it.topic.name == name);
         let mut found: Vec<RestoreSource> = deleted
             .map(|it| RestoreSource {
+                deleted_at: it.ended_at(),
                 topic: it.topic,
                 is_deleted: true,
-                deleted_at: it.deleted_at,
             })
             .collect();
         found.sort_by_key(|it| it.deleted_at.map_or(i64::MAX, |at| at.0));
@@ -239,7 +239,7 @@ impl TopicRestore {
         assert!(self.is_pending, "the objects of an existing topic would be purged");
         // A purge of the source waits for the deleted topics of its name.
         let topic = SavedTopic { name: self.source_name.clone(), ..self.topic.clone() };
-        let deleted = DeletedTopic { topic, deleted_at: None, is_purging: true };
+        let deleted = DeletedTopic::new(topic, true);
         [self.removal(), deleted.record()]
     }
 }

@@ -39,6 +39,11 @@ impl Partition {
         Some(self.reader.offsets().log_end_offset)
     }
 
+    /// Whether [`Self::seal`] is in effect.
+    pub fn is_sealed(&self, now: Timestamp) -> bool {
+        self.tier.is_sealed(now)
+    }
+
     /// The end that the log had when this broker last began to lead.
     pub fn leadership_start(&self) -> Offset {
         self.leadership.epoch_start()
