@@ -15,6 +15,7 @@ use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 use crate::request_steps::transactions;
+use crate::services::backup::is_send_back_blocked;
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -32,6 +33,9 @@ pub async fn handle(
         let resource = AclResource::TransactionalId(&id);
         if !broker.allows(&context, AclOperation::Write, resource) {
             return fault(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+        }
+        if is_send_back_blocked(&broker.metadata.image(), &id) {
+            return fault(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
         }
         let operation = ProducerRequest::InitProducerId(request);
         return match transactions::call_coordinator(&broker, &id, &context, operation).await {

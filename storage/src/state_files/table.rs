@@ -105,9 +105,6 @@ declare! {
     RESTORE_NOTES = "restore-notes", DataDirectory, Unframed, PowerLoss,
         missing: "no marks of dead letters are left to restore",
         damaged: "the node does not start";
-    RESTORE_SEARCH = "restore-search", DataDirectory, Unframed, PowerLoss,
-        missing: "no resent dead letters are left to find",
-        damaged: "the node does not start";
 
     REACHED_OFFSET = "reached-offset", Log(Dropped), Trailer, ProcessCrash,
         missing: "no evidence",

@@ -93,7 +93,33 @@ fn a_restored_target_gets_no_record_again_or_early() {
     old.run("topic alter t --set milena.schedule.target=due");
     send(&old, "t --delay 12h", "scheduled");
     pass_through(&old, "t", "due", "one");
-    assert_eq!(pass_through(&restore(&site, old, "new"), "t", "due", "two"), "one,two,");
+    let new = restore(&site, old, "new");
+    assert_eq!(pass_through(&new, "t", "due", "two"), "one,two,");
+
+    new.run("topic delete t --yes");
+    new.run("topic restore t");
+    assert_eq!(pass_through(&new, "t", "due", "three"), "one,two,three,");
+
+    new.run("tier flush");
+    for command in
+        ["trim t --before 1 --yes", "restore t --as u", "delete t --yes", "restore u --as t"]
+    {
+        new.run(&format!("topic {command}"));
+    }
+    assert_eq!(pass_through(&new, "t", "due", "four"), "one,two,three,four,");
+    let start = &new.json("group describe __milena_schedule")["partitions"][0]["committed"];
+    assert_eq!(*start, 0, "the trimmed record waits again");
+
+    let id = new.json("topic describe t")[0]["id"].as_str().unwrap().to_owned();
+    // The newest versions of the offsets then lack the topic.
+    new.run("topic delete t --yes");
+    for offset in 0..4 {
+        new.run("tier flush");
+        new.run(&format!("group seek __milena_schedule --topic u --to {offset}"));
+    }
+    let third = restore(&site, new, "third");
+    third.run(&format!("topic restore t --id={id}"));
+    assert_eq!(pass_through(&third, "t", "due", "five"), "one,two,three,four,five,");
 }
 
 #[test]
@@ -173,12 +199,15 @@ fn a_restore_marks_exactly_the_letters_whose_jobs_are_in_the_bucket() {
 }
 
 #[test]
-fn the_search_for_resent_jobs_outlasts_unreadable_records_and_a_restart() {
+fn the_search_for_resent_jobs_blocks_send_backs_and_outlasts_a_restart() {
     let (site, old) = with_sent_letter();
+    old.run(&format!("topic create u --partitions 1 {TIERED}"));
+    send(&old, "u", "failed");
+    send(&old, "dlq -H __dlq.errors.topic=u", "other");
     old.run("topic alter dlq --set errors.deadletterqueue.group.enable=true");
     old.run("tier flush");
     let jobs =
-        format!("bucket/topics/{}/0", old.json("topic describe t")[0]["id"].as_str().unwrap());
+        format!("bucket/topics/{}/0", old.json("topic describe u")[0]["id"].as_str().unwrap());
     old.kill();
     for owner in files_ending(&site.path("bucket/cluster/shares"), "") {
         std::fs::remove_file(owner.join("-1")).unwrap();
@@ -189,6 +218,7 @@ fn the_search_for_resent_jobs_outlasts_unreadable_records_and_a_restart() {
     std::fs::create_dir(&manifest).unwrap();
     let new = site.start("new", &[SETTINGS[0], "request.timeout.ms=1000"]);
     until("the saved marks", || !site.path("new/restore-notes").exists());
+    new.assert_fails(&format!("{SEND_BACK} --search one --timeout 2"), &["COORDINATOR_LOAD"]);
     new.kill();
     std::fs::remove_dir(&manifest).unwrap();
     std::fs::rename(&aside, &manifest).unwrap();
@@ -280,6 +310,13 @@ fn a_deleted_topic_keeps_its_marks_in_two_restores_of_the_cluster() {
     let new = restore(&site, restore(&site, old, "second"), "third");
     new.run("topic restore dlq");
     assert_eq!(finish_letters(&new), "one,two,");
+}
+
+#[test]
+fn a_copy_has_the_marks_of_its_source() {
+    let (_site, node) = with_sent_letter();
+    node.run("topic restore dlq --as copy");
+    assert_eq!(node.run("topic dead-letters copy --send-back"), "1 record sent back\n");
 }
 
 #[test]

@@ -26,6 +26,6 @@ pub use flush::{flush_before_stopping, flush_everywhere, flush_report};
 pub use jobs::spawn_jobs;
 pub use offsets::save_own_offsets;
 pub use restore::finish_restore;
-pub use restore_notes::restore_letter_notes;
+pub use restore_notes::{is_send_back_blocked, restore_letter_notes};
 pub use undo_reports::{hide_in_preview, restore_preview, undo_report};
 pub use uploads::UploadStep;

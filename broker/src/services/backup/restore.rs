@@ -26,11 +26,13 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::LeaderEpoch;
 use milena_runtime::system::blocking_calls::check_may_block;
+use milena_runtime::system::private_file;
 use milena_tier::backup::{RestorePlan, delete_stale_offsets, load_cluster, save_offsets};
 use milena_tier::layout::{GroupKind, LETTER_NOTES};
 use tokio::time::{Instant, sleep};
 
 use super::offsets::save_restored;
+use super::restore_notes::begin_search;
 use super::zookeeper::restore_tree;
 use crate::broker::Broker;
 use crate::request_steps::groups;
@@ -60,6 +62,7 @@ pub async fn finish_restore(broker: &Broker) -> Result<bool, String> {
             .to_owned());
     }
     let (topics, level) = (saved.topics.len(), broker.metadata.image().milena_version());
+    let has_letter_notes = saved.has_letter_notes();
     for step in metadata_steps(saved, level) {
         apply(broker, owner, step).await?;
     }
@@ -91,9 +94,12 @@ pub async fn finish_restore(broker: &Broker) -> Result<bool, String> {
     let saving = save_offsets(&*store, owner, LETTER_NOTES, LeaderEpoch::NONE, &notes);
     saving.await.map_err(describe)?;
     delete_stale_offsets(&*store, owner).await.map_err(describe)?;
-    let rest = broker.config.metadata_log_dir.join(NOTES_FILE_NAME);
-    let renamed = std::fs::rename(&path, rest).and_then(|()| sync_directory(broker));
-    renamed.map_err(|error| about_file(&path, &error))?;
+    let advanced = if has_letter_notes && begin_search(broker, &notes, plan.noted_at).await? {
+        std::fs::rename(&path, broker.config.metadata_log_dir.join(NOTES_FILE_NAME))
+    } else {
+        private_file::remove(&path)
+    };
+    advanced.and_then(|()| sync_directory(broker)).map_err(|error| about_file(&path, &error))?;
     let group_offsets = plan.offsets.len();
     info!(topics, group_offsets, "restored the cluster from the bucket");
     Ok(true)
