@@ -14,6 +14,7 @@ mod outputs;
 pub mod removals;
 mod restore;
 mod restore_notes;
+mod restore_plan;
 pub mod restore_topic;
 mod switch_off;
 mod topic_copier;

@@ -3,8 +3,6 @@
 //!
 //! Every step can be repeated, and the plan is deleted last, so a crash only delays the restore.
 
-use std::io::ErrorKind;
-use std::path::Path;
 use std::time::Duration;
 
 use milena_cluster::backup::{
@@ -25,7 +23,6 @@ use milena_protocol::api::offset_commit::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::LeaderEpoch;
-use milena_runtime::system::blocking_calls::check_may_block;
 use milena_runtime::system::private_file;
 use milena_tier::backup::{RestorePlan, delete_stale_offsets, load_cluster, save_offsets};
 use milena_tier::layout::{GroupKind, LETTER_NOTES};
@@ -33,12 +30,13 @@ use tokio::time::{Instant, sleep};
 
 use super::offsets::save_restored;
 use super::restore_notes::begin_search;
+use super::restore_plan::{
+    NOTES_FILE_NAME, about_file, read_plan, sync_directory, sync_partitions,
+};
 use super::zookeeper::restore_tree;
 use crate::broker::Broker;
 use crate::request_steps::groups;
 
-/// The name of the plan once only the notes of dead letters are left to restore.
-pub(super) const NOTES_FILE_NAME: &str = "restore-notes";
 /// The number of offsets in one batch.
 const BATCH_SIZE: usize = 200;
 /// How long a coordinator may take to become available.
@@ -103,32 +101,6 @@ pub async fn finish_restore(broker: &Broker) -> Result<bool, String> {
     let group_offsets = plan.offsets.len();
     info!(topics, group_offsets, "restored the cluster from the bucket");
     Ok(true)
-}
-
-pub(super) fn read_plan(path: &Path) -> Result<Option<RestorePlan>, String> {
-    check_may_block("read a state file");
-    match std::fs::read(path) {
-        Ok(bytes) => RestorePlan::decode(&bytes.into()).map(Some).map_err(describe),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(about_file(path, &error)),
-    }
-}
-
-pub(super) fn about_file(path: &Path, error: &std::io::Error) -> String {
-    format!("{}: {error}", path.display())
-}
-
-/// A plan that returned after a power failure would reset what has changed since.
-pub(super) fn sync_directory(broker: &Broker) -> std::io::Result<()> {
-    std::fs::File::open(&broker.config.metadata_log_dir)?.sync_all()
-}
-
-pub(super) async fn sync_partitions(broker: &Broker) -> Result<(), String> {
-    for partition in broker.replicas.all() {
-        let synced = partition.sync_below(partition.reader().offsets().log_end_offset).await;
-        synced.map_err(|code| format!("cannot sync {partition}: {code}"))?;
-    }
-    Ok(())
 }
 
 async fn apply(broker: &Broker, owner: BucketOwner, step: RestoreStep) -> Result<(), String> {

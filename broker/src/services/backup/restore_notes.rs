@@ -32,7 +32,9 @@ use milena_runtime::system::{blocking, private_file, tasks};
 use tokio::time::timeout;
 
 use super::letter_notes::{connect, has_notes};
-use super::restore::{NOTES_FILE_NAME, about_file, read_plan, sync_directory, sync_partitions};
+use super::restore_plan::{
+    NOTES_FILE_NAME, about_file, read_plan, sync_directory, sync_partitions,
+};
 use crate::broker::Broker;
 
 const SEARCH_KEY: &str = "letter-search";
