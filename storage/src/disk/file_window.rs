@@ -90,7 +90,7 @@ impl FileWindow {
         let from = self.skew + self.len - kept;
         if self.buffer.len() < len + BLOCK_BYTES {
             let old = std::mem::replace(&mut self.buffer, vec![0; len + BLOCK_BYTES]);
-            self.buffer[..old.len()].copy_from_slice(&old);
+            self.buffer.split_at_mut(old.len()).0.copy_from_slice(&old);
         }
         self.skew = self.buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
         self.buffer.copy_within(from..from + kept, self.skew);

@@ -1,4 +1,4 @@
-//! Checks reads of a partition, and of its restored copies, against writes that were sent only once.
+//! Checks reads of a partition, and of its restored copies, against writes that were sent once.
 
 use std::collections::{BTreeMap, BTreeSet};
 

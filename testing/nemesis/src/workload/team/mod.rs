@@ -1,4 +1,4 @@
-//! The workloads of a team, whose user owns a namespace through a group and has no other permission.
+//! The workloads of a team, whose user has no permission but to own a namespace through a group.
 //!
 //! Each repeats a cycle of steps on new topics. A request whose outcome is unknown may take effect
 //! much later, so no name is used twice, and a trim names its offset.
