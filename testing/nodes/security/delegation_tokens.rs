@@ -3,11 +3,11 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use milena_harness::process::Process;
-use milena_harness::process::broker::{in_parallel, until};
+use milena_harness::process::broker::until;
+use milena_harness::settings::{ANONYMOUS_ADMIN, AUTHORIZER, SASL_LISTENERS};
 use milena_protocol::api::create_delegation_token::CreateDelegationTokenRequest;
 use milena_protocol::api::expire_delegation_token::ExpireDelegationTokenRequest;
 use milena_protocol::error_code::ErrorCode;
-use parking_lot::Mutex;
 
 use crate::security::revocation::cluster::{TestCluster, password_in};
 use crate::security::revocation::wire::{Kafka, Login};
@@ -37,35 +37,30 @@ fn only_a_user_that_may_alter_the_cluster_expires_the_tokens_of_others() {
     assert_eq!(expire(), ErrorCode::NONE);
 }
 
+/// Only brokers notice that the permission behind a token is gone, and this one has no controller.
 #[test]
-fn many_tokens_end_with_their_user_under_a_dedicated_controller() {
-    const TOKEN_COUNT: usize = 1_001;
-    const CONNECTIONS: usize = 8;
+fn a_broker_expires_an_orphaned_token_through_a_dedicated_controller() {
     const KEY: &str = "delegation.token.secret.key=Xq3vT8nLw1ZbK6dYp0RsJ4mHc9GfE2uA7oNi5BtV";
     let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let settings = ["process.roles=controller", "node.id=1", KEY];
+    let settings = ["process.roles=controller", "node.id=1", KEY, AUTHORIZER, ANONYMOUS_ADMIN];
     let controller = Process::start(directories[0].path(), &settings);
-    let listeners = "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0";
+    let scram = "sasl.enabled.mechanisms=SCRAM-SHA-256";
     let settings =
-        ["process.roles=broker", listeners, "sasl.enabled.mechanisms=SCRAM-SHA-256", KEY];
+        ["process.roles=broker", SASL_LISTENERS, scram, KEY, AUTHORIZER, ANONYMOUS_ADMIN];
     let broker = Process::join(&controller.address, directories[1].path(), &settings);
     let alice = password_in("alice", &broker.run("user add alice --generate --json"));
-    until("the broker knows alice", || Kafka::open(&broker, &alice).is_some());
-    let tokens = Mutex::new(Vec::new());
-    // Concurrent requests share their commits.
-    in_parallel(0..CONNECTIONS, |first| {
-        let mut connection = Kafka::open(&broker, &alice).unwrap();
-        for _ in (first..TOKEN_COUNT).step_by(CONNECTIONS) {
-            let token = connection.call(&CreateDelegationTokenRequest::default(), 3).unwrap();
-            assert_eq!(token.error_code, ErrorCode::NONE);
-            tokens.lock().push(token);
-        }
-    });
-    let tokens = tokens.into_inner();
-    let last = tokens.iter().max_by_key(|token| token.token_id.to_string()).unwrap();
-    let (id, secret) = (last.token_id.to_string(), BASE64.encode(&*last.hmac));
+    broker.run("acl add alice all --user *");
+    until("the broker knows the ACL", || broker.run("acl list").contains("alice"));
+    let request = CreateDelegationTokenRequest {
+        owner_principal_type: Some("User".into()),
+        owner_principal_name: Some("bob".into()),
+        ..Default::default()
+    };
+    let token = Kafka::open(&broker, &alice).unwrap().call(&request, 3).unwrap();
+    assert_eq!(token.error_code, ErrorCode::NONE);
+    let (id, secret) = (token.token_id.to_string(), BASE64.encode(&*token.hmac));
     let token = Login::DelegationToken { id, secret };
     until("the broker knows the token", || Kafka::open(&broker, &token).is_some());
-    broker.run("user remove alice");
-    until("the last token is expired", || Kafka::open(&broker, &token).is_none());
+    broker.run("acl add alice all --deny --user *");
+    until("the token is expired", || Kafka::open(&broker, &token).is_none());
 }
