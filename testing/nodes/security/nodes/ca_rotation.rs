@@ -19,33 +19,26 @@ fn three_voters_with(settings: &[&str]) -> [SecureNode; 3] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_record_fails_during_a_rotation_and_old_certificates_end() {
-    let [first, second, _third] = three_voters_with(&NO_FAILOVER);
+    let nodes = three_voters_with(&NO_FAILOVER);
+    let [first, second, _] = &nodes;
     std::fs::copy(first.file("admin.properties"), first.file("old-ca.properties")).unwrap();
     let (old_ca, old_keystore) = (first.read("authority.pem"), second.read("node.pem"));
     let open = first.connect_with(&old_keystore).await.unwrap();
-    let remote = SteadyProducer::start(&first, "old-ca.properties", "remote", 3);
-    let local = SteadyProducer::start(&second, "local.properties", "local", 3);
+    let remote = SteadyProducer::start(first, "old-ca.properties", "remote", 3);
+    let local = SteadyProducer::start(second, "local.properties", "local", 3);
+    let failures = || nodes.each_ref().map(|it| it.log().matches("cannot fetch from").count());
+    let before = failures();
     second.run("cluster ca rotate");
     first.await_ca(2);
-    remote.finish(&first, "remote");
-    local.finish(&first, "local");
+    remote.finish(first, "remote");
+    local.finish(first, "local");
+    assert_eq!(failures(), before, "followers reconnect before their old key ends");
 
     assert!(first.succeeds_as("old-ca.properties", "topic list"), "the old CA vouches for the new");
     assert!(!first.read("authority.pem").contains(&old_ca));
     assert_eq!(second.run("cluster ca certificate"), first.read("authority.pem"));
     until("the end of the old key's connection", || open.is_lost());
     assert!(first.connect_with(&old_keystore).await.is_none());
-}
-
-#[test]
-fn followers_reconnect_before_their_old_key_ends() {
-    let nodes = three_voters_with(&NO_FAILOVER);
-    let producer = SteadyProducer::start(&nodes[0], "admin.properties", "orders", 3);
-    let failures = || nodes.each_ref().map(|it| it.log().matches("cannot fetch from").count());
-    let before = failures();
-    nodes[1].run("cluster ca rotate");
-    producer.finish(&nodes[0], "orders");
-    assert_eq!(failures(), before);
 }
 
 #[test]
