@@ -19,14 +19,27 @@ fn three_nodes() -> Cluster {
     cluster
 }
 
+fn one_node() -> Cluster {
+    let single = Cluster::alone(&[]);
+    single.run("topic create t");
+    single
+}
+
 /// Runs a test with the empty topic `t`. The quick tests leave out the single node.
 fn on_one_and_three_nodes(test: impl Fn(&Cluster)) {
     if is_long_run() {
-        let single = Cluster::alone(&[]);
-        single.run("topic create t");
-        test(&single);
+        test(&one_node());
     }
     test(&three_nodes());
+}
+
+/// As [`on_one_and_three_nodes`], for what the command decides by itself. The quick tests leave out
+/// the three nodes.
+fn on_any_cluster(test: impl Fn(&Cluster)) {
+    test(&one_node());
+    if is_long_run() {
+        test(&three_nodes());
+    }
 }
 
 #[test]
@@ -95,7 +108,7 @@ fn records_go_in_and_come_out() {
 
 #[test]
 fn consume_filters_by_key_and_header() {
-    on_one_and_three_nodes(|shell| {
+    on_any_cluster(|shell| {
         write_three_records(shell);
         for (filter, expected) in [
             ("-k ann", "ac"),
@@ -118,7 +131,7 @@ fn consume_filters_by_key_and_header() {
 
 #[test]
 fn consume_filters_by_json_fields() {
-    on_one_and_three_nodes(|shell| {
+    on_any_cluster(|shell| {
         let lines = "{\"total\":300,\"items\":[{\"sku\":\"A7\"}]}\ntext\n{\"total\":5}\n";
         shell.run_with_input("topic produce t -p 0", lines);
         let offsets =
@@ -131,7 +144,7 @@ fn consume_filters_by_json_fields() {
 
 #[test]
 fn commands_take_iso_times_and_durations() {
-    on_one_and_three_nodes(|shell| {
+    on_any_cluster(|shell| {
         write_three_records(shell);
         let between = "-o s@2100-01-02 -o e@2100-01-03T01:00:00+01:00";
         assert_eq!(shell.run(&format!("topic consume t -f %s {between}")), "b");
@@ -167,7 +180,7 @@ fn a_group_goes_on_where_it_stands() {
 /// for the stopped one's session to expire.
 #[test]
 fn a_group_is_left_at_each_signal_to_stop() {
-    on_one_and_three_nodes(|shell| {
+    on_any_cluster(|shell| {
         shell.run_with_input("topic produce t -p 0", "1\n");
         for signal in ["INT", "TERM"] {
             let group = format!("g{signal}");

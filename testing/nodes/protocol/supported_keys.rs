@@ -71,9 +71,15 @@ fn assert_loaded(cases: &[(&str, &Vec<String>)], load: &dyn Fn(&str) -> Result<(
         return assert_accepts_any(key, values, |value| load(&format!("{key}={value}")));
     }
     let lines = cases.iter().map(|(key, values)| format!("{key}={}\n", values[0]));
-    if load(&String::from_iter(lines)).is_err() {
-        cases.chunks(cases.len().div_ceil(2)).for_each(|half| assert_loaded(half, load));
-    }
+    let Err(error) = load(&String::from_iter(lines)) else { return };
+    // Setting aside a key that the error names takes fewer loads than a bisection.
+    let mut cases = cases.to_vec();
+    let named = cases.iter().position(|(key, _)| error.contains(key));
+    let middle = named.map_or(cases.len() / 2, |_| 1);
+    cases.swap(0, named.unwrap_or(0));
+    let (first, others) = cases.split_at(middle);
+    assert_loaded(first, load);
+    assert_loaded(others, load);
 }
 
 /// Writes the files that the settings of the node name, and returns those settings.

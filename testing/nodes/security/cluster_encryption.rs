@@ -16,6 +16,7 @@ use milena_harness::command::{milena_at, stdout_of};
 use milena_harness::process::Process;
 use milena_harness::process::broker::{in_parallel, until};
 use milena_harness::process::cluster::{free_ports, voters_setting};
+use milena_seeds::{is_long_run, quick_or_long};
 
 const NODES: usize = 3;
 const USERS: &str = "listener.name.sasl_ssl.plain.sasl.jaas.config=\
@@ -43,7 +44,8 @@ struct ChangingCluster {
 }
 
 impl ChangingCluster {
-    fn start(authority: &Authority, stage: Stage) -> Self {
+    /// The first of the trusted authorities certifies the nodes.
+    fn start(authorities: &[&Authority], stage: Stage) -> Self {
         let files = tempfile::tempdir().unwrap();
         let trusted = files.path().join("trusted.pem");
         fs::write(files.path().join("plain"), "security.protocol=PLAINTEXT\n").unwrap();
@@ -58,8 +60,8 @@ impl ChangingCluster {
         let (quorum, encrypted) = (ports.split_off(2 * NODES), ports.split_off(NODES));
         let nodes = (0..NODES).map(|_| (tempfile::tempdir().unwrap(), None)).collect();
         let mut cluster = Self { files, plain: ports, encrypted, quorum, nodes };
-        cluster.certify(authority);
-        cluster.trust(&[authority]);
+        cluster.certify(authorities[0]);
+        cluster.trust(authorities);
         let settings: Vec<_> = (0..NODES).map(|at| cluster.settings(at, stage)).collect();
         in_parallel(cluster.nodes.iter_mut().zip(settings), |((directory, process), settings)| {
             *process = Some(launch(directory.path(), &settings));
@@ -203,7 +205,7 @@ impl Traffic {
 #[test]
 fn a_cluster_is_encrypted_node_by_node() {
     let authority = Authority::create(SystemTime::now()).unwrap();
-    let mut cluster = ChangingCluster::start(&authority, Stage::Plain);
+    let mut cluster = ChangingCluster::start(&[&authority], Stage::Plain);
     let plain = Traffic::start(&cluster, "plain");
     cluster.advance(Stage::BothListeners, "plain");
     let encrypted = Traffic::start(&cluster, "encrypted");
@@ -217,10 +219,14 @@ fn a_cluster_is_encrypted_node_by_node() {
 #[test]
 fn the_authority_changes_node_by_node() {
     let [old, new] = [(); 2].map(|()| Authority::create(SystemTime::now()).unwrap());
-    let mut cluster = ChangingCluster::start(&old, Stage::Encrypted);
-    cluster.trust(&[&old, &new]);
+    let both = [&old, &new];
+    // The quick tests skip the first round: the last one also mixes nodes that trust one CA or two.
+    let mut cluster = ChangingCluster::start(&both[..quick_or_long(2, 1)], Stage::Encrypted);
+    cluster.trust(&both);
     let traffic = Traffic::start(&cluster, "encrypted");
-    cluster.advance(Stage::Encrypted, "encrypted");
+    if is_long_run() {
+        cluster.advance(Stage::Encrypted, "encrypted");
+    }
     cluster.certify(&new);
     cluster.advance(Stage::Encrypted, "encrypted");
     cluster.trust(&[&new]);
