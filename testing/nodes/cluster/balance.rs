@@ -10,12 +10,14 @@ use std::time::{Duration, Instant};
 
 use milena_client::consumer::{Consumer, ConsumerOptions, Start};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+use milena_harness::background::Background;
 use milena_harness::client::{block_on, connect, write_each};
 use milena_harness::command::{CommandLine, assert_contains, assert_exit, milena_at, outcome};
 use milena_harness::process::broker::{until, until_ok};
 use milena_harness::process::cluster::Cluster;
 use milena_harness::{LOAD_PAUSE, TIMEOUT};
 use milena_protocol::ids::PartitionIndex;
+use milena_seeds::quick_or_long;
 use serde_json::Value;
 
 const TOPIC: &str = "orders";
@@ -40,15 +42,15 @@ impl CommandLine for Nodes {
 }
 
 impl Nodes {
-    fn start(factor: i16) -> Self {
+    fn start(partitions: i32, factor: i16) -> Self {
         let cluster = Cluster::grown(3, &SETTINGS);
-        cluster.create(TOPIC, PARTITIONS, factor, &[]);
+        cluster.create(TOPIC, partitions, factor, &[]);
         Self { cluster }
     }
 
     /// Starts at the feature level of the balancer.
-    fn upgraded(factor: i16) -> Self {
-        let nodes = Self::start(factor);
+    fn upgraded(partitions: i32, factor: i16) -> Self {
+        let nodes = Self::start(partitions, factor);
         nodes.run("cluster features upgrade milena.version=6");
         nodes
     }
@@ -125,7 +127,7 @@ fn assert_all_present(nodes: &Nodes, count: u64) {
 
 #[test]
 fn a_cluster_grows_to_five_loses_one_and_shrinks_to_three_under_load() {
-    let mut nodes = Nodes::upgraded(3);
+    let mut nodes = Nodes::upgraded(PARTITIONS, 3);
     nodes.run("cluster config set milena.balance.mode=on milena.balance.dead.broker.ms=3000");
     let is_stopped = Arc::new(AtomicBool::new(false));
     let producer = produce(nodes.addresses(), Arc::clone(&is_stopped));
@@ -165,8 +167,9 @@ fn a_cluster_grows_to_five_loses_one_and_shrinks_to_three_under_load() {
 
 #[test]
 fn a_drain_outlives_its_command_and_its_controller_and_leaves_no_throttle() {
-    let mut nodes = Nodes::upgraded(2);
-    nodes.write_large(TOPIC, (0..PARTITIONS).flat_map(|index| [index; 5]));
+    let partitions = quick_or_long(6, PARTITIONS);
+    let mut nodes = Nodes::upgraded(partitions, 2);
+    nodes.write_large(TOPIC, (0..partitions).flat_map(|index| [index; 5]));
     let controller = nodes.cluster.controller();
     let drained = controller % 3 + 1;
     let draining = nodes.spawn(&format!("cluster drain {drained} --throttle 1"));
@@ -192,7 +195,7 @@ fn a_drain_outlives_its_command_and_its_controller_and_leaves_no_throttle() {
 
 #[test]
 fn by_default_the_balancer_only_advises_and_it_respects_assignments() {
-    let mut nodes = Nodes::start(1);
+    let mut nodes = Nodes::start(PARTITIONS, 1);
     nodes.cluster.grow(1, &SETTINGS);
     nodes.assert_prints("cluster balance --dry-run", &["0 → 5", "replica count"]);
     nodes.assert_fails("cluster balance", &["features upgrade milena.version=6"]);
@@ -213,7 +216,7 @@ fn by_default_the_balancer_only_advises_and_it_respects_assignments() {
 
 #[test]
 fn a_failed_removal_does_not_happen_when_the_node_returns() {
-    let mut nodes = Nodes::upgraded(1);
+    let mut nodes = Nodes::upgraded(PARTITIONS, 1);
     nodes.cluster.node(3).kill();
     nodes.until_report("the fencing", |it| it["brokers"][2]["state"] == "down");
     nodes.assert_prints("cluster balance --dry-run", &["offline, and cannot be moved"]);
@@ -224,8 +227,8 @@ fn a_failed_removal_does_not_happen_when_the_node_returns() {
 }
 
 #[test]
-fn a_higher_replication_factor_does_not_fill_a_drained_broker() {
-    let nodes = Nodes::upgraded(1);
+fn a_change_of_the_replication_factor_avoids_a_drained_broker_or_reports_its_replicas() {
+    let nodes = Nodes::upgraded(PARTITIONS, 1);
     nodes.run("cluster drain 3");
     nodes.run("topic alter orders --replicas 2");
     let report = nodes
@@ -233,16 +236,20 @@ fn a_higher_replication_factor_does_not_fill_a_drained_broker() {
     assert_eq!(counts(&report, "replicas"), [20, 20, 0]);
     nodes.assert_fails("topic alter orders --replicas 3", &["Drained brokers"]);
     assert_exit(&nodes.output("cluster leaders move orders --to 1"), 0, &["orders is pinned"]);
+
+    // The same assignment results from a drain that ends while the change is being planned.
+    nodes.run("topic move orders --partition 0 --to 1,3");
+    nodes.assert_prints("topic alter orders --replicas 2", &["run `milena cluster drain 3` again"]);
+    nodes.run("cluster drain 3");
+    nodes.until_report("an empty broker", |it| counts(it, "replicas")[2] == 0);
 }
 
 #[test]
 fn a_cluster_matches_its_export_during_a_drain() {
-    let nodes = Nodes::upgraded(1);
-    nodes.run("topic delete orders");
-    nodes.run("topic create single -p 1 -r 1");
-    nodes.write_large("single", [0; 8]);
+    let nodes = Nodes::upgraded(1, 1);
+    nodes.write_large(TOPIC, [0; 8]);
     let exported = nodes.run("export --only topics");
-    let replicas = || nodes.cluster.partition("single").replica_nodes;
+    let replicas = || nodes.cluster.partition(TOPIC).replica_nodes;
     let drain = nodes.spawn(&format!("cluster drain {} --throttle 1", replicas()[0]));
     nodes.until_report("the move", |it| it["moves_in_progress"] == 1 && replicas().len() == 2);
     drop(drain);
@@ -256,57 +263,38 @@ fn a_cluster_matches_its_export_during_a_drain() {
     assert_eq!(replicas().len(), 2, "the move has lasted");
 }
 
-#[test]
-fn a_change_of_the_replication_factor_reports_replicas_on_a_drained_broker() {
-    let nodes = Nodes::upgraded(1);
-    nodes.run("cluster drain 3");
-    // The same assignment results from a drain that ends while the change is being planned.
-    nodes.run("topic move orders --partition 0 --to 3");
-    nodes.assert_prints("topic alter orders --replicas 1", &["run `milena cluster drain 3` again"]);
-    nodes.run("cluster drain 3");
-    nodes.until_report("an empty broker", |it| counts(it, "replicas")[2] == 0);
-}
-
-#[test]
-fn a_slow_move_reports_its_partitions_and_bytes() {
-    let nodes = Nodes::start(1);
+/// Starts moving the only partition from node 1 to node 3 too slowly to finish.
+fn with_a_slow_move() -> (Nodes, Background) {
+    let nodes = Nodes::upgraded(1, 1);
+    nodes.run("topic move orders --to 1");
     nodes.write_large(TOPIC, [0; 8]);
-    let other = nodes.cluster.partition(TOPIC).replica_nodes[0].0 % 3 + 1;
-    let line = format!("topic move {TOPIC} --partition 0 --to {other} --throttle 1");
-    let moving = nodes.spawn(&line);
-    until("the remaining bytes", || moving.stdout().contains("MiB to copy"));
-    assert_contains(&moving.stdout(), &["1 partition to move, "]);
-}
-
-/// Starts moving partition 0 from node 1 to node 3 too slowly to finish, and kills the command.
-fn with_an_interrupted_move() -> Nodes {
-    let nodes = Nodes::upgraded(1);
-    nodes.run("topic delete orders");
-    nodes.run("topic create single -p 1 -r 1");
-    nodes.run("topic move single --to 1");
-    nodes.write_large("single", [0; 8]);
-    let _moving = nodes.spawn("topic move single --to 3 --throttle 1");
+    let moving = nodes.spawn("topic move orders --to 3 --throttle 1");
     nodes.until_report("the move", |it| it["moves_in_progress"] == 1);
-    nodes
+    (nodes, moving)
 }
 
 #[test]
 fn a_removal_names_the_reassignment_that_waits_for_the_dead_node() {
-    let mut nodes = with_an_interrupted_move();
+    let (mut nodes, moving) = with_a_slow_move();
+    drop(moving);
     nodes.cluster.node(3).kill();
     nodes.until_report("the fencing", |it| it["brokers"][2]["state"] == "down");
-    nodes.assert_fails("cluster remove 3", &["single-0 is being reassigned to it"]);
-    nodes.run("topic move single --to 1");
+    nodes.assert_fails("cluster remove 3", &["orders-0 is being reassigned to it"]);
+    nodes.run("topic move orders --to 1");
     nodes.assert_prints("cluster remove 3", &["node 3 is removed"]);
 }
 
 #[test]
-fn a_second_run_removes_the_throttle_of_an_interrupted_move() {
-    let nodes = with_an_interrupted_move();
-    let line = "topic move single --to 3 --throttle 100000000";
+fn a_slow_move_reports_its_progress_and_a_second_run_removes_its_throttle() {
+    let (nodes, moving) = with_a_slow_move();
+    until("the remaining bytes", || moving.stdout().contains("MiB to copy"));
+    assert_contains(&moving.stdout(), &["1 partition to move, "]);
+    drop(moving);
+
+    let line = "topic move orders --to 3 --throttle 100000000";
     nodes.assert_prints(line, &["removed the throttle of an earlier run"]);
     until("no throttle", || {
-        let lines = ["topic describe single", "cluster config list --broker 1"];
+        let lines = ["topic describe orders", "cluster config list --broker 1"];
         lines.iter().all(|line| !nodes.run(line).contains("throttled"))
     });
 }

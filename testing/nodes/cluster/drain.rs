@@ -299,7 +299,7 @@ fn leaders_are_moved_and_given_back() {
 /// Commands must not wait a minute and then report that no broker is reachable although one
 /// responds.
 #[test]
-fn without_a_majority_each_command_says_so_within_seconds() {
+fn without_a_majority_each_command_says_so_within_seconds_also_after_a_restart() {
     const NO_CONTROLLER: &str = "no controller is active";
     let mut cluster = filled();
     cluster.output("group seek readers --topic two --to beginning");
@@ -353,13 +353,12 @@ fn without_a_majority_each_command_says_so_within_seconds() {
     assert!(took < Duration::from_secs(29), "a question is held back for 30 s: {took:?}");
     // Run this separately, because the reader above needs the records.
     cluster.assert_fails("topic trim two --all", &[NO_CONTROLLER]);
+    check_restart_without_a_majority(cluster);
 }
 
 /// After a power cut, commands must not wait half a minute and then report only that a node does
 /// not respond.
-#[test]
-fn a_node_that_restarts_without_a_majority_says_so_within_seconds() {
-    let mut cluster = filled();
+fn check_restart_without_a_majority(mut cluster: Cluster) {
     let address = cluster.address().to_owned();
     cluster.kill_all();
     let _node = cluster.node(1).spawn();

@@ -114,16 +114,18 @@ fn a_deleted_group_does_not_return_when_its_tombstone_is_compacted() {
 #[test]
 fn a_cluster_that_48073fed_took_over_gets_back_what_it_missed() {
     let mut cluster = Fixture::cluster("cluster-132bc03-then-48073fed");
-    for _ in 0..2 {
-        assert_groups_have_their_offsets(&cluster);
+    let check = |cluster: &Fixture| {
+        assert_groups_have_their_offsets(cluster);
         assert_eq!(cluster.committed("billing"), 1000, "commits in the new partition win");
         assert_eq!(cluster.committed("my-group"), -1, "48073fed deleted the group");
         assert_eq!(cluster.committed("orders"), 2, "its transaction committed after the upgrade");
         let read = || cluster.run("topic consume abandoned -e --committed");
         until("the transactions that lost their coordinator are aborted", || read() == "behind\n");
         until("the old partition is cleaned up", || cluster.is_stored("billing", 39) != Some(true));
-        cluster.restart();
-    }
+    };
+    check(&cluster);
+    cluster.restart();
+    check(&cluster);
 }
 
 #[test]

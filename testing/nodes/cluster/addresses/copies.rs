@@ -48,16 +48,11 @@ fn copies_never_connect_to_the_addresses_that_were_replaced() {
 }
 
 /// As on a cloned machine, whose settings have the original's host name.
-#[test]
-fn a_copy_that_advertises_the_address_of_its_running_original_exits() {
-    let (mut originals, mut copies) = originals_and_copies();
-    let words = listed(&originals);
-    start_all(&mut originals, &words);
-    let (broker, controller) = (originals[2].address(), originals[2].second_address());
-    let mut settings = words(3, &copies[2]);
-    settings.push(format!("advertised.listeners=PLAINTEXT://{broker},CONTROLLER://{controller}"));
-    copies[2].launch(&settings);
-    assert_contains(&copies[2].until_refused(), &["is a copy", &broker]);
+fn check_copy_that_advertises_its_original(original: &Node, copy: &mut Node, own: Vec<String>) {
+    let (broker, controller) = (original.address(), original.second_address());
+    let advertised = format!("advertised.listeners=PLAINTEXT://{broker},CONTROLLER://{controller}");
+    copy.launch(&[own, vec![advertised]].concat());
+    assert_contains(&copy.until_refused(), &["is a copy", &broker]);
 }
 
 #[test]
@@ -65,6 +60,8 @@ fn copies_stay_out_of_a_running_cluster_and_can_be_forked() {
     let (mut originals, mut copies) = originals_and_copies();
     let words = listed(&originals);
     start_all(&mut originals, &words);
+    let settings = words(2, &copies[1]);
+    check_copy_that_advertises_its_original(&originals[1], &mut copies[1], settings);
     // Other names for the originals are no new addresses.
     for host in ["127.0.0.1", "localhost"] {
         let mut settings = words(3, &copies[2]);
