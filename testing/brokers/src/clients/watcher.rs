@@ -1,9 +1,10 @@
 //! Creates the topics and watches the health of the cluster.
 
-use milena_client::admin::{Admin, NewTopic};
+use milena_client::admin::{Admin, LevelChange, NewTopic};
 use milena_client::connection::Connection;
 use milena_client::error::ClientError;
 use milena_client::metadata::Partition;
+use milena_cluster::metadata::image::{MILENA_VERSION, NEWEST_LEVEL};
 use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::api::update_features::{UpdateFeaturesRequest, UpdateFeaturesUpdate};
 use tokio::time::sleep;
@@ -103,8 +104,8 @@ pub async fn monitor_isr(seed: u64, node: usize, progress: RunProgress) -> turmo
     Ok(())
 }
 
-/// Enables tracking of eligible leader replicas, on which the power-loss guarantee depends, and
-/// fast writes.
+/// Raises the levels to those of a new cluster. The power-loss guarantee depends on the tracking of
+/// eligible leader replicas.
 pub(crate) async fn set_features(
     admin: &Admin,
     bug: Option<PlantedBug>,
@@ -119,6 +120,8 @@ pub(crate) async fn set_features(
     let request =
         UpdateFeaturesRequest { feature_updates: vec![update], ..UpdateFeaturesRequest::default() };
     admin.client().ask_controller(&request).await?;
+    let newest = (MILENA_VERSION.to_owned(), NEWEST_LEVEL);
+    admin.update_features(&[newest], LevelChange::Upgrade, false).await?;
     allow_fast_writes(admin).await
 }
 

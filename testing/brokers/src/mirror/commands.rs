@@ -3,9 +3,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use milena_client::admin::{Admin, LevelChange, NewTopic};
+use milena_client::admin::{Admin, NewTopic};
 use milena_client::error::ClientError;
-use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL};
 use milena_cluster::mirror::commands::{MirrorCommand, StoppedPartition};
 use milena_cluster::mirror::ledger::{FenceMethod, ReadOnlyFence};
 use milena_cluster::mirror::progress::StopReason;
@@ -19,7 +18,6 @@ use tokio::time::sleep;
 use super::observer::{CLUSTER_NAMES, EVENTS};
 use super::offsets::GROUPS;
 use super::site::{LOCAL, Site, now};
-use crate::clients::set_features;
 use crate::host::CLUSTER_IDS;
 use crate::layout::{COPIES, PARTITIONS, TOPIC};
 use crate::progress::REST;
@@ -38,13 +36,6 @@ fn foreign_fence() -> ReadOnlyFence {
 
 pub(super) fn link(cluster: usize) -> String {
     LINKS[cluster].to_owned()
-}
-
-/// Raises the feature levels that links need.
-pub(super) async fn allow_mirroring(admin: &Admin) -> Result<(), ClientError> {
-    set_features(admin, None).await?;
-    let level = (MILENA_VERSION.to_owned(), OWN_FORMATS_LEVEL);
-    admin.update_features(&[level], LevelChange::Upgrade, false).await
 }
 
 pub(super) struct Commands {

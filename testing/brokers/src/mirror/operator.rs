@@ -12,12 +12,13 @@ use tokio::task::spawn_local;
 use tokio::time::sleep;
 
 use super::applications::{Applications, WRITERS};
-use super::commands::{Commands, allow_mirroring, link};
+use super::commands::{Commands, link};
 use super::mishaps::Mishaps;
 use super::observer::EVENTS;
 use super::plan::Action;
 use super::site::{LOCAL, Site, now};
 use super::{ending, offsets};
+use crate::clients::set_features;
 use crate::layout::{COPIES, PARTITIONS, TOPIC};
 use crate::plan::Fault;
 use crate::progress::REST;
@@ -210,7 +211,7 @@ impl Operator {
 }
 
 async fn prepare(admin: &Admin, topics: &[&str]) -> Result<(), ClientError> {
-    allow_mirroring(admin).await?;
+    set_features(admin, None).await?;
     let partitions = |name: &str| if name == LOCAL { 1 } else { PARTITIONS };
     let topics: Vec<_> =
         topics.iter().map(|it| NewTopic::new(*it).partitions(partitions(it))).collect();

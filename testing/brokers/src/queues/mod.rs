@@ -13,5 +13,5 @@ mod run;
 mod wakeups;
 mod workload;
 
-pub(crate) use queue::{Queue, allow_queues, broker_settings, check_not_early, wall_ms};
+pub(crate) use queue::{Queue, broker_settings, check_not_early, wall_ms};
 pub use run::{BUGS, PlantedQueueBug, simulate};

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use milena_client::admin::{Admin, ConfigChange, LevelChange, NewTopic};
+use milena_client::admin::{Admin, ConfigChange, NewTopic};
 use milena_client::client::Client;
 use milena_client::consumer::{ConsumedRecord, Consumer, ConsumerOptions, Isolation, Start};
 use milena_client::error::ClientError;
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_client::share::{ShareConsumer, ShareOptions};
-use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL};
 use milena_protocol::ids::{Offset, PartitionIndex};
 use tokio::time::sleep;
 
@@ -110,12 +109,6 @@ pub(crate) fn check_not_early(record: &ConsumedRecord) -> Result<(), String> {
 /// The simulated time in milliseconds since the Unix epoch.
 pub(crate) fn wall_ms() -> u64 {
     turmoil::since_epoch().unwrap_or_default().as_millis() as u64
-}
-
-/// Raises the feature level that the settings need.
-pub(crate) async fn allow_queues(admin: &Admin) -> Result<(), ClientError> {
-    let level = (MILENA_VERSION.to_owned(), OWN_FORMATS_LEVEL);
-    admin.update_features(&[level], LevelChange::Upgrade, false).await
 }
 
 /// The settings that share groups need in a cluster of this size.

@@ -8,8 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_broker::server::QueueBug;
-use milena_client::admin::{Admin, LevelChange};
-use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL};
+use milena_client::admin::Admin;
 use milena_nemesis::queue_clients::{QueueRecorder, draw_settings};
 use milena_seeds::Rng;
 use tokio::time::sleep;
@@ -160,9 +159,6 @@ async fn run_clients(
     let admin = Admin::new(connect().await);
     await_health(&admin, &[]).await;
     set_features(&admin, None).await?;
-    // From this level on, a new leader continues the counts of dropped jobs.
-    let level = (MILENA_VERSION.to_owned(), OWN_FORMATS_LEVEL);
-    admin.update_features(&[level], LevelChange::Upgrade, false).await?;
     workload::run(admin.client(), &recorder, &progress, &history, Rng::new(!seed)).await?;
     await_health(&admin, &[("__share_group_state", 2)]).await;
     let (client, mut missed) = (connect().await, Vec::new());

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use milena_client::admin::{Election, LevelChange, Move, NewTopic, Resource};
-use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL};
+use milena_cluster::metadata::image::{MILENA_VERSION, NEWEST_LEVEL};
 use milena_cluster::tier::TierPartition;
 use milena_protocol::ids::{NodeId, Offset};
 use milena_seeds::Rng;
@@ -78,8 +78,7 @@ impl<S: Site> Operator<'_, S> {
         let nodes = self.plan.nodes;
         (0..nodes).try_for_each(|node| self.site.start_new(node))?;
         self.session.wait_for_brokers(nodes).await?;
-        let (admin, level) =
-            (&self.session.admin, [(MILENA_VERSION.to_owned(), OWN_FORMATS_LEVEL)]);
+        let (admin, level) = (&self.session.admin, [(MILENA_VERSION.to_owned(), NEWEST_LEVEL)]);
         let upgrade =
             async || Ok(admin.update_features(&level, LevelChange::Upgrade, false).await?);
         retry(TIMEOUT, upgrade).await?;
@@ -395,7 +394,7 @@ impl<S: Site> Operator<'_, S> {
 
     async fn restore_queue(&mut self) -> Result<(), Failure> {
         self.heal().await?;
-        let level = [(MILENA_VERSION.to_owned(), OWN_FORMATS_LEVEL)];
+        let level = [(MILENA_VERSION.to_owned(), NEWEST_LEVEL)];
         self.session.admin.update_features(&level, LevelChange::Upgrade, false).await?;
         let (now, name) = (self.transcript.now, format!("queue-{}", self.rng.draw()));
         let clock = move || Duration::from_millis(now().unsigned_abs());

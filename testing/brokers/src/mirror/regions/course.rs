@@ -10,7 +10,7 @@ use milena_admin::mirror::read;
 use milena_seeds::Rng;
 use tokio::time::sleep;
 
-use super::super::commands::{allow_mirroring, link};
+use super::super::commands::link;
 use super::super::mishaps::Mishaps;
 use super::super::site::Site;
 use super::super::step::Step;
@@ -20,6 +20,7 @@ use super::model::{
 };
 use super::pair::{Pair, Phase};
 use super::region::{Outcome, Region, retry};
+use crate::clients::set_features;
 use crate::plan::Fault;
 
 /// Returns the violation, after it has added the state of all links to the transcript.
@@ -70,7 +71,7 @@ impl Pair {
     async fn set_up(&mut self) -> Outcome {
         self.await_calm().await;
         for region in [&self.home, &self.standby] {
-            let upgrade = async || Ok(allow_mirroring(&region.admin).await?);
+            let upgrade = async || Ok(set_features(&region.admin, None).await?);
             retry("liveness: the upgrade", upgrade).await?;
             let own = OWN[region.index];
             region.change(&Item::Topic(own.to_owned()), Some(PRESENT)).await?;

@@ -11,7 +11,7 @@ use super::model::QUEUES;
 use super::pair::Pair;
 use super::region::{Outcome, retry};
 use crate::progress::REST;
-use crate::queues::{Queue, allow_queues, check_not_early, wall_ms};
+use crate::queues::{Queue, check_not_early, wall_ms};
 
 /// Long enough for the switch.
 const DELAY: Duration = Duration::from_secs(50);
@@ -22,9 +22,6 @@ impl Pair {
     pub(super) async fn move_queue(&mut self) -> Outcome {
         self.await_calm().await;
         self.settle().await?;
-        for region in [&self.standby, &self.home] {
-            retry("liveness: the upgrade", async || Ok(allow_queues(&region.admin).await?)).await?;
-        }
         let name = format!("{QUEUES}{}", self.next_number());
         let target = format!("{name}-due");
         let clock = || turmoil::since_epoch().unwrap_or_default();
