@@ -79,6 +79,16 @@ impl Region {
         Ok(())
     }
 
+    /// Takes the step that the rejected deletion of [`SCHEMAS`] names, if that topic exists.
+    pub(super) async fn unprotect_schemas(&self) -> Outcome {
+        let change = ConfigChange::Set("milena.deletion.protection".to_owned(), "false".to_owned());
+        let topic = Resource::Topic(SCHEMAS.to_owned());
+        match self.admin.alter_configs(&topic, &[change], false).await {
+            Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => Ok(()),
+            result => Ok(result?),
+        }
+    }
+
     async fn try_change(&self, item: &Item, value: Option<i64>) -> Outcome {
         let admin = &self.admin;
         let rejection = match (item, value) {
@@ -88,6 +98,9 @@ impl Region {
                 error.filter(|it| it.code != ErrorCode::TOPIC_ALREADY_EXISTS)
             }
             (Item::Topic(topic), None) => {
+                if topic == SCHEMAS {
+                    self.unprotect_schemas().await?;
+                }
                 let error = admin.delete_topics(&[topic]).await?.remove(0).1.err();
                 error.filter(|it| it.code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
             }

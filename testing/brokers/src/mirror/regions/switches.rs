@@ -6,7 +6,7 @@ use milena_admin::mirror::{catch_up, control, failover, promote, read, setup};
 use milena_cluster::mirror::ledger::FenceMethod;
 
 use super::super::commands::link;
-use super::model::Item;
+use super::model::{Item, PAYMENTS, SCHEMAS};
 use super::pair::{Pair, Phase};
 use super::region::{Outcome, Region, retry};
 
@@ -99,6 +99,9 @@ impl Pair {
             return Err(format!("link: {:?} is reversed as {inherited:?}", self.options).into());
         }
         self.catch_up().await?;
+        // The clients of the former source are stopped for a reversal, and each command connects
+        // anew. A connection from before a truncation may not fetch within the removed offsets.
+        self.standby = Region::connect(&self.site, self.standby.index).await;
         self.resolve_differences(&printed).await
     }
 
@@ -145,7 +148,12 @@ impl Pair {
             // A reversal does not copy again what the former source has deleted.
             found.partitions.retain(|it| {
                 let lacks_history = it.start > it.source_start && it.end == it.source_end;
-                it.result != VerifyResult::Equal && !(self.model.keeps_history && lacks_history)
+                // A failover can come before the other cluster has followed a trim.
+                let is_own_trim = it.topic == PAYMENTS
+                    && it.start == Some(self.model.trimmed[self.standby.index])
+                    && it.problem.as_ref().is_some_and(|why| why.starts_with("the mirror starts"));
+                let is_expected = lacks_history && (self.model.keeps_history || is_own_trim);
+                it.result != VerifyResult::Equal && !is_expected
             });
             match found.partitions.is_empty() && found.skipped_topics.is_empty() {
                 true => Ok(()),
@@ -187,6 +195,7 @@ impl Pair {
     /// Points the applications at the other cluster.
     pub(super) fn move_applications(&mut self) {
         std::mem::swap(&mut self.home, &mut self.standby);
+        self.model.adopt_own_offsets();
         self.phase = Phase::Switched;
         self.site.note(format_args!("the applications move to {}", self.home.name));
     }
@@ -225,7 +234,11 @@ impl Pair {
     pub(super) async fn delete_link(&self, region: &Region, link: &str) -> Outcome {
         self.site.note(format_args!("{} gets `delete {link}`", region.name));
         retry("liveness: `delete`", async || {
-            Ok(control::delete(&region.admin, link, true).await.map(drop)?)
+            let result = control::delete(&region.admin, link, true).await;
+            if result.as_ref().is_err_and(|error| error.to_string().contains(SCHEMAS)) {
+                region.unprotect_schemas().await?;
+            }
+            Ok(result.map(drop)?)
         })
         .await
     }
